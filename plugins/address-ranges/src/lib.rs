@@ -1,13 +1,14 @@
-//! The ranges of an AddressPool, as the API checks them and the controller reads them.
+//! Parses the address ranges of an AddressPool. The API server validates them and the controller allocates from them.
 
 use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-/// From the first address to the last, both of one family.
+/// An inclusive range of addresses of one family.
 pub type Range = RangeInclusive<IpAddr>;
 
-/// Reads `ADDRESS`, `FIRST-LAST` or a CIDR. `None` where it is none of these, or not for hosts.
+/// Parses `ADDRESS`, `FIRST-LAST` or a CIDR. Returns `None` if the text is invalid, or if the range starts or ends at
+/// an unspecified, loopback or multicast address.
 #[must_use]
 pub fn parse(text: &str) -> Option<Range> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
@@ -20,7 +21,8 @@ pub fn parse(text: &str) -> Option<Range> {
         .then_some(first..=last)
 }
 
-/// The addresses that are handed out unasked: none that may be a network's own, or its broadcast address.
+/// Returns the addresses that may be allocated automatically, skipping those that could be a network or broadcast
+/// address.
 pub fn hosts(range: &Range) -> impl Iterator<Item = IpAddr> + use<> {
     let all: Option<IpAddrRange> = match (*range.start(), *range.end()) {
         (IpAddr::V4(first), IpAddr::V4(last)) => Some(Ipv4AddrRange::new(first, last).into()),
@@ -36,7 +38,7 @@ pub fn hosts(range: &Range) -> impl Iterator<Item = IpAddr> + use<> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn three_spellings() {
+    fn parses_addresses_ranges_and_cidrs() {
         let count = |text| super::parse(text).map(|range| super::hosts(&range).take(1000).count());
         assert_eq!(
             ["192.0.2.7", "192.0.2.7 - 192.0.2.9", "192.0.2.0/24", "2001:db8::/64"].map(count),

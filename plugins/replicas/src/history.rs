@@ -1,7 +1,7 @@
-//! ControllerRevisions: the templates that a DaemonSet or StatefulSet had, by which `kubectl rollout undo` brings them
-//! back.
+//! ControllerRevisions: the past templates of a DaemonSet or StatefulSet, which `kubectl rollout undo` restores.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/history`. The hash in a name is upstream's of StatefulSets.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/history`. The hash in a name is the one that upstream uses
+//! for StatefulSets.
 
 use crate::ownership::{adopt, release};
 use orlop_sdk::apimachinery::Selector;
@@ -11,23 +11,23 @@ use serde_json::{Value, json};
 
 const API: &str = "apps/v1";
 const RESOURCE: &str = "controllerrevisions";
-/// Longest part of a revision's name that is its owner's.
+/// The maximum length of the owner's name within a revision's name.
 const PREFIX: usize = 223;
-/// Failures in a row after which a name counts as taken. What is there already, made a moment ago by another master, is in
-/// the cache by then.
-const TIMEOUT: u32 = 3;
+/// The number of consecutive failures after which a name counts as a collision. By then, a revision that another
+/// control plane server has just created is in the cache.
+const COLLISION_ATTEMPTS: u32 = 3;
 
 /// A ControllerRevision.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Revision {
     pub metadata: Meta,
-    /// The patch that gives its owner this revision's template back.
+    /// The patch that restores this revision's template on its owner.
     pub data: Value,
     pub revision: i64,
 }
 
-/// The patch that gives a set this template back.
+/// Returns the patch that restores this template.
 pub fn data(template: &Value) -> Value {
     let mut template = template.clone();
     strip(&mut template);
@@ -35,7 +35,7 @@ pub fn data(template: &Value) -> Value {
     json!({"spec": {"template": template}})
 }
 
-/// Removes nulls: whether a field is null or absent is no difference.
+/// Removes nulls, because a null field is equivalent to an absent one.
 fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -47,11 +47,11 @@ fn strip(value: &mut Value) {
     }
 }
 
-/// Short, stable, free of words: FNV-1 over the data and the number of collisions, in the alphabet of Kubernetes'
-/// generated names.
+/// Computes a short, stable hash: FNV-1 over the data and the collision count, in the vowel-free alphabet of
+/// Kubernetes' generated names.
 fn hash(data: &Value, collisions: i64) -> String {
     const ALPHABET: [u8; 27] = *b"bcdfghjklmnpqrstvwxz2456789";
-    // As Go writes JSON.
+    // Escape the text as Go's JSON encoder does.
     let text = data.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
     fnv(format!("{text}{collisions}").as_bytes())
         .to_string()
@@ -66,21 +66,21 @@ fn fnv(bytes: &[u8]) -> u32 {
 }
 
 impl Revision {
-    /// Whether it is the one of this data.
+    /// Whether the revision holds this data.
     pub fn has(&self, data: &Value) -> bool {
         let mut own = self.data.clone();
         strip(&mut own);
         own == *data
     }
 
-    /// The template that it keeps.
+    /// Returns the stored template.
     pub fn template(&self) -> Option<Value> {
         let mut template = self.data.pointer("/spec/template")?.clone();
         template.as_object_mut()?.remove("$patch");
         Some(template)
     }
 
-    /// Makes it the newest one again.
+    /// Renumbers the revision to make it the newest.
     pub fn renumber(&mut self, revision: i64) -> Write {
         self.revision = revision;
         Write::patch(API, RESOURCE, &self.metadata, json!({"revision": revision}))
@@ -97,11 +97,11 @@ impl Revision {
     }
 }
 
-/// The revisions of a set in the inputs `revisions` and `orphanRevisions`, oldest first, with the writes that adopt and
-/// release.
+/// Returns the revisions of a set from the inputs `revisions` and `orphanRevisions`, oldest first, and the writes that
+/// adopt or release them.
 ///
 /// # Errors
-/// Where one of them cannot be read.
+/// Fails if a revision cannot be parsed.
 pub fn claim(
     item: &Item<'_>,
     selector: &Selector,
@@ -128,7 +128,7 @@ pub fn claim(
     Ok((mine, writes))
 }
 
-/// A new revision, and the write that creates it. `label` is the label that has its hash.
+/// Returns a new revision and the write that creates it. `label` is the key of the hash label.
 pub fn create(
     set: &Meta,
     owner: &OwnerReference,
@@ -159,10 +159,10 @@ pub fn create(
     (Revision { metadata, data, revision }, write)
 }
 
-/// Whether the name of a new revision is that of another object, so that the set must count a collision.
+/// Whether another object has the new revision's name, so that the set must increment its collision count.
 pub fn is_name_taken(item: &Item<'_>) -> bool {
     let taken = item.failure.as_ref().is_some_and(|f| f.resource == RESOURCE && f.reason == "AlreadyExists");
-    taken && item.attempt >= TIMEOUT
+    taken && item.attempt >= COLLISION_ATTEMPTS
 }
 
 #[cfg(test)]
@@ -170,8 +170,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_fnv_in_letters_that_form_no_words() {
-        // The author's test vectors.
+    fn hashes_are_fnv_in_the_safe_alphabet() {
+        // The test vectors published with FNV.
         assert_eq!((fnv(b""), fnv(b"a"), fnv(b"foobar")), (0x811c_9dc5, 0x050c_5d7e, 0x31f0_b262));
         assert_ne!(hash(&json!({}), 0), hash(&json!({}), 1));
         assert!(hash(&json!({"a": "<&>"}), 0).bytes().all(|b| b"bcdfghjklmnpqrstvwxz2456789".contains(&b)));

@@ -1,13 +1,12 @@
-//! Adopts, releases, creates and deletes pods, and reports; with what other owners of pods share: [`Pod`] and
-//! [`history`].
+//! The logic of ReplicaSets and ReplicationControllers: adopts, releases, creates and deletes pods, and reports status.
+//! Other workload controllers share [`Pod`] and [`history`].
 //!
-//! Pure: the same item at the same time gives the same plan. Repeating any part of a plan changes
-//! nothing, because every write names the uid it was decided on, and creations are counted against the pods
-//! that exist.
+//! The logic is pure: the same item at the same time yields the same plan. Repeating any part of a plan has no effect,
+//! because every write has a UID precondition and creations are counted against existing pods.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/replicaset`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/replicaset`.
 //!
-//! A crate of its own, because the crate of a plugin exports that plugin.
+//! This is a separate crate because a plugin's crate exports that plugin and cannot be a dependency of another.
 #![forbid(unsafe_code)]
 
 pub mod history;
@@ -23,10 +22,10 @@ use orlop_sdk::controller::{Condition, Event, Failure, Item, Object, OwnerRefere
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Most creations or deletions of one plan; upstream's `BurstReplicas`.
+/// The maximum number of creations or deletions in one plan; upstream's `BurstReplicas`.
 const BURST: usize = 500;
 
-/// What differs between ReplicaSets and ReplicationControllers.
+/// The differences between ReplicaSets and ReplicationControllers.
 pub struct Flavor {
     pub api_version: &'static str,
     pub resource: &'static str,
@@ -95,8 +94,8 @@ pub fn reconcile(flavor: &Flavor, item: &Item<'_>, now: i64) -> Result<Plan, Str
     let failure = item.failure.as_ref().filter(|f| f.resource == "pods" && !changes.is_empty());
     let status = status(flavor, &owner, &active, terminating, wanted, failure, now);
     let report = (status != owner.status).then(|| report(flavor, &owner, &status));
-    // After changes that succeed this key comes again and reports what they led to; after one that failed, it
-    // reports the failure before it tries again.
+    // After successful changes, the key is reconciled again and reports the result then. After a failure, report it
+    // before retrying.
     if changes.is_empty() || failure.is_some() {
         plan.writes.extend(report);
     }
@@ -111,7 +110,7 @@ pub fn reconcile(flavor: &Flavor, item: &Item<'_>, now: i64) -> Result<Plan, Str
     Ok(plan)
 }
 
-/// Creations or deletions that bring the number of active pods nearer to what is wanted.
+/// Returns the creations or deletions that move the number of active pods toward the desired count.
 fn manage(
     reference: &OwnerReference,
     owner: &Owner,

@@ -1,11 +1,11 @@
-//! Who manages an object: adoption of what has no managing owner, and release of what is selected no more.
+//! Controller references: adopts orphans, and releases objects that no longer match the selector.
 
 use crate::Pod;
 use orlop_sdk::controller::{Item, Meta, OwnerReference, Write};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Makes `owner` manage an object that nobody manages.
+/// Makes `owner` the controller of an orphan.
 pub fn adopt(owner: &OwnerReference, api_version: &str, resource: &str, dependent: &Meta) -> Write {
     let mut references = dependent.owner_references.clone();
     references.push(owner.clone());
@@ -13,7 +13,7 @@ pub fn adopt(owner: &OwnerReference, api_version: &str, resource: &str, dependen
         .at_revision(dependent)
 }
 
-/// Takes `owner` from the owners of an object. That the object is gone is no failure.
+/// Removes `owner` from an object's owners. A missing object is not a failure.
 pub fn release(owner: &OwnerReference, api_version: &str, resource: &str, dependent: &Meta) -> Write {
     let rest: Vec<&OwnerReference> =
         dependent.owner_references.iter().filter(|r| r.uid != owner.uid).collect();
@@ -23,10 +23,10 @@ pub fn release(owner: &OwnerReference, api_version: &str, resource: &str, depend
         .ignoring("NotFound")
 }
 
-/// The pods of `owner` in the inputs `pods` and `orphans`, with the writes that adopt and release.
+/// Returns the pods of `owner` from the inputs `pods` and `orphans`, and the writes that adopt or release them.
 ///
 /// # Errors
-/// Where one of them cannot be read.
+/// Fails if a pod cannot be parsed.
 pub fn claim_pods<S: Default + DeserializeOwned>(
     item: &Item<'_>,
     owner: &OwnerReference,

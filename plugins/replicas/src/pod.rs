@@ -1,10 +1,10 @@
-//! Pods, as far as their owners read them, and new ones as a template describes them.
+//! The pod fields that workload controllers read, and the creation of pods from templates.
 
 use orlop_sdk::controller::{Meta, OwnerReference, parse_time};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// A pod; `S` is what its owner reads of the spec.
+/// A pod. `S` holds the spec fields that its controller reads.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Pod<S = PodSpec> {
@@ -43,7 +43,7 @@ pub struct ContainerStatus {
 }
 
 impl<S> Pod<S> {
-    /// Whether it has ended, well or not.
+    /// Whether the pod has succeeded or failed.
     pub fn is_over(&self) -> bool {
         matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
     }
@@ -60,7 +60,7 @@ impl<S> Pod<S> {
         self.ready_condition().is_some_and(|c| c.status == "True")
     }
 
-    /// When it becomes available, in milliseconds since 1970; `None` while it is not ready.
+    /// Returns when the pod becomes available, in milliseconds since the Unix epoch, or `None` while it is not ready.
     pub fn available_at(&self, min_ready_seconds: i64) -> Option<i64> {
         let ready = self.ready_condition().filter(|c| c.status == "True")?;
         if min_ready_seconds == 0 {
@@ -74,7 +74,7 @@ impl<S> Pod<S> {
     }
 }
 
-/// A pod as the template describes it, whose name begins with its owner's.
+/// Builds a pod from a template, with a name generated from its owner's.
 pub fn from_template(template: &Value, owner: &OwnerReference) -> Value {
     let mut metadata = json!({"generateName": format!("{}-", owner.name), "ownerReferences": [owner]});
     for field in ["labels", "annotations", "finalizers"] {

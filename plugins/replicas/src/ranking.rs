@@ -1,4 +1,4 @@
-//! Which pods go first when there are too many.
+//! Chooses the pods to delete when scaling down.
 //!
 //! Source of the order: `k8s.io/kubernetes/pkg/controller`, `ActivePodsWithRanks`.
 
@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// The `count` pods of `active` that are deleted first. `related` are the pods of the ReplicaSets
-/// with the same owner, which count for how crowded a node is.
+/// Returns the `count` pods of `active` to delete first. `related` are the pods of ReplicaSets with the same owner,
+/// which count toward the number of replicas on a node.
 pub(crate) fn to_delete<'p>(active: &[&'p Pod], related: &[Pod], count: usize, now: i64) -> Vec<&'p Pod> {
     if count >= active.len() {
         return active.to_vec();
@@ -59,8 +59,8 @@ fn ready_since(pod: &Pod) -> Option<i64> {
     pod.ready_condition().and_then(|c| c.last_transition_time.as_deref()).and_then(parse_time)
 }
 
-/// The younger goes first. Ages are compared by powers of two, and equal ones by uid, so that which
-/// pod goes is spread evenly over a set that was created at once.
+/// Orders the younger pod first. Ages are compared on a base-2 logarithmic scale and ties are broken by UID, which
+/// spreads deletions evenly over pods that were created together.
 fn younger(a: Option<i64>, b: Option<i64>, pod_a: &Pod, pod_b: &Pod, now: i64) -> Ordering {
     let (Some(a), Some(b)) = (a, b) else { return b.is_some().cmp(&a.is_some()).reverse() };
     if a == b {

@@ -1,4 +1,4 @@
-//! Services and their pods, as far as Endpoints and EndpointSlices depend on them.
+//! The fields of Services and pods that Endpoints and EndpointSlices depend on.
 #![forbid(unsafe_code)]
 
 use orlop_sdk::controller::Meta;
@@ -43,7 +43,7 @@ impl ServicePort {
 }
 
 impl Service {
-    /// Whether pods, and not somebody else, say where it leads.
+    /// Whether the Service's endpoints are derived from pods rather than managed externally.
     pub fn is_managed(&self) -> bool {
         self.spec.kind != "ExternalName" && self.spec.selector.as_ref().is_some_and(|s| !s.is_null())
     }
@@ -116,7 +116,7 @@ impl Pod {
         self.status.conditions.iter().any(|c| c.kind == "Ready" && c.status == "True")
     }
 
-    /// Whether it has an address and is not over.
+    /// Whether the pod has an IP address and has not terminated.
     pub fn is_reachable(&self) -> bool {
         let over = matches!(self.status.phase.as_str(), "Succeeded" | "Failed");
         !over && self.addresses().next().is_some()
@@ -132,7 +132,7 @@ impl Pod {
         self.addresses().filter(|ip| ip.contains(':') == (family == "IPv6")).collect()
     }
 
-    /// The name under which a headless Service's DNS knows it.
+    /// Returns the pod's hostname in the DNS records of a headless Service.
     pub fn hostname_in(&self, service: &Service) -> Option<&str> {
         let named = !self.spec.hostname.is_empty()
             && self.spec.subdomain == service.metadata.name
@@ -140,7 +140,7 @@ impl Pod {
         named.then_some(self.spec.hostname.as_str())
     }
 
-    /// The port of the pod that a port of the Service leads to; `None` where the pod has no port of that name.
+    /// Resolves a Service port to the pod's port. Returns `None` if the pod has no port with that name.
     pub fn target_port(&self, port: &ServicePort) -> Option<i64> {
         match &port.target_port {
             Value::String(name) => {

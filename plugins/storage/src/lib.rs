@@ -1,4 +1,4 @@
-//! Claims, volumes and their classes, as controllers read them. Fields are named as in the API.
+//! The fields of PVCs, PVs and StorageClasses that controllers read, named as in the API.
 
 use orlop_sdk::apimachinery::Quantity;
 use orlop_sdk::controller::Meta;
@@ -6,22 +6,22 @@ use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The resource of claims.
+/// The resource name of PVCs.
 pub const CLAIMS: &str = "persistentvolumeclaims";
-/// The resource of volumes.
+/// The resource name of PVs.
 pub const VOLUMES: &str = "persistentvolumes";
-/// Annotation of a claim: who is to make its volume.
+/// The PVC annotation that names the provisioner of its volume.
 pub const STORAGE_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
-/// Annotation of a claim: where the scheduler wants its volume.
+/// The PVC annotation that names the node which the scheduler selected.
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// Annotation of a volume: who made it, and will delete it.
+/// The PV annotation that names the provisioner which created it and will delete it.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Annotation of a class: claims that name none get it.
+/// The annotation that marks the default StorageClass.
 pub const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
-/// The annotation that named classes before there was a field; it still comes first.
+/// The legacy StorageClass annotation, which takes precedence over the field.
 const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// A list of resources, of which storage is the only one that counts.
+/// A resource list, of which only `storage` is read.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default)]
 pub struct Size {
@@ -37,7 +37,7 @@ pub struct Claim {
     pub status: ClaimStatus,
 }
 
-/// What a claim asks for.
+/// The spec of a PVC.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClaimSpec {
@@ -51,14 +51,14 @@ pub struct ClaimSpec {
     pub volume_name: String,
 }
 
-/// How much a claim asks for.
+/// The resource requests of a PVC.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Resources {
     pub requests: Size,
 }
 
-/// What a claim has got.
+/// The status of a PVC.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClaimStatus {
@@ -68,7 +68,7 @@ pub struct ClaimStatus {
 }
 
 impl Claim {
-    /// The name of its class: empty where it wants none, `None` where the default is fine.
+    /// Returns the StorageClass name. An empty name requests no class, and `None` accepts the default.
     #[must_use]
     pub fn class(&self) -> Option<&str> {
         self.metadata.annotation(BETA_CLASS).or(self.spec.storage_class_name.as_deref())
@@ -82,7 +82,7 @@ impl Claim {
             "resourceVersion": resource_version})
     }
 
-    /// Whether it is bound and asks for more than it has.
+    /// Whether the PVC is bound and requests more than its capacity.
     #[must_use]
     pub fn grows(&self) -> bool {
         self.status.phase == "Bound" && self.spec.resources.requests.storage > self.status.capacity.storage
@@ -98,7 +98,7 @@ pub struct Volume {
     pub status: Phase,
 }
 
-/// What a volume offers.
+/// The spec of a PV.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VolumeSpec {
@@ -112,7 +112,7 @@ pub struct VolumeSpec {
     pub volume_mode: String,
 }
 
-/// Whom a volume is for; without a uid it is only kept for a claim of this name.
+/// The PVC that a PV is bound to. Without a UID, the PV is only reserved for a PVC of this name.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct ClaimRef {
@@ -121,7 +121,7 @@ pub struct ClaimRef {
     pub uid: String,
 }
 
-/// What a CSI driver knows a volume by.
+/// Identifies a volume to its CSI driver.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Csi {
@@ -138,13 +138,13 @@ pub struct Phase {
 }
 
 impl Volume {
-    /// The name of its class; empty for none.
+    /// Returns the StorageClass name, or an empty string.
     #[must_use]
     pub fn class(&self) -> &str {
         self.metadata.annotation(BETA_CLASS).unwrap_or(&self.spec.storage_class_name)
     }
 
-    /// Whether it is bound to this claim, or kept for it.
+    /// Whether the PV is bound to or reserved for this PVC.
     #[must_use]
     pub fn is_for(&self, claim: &Meta) -> bool {
         self.spec.claim_ref.as_ref().is_some_and(|to| {
@@ -167,7 +167,7 @@ pub struct Class {
 }
 
 impl Class {
-    /// Whether it says that it is the default.
+    /// Whether the class is marked as the default.
     #[must_use]
     pub fn is_default(&self) -> bool {
         let keys = [IS_DEFAULT, "storageclass.beta.kubernetes.io/is-default-class"];
@@ -175,7 +175,7 @@ impl Class {
     }
 }
 
-/// A pod that names a claim.
+/// A pod that references a PVC.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Pod {

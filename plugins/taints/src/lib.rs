@@ -1,10 +1,11 @@
-//! How long taints of nodes and devices are tolerated, and the eviction that follows.
+//! Computes how long node and device taints are tolerated, and evicts pods afterwards.
 
+use orlop_sdk::apimachinery::toleration;
 use orlop_sdk::controller::{Condition, Event, Meta, Write, now_text};
 use orlop_sdk::serde_json::json;
 use serde::Deserialize;
 
-/// Of a pod, or of a request for a device.
+/// A toleration of a pod or of a device request.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Toleration {
@@ -15,7 +16,7 @@ pub struct Toleration {
     toleration_seconds: Option<i64>,
 }
 
-/// Of a node, or of a device.
+/// A taint of a node or of a device.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Taint {
@@ -27,25 +28,20 @@ pub struct Taint {
 
 impl Toleration {
     fn tolerates(&self, taint: &Taint) -> bool {
-        let effect = self.effect.is_empty() || self.effect == taint.effect;
-        let key = self.key.is_empty() || self.key == taint.key;
-        let value = match self.operator.as_str() {
-            "Exists" => true,
-            "" | "Equal" => !self.key.is_empty() && self.value == taint.value,
-            _ => false,
-        };
-        effect && key && value
+        let Self { key, operator, value, effect, .. } = self;
+        let taint = toleration::Taint { key: &taint.key, value: &taint.value, effect: &taint.effect };
+        toleration::Toleration { key, operator, value, effect }.tolerates(&taint)
     }
 }
 
-/// What tolerations grant against a set of taints.
+/// How long a set of taints is tolerated.
 pub enum Grant {
     Nothing,
     Forever,
     Milliseconds(i64),
 }
 
-/// The least that any of the taints is granted.
+/// Returns the shortest time for which any of the taints is tolerated.
 #[must_use]
 pub fn grant(tolerations: &[Toleration], taints: &[&Taint]) -> Grant {
     let mut shortest: Option<i64> = None;
@@ -62,7 +58,7 @@ pub fn grant(tolerations: &[Toleration], taints: &[&Taint]) -> Grant {
     shortest.map_or(Grant::Forever, |s| Grant::Milliseconds(s.saturating_mul(1000)))
 }
 
-/// Says in a pod's conditions why it goes, by a reason and a message, and deletes it.
+/// Sets a pod's `DisruptionTarget` condition with the given reason and message, and deletes the pod.
 #[must_use]
 pub fn evict(pod: &Meta, conditions: &[Condition], why: (&str, &str), event: Event, now: i64) -> [Write; 2] {
     let mut conditions: Vec<Condition> =

@@ -1,15 +1,12 @@
-//! The rule. Source: `plugin/pkg/admission/network/defaultingressclass`.
+//! Selects the default IngressClass. Source: `plugin/pkg/admission/network/defaultingressclass`.
 
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 
 fn annotation<'v>(object: &'v Value, key: &str) -> Option<&'v Value> {
     object.get("metadata")?.get("annotations")?.get(key)
-}
-
-fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The name of the newest class that is marked as default.
@@ -18,7 +15,7 @@ fn default_class(classes: &Value) -> Option<&str> {
         annotation(class, "ingressclass.kubernetes.io/is-default-class").is_some_and(|is| is == "true")
     };
     let defaults = classes.as_array().into_iter().flatten().filter(is_default);
-    // Timestamps of objects are all written alike, so their order is that of their texts.
+    // All object timestamps have the same format, so they sort correctly as strings.
     let order = |class: &&Value| {
         (
             Reverse(text(class, "/metadata/creationTimestamp").to_owned()),
@@ -28,7 +25,7 @@ fn default_class(classes: &Value) -> Option<&str> {
     defaults.min_by_key(order).map(|class| text(class, "/metadata/name"))
 }
 
-/// What a new Ingress gets. An empty class is one that its author chose.
+/// Returns the patch for a new Ingress. An explicitly empty class is left unchanged.
 pub(crate) fn fill_in(ingress: &Value, classes: &Value) -> Patch {
     let mut patch = Patch::new();
     let is_named = ingress.pointer("/spec/ingressClassName").is_some_and(|name| !name.is_null())
@@ -53,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_default_counts() {
+    fn the_newest_default_wins() {
         let (old, new) = ("2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z");
         let spec = || json!({"spec": {"rules": []}});
         let expected = |name: &str| json!([{"op": "add", "path": "/spec/ingressClassName", "value": name}]);
@@ -72,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn who_names_a_class_gets_no_other() {
+    fn an_explicit_class_is_kept() {
         let classes = json!([class("a", "2026-01-01T00:00:00Z", Some("true"))]);
         for ingress in [
             json!({"spec": {"ingressClassName": "nginx"}}),

@@ -1,4 +1,4 @@
-//! DefaultIngressClass: gives Ingresses the default IngressClass.
+//! DefaultIngressClass: assigns the default IngressClass to new Ingresses.
 
 mod class;
 

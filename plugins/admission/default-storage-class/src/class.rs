@@ -1,6 +1,7 @@
-//! The rule. Source: `plugin/pkg/admission/storage/storageclass/setdefault`.
+//! Selects the default StorageClass. Source: `plugin/pkg/admission/storage/storageclass/setdefault`.
 
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 
@@ -12,16 +13,12 @@ fn annotation<'v>(object: &'v Value, key: &str) -> Option<&'v Value> {
     object.get("metadata")?.get("annotations")?.get(key)
 }
 
-fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
 /// The name of the newest class that is marked as default.
 fn default_class(classes: &Value) -> Option<&str> {
     let is_default =
         |class: &&Value| DEFAULT.iter().any(|key| annotation(class, key).is_some_and(|is| is == "true"));
     let defaults = classes.as_array().into_iter().flatten().filter(is_default);
-    // Timestamps of objects are all written alike, so their order is that of their texts.
+    // All object timestamps have the same format, so they sort correctly as strings.
     let order = |class: &&Value| {
         (
             Reverse(text(class, "/metadata/creationTimestamp").to_owned()),
@@ -31,7 +28,7 @@ fn default_class(classes: &Value) -> Option<&str> {
     defaults.min_by_key(order).map(|class| text(class, "/metadata/name"))
 }
 
-/// What a new claim gets. An empty class is one that its author chose: a volume that is there already.
+/// Returns the patch for a new PVC. An explicitly empty class requests an existing volume and is left unchanged.
 pub(crate) fn fill_in(claim: &Value, classes: &Value) -> Patch {
     let mut patch = Patch::new();
     let is_named = claim.pointer("/spec/storageClassName").is_some_and(|name| !name.is_null())
@@ -55,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_default_counts_where_no_class_is_named() {
+    fn the_newest_default_applies_if_no_class_is_set() {
         let (old, new) = ("2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z");
         let classes =
             json!([class("a", old, DEFAULT[0]), class("b", new, DEFAULT[1]), class("c", new, "other")]);

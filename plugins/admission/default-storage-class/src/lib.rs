@@ -1,4 +1,4 @@
-//! DefaultStorageClass: gives claims the default StorageClass.
+//! DefaultStorageClass: assigns the default StorageClass to new PVCs.
 
 mod class;
 

@@ -1,4 +1,4 @@
-//! DefaultTolerationSeconds: how long a pod stays on a node that is not ready or unreachable.
+//! DefaultTolerationSeconds: sets how long a pod stays on a node that is not ready or unreachable.
 
 mod tolerations;
 

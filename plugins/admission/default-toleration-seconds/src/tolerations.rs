@@ -1,6 +1,8 @@
-//! The rule. Source: `plugin/pkg/admission/defaulttolerationseconds`.
+//! Adds the default tolerations. Source: `plugin/pkg/admission/defaulttolerationseconds`.
 
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::json::pointer::list;
+use orlop_sdk::apimachinery::toleration::Toleration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -21,17 +23,16 @@ impl Default for Config {
     }
 }
 
-/// Adds the tolerations that `pod` does not have in some form.
+/// Adds each default toleration unless `pod` already has one for that taint.
 pub(crate) fn patch(config: &Config, pod: &Value) -> Patch {
-    let none = Vec::new();
-    let present = pod.pointer("/spec/tolerations").and_then(Value::as_array).unwrap_or(&none);
+    let present = list(pod, "/spec/tolerations");
     let wanted = [
         (NOT_READY, config.not_ready_toleration_seconds),
         (UNREACHABLE, config.unreachable_toleration_seconds),
     ];
     let missing: Vec<Value> = wanted
         .into_iter()
-        .filter(|(key, _)| !present.iter().any(|t| tolerates(t, key)))
+        .filter(|(key, _)| !present.iter().any(|t| Toleration::from_value(t).applies_to(key, "NoExecute")))
         .map(|(key, seconds)| {
             json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds })
         })
@@ -43,11 +44,6 @@ pub(crate) fn patch(config: &Config, pod: &Value) -> Patch {
     patch
 }
 
-fn tolerates(toleration: &Value, key: &str) -> bool {
-    let text = |name: &str| toleration.get(name).and_then(Value::as_str).unwrap_or_default();
-    ["", key].contains(&text("key")) && ["", "NoExecute"].contains(&text("effect"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn every_case_of_the_table() {
+    fn golden_cases() {
         let cases: Value = serde_json::from_str(include_str!("../testdata/cases.json")).unwrap();
         for case in cases.as_array().unwrap() {
             assert_eq!(ops(&Config::default(), &case["pod"]), case["patch"], "{}", case["name"]);
@@ -65,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_configurable_and_nothing_else_is() {
+    fn config_accepts_only_the_toleration_seconds() {
         let config: Config = orlop_sdk::parse_config(br#"{"notReadyTolerationSeconds": 7}"#).unwrap();
         let patch = ops(&config, &json!({ "spec": {} }));
         assert_eq!(patch.pointer("/0/value/0/tolerationSeconds"), Some(&json!(7)));

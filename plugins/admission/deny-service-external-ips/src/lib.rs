@@ -1,6 +1,6 @@
 //! DenyServiceExternalIPs: rejects new values in `spec.externalIPs` of Services.
 //!
-//! Whoever sets that field receives the cluster's traffic to the address (CVE-2020-8554).
+//! A user who sets that field can intercept the cluster's traffic to the address (CVE-2020-8554).
 
 use orlop_sdk::admission::{AdmissionPlugin, Request, Response};
 use serde_json::Value;

@@ -1,19 +1,19 @@
-//! Refuses what is out of bounds, in upstream's words. Source: `plugin/pkg/admission/limitranger`.
+//! Rejects requests and limits that violate a LimitRange, with upstream's messages. Source:
+//! `plugin/pkg/admission/limitranger`.
 
 use crate::resources::{Item, LimitRange};
-use orlop_pod_resources::{ResourceList, list, of_pod};
 use orlop_sdk::apimachinery::quantity::Quantity;
+use orlop_sdk::apimachinery::resources::{ResourceList, list, without_overhead};
 use serde_json::Value;
 
-/// Beyond this, thousandths would overflow and whole units are compared.
+/// Above this value, milli-units would overflow, so whole units are compared instead.
 const MAX_MILLI: i64 = i64::MAX / 1000;
 
-/// Checks a pod. The error is what stands after `is forbidden: `; the first LimitRange that is
-/// violated speaks.
+/// Checks a pod. The error describes the first violated LimitRange, and follows `is forbidden: ` in the response.
 pub(crate) fn check_pod(ranges: &[LimitRange], pod: &Value) -> Result<(), String> {
     let mut whole: Option<(ResourceList, ResourceList)> = None;
     for range in ranges {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for item in &range.spec.limits {
             match item.kind.as_str() {
                 "Container" => {
@@ -21,62 +21,68 @@ pub(crate) fn check_pod(ranges: &[LimitRange], pod: &Value) -> Result<(), String
                         let containers =
                             pod.pointer("/spec").and_then(|s| s.get(field)).and_then(Value::as_array);
                         for container in containers.into_iter().flatten() {
-                            let requests = list(container, "/resources/requests");
-                            check_item(item, &requests, &list(container, "/resources/limits"), &mut faults);
+                            let requests = list(container.pointer("/resources/requests"));
+                            check_item(
+                                item,
+                                &requests,
+                                &list(container.pointer("/resources/limits")),
+                                &mut errors,
+                            );
                         }
                     }
                 }
                 "Pod" => {
-                    let (requests, limits) =
-                        whole.get_or_insert_with(|| (of_pod(pod, "requests"), of_pod(pod, "limits")));
-                    check_item(item, requests, limits, &mut faults);
+                    let (requests, limits) = whole.get_or_insert_with(|| {
+                        (without_overhead(&pod["spec"], "requests"), without_overhead(&pod["spec"], "limits"))
+                    });
+                    check_item(item, requests, limits, &mut errors);
                 }
                 _ => {}
             }
         }
-        aggregate(faults)?;
+        aggregate(errors)?;
     }
     Ok(())
 }
 
-/// Checks a PersistentVolumeClaim: only its requests count.
+/// Checks the requests of a PersistentVolumeClaim.
 pub(crate) fn check_claim(ranges: &[LimitRange], claim: &Value) -> Result<(), String> {
-    let requests = list(claim, "/spec/resources/requests");
+    let requests = list(claim.pointer("/spec/resources/requests"));
     for range in ranges {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for item in range.spec.limits.iter().filter(|i| i.kind == "PersistentVolumeClaim") {
             for (name, bound) in &item.min {
-                faults.extend(min(&item.kind, name, *bound, &requests, &ResourceList::new()));
+                errors.extend(min(&item.kind, name, *bound, &requests, &ResourceList::new()));
             }
             for (name, bound) in &item.max {
-                faults.extend(max_request(&item.kind, name, *bound, &requests));
+                errors.extend(max_request(&item.kind, name, *bound, &requests));
             }
         }
-        aggregate(faults)?;
+        aggregate(errors)?;
     }
     Ok(())
 }
 
-/// One fault is said as it is, several in brackets, each once.
-fn aggregate(mut faults: Vec<String>) -> Result<(), String> {
+/// Deduplicates the errors and joins them. Several errors are enclosed in brackets.
+fn aggregate(mut errors: Vec<String>) -> Result<(), String> {
     let mut seen = std::collections::BTreeSet::new();
-    faults.retain(|f| seen.insert(f.clone()));
-    match faults.as_slice() {
+    errors.retain(|f| seen.insert(f.clone()));
+    match errors.as_slice() {
         [] => Ok(()),
         [one] => Err(one.clone()),
         many => Err(format!("[{}]", many.join(", "))),
     }
 }
 
-fn check_item(item: &Item, requests: &ResourceList, limits: &ResourceList, faults: &mut Vec<String>) {
+fn check_item(item: &Item, requests: &ResourceList, limits: &ResourceList, errors: &mut Vec<String>) {
     for (name, bound) in &item.min {
-        faults.extend(min(&item.kind, name, *bound, requests, limits));
+        errors.extend(min(&item.kind, name, *bound, requests, limits));
     }
     for (name, bound) in &item.max {
-        faults.extend(max(&item.kind, name, *bound, requests, limits));
+        errors.extend(max(&item.kind, name, *bound, requests, limits));
     }
     for (name, bound) in &item.max_limit_request_ratio {
-        faults.extend(ratio(&item.kind, name, *bound, requests, limits));
+        errors.extend(ratio(&item.kind, name, *bound, requests, limits));
     }
 }
 
@@ -168,9 +174,10 @@ fn ratio(
 mod tests {
     use super::*;
     use crate::resources::limit_ranges;
+    use serde_json::json;
 
     #[test]
-    fn every_case_of_the_table() {
+    fn golden_cases() {
         let cases: Value = serde_json::from_str(include_str!("../testdata/bounds.json")).unwrap();
         for case in cases.as_array().unwrap() {
             let ranges = limit_ranges(&case["limitRanges"]).unwrap();
@@ -180,5 +187,18 @@ mod tests {
             };
             assert_eq!(result.err().as_deref(), case["denied"].as_str(), "{}", case["name"]);
         }
+    }
+
+    #[test]
+    fn pod_requests_are_the_peak_of_init_and_running() {
+        let needs = |cpu: &str| json!({ "resources": { "requests": { "cpu": cpu } } });
+        let mut sidecar = needs("100m");
+        sidecar["restartPolicy"] = json!("Always");
+        let mut pod = json!({ "spec": { "containers": [needs("1"), needs("500m")], "initContainers": [sidecar, needs("3")] } });
+        assert_eq!(without_overhead(&pod["spec"], "requests")["cpu"].to_string(), "3100m");
+        pod["spec"]["initContainers"][1] = needs("1");
+        assert_eq!(without_overhead(&pod["spec"], "requests")["cpu"].to_string(), "1600m");
+        pod["spec"]["resources"] = json!({ "requests": { "cpu": "5" } });
+        assert_eq!(without_overhead(&pod["spec"], "requests")["cpu"].to_string(), "5");
     }
 }

@@ -1,13 +1,14 @@
-//! Fills in what containers leave open. Source: `plugin/pkg/admission/limitranger`.
+//! Applies default requests and limits to containers. Source: `plugin/pkg/admission/limitranger`.
 
 use crate::resources::LimitRange;
-use orlop_pod_resources::{ResourceList, list};
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::resources::{ResourceList, list};
 use serde_json::{Map, Value, json};
 
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
-/// Sets the defaults of all ranges, the first that has one winning, and notes on the pod what was set.
+/// Applies the defaults of all LimitRanges, the first one taking precedence, and records them in an annotation on the
+/// pod.
 pub(crate) fn patch(ranges: &[LimitRange], pod: &Value) -> Patch {
     let mut patch = Patch::new();
     let mut notes = Vec::new();
@@ -48,11 +49,11 @@ fn merge(to: &mut ResourceList, from: &ResourceList) {
 }
 
 fn missing(container: &Value, kind: &str, defaults: &ResourceList) -> ResourceList {
-    let present = list(container, &format!("/resources/{kind}"));
+    let present = list(container.pointer(&format!("/resources/{kind}")));
     defaults.iter().filter(|(name, _)| !present.contains_key(*name)).map(|(n, a)| (n.clone(), *a)).collect()
 }
 
-/// The container's resources with all that is missing; `None` where nothing is.
+/// Returns the container's resources with the defaults added, or `None` if nothing is missing.
 fn filled(container: &Value, requests: &ResourceList, limits: &ResourceList) -> Option<Value> {
     let mut resources = container.get("resources").and_then(Value::as_object).cloned().unwrap_or_default();
     let mut changed = false;
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_fill_what_is_missing_and_say_so() {
+    fn defaults_are_applied_and_annotated() {
         let limits = json!([{ "type": "Container", "default": { "cpu": "1", "memory": "64Mi" }, "defaultRequest": { "cpu": "100m" } }]);
         let pod = json!({ "metadata": { "name": "p" }, "spec": {
             "containers": [{ "name": "a", "resources": { "limits": { "cpu": "2" } } }],
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_set_where_nothing_is_missing_or_defaulted() {
+    fn nothing_is_set_without_missing_values_or_defaults() {
         let full = json!({ "spec": { "containers": [{ "resources": { "limits": { "cpu": "1" }, "requests": { "cpu": "1" } } }] } });
         assert_eq!(ops(json!([{ "type": "Container", "default": { "cpu": "1" } }]), &full), Value::Null);
         assert_eq!(

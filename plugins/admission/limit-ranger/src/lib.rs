@@ -1,4 +1,4 @@
-//! LimitRanger: defaults and bounds of resources, as the namespace's LimitRanges say.
+//! LimitRanger: applies the resource defaults and bounds of a namespace's LimitRanges.
 
 mod bounds;
 mod defaults;

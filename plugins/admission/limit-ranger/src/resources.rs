@@ -1,10 +1,10 @@
-//! LimitRanges.
+//! Parses LimitRanges.
 
-use orlop_pod_resources::ResourceList;
+use orlop_sdk::apimachinery::resources::ResourceList;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// `v1.LimitRange`, as far as it matters here.
+/// The fields of `v1.LimitRange` that this plugin reads.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct LimitRange {
@@ -37,13 +37,11 @@ pub(crate) struct Item {
     pub(crate) max_limit_request_ratio: ResourceList,
 }
 
-/// Reads the context object; in the order of their names, so that the outcome is always the same.
+/// Parses the context object and sorts the LimitRanges by name, so that the result is deterministic.
 pub(crate) fn limit_ranges(context: &Value) -> Result<Vec<LimitRange>, String> {
     let mut ranges: Vec<LimitRange> = match context {
         Value::Null => Vec::new(),
-        list => {
-            serde_json::from_value(list.clone()).map_err(|e| format!("a LimitRange cannot be read: {e}"))?
-        }
+        list => serde_json::from_value(list.clone()).map_err(|e| format!("invalid LimitRange: {e}"))?,
     };
     ranges.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
     for item in ranges.iter_mut().flat_map(|r| &mut r.spec.limits) {
@@ -89,7 +87,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn items_are_filled_in_as_the_api_does() {
+    fn items_are_defaulted_like_in_the_api() {
         let context = json!([{ "metadata": { "name": "l" }, "spec": { "limits": [
             { "type": "Container", "max": { "cpu": "2" }, "min": { "memory": "1Mi" } },
             { "type": "Pod", "max": { "cpu": "2" } }

@@ -1,4 +1,4 @@
-//! NamespaceLifecycle: nothing is created in a namespace that is missing or ending.
+//! NamespaceLifecycle: rejects new objects in a namespace that is missing or terminating.
 
 mod lifecycle;
 

@@ -1,20 +1,20 @@
-//! The rule. Source: `k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle`.
+//! The admission rules. Source: `k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle`.
 
 use orlop_sdk::admission::{Operation, Request, Response};
 use orlop_sdk::apimachinery::{Cause, Gvr, Status};
 use serde_json::Value;
 
-/// These are never deleted. `kube-node-lease` is not among them upstream either.
-const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
+/// The namespaces that cannot be deleted. As upstream, `kube-node-lease` is not one of them.
+const UNDELETABLE: [&str; 3] = ["default", "kube-system", "kube-public"];
 
 const NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
-/// Decides about one request.
+/// Admits or denies one request.
 pub(crate) fn admit(request: &Request) -> Response {
     let about_namespace = request.group.is_empty() && request.resource == "namespaces";
     if request.operation == Operation::Delete {
         let immortal =
-            about_namespace && request.subresource.is_empty() && IMMORTAL.contains(&request.name.as_str());
+            about_namespace && request.subresource.is_empty() && UNDELETABLE.contains(&request.name.as_str());
         return if immortal {
             Response::deny(request.forbidden("this namespace may not be deleted"))
         } else {
@@ -35,7 +35,7 @@ pub(crate) fn admit(request: &Request) -> Response {
     Response::allow()
 }
 
-/// Questions about access may be asked about namespaces that do not exist.
+/// Access reviews are allowed for namespaces that do not exist.
 fn is_access_review(request: &Request) -> bool {
     request.group == "authorization.k8s.io" && request.resource == "localsubjectaccessreviews"
 }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ending_namespace_takes_nothing_new_but_lets_what_is_there_change() {
+    fn a_terminating_namespace_allows_updates_but_not_creates() {
         let ending: Value = serde_json::from_str(include_str!("../testdata/terminating.json")).unwrap();
         let response = admit(&create(&ending));
         assert_eq!(
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_live_namespace_takes_everything() {
+    fn an_active_namespace_allows_everything() {
         assert!(admit(&create(&json!({ "status": { "phase": "Active" } }))).denied().is_none());
         assert!(admit(&create(&json!({ "metadata": {} }))).denied().is_none());
     }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_systems_namespaces_are_immortal() {
+    fn system_namespaces_cannot_be_deleted() {
         for (name, immortal) in
             [("default", true), ("kube-system", true), ("kube-public", true), ("shop", false)]
         {

@@ -1,8 +1,9 @@
-//! NodeDeclaredFeatureValidator: pods change only in ways that their node can follow.
+//! NodeDeclaredFeatureValidator: rejects pod updates that need a feature which the pod's node lacks.
 //!
-//! Source of the behaviour and the words: `plugin/pkg/admission/nodedeclaredfeatures`.
+//! Source of the behavior and messages: `plugin/pkg/admission/nodedeclaredfeatures`.
 
 use orlop_sdk::admission::{AdmissionPlugin, Request, Response};
+use orlop_sdk::apimachinery::json::items;
 use serde_json::Value;
 
 /// The plugin; it has no configuration.
@@ -15,16 +16,12 @@ impl AdmissionPlugin for NodeDeclaredFeatureValidator {
     }
 
     fn validate(&self, request: &Request) -> Response {
-        refusal(&request.object["spec"], &request.old_object["spec"], request.context(0))
+        rejection(&request.object["spec"], &request.old_object["spec"], request.context(0))
             .map_or_else(Response::allow, |why| Response::deny(request.forbidden(&why)))
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn refusal(new: &Value, old: &Value, node: &Value) -> Option<String> {
+fn rejection(new: &Value, old: &Value, node: &Value) -> Option<String> {
     let name = new["nodeName"].as_str()?;
     let is_resized = |new: &Value, old: &Value| new["resources"] != old["resources"];
     let mut inits = items(&new["initContainers"]).zip(items(&old["initContainers"]));
@@ -66,11 +63,11 @@ mod tests {
         };
         let node = json!({"status": {"declaredFeatures": ["InPlacePodLevelResourcesVerticalScaling"]}});
         let old = spec(1, 1, 1);
-        assert_eq!(refusal(&spec(2, 1, 2), &old, &node), None);
-        assert_eq!(refusal(&spec(1, 1, 2), &old, &Value::Null), None);
-        assert_eq!(refusal(&spec(2, 1, 1), &old, &Value::Null).unwrap(), "node \"n\" not found");
+        assert_eq!(rejection(&spec(2, 1, 2), &old, &node), None);
+        assert_eq!(rejection(&spec(1, 1, 2), &old, &Value::Null), None);
+        assert_eq!(rejection(&spec(2, 1, 1), &old, &Value::Null).unwrap(), "node \"n\" not found");
         assert_eq!(
-            refusal(&spec(2, 2, 1), &old, &node).unwrap(),
+            rejection(&spec(2, 2, 1), &old, &node).unwrap(),
             "pod update requires features InPlacePodVerticalScalingInitContainers which are not available on node \"n\""
         );
     }

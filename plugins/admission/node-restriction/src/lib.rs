@@ -1,4 +1,4 @@
-//! NodeRestriction: a node writes nothing but what is its own.
+//! NodeRestriction: limits a node to writing its own objects.
 //!
 //! Source: `plugin/pkg/admission/noderestriction`.
 
@@ -7,7 +7,7 @@ mod pods;
 mod tokens;
 
 use orlop_sdk::admission::{AdmissionPlugin, Request, Response};
-use serde_json::Value;
+use orlop_sdk::apimachinery::json::pointer::text;
 
 /// The plugin; it has no configuration.
 #[derive(Debug)]
@@ -75,11 +75,6 @@ fn check(node: &str, request: &Request) -> Result<(), String> {
     }
 }
 
-/// The text at a JSON pointer, empty where there is none.
-fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
 orlop_sdk::export_admission!(NodeRestriction);
 
 #[cfg(test)]
@@ -87,10 +82,11 @@ mod tests {
     use super::*;
     use orlop_sdk::admission::Operation;
     use orlop_sdk::apimachinery::Gvr;
+    use serde_json::Value;
     use serde_json::json;
 
     #[test]
-    fn of_devices_and_claims_a_node_writes_its_part() {
+    fn a_node_writes_only_its_own_slices_and_pvc_status() {
         let may = |resource, old: &Value, new: &Value| {
             let mut request =
                 Request::new(Operation::Update, &Gvr::new("", "v1", resource), "", "", new.clone());
@@ -106,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_known_by_its_user() {
+    fn a_node_is_identified_by_its_username() {
         let lease = |name: &str, user: &str| {
             let gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
             let object = json!({"metadata": {"name": name}});

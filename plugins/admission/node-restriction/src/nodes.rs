@@ -1,11 +1,11 @@
-//! What a node may say of itself: not what lets it draw pods to itself.
+//! Restricts a node's updates to its own Node object, so that it cannot attract pods.
 
-use crate::text;
 use orlop_sdk::admission::{Operation, Request};
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Of Kubernetes' labels, those that describe the machine.
+/// The Kubernetes labels that a node may set, because they describe the host.
 const LABELS: [&str; 11] = [
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
@@ -20,7 +20,7 @@ const LABELS: [&str; 11] = [
     "topology.kubernetes.io/zone",
 ];
 
-/// Whether a domain is `of` or lies below it.
+/// Whether a domain is `of` or one of its subdomains.
 fn is_of(domain: &str, of: &str) -> bool {
     domain.strip_suffix(of).is_some_and(|above| above.is_empty() || above.ends_with('.'))
 }
@@ -34,7 +34,7 @@ fn is_forbidden(label: &str) -> bool {
     is_of(domain, "node-restriction.kubernetes.io") || (is_kubernetes && !is_own)
 }
 
-/// Labels that differ and may not, in order.
+/// Returns the changed labels that a node may not change, sorted.
 fn forbidden_labels(new: &Value, old: &Value) -> Vec<String> {
     let labels = |node: &Value| {
         let all = node.pointer("/metadata/labels").and_then(Value::as_object).into_iter().flatten();
@@ -52,10 +52,10 @@ pub(crate) fn check(node: &str, request: &Request) -> Result<(), String> {
         return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
     if request.operation == Operation::Delete {
-        // It would register again without the taints and labels that an administrator gave it.
+        // The node could register again without the taints and labels that an administrator set.
         return Err(format!("node {node:?} is not allowed to delete its Node"));
     }
-    // A list that is missing is as good as an empty one.
+    // A missing list is equivalent to an empty one.
     let differs = |pointer: &str| {
         let of = |node: &Value| node.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default();
         of(new) != of(old)
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_describes_its_machine_only() {
+    fn a_node_sets_only_labels_that_describe_its_host() {
         let plain =
             json!({"kubernetes.io/os": "linux", "example.com/rack": "7", "x.node.kubernetes.io/y": "z"});
         let taint = json!([{"key": "k", "effect": "NoSchedule"}]);

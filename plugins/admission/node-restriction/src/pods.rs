@@ -1,6 +1,6 @@
-//! Pods that a node makes: the mirrors of its static pods, which get nothing from the API.
+//! Restricts the pods that a node creates to mirror pods, which may not reference API objects.
 
-use crate::text;
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::Value;
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
@@ -57,7 +57,7 @@ fn owner(node: &str, pod: &Value, own: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// `own` is the Node, null where there is none.
+/// Checks a pod that a node creates. `own` is the Node, or null if it does not exist.
 pub(crate) fn check(node: &str, pod: &Value, own: &Value) -> Result<(), String> {
     let annotations = pod.pointer("/metadata/annotations");
     if annotations.and_then(|all| all.get(MIRROR)).is_none() {

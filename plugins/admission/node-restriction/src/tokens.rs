@@ -1,10 +1,10 @@
-//! Tokens of service accounts that a node asks for: those of its pods.
+//! Restricts a node's service account token requests to its own pods.
 
-use crate::text;
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Audiences that the volumes of a pod ask for; empty text is the API's own.
+/// Returns the audiences that a pod's volumes request. The empty string is the API server's audience.
 fn audiences(pod: &Value) -> BTreeSet<&str> {
     let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
     let sources = volumes.filter_map(|volume| volume.pointer("/projected/sources")?.as_array()).flatten();
@@ -12,7 +12,7 @@ fn audiences(pod: &Value) -> BTreeSet<&str> {
     tokens.map(|token| text(token, "/audience")).collect()
 }
 
-/// `pod` is the one that the token is bound to, null where there is none.
+/// Checks a token request. `pod` is the pod that the token is bound to, or null if it does not exist.
 pub(crate) fn check(node: &str, request: &Value, pod: &Value) -> Result<(), String> {
     let reference = request.pointer("/spec/boundObjectRef").unwrap_or(&Value::Null);
     let is_pod = text(reference, "/apiVersion") == "v1" && text(reference, "/kind") == "Pod";
@@ -50,7 +50,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_token_is_for_a_pod_of_the_node() {
+    fn tokens_must_be_bound_to_a_pod_on_the_node() {
         let source = json!({"serviceAccountToken": {"audience": "vault", "path": "token"}});
         let pod = json!({"metadata": {"uid": "1"}, "spec": {"nodeName": "a", "volumes": [{"projected": {"sources": [source]}}]}});
         let request = |uid: &str, audiences: Value| {

@@ -1,4 +1,4 @@
-//! The rule. Source: `plugin/pkg/admission/storage/persistentvolume/resize`.
+//! Checks PVC expansion. Source: `plugin/pkg/admission/storage/persistentvolume/resize`.
 
 use orlop_sdk::apimachinery::quantity::Quantity;
 use serde_json::Value;
@@ -7,7 +7,7 @@ fn size(claim: &Value) -> Option<Quantity> {
     Quantity::parse(claim.pointer("/spec/resources/requests/storage")?.as_str()?).ok()
 }
 
-/// The class that a claim names; empty for none.
+/// Returns the StorageClass of a PVC, or an empty string.
 fn class(claim: &Value) -> &str {
     let annotations = claim.pointer("/metadata/annotations");
     let old_way = annotations.and_then(|all| all.get("volume.beta.kubernetes.io/storage-class"));
@@ -15,10 +15,10 @@ fn class(claim: &Value) -> &str {
     class.and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Whether a claim may become what it is to be.
+/// Checks an update of a PVC.
 ///
 /// # Errors
-/// Why it may not grow.
+/// The reason that the PVC may not be expanded.
 pub(crate) fn check(new: &Value, old: &Value, classes: &Value) -> Result<(), &'static str> {
     let grows = match (size(new), size(old)) {
         (Some(new), Some(old)) => new.nanos() > old.nanos(),
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_grows_where_its_class_lets_it() {
+    fn a_pvc_expands_only_if_its_class_allows_it() {
         let classes = json!([{"metadata": {"name": "fast"}, "allowVolumeExpansion": true}, {"metadata": {"name": "slow"}}]);
         let fixed = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
         for (new, old, expected) in [

@@ -1,4 +1,4 @@
-//! PersistentVolumeClaimResize: lets claims grow where their class allows it.
+//! PersistentVolumeClaimResize: allows expanding a PVC only if its StorageClass supports it.
 
 mod growth;
 

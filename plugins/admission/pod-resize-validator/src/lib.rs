@@ -1,7 +1,7 @@
-//! PodResizeValidator: pods grow no further than their node.
+//! PodResizeValidator: rejects a resize that exceeds the allocatable resources of the pod's node.
 
-use orlop_pod_resources::{ResourceList, add, list, of_pod};
 use orlop_sdk::admission::{AdmissionPlugin, Request, Response};
+use orlop_sdk::apimachinery::resources::{ResourceList, list, pod_requests};
 use orlop_sdk::apimachinery::status::Cause;
 use serde_json::Value;
 
@@ -9,10 +9,10 @@ use serde_json::Value;
 #[derive(Debug)]
 pub struct PodResizeValidator;
 
-/// Why a pod does not get what it asks for.
+/// The reason for rejecting a resize.
 #[derive(Debug, PartialEq, Eq)]
-struct Refusal {
-    /// The cause by upstream's name; empty for none.
+struct Rejection {
+    /// Upstream's name for the cause, or empty for none.
     cause: &'static str,
     why: String,
 }
@@ -23,52 +23,51 @@ impl AdmissionPlugin for PodResizeValidator {
     }
 
     fn validate(&self, request: &Request) -> Response {
-        let Err(refusal) = check(&request.object, &request.old_object, request.context(0)) else {
+        let Err(rejection) = check(&request.object, &request.old_object, request.context(0)) else {
             return Response::allow();
         };
-        let mut status = request.forbidden(&refusal.why);
-        if !refusal.cause.is_empty() {
-            let cause = Cause { reason: refusal.cause.to_owned(), ..Cause::default() };
+        let mut status = request.forbidden(&rejection.why);
+        if !rejection.cause.is_empty() {
+            let cause = Cause { reason: rejection.cause.to_owned(), ..Cause::default() };
             status.details.get_or_insert_default().causes.push(cause);
         }
         Response::deny(status)
     }
 }
 
-/// What the pod and each of its containers request.
+/// Returns the pod-level requests and those of each container.
 fn requests(pod: &Value) -> Vec<ResourceList> {
     let containers = |kind: &str| pod.pointer("/spec").and_then(|s| s.get(kind)).and_then(Value::as_array);
     let all = containers("initContainers").into_iter().chain(containers("containers")).flatten();
-    let own = list(pod, "/spec/resources/requests");
-    [own].into_iter().chain(all.map(|container| list(container, "/resources/requests"))).collect()
+    let own = list(pod.pointer("/spec/resources/requests"));
+    [own].into_iter().chain(all.map(|container| list(container.pointer("/resources/requests")))).collect()
 }
 
-fn check(pod: &Value, old: &Value, node: &Value) -> Result<(), Refusal> {
+fn check(pod: &Value, old: &Value, node: &Value) -> Result<(), Rejection> {
     let name = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default();
     if name.is_empty() || pod == old {
         return Ok(());
     }
     if node.is_null() {
-        return Err(Refusal { cause: "", why: format!("node {name:?} not found") });
+        return Err(Rejection { cause: "", why: format!("node {name:?} not found") });
     }
     let system = node.pointer("/metadata/labels/kubernetes.io~1os").and_then(Value::as_str);
     if let Some(system) = system.filter(|system| *system != "linux") {
         let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
-        return Err(Refusal { cause: "UnsupportedPlatform", why });
+        return Err(Rejection { cause: "UnsupportedPlatform", why });
     }
     if requests(pod) == requests(old) {
         return Ok(());
     }
-    let mut wanted = of_pod(pod, "requests");
-    add(&mut wanted, &list(pod, "/spec/overhead"));
-    let there = list(node, "/status/allocatable");
+    let wanted = pod_requests(&pod["spec"]);
+    let node_allocatable = list(node.pointer("/status/allocatable"));
     let mut lacking = Vec::new();
     for (resource, amount) in [("cpu", "milli"), ("memory", "whole")] {
         let count = |of: &ResourceList| {
             let of = of.get(resource);
             of.map_or(0, |q| if amount == "milli" { q.milli_value() } else { q.value() })
         };
-        let (requested, allocatable) = (count(&wanted), count(&there));
+        let (requested, allocatable) = (count(&wanted), count(&node_allocatable));
         if requested > allocatable {
             lacking.push(format!("{resource}, requested: {requested}, allocatable: {allocatable}"));
         }
@@ -77,7 +76,7 @@ fn check(pod: &Value, old: &Value, node: &Value) -> Result<(), Refusal> {
         return Ok(());
     }
     let why = format!("node didn't have enough allocatable resources: {}", lacking.join("; "));
-    Err(Refusal { cause: "NodeCapacity", why })
+    Err(Rejection { cause: "NodeCapacity", why })
 }
 
 orlop_sdk::export_admission!(PodResizeValidator);
@@ -98,20 +97,20 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_grows_up_to_its_node() {
+    fn a_pod_can_grow_up_to_the_nodes_allocatable() {
         let old = pod("1", "1Mi");
         assert_eq!(check(&pod("1900m", "1Gi"), &old, &node("linux")), Ok(()));
-        let refusal = check(&pod("2", "2Gi"), &old, &node("linux")).unwrap_err();
-        assert_eq!(refusal.cause, "NodeCapacity");
+        let rejection = check(&pod("2", "2Gi"), &old, &node("linux")).unwrap_err();
+        assert_eq!(rejection.cause, "NodeCapacity");
         assert_eq!(
-            refusal.why,
+            rejection.why,
             "node didn't have enough allocatable resources: cpu, requested: 2100, allocatable: 2000; \
              memory, requested: 2147483648, allocatable: 1073741824"
         );
     }
 
     #[test]
-    fn what_was_too_large_already_may_change_otherwise() {
+    fn an_oversized_pod_allows_other_changes() {
         let old = pod("9", "1Mi");
         let mut new = old.clone();
         new["spec"]["containers"][0]["resources"]["limits"] = json!({"cpu": "10"});
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_must_be_there_and_run_linux() {
+    fn the_node_must_exist_and_run_linux() {
         let (old, new) = (pod("1", "1Mi"), pod("1", "2Mi"));
         assert_eq!(check(&new, &old, &node("windows")).unwrap_err().cause, "UnsupportedPlatform");
         assert_eq!(check(&new, &old, &Value::Null).unwrap_err().why, "node \"n\" not found");

@@ -1,4 +1,4 @@
-//! What the levels forbid, by the version in which it was forbidden.
+//! The checks of each level, with the version that introduced them.
 //!
 //! Source: `policy/`.
 
@@ -10,12 +10,12 @@ use crate::policy::{Level, Standard, Version};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// What is wrong with a pod.
+/// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
-    /// What kind of thing.
+    /// The kind of violation.
     reason: String,
-    /// Where, and which.
+    /// The offending containers and values.
     detail: String,
 }
 
@@ -46,16 +46,16 @@ impl<'a> Pod<'a> {
         lists.flatten().map(Container)
     }
 
-    /// Names of the containers of which this holds.
+    /// Returns the names of the containers that satisfy the predicate.
     fn named(self, holds: impl Fn(Container<'a>) -> bool) -> Vec<&'a str> {
         self.containers().filter(|container| holds(*container)).map(Container::name).collect()
     }
 
-    fn is_of_windows(self) -> bool {
+    fn is_windows(self) -> bool {
         self.spec("/os/name").and_then(Value::as_str) == Some("windows")
     }
 
-    /// Whether root of the pod is nobody on the host.
+    /// Whether the pod has its own user namespace, so that its root user is unprivileged on the host.
     fn has_own_users(self) -> bool {
         self.spec("/hostUsers").and_then(Value::as_bool) == Some(false)
     }
@@ -97,7 +97,7 @@ fn containers(names: &[&str]) -> String {
     format!("{} {}", plural(names.len(), "container", "containers"), quoted(names))
 }
 
-/// `pod and containers "a", "b"`: who set something.
+/// Lists where a field is set, such as `pod and containers "a", "b"`.
 fn setters(pod: bool, names: &[&str]) -> Option<String> {
     let pod = pod.then(|| "pod".to_owned());
     let names = (!names.is_empty()).then(|| containers(names));
@@ -107,8 +107,8 @@ fn setters(pod: bool, names: &[&str]) -> Option<String> {
 
 type Check = fn(Pod<'_>, Version) -> Option<Violation>;
 
-/// Minor versions of Kubernetes since which a check is made, and since which the level `restricted` has a stricter one
-/// instead. In the order in which upstream tells of them.
+/// The baseline checks, in upstream's reporting order. Each has the minor Kubernetes version that introduced it, and
+/// the version from which `restricted` replaces it with a stricter check.
 const BASELINE: [(u32, Option<u32>, Check); 12] = [
     (0, None, profiles::app_armor),
     (0, Some(22), baseline::capabilities),
@@ -124,7 +124,7 @@ const BASELINE: [(u32, Option<u32>, Check); 12] = [
     (0, None, baseline::windows_host_process),
 ];
 
-/// The same of what `restricted` forbids beyond that.
+/// The additional checks of `restricted`, each with the minor version that introduced it.
 const RESTRICTED: [(u32, Check); 7] = [
     (8, restricted::privilege_escalation),
     (22, restricted::capabilities),
@@ -135,7 +135,7 @@ const RESTRICTED: [(u32, Check); 7] = [
     (19, profiles::seccomp_restricted),
 ];
 
-/// What is wrong with a pod, or with a template of pods.
+/// Returns the violations of a pod or pod template.
 pub(crate) fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
     let Standard { level, version } = standard;
     if level == Level::Privileged {
@@ -168,7 +168,7 @@ pub(crate) fn reasons(found: &[Violation]) -> String {
     all.join(", ")
 }
 
-/// Texts without doubles, in order.
+/// Sorts and deduplicates strings.
 fn set<'a>(texts: impl IntoIterator<Item = &'a str>) -> BTreeSet<&'a str> {
     texts.into_iter().collect()
 }

@@ -1,11 +1,11 @@
-//! The configuration: what counts where a namespace says nothing, and who is exempt.
+//! The configuration: defaults for namespaces without labels, and exemptions.
 
 use crate::policy::{Level, Policy, Standard, Version};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// As upstream's `PodSecurityConfiguration`.
+/// Equivalent to upstream's `PodSecurityConfiguration`.
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) defaults: Policy,
@@ -63,7 +63,7 @@ fn standard(mode: &str, level: &str, version: &str) -> Result<Standard, String> 
 
 impl Config {
     /// # Errors
-    /// What is wrong with it.
+    /// A message for the user if the configuration is invalid.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let Raw { defaults, exemptions } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
         Ok(Self {

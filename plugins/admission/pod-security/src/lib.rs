@@ -1,4 +1,4 @@
-//! PodSecurity: holds pods to the Pod Security Standard of their namespace.
+//! PodSecurity: enforces the Pod Security Standard of each namespace.
 //!
 //! Source: `staging/src/k8s.io/pod-security-admission`.
 

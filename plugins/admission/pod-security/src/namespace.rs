@@ -1,4 +1,4 @@
-//! Namespaces: their labels, and the pods that run when what is enforced gets stricter.
+//! Validates namespace labels, and checks existing pods when the enforced level becomes stricter.
 //!
 //! Source: `admission/admission.go`.
 
@@ -10,17 +10,17 @@ use orlop_sdk::apimachinery::Status;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As many pods come with a request; `most` of the manifest.
+/// The maximum number of pods passed with a request. This equals `most` in the manifest.
 const MAX_PODS: usize = 3000;
 
-/// Warnings of one answer.
+/// The maximum number of warnings in one response.
 const MAX_WARNINGS: usize = 16;
 
 fn labels(namespace: &Value) -> &Value {
     namespace.pointer("/metadata/labels").unwrap_or(&Value::Null)
 }
 
-/// Refuses labels that say nothing, and warns of pods that a stricter level would refuse.
+/// Rejects invalid labels, and warns about existing pods that a stricter level would reject.
 pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     let (new, faults) = Policy::of(labels(&request.object), config.defaults);
     let invalid = |faults| Response::deny(Status::invalid("", "Namespace", &request.name, faults));
@@ -58,7 +58,7 @@ fn ignored(config: &Config, request: &Request, policy: Policy) -> Option<String>
     Some(format!("namespace {name:?} is exempt from Pod Security, and the policy ({modes}) will be ignored"))
 }
 
-/// Names the pods that violate a level, together where they do in the same way.
+/// Lists the pods that violate a level, grouping pods with the same violations.
 fn violations(config: &Config, namespace: &str, enforce: Standard, pods: &[Value]) -> Vec<String> {
     let mut by_reason: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| !config.exempts_runtime(pod.get("spec").unwrap_or(&Value::Null))) {
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_run_are_named_when_the_level_rises() {
+    fn existing_pods_are_reported_when_the_level_rises() {
         let pod = |name: &str, key: &str| json!({"metadata": {"name": name}, "spec": {key: true, "containers": [{"name": "c"}]}});
         let pods =
             json!([pod("b", "hostPID"), pod("a", "hostPID"), pod("d", "hostNetwork"), pod("c", "none")]);

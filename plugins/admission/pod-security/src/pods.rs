@@ -1,4 +1,4 @@
-//! Pods, and the templates of workloads.
+//! Checks pods and the pod templates of workloads.
 //!
 //! Source: `admission/admission.go`.
 
@@ -8,7 +8,7 @@ use crate::policy::{Level, PREFIX, Policy, Standard};
 use orlop_sdk::admission::{Operation, Request, Response};
 use serde_json::Value;
 
-/// The annotations by which old versions set profiles of seccomp.
+/// The legacy annotations for seccomp profiles.
 const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
@@ -25,7 +25,7 @@ fn allow_with(key: &str, value: &str) -> Response {
     response
 }
 
-/// The policy of the request's namespace, and what is wrong with its labels.
+/// Returns the policy of the request's namespace, and any error in its labels.
 fn policy(config: &Config, request: &Request) -> (Policy, Option<String>) {
     let labels = request.context(0).pointer("/metadata/labels").unwrap_or(&Value::Null);
     let (policy, errors) = Policy::of(labels, config.defaults);
@@ -39,7 +39,7 @@ fn policy(config: &Config, request: &Request) -> (Policy, Option<String>) {
     (policy, errors)
 }
 
-/// Refuses a pod that violates what is enforced; warns of and audits the other modes.
+/// Rejects a pod that violates the enforced level, and applies the `warn` and `audit` modes.
 pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     if config.exempts_namespace(&request.namespace) {
         return allow_with("exempt", "namespace");
@@ -66,7 +66,7 @@ pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     report(response, policy, error, pod)
 }
 
-/// Warns of and audits a workload's pod template. `enforce` applies to the pods themselves.
+/// Applies the `warn` and `audit` modes to a workload's pod template. `enforce` applies only to pods.
 pub(crate) fn validate_template(config: &Config, request: &Request) -> Response {
     if config.exempts_namespace(&request.namespace) {
         return allow_with("exempt", "namespace");
@@ -80,7 +80,7 @@ pub(crate) fn validate_template(config: &Config, request: &Request) -> Response 
         "cronjobs" => "/spec/jobTemplate/spec/template",
         _ => "/spec/template",
     };
-    // That of a ReplicationController may be missing.
+    // The template of a ReplicationController may be missing.
     let Some(template) = request.object.pointer(path).filter(|template| template.is_object()) else {
         return Response::allow();
     };
@@ -90,7 +90,7 @@ pub(crate) fn validate_template(config: &Config, request: &Request) -> Response 
     report(Response::allow(), policy, error, template)
 }
 
-/// Adds what the modes `audit` and `warn` find. A refusal gets no warning.
+/// Adds the findings of the `audit` and `warn` modes. A rejection gets no warning.
 fn report(mut response: Response, policy: Policy, error: Option<String>, pod: &Value) -> Response {
     if let Some(error) = error {
         annotate(&mut response, "error", &format!("Failed to parse policy: {error}"));
@@ -117,7 +117,7 @@ fn would_violate(standard: Standard, pod: &Value) -> Option<String> {
     Some(format!("would violate PodSecurity \"{standard}\": {details}"))
 }
 
-/// Whether an update changes what checks look at. All else of a pod's security is fixed when it is made.
+/// Whether an update changes a field that the checks read. A pod's other security settings are immutable.
 fn is_significant(new: &Value, old: &Value) -> bool {
     let annotation = |pod: &Value, key: &str| {
         pod.pointer("/metadata/annotations").and_then(|all| all.get(key)).cloned().unwrap_or_default()
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_enforced_is_refused() {
+    fn enforce_mode_rejects_violations() {
         let enforce = json!({"pod-security.kubernetes.io/enforce": "baseline"});
         let refused = validate(&config("{}"), &request("pods", pod(), enforce.clone()));
         assert_eq!(
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn workloads_are_warned_of() {
+    fn workloads_get_warnings() {
         let labels = json!({"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "baseline"});
         let deployment = json!({"metadata": {"name": "web"}, "spec": {"template": pod()}});
         let response = validate_template(&config("{}"), &request("deployments", deployment, labels.clone()));

@@ -1,4 +1,4 @@
-//! Levels, versions, and what the labels of a namespace say of them.
+//! Parses levels and versions from the labels of a namespace.
 //!
 //! Source: `api/helpers.go`.
 
@@ -9,7 +9,7 @@ use std::fmt;
 
 pub(crate) const PREFIX: &str = "pod-security.kubernetes.io/";
 
-/// How much a pod may. Each allows less than the one before.
+/// A Pod Security level. Each is stricter than the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     Privileged,
@@ -19,7 +19,7 @@ pub(crate) enum Level {
 
 impl Level {
     /// # Errors
-    /// What is wrong with the text.
+    /// Upstream's message for an invalid level.
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         match text {
             "privileged" => Ok(Self::Privileged),
@@ -30,7 +30,7 @@ impl Level {
     }
 }
 
-/// The minor version of Kubernetes whose checks count; `None` for the latest.
+/// The minor Kubernetes version whose checks apply, or `None` for the latest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version(pub(crate) Option<u32>);
 
@@ -38,7 +38,7 @@ impl Version {
     pub(crate) const LATEST: Self = Self(None);
 
     /// # Errors
-    /// What is wrong with the text.
+    /// Upstream's message for an invalid version.
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         if text == "latest" {
             return Ok(Self::LATEST);
@@ -51,7 +51,7 @@ impl Version {
             .ok_or("must be \"latest\" or \"v1.x\"")
     }
 
-    /// Whether the checks of `v1.<minor>` count.
+    /// Whether the checks introduced in `v1.<minor>` apply.
     pub(crate) fn has(self, minor: u32) -> bool {
         self.0.is_none_or(|own| own >= minor)
     }
@@ -82,12 +82,12 @@ impl fmt::Display for Standard {
     }
 }
 
-/// Whether a namespace has this label of Pod Security.
+/// Whether a namespace has this Pod Security label.
 pub(crate) fn has_label(labels: &Value, key: &str) -> bool {
     labels.get(format!("{PREFIX}{key}")).is_some()
 }
 
-/// What a namespace asks of its pods.
+/// The standard for each mode in a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     pub(crate) enforce: Standard,
@@ -96,8 +96,8 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// What the labels of a namespace say, and `defaults` where they say nothing. Where a label cannot be read the strictest
-    /// is enforced, and nobody is warned.
+    /// Reads the policy from a namespace's labels, using `defaults` for missing labels. An invalid label selects the
+    /// strictest level for `enforce`, and produces no warnings in the other modes.
     pub(crate) fn of(labels: &Value, defaults: Self) -> (Self, Vec<Cause>) {
         let mut faults = Vec::new();
         let mut read = |mode: &str, mut standard: Standard, otherwise: Level| {
@@ -123,7 +123,7 @@ impl Policy {
         let enforce = read("enforce", defaults.enforce, Level::Restricted);
         let audit = read("audit", defaults.audit, Level::Privileged);
         let mut warn = read("warn", defaults.warn, Level::Privileged);
-        // A namespace that only sets `enforce` warns of workloads whose pods it will refuse.
+        // A namespace that only sets `enforce` warns of workloads whose pods it will reject.
         if has_label(labels, "enforce") && !has_label(labels, "warn") && enforce.level > warn.level {
             warn.level = enforce.level;
             if !has_label(labels, "warn-version") {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_say_what_counts() {
+    fn labels_determine_the_policy() {
         let labels = json!({
             "pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/enforce-version": "v1.30",
             "pod-security.kubernetes.io/warn": "restricted"});

@@ -1,28 +1,24 @@
-//! The rules. Source: `plugin/pkg/admission/priority`.
+//! Resolves pod priorities and validates PriorityClasses. Source: `plugin/pkg/admission/priority`.
 
 use orlop_sdk::admission::{Operation, Patch};
+use orlop_sdk::apimachinery::json::pointer::text;
 use serde_json::{Value, json};
 
 const PREEMPT: &str = "PreemptLowerPriority";
-
-fn text<'v>(object: &'v Value, pointer: &str) -> &'v str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
 
 fn value(class: &Value) -> i64 {
     class.pointer("/value").and_then(Value::as_i64).unwrap_or_default()
 }
 
-/// The class for pods that name none: of several the one with the lowest value, since they came
-/// about while nobody could tell.
+/// Returns the class for pods that name none. A race can create several defaults, in which case the lowest value wins.
 fn default_class(classes: &Value) -> Option<&Value> {
     let all = classes.as_array().into_iter().flatten();
     all.filter(|c| c.pointer("/globalDefault") == Some(&Value::Bool(true))).min_by_key(|c| value(c))
 }
 
-/// What a new pod gets. The error is what stands after `is forbidden: `.
+/// Returns the patch for a new pod. The error follows `is forbidden: ` in the response.
 ///
-/// `named` is the class that the pod names, `classes` all there are.
+/// `named` is the class that the pod names, and `classes` lists all classes.
 pub(crate) fn resolve(pod: &Value, named: &Value, classes: &Value) -> Result<Patch, String> {
     let mut patch = Patch::new();
     let name = text(pod, "/spec/priorityClassName");
@@ -60,7 +56,7 @@ pub(crate) fn resolve(pod: &Value, named: &Value, classes: &Value) -> Result<Pat
     Ok(patch)
 }
 
-/// Gives an updated pod back what its author left out.
+/// Restores the resolved fields that an update omits.
 pub(crate) fn keep(pod: &Value, old: &Value) -> Patch {
     let mut patch = Patch::new();
     for key in ["priority", "preemptionPolicy"] {
@@ -73,7 +69,7 @@ pub(crate) fn keep(pod: &Value, old: &Value) -> Patch {
     patch
 }
 
-/// Refuses a second default.
+/// Rejects a second default class.
 pub(crate) fn only_default(
     class: &Value,
     name: &str,
@@ -102,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn every_case_of_the_table() {
+    fn golden_cases() {
         let cases: Value = serde_json::from_str(include_str!("../testdata/cases.json")).unwrap();
         for case in cases.as_array().unwrap() {
             let found = match resolve(&case["pod"], &case["class"], &case["classes"]) {
@@ -114,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_keeps_what_was_resolved() {
+    fn an_update_keeps_the_resolved_fields() {
         let old = json!({ "spec": { "priority": 5, "preemptionPolicy": "Never" } });
         let patch = keep(&json!({ "spec": { "priority": null } }), &old);
         let patch: Value = serde_json::from_slice(&patch.into_bytes()).unwrap();
@@ -129,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_default() {
+    fn a_second_default_is_rejected() {
         let classes = json!([class("a", 1, true), class("b", 2, false)]);
         let refused = only_default(&class("c", 3, true), "c", Operation::Create, &classes).unwrap_err();
         assert_eq!(refused, "PriorityClass a is already marked as default. Only one default can exist");
@@ -140,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_defaults_the_lower_one_counts() {
+    fn the_lower_of_two_defaults_wins() {
         let classes = json!([class("high", 9, true), class("low", 1, true)]);
         assert_eq!(default_class(&classes).map(|c| text(c, "/metadata/name")), Some("low"));
     }

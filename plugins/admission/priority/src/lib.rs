@@ -1,4 +1,4 @@
-//! Priority: gives pods the priority of their PriorityClass.
+//! Priority: sets the priority of pods from their PriorityClass.
 
 mod classes;
 

@@ -1,21 +1,18 @@
-//! The rules. Source: `plugin/pkg/admission/runtimeclass`.
+//! Applies and validates a pod's RuntimeClass. Source: `plugin/pkg/admission/runtimeclass`.
 
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::json::key::text;
 use serde_json::Value;
 
 const OTHER_OVERHEAD: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
-/// What is there and says something.
+/// Returns the value at a pointer, unless it is null or an empty object.
 fn at<'v>(object: &'v Value, pointer: &str) -> Option<&'v Value> {
     object.pointer(pointer).filter(|v| match v {
         Value::Null => false,
         Value::Object(map) => !map.is_empty(),
         _ => true,
     })
-}
-
-fn text<'v>(object: &'v Value, key: &str) -> &'v str {
-    object.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn exists(pod: &Value, class: &Value) -> Result<(), String> {
@@ -27,7 +24,7 @@ fn exists(pod: &Value, class: &Value) -> Result<(), String> {
     }
 }
 
-/// What a new pod gets of its class. The error is what stands after `is forbidden: `.
+/// Returns the patch that applies a RuntimeClass to a new pod. The error follows `is forbidden: ` in the response.
 pub(crate) fn apply(pod: &Value, class: &Value) -> Result<Patch, String> {
     exists(pod, class)?;
     let mut patch = Patch::new();
@@ -69,7 +66,7 @@ pub(crate) fn apply(pod: &Value, class: &Value) -> Result<Patch, String> {
     Ok(patch)
 }
 
-/// Whether a pod has the overhead of its class, and none without one.
+/// Checks that a pod's overhead matches its class, and is unset if the class has none.
 pub(crate) fn check(pod: &Value, class: &Value) -> Result<(), String> {
     exists(pod, class)?;
     match (at(class, "/overhead/podFixed"), at(pod, "/spec/overhead")) {
@@ -82,7 +79,7 @@ pub(crate) fn check(pod: &Value, class: &Value) -> Result<(), String> {
     }
 }
 
-/// Leaves out what another of the tolerations covers.
+/// Drops each toleration that another one covers.
 fn merge(all: Vec<Value>) -> Vec<Value> {
     let mut merged: Vec<Value> = Vec::new();
     for (i, toleration) in all.iter().enumerate() {
@@ -132,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_that_is_not_there_is_refused() {
+    fn a_missing_class_is_rejected() {
         let named = json!({"runtimeClassName": "gvisor"});
         let refusal = "pod rejected: RuntimeClass \"gvisor\" not found";
         assert_eq!(applied(named.clone(), Value::Null), refusal);
@@ -142,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_overhead_is_the_classs() {
+    fn the_overhead_comes_from_the_class() {
         let class = json!({"handler": "x", "overhead": {"podFixed": {"memory": "64Mi"}}});
         let named = json!({"runtimeClassName": "a"});
         let expected = json!([{"op": "add", "path": "/spec/overhead", "value": {"memory": "64Mi"}}]);
@@ -155,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn where_it_can_run_is_said_by_both() {
+    fn scheduling_constraints_are_merged() {
         let scheduling =
             json!({"nodeSelector": {"vm": "yes"}, "tolerations": [{"key": "vm", "operator": "Exists"}]});
         let class = json!({"scheduling": scheduling});

@@ -1,4 +1,4 @@
-//! RuntimeClass: gives pods what their RuntimeClass asks for.
+//! RuntimeClass: applies the overhead and scheduling constraints of a pod's RuntimeClass.
 
 mod class;
 

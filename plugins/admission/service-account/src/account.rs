@@ -1,23 +1,13 @@
-//! Which account a pod runs as, and what the account brings along. Source:
-//! `plugin/pkg/admission/serviceaccount`.
+//! Sets and validates a pod's service account. Source: `plugin/pkg/admission/serviceaccount`.
 
 use crate::{references, token};
 use orlop_sdk::admission::{Patch, Request, Response};
+use orlop_sdk::apimachinery::json::pointer::{list, text};
 use serde_json::{Value, json};
 
 const DEFAULT: &str = "default";
 const EPHEMERAL: &str = "ephemeralcontainers";
 const MIRROR: &str = "kubernetes.io/config.mirror";
-
-/// Text at a JSON pointer; empty where there is none.
-pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Items at a JSON pointer; empty where there is no list.
-pub(crate) fn items<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
 
 fn is_mirror(pod: &Value) -> bool {
     pod.pointer("/metadata/annotations").is_some_and(|a| a.get(MIRROR).is_some())
@@ -31,7 +21,7 @@ fn named(pod: &Value) -> &str {
     }
 }
 
-/// Fills in what is missing, then refuses what [`check`] refuses.
+/// Applies the defaults, then runs [`check`].
 pub(crate) fn mutate(request: &Request) -> Response {
     let pod = &request.object;
     if is_mirror(pod) || request.subresource == EPHEMERAL {
@@ -57,9 +47,9 @@ pub(crate) fn mutate(request: &Request) -> Response {
     if should_mount(account, pod) {
         token::mount(&mut patch, pod);
     }
-    if items(pod, "/spec/imagePullSecrets").is_empty() {
+    if list(pod, "/spec/imagePullSecrets").is_empty() {
         let secrets: Vec<Value> =
-            items(account, "/imagePullSecrets").iter().map(|s| json!({ "name": text(s, "/name") })).collect();
+            list(account, "/imagePullSecrets").iter().map(|s| json!({ "name": text(s, "/name") })).collect();
         if !secrets.is_empty() {
             patch.set(pod, &["spec", "imagePullSecrets"], Value::Array(secrets));
         }
@@ -67,7 +57,7 @@ pub(crate) fn mutate(request: &Request) -> Response {
     Response::patch(patch)
 }
 
-/// Refuses pods that refer to what they may not use. The error is what stands after `is forbidden: `.
+/// Rejects pods that reference objects which they may not use. The error follows `is forbidden: ` in the response.
 pub(crate) fn check(request: &Request) -> Result<(), String> {
     let pod = &request.object;
     if is_mirror(pod) {
@@ -84,7 +74,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
     references::check(request.context(0), pod)
 }
 
-/// Mirror pods are the node's report of what it runs already: nobody may add rights to them.
+/// A mirror pod only reports what a node already runs, so it must not gain any permissions.
 fn check_mirror(pod: &Value) -> Result<(), String> {
     if !named(pod).is_empty() {
         return Err("a mirror pod may not reference service accounts".to_owned());
@@ -92,9 +82,9 @@ fn check_mirror(pod: &Value) -> Result<(), String> {
     if references::names_a_secret(pod) {
         return Err("a mirror pod may not reference secrets".to_owned());
     }
-    let projects_token = items(pod, "/spec/volumes")
+    let projects_token = list(pod, "/spec/volumes")
         .iter()
-        .flat_map(|v| items(v, "/projected/sources"))
+        .flat_map(|v| list(v, "/projected/sources"))
         .any(|s| s.get("serviceAccountToken").is_some());
     if projects_token {
         return Err("a mirror pod may not use ServiceAccountToken volume projections".to_owned());
@@ -112,7 +102,7 @@ fn exists(request: &Request, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The pod's word counts before the account's; without either it is mounted.
+/// Whether to mount the token. The pod's setting overrides the account's, and the default is true.
 fn should_mount(account: &Value, pod: &Value) -> bool {
     let said = |value: Option<&Value>| value.and_then(Value::as_bool);
     said(pod.pointer("/spec/automountServiceAccountToken"))
@@ -143,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn every_case_of_the_table() {
+    fn golden_cases() {
         let cases: Value = serde_json::from_str(include_str!("../testdata/cases.json")).unwrap();
         for case in cases.as_array().unwrap() {
             let request = request(case["pod"].clone(), case["account"].clone());
@@ -156,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_without_an_account_is_refused_by_the_second_phase() {
+    fn a_pod_without_an_account_is_rejected_in_validation() {
         let request = request(json!({ "metadata": { "name": "p" }, "spec": {} }), json!({}));
         assert_eq!(check(&request).unwrap_err(), "no service account specified for pod shop/p");
     }

@@ -1,6 +1,6 @@
-//! Accounts that name the secrets which their pods may use.
+//! Enforces the list of mountable Secrets of a service account.
 
-use crate::account::{items, text};
+use orlop_sdk::apimachinery::json::pointer::{list, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn mountable(account: &Value) -> Option<BTreeSet<&str>> {
     let enforce =
         account.pointer("/metadata/annotations").and_then(|a| a.get(ENFORCE)).and_then(Value::as_str);
     let is_enforced = enforce.is_some_and(|v| ["1", "t", "T", "TRUE", "true", "True"].contains(&v));
-    is_enforced.then(|| items(account, "/secrets").iter().map(|s| text(s, "/name")).collect())
+    is_enforced.then(|| list(account, "/secrets").iter().map(|s| text(s, "/name")).collect())
 }
 
 fn not_allowed(what: &str, secret: &str, account: &Value) -> String {
@@ -31,7 +31,7 @@ fn check_containers(
     for container in containers {
         let name = text(container, "/name");
         for env in
-            items(container, "/env").iter().filter(|env| env.pointer("/valueFrom/secretKeyRef").is_some())
+            list(container, "/env").iter().filter(|env| env.pointer("/valueFrom/secretKeyRef").is_some())
         {
             let secret = text(env, "/valueFrom/secretKeyRef/name");
             if !allowed.contains(secret) {
@@ -39,7 +39,7 @@ fn check_containers(
                 return Err(not_allowed(&what, secret, account));
             }
         }
-        for source in items(container, "/envFrom").iter().filter(|source| source.get("secretRef").is_some()) {
+        for source in list(container, "/envFrom").iter().filter(|source| source.get("secretRef").is_some()) {
             let secret = text(source, "/secretRef/name");
             if !allowed.contains(secret) {
                 return Err(not_allowed(&format!("{what} {name} with envFrom referencing"), secret, account));
@@ -49,26 +49,26 @@ fn check_containers(
     Ok(())
 }
 
-/// Checks the Secrets of a pod's ephemeral containers against its account's, if the account asks for it.
+/// Checks the Secrets of a pod's ephemeral containers, if the account enforces its mountable Secrets.
 pub(crate) fn check_ephemeral(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(allowed) = mountable(account) else { return Ok(()) };
-    check_containers(account, &allowed, "ephemeral container", items(pod, LISTS[2]))
+    check_containers(account, &allowed, "ephemeral container", list(pod, LISTS[2]))
 }
 
-/// Checks a new pod's Secrets against its account's, if the account asks for it.
+/// Checks the Secrets of a new pod, if the account enforces its mountable Secrets.
 pub(crate) fn check(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(allowed) = mountable(account) else { return Ok(()) };
     let name = text(account, "/metadata/name");
-    for volume in items(pod, "/spec/volumes") {
+    for volume in list(pod, "/spec/volumes") {
         let secret = text(volume, "/secret/secretName");
         if volume.get("secret").is_some() && !allowed.contains(secret) {
             return Err(not_allowed("volume with", secret, account));
         }
     }
-    check_containers(account, &allowed, "init container", items(pod, LISTS[0]))?;
-    check_containers(account, &allowed, "container", items(pod, LISTS[1]))?;
-    let pull: Vec<&str> = items(account, "/imagePullSecrets").iter().map(|s| text(s, "/name")).collect();
-    for (i, reference) in items(pod, "/spec/imagePullSecrets").iter().enumerate() {
+    check_containers(account, &allowed, "init container", list(pod, LISTS[0]))?;
+    check_containers(account, &allowed, "container", list(pod, LISTS[1]))?;
+    let pull: Vec<&str> = list(account, "/imagePullSecrets").iter().map(|s| text(s, "/name")).collect();
+    for (i, reference) in list(pod, "/spec/imagePullSecrets").iter().enumerate() {
         let secret = text(reference, "/name");
         if !pull.contains(&secret) {
             return Err(format!(
@@ -83,7 +83,7 @@ pub(crate) fn check(account: &Value, pod: &Value) -> Result<(), String> {
 pub(crate) fn names_a_secret(pod: &Value) -> bool {
     let volume = |v: &Value| {
         v.get("secret").is_some()
-            || items(v, "/projected/sources").iter().any(|s| s.get("secret").is_some())
+            || list(v, "/projected/sources").iter().any(|s| s.get("secret").is_some())
             || v.as_object().is_some_and(|o| {
                 o.values().any(|source| {
                     ["secretRef", "nodePublishSecretRef"].iter().any(|k| source.get(k).is_some())
@@ -91,12 +91,12 @@ pub(crate) fn names_a_secret(pod: &Value) -> bool {
             })
     };
     let container = |c: &Value| {
-        items(c, "/env").iter().any(|e| e.pointer("/valueFrom/secretKeyRef").is_some())
-            || items(c, "/envFrom").iter().any(|e| e.get("secretRef").is_some())
+        list(c, "/env").iter().any(|e| e.pointer("/valueFrom/secretKeyRef").is_some())
+            || list(c, "/envFrom").iter().any(|e| e.get("secretRef").is_some())
     };
-    !items(pod, "/spec/imagePullSecrets").is_empty()
-        || items(pod, "/spec/volumes").iter().any(volume)
-        || LISTS.iter().flat_map(|list| items(pod, list)).any(container)
+    !list(pod, "/spec/imagePullSecrets").is_empty()
+        || list(pod, "/spec/volumes").iter().any(volume)
+        || LISTS.iter().flat_map(|pointer| list(pod, pointer)).any(container)
 }
 
 #[cfg(test)]
@@ -105,7 +105,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_account_that_asks_for_it_limits_its_pods() {
+    fn an_enforcing_account_limits_its_pods() {
         let account = json!({
             "metadata": { "name": "strict", "annotations": { (ENFORCE): "true" } },
             "secrets": [{ "name": "a" }],

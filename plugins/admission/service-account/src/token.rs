@@ -1,31 +1,31 @@
 //! The projected volume with the token, the CA and the namespace, and its mounts.
 
-use crate::account::{items, text};
 use orlop_sdk::admission::Patch;
+use orlop_sdk::apimachinery::json::pointer::{list, text};
 use serde_json::{Value, json};
 
 /// Where containers find the token.
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PREFIX: &str = "kube-api-access-";
-/// An hour, and a little so that a token asked for an hour is told from this one.
+/// One hour plus seven seconds, which distinguishes this token from one requested for exactly an hour.
 const EXPIRATION_SECONDS: u32 = 60 * 60 + 7;
 
-/// Mounts the token into every container that has nothing at its place yet.
+/// Mounts the token in every container that has no other mount at that path.
 pub(crate) fn mount(patch: &mut Patch, pod: &Value) {
     let existing =
-        items(pod, "/spec/volumes").iter().map(|v| text(v, "/name")).find(|n| n.starts_with(PREFIX));
+        list(pod, "/spec/volumes").iter().map(|v| text(v, "/name")).find(|n| n.starts_with(PREFIX));
     let name = existing
         .map_or_else(|| orlop_sdk::apimachinery::names::generate_name(PREFIX, seed(pod)), ToOwned::to_owned);
     let mut needed = false;
-    for list in ["initContainers", "containers"] {
-        let containers = pod.pointer("/spec").and_then(|s| s.get(list)).and_then(Value::as_array);
+    for field in ["initContainers", "containers"] {
+        let containers = pod.pointer("/spec").and_then(|s| s.get(field)).and_then(Value::as_array);
         for (i, container) in containers.into_iter().flatten().enumerate() {
-            if items(container, "/volumeMounts").iter().any(|m| text(m, "/mountPath") == MOUNT_PATH) {
+            if list(container, "/volumeMounts").iter().any(|m| text(m, "/mountPath") == MOUNT_PATH) {
                 continue;
             }
             needed = true;
             let mount = json!({ "name": name, "readOnly": true, "mountPath": MOUNT_PATH });
-            patch.append(pod, &["spec", list, &i.to_string(), "volumeMounts"], vec![mount]);
+            patch.append(pod, &["spec", field, &i.to_string(), "volumeMounts"], vec![mount]);
         }
     }
     if needed && existing.is_none() {
@@ -33,7 +33,8 @@ pub(crate) fn mount(patch: &mut Patch, pod: &Value) {
     }
 }
 
-/// Equal pods get the same name, so that the answer for one is the answer for all. It has to be unique in the pod only.
+/// Derives the volume name's seed from the pod, so that identical pods get identical, reusable responses. The name only
+/// has to be unique within the pod.
 fn seed(pod: &Value) -> u64 {
     let text = pod.to_string();
     text.bytes().fold(0xCBF2_9CE4_8422_2325, |h: u64, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01B3))
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_at_the_place_keeps_ours_away() {
+    fn an_existing_mount_at_the_path_is_kept() {
         let mounted = json!({ "name": "mine", "mountPath": MOUNT_PATH });
         assert_eq!(
             patched(&json!({ "spec": { "containers": [{ "volumeMounts": [mounted] }] } })),
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_of_the_name_is_used_again() {
+    fn an_existing_token_volume_is_reused() {
         let pod = json!({ "spec": {
             "containers": [{ "name": "a" }],
             "volumes": [{ "name": "kube-api-access-abcde" }]

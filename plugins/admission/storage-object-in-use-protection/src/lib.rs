@@ -1,6 +1,6 @@
-//! StorageObjectInUseProtection: protects volumes and claims from the moment that they are made.
+//! StorageObjectInUseProtection: adds the protection finalizers to new PVs and PVCs.
 //!
-//! Source of the behaviour: `plugin/pkg/admission/storage/storageobjectinuseprotection`.
+//! Source of the behavior: `plugin/pkg/admission/storage/storageobjectinuseprotection`.
 
 use orlop_sdk::admission::{AdmissionPlugin, Patch, Request, Response};
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finalizer_joins_those_that_are_there() {
+    fn the_finalizer_is_added_to_existing_ones() {
         let given = |object: Value| -> Value {
             serde_json::from_slice(&protect(&object, "a/b").into_bytes()).unwrap_or_default()
         };

@@ -1,23 +1,24 @@
-//! Load balancers: one for each Service, which passes TCP to the node ports.
+//! Manages one load balancer per Service, which forwards TCP to the node ports.
 
-use crate::api::{Api, items, text};
+use crate::api::Api;
 use crate::servers;
+use orlop_sdk::apimachinery::json::{items, text};
 use orlop_sdk::cloud::{Ingress, LoadBalancer, Outcome, Port, Stop};
 use serde_json::{Value, json};
 
 const KIND: &str = "load_balancer";
-/// Before the annotations of Hetzner's own controller.
+/// The annotation prefix of Hetzner's own controller.
 const ANNOTATION: &str = "load-balancer.hetzner.cloud/";
 
-fn refusal(wanted: &LoadBalancer) -> Option<&'static str> {
+fn rejection(wanted: &LoadBalancer) -> Option<&'static str> {
     if wanted.ports.iter().any(|port| port.protocol != "TCP") {
-        Some("Hetzner's load balancers pass TCP only")
+        Some("Hetzner's load balancers support TCP only")
     } else if !wanted.source_ranges.is_empty() {
-        Some("Hetzner's load balancers let everybody in: leave out loadBalancerSourceRanges")
+        Some("Hetzner's load balancers cannot restrict source addresses: remove loadBalancerSourceRanges")
     } else if wanted.session_affinity == "ClientIP" {
-        Some("Hetzner's load balancers do not keep a client to one node: leave out sessionAffinity")
+        Some("Hetzner's load balancers do not support session affinity: remove sessionAffinity")
     } else if !wanted.load_balancer_ip.is_empty() {
-        Some("Hetzner chooses the address of a load balancer: leave out loadBalancerIP")
+        Some("Hetzner assigns the address of a load balancer: remove loadBalancerIP")
     } else {
         None
     }
@@ -35,7 +36,7 @@ fn service(wanted: &LoadBalancer, port: &Port, proxies: bool) -> Value {
         "proxyprotocol": proxies, "health_check": check })
 }
 
-/// What leads from the services that it has to those that it shall have.
+/// Returns the actions that turn the load balancer's current services into the desired ones.
 fn service_changes(found: &Value, services: Vec<Value>) -> Vec<(&'static str, Value)> {
     let same_port = |a: &Value, b: &Value| a["listen_port"] == b["listen_port"];
     let gone = items(&found["services"]).filter(|old| !services.iter().any(|new| same_port(old, new)));
@@ -56,7 +57,7 @@ fn service_changes(found: &Value, services: Vec<Value>) -> Vec<(&'static str, Va
 }
 
 pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingress>> {
-    if let Some(why) = refusal(wanted) {
+    if let Some(why) = rejection(wanted) {
         return Err(why.into());
     }
     let said = |key: &str| wanted.annotations.get(&format!("{ANNOTATION}{key}")).map(String::as_str);
@@ -91,8 +92,8 @@ pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingres
         changes.push(("add_target", target));
     }
     api.act(KIND, &found, &changes)?;
-    let addresses = ["ipv4", "ipv6"].map(|family| text(&found["public_net"][family]["ip"]));
+    let addresses = ["ipv4", "ipv6"].map(|family| text(&found["public_net"][family]["ip"]).to_owned());
     let ingress = |ip| Ingress { ip, ip_mode: "Proxy".into(), ..Ingress::default() };
     let all: Vec<Ingress> = addresses.into_iter().filter(|ip| !ip.is_empty()).map(ingress).collect();
-    if all.is_empty() { Err(Stop::Wait("it has no address yet".into())) } else { Ok(all) }
+    if all.is_empty() { Err(Stop::Wait("the load balancer has no address yet".into())) } else { Ok(all) }
 }

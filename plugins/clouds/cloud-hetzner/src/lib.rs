@@ -1,6 +1,6 @@
-//! Servers, load balancers, routes and volumes of one project of Hetzner Cloud.
+//! Manages the servers, load balancers, routes and volumes of one Hetzner Cloud project.
 //!
-//! Source of the behaviour: the description of its API, version 1.
+//! Based on the specification of version 1 of the Hetzner Cloud API.
 
 mod api;
 mod balancers;
@@ -14,13 +14,13 @@ use orlop_sdk::cloud::{
 };
 use serde::Deserialize;
 
-/// The plugin, which is its configuration.
+/// The plugin and its configuration.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hetzner {
-    /// Where things are made unless they say otherwise, such as `fsn1`.
+    /// The default location for new resources, such as `fsn1`.
     location: String,
-    /// The private network that servers and load balancers are put into.
+    /// The private network that servers and load balancers are attached to.
     network: Option<u64>,
 }
 

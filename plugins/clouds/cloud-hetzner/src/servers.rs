@@ -1,11 +1,12 @@
 //! Servers.
 
-use crate::api::{Api, id_of, text};
+use crate::api::{Api, id_of};
+use orlop_sdk::apimachinery::json::text;
 use orlop_sdk::cloud::{Instance, NewInstance, Outcome, State};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// As Hetzner's own controller writes provider IDs.
+/// The provider ID scheme of Hetzner's own controller.
 const SCHEME: &str = "hcloud://";
 
 /// `spec.parameters` of an Instance.
@@ -13,7 +14,7 @@ const SCHEME: &str = "hcloud://";
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Parameters {
     server_type: String,
-    /// A name, or the number of a snapshot.
+    /// An image name or a snapshot ID.
     image: Value,
     location: Option<String>,
     #[serde(default)]
@@ -26,20 +27,20 @@ struct Parameters {
 pub(crate) fn number(id: &str) -> Outcome<u64> {
     id.strip_prefix(SCHEME)
         .and_then(|it| it.parse().ok())
-        .ok_or_else(|| format!("{id} is no server of Hetzner").into())
+        .ok_or_else(|| format!("{id} is not a Hetzner server ID").into())
 }
 
 pub(crate) fn instance(server: &Value) -> Outcome<Instance> {
-    let location = text(&server["location"]["name"]);
+    let location = text(&server["location"]["name"]).to_owned();
     Ok(Instance {
         id: format!("{SCHEME}{}", id_of(server)?),
-        name: text(&server["name"]),
+        name: text(&server["name"]).to_owned(),
         state: match server["status"].as_str() {
             Some("running") => State::Running,
             Some("off") => State::Stopped,
             _ => State::Unknown,
         },
-        kind: text(&server["server_type"]["name"]),
+        kind: text(&server["server_type"]["name"]).to_owned(),
         region: location.clone(),
         zone: location,
     })
@@ -49,7 +50,7 @@ pub(crate) fn ensure(api: &Api<'_>, wanted: &NewInstance) -> Outcome<Instance> {
     let new = || {
         let given = Parameters::deserialize(&wanted.parameters).map_err(|e| format!("parameters: {e}"))?;
         if wanted.user_data.is_empty() {
-            return Err("without userData the server would never join".into());
+            return Err("userData is required: without it, the server would never join the cluster".into());
         }
         let mut body = json!({
             "server_type": given.server_type, "image": given.image.as_str().map_or_else(|| given.image.to_string(), str::to_owned),

@@ -1,40 +1,43 @@
 //! Volumes.
 
-use crate::api::{Api, id_of, text};
+use crate::api::{Api, id_of};
 use crate::servers;
+use orlop_sdk::apimachinery::json::text;
 use orlop_sdk::cloud::{NewVolume, Outcome, Stop, Volume};
 use serde_json::{Value, json};
 
 const KIND: &str = "volume";
-/// What the API calls a GB.
+/// The number of bytes in what the API calls a GB.
 const UNIT: u64 = 1 << 30;
-const SMALLEST: u64 = 10;
+const MIN_SIZE: u64 = 10;
 
 pub(crate) fn number(id: &str) -> Outcome<u64> {
-    id.parse().map_err(|_| format!("{id} is no volume of Hetzner").into())
+    id.parse().map_err(|_| format!("{id} is not a Hetzner volume ID").into())
 }
 
 pub(crate) fn create(api: &Api<'_>, wanted: &NewVolume) -> Outcome<Volume> {
     if let Some(key) = wanted.parameters.keys().find(|key| *key != "location") {
-        return Err(format!("the StorageClass has the parameter {key}; known is `location`").into());
+        return Err(format!("unknown StorageClass parameter {key}: only `location` is supported").into());
     }
     let new = || {
         let location = if wanted.instance.is_empty() {
             wanted.parameters.get("location").unwrap_or(&api.config.location).clone()
         } else {
             let server = api.get("server", servers::number(&wanted.instance)?)?;
-            text(&server.ok_or("the server of the claim's node is gone")?["location"]["name"])
+            text(&server.ok_or("the server of the PVC's node no longer exists")?["location"]["name"])
+                .to_owned()
         };
-        Ok(json!({ "size": wanted.bytes.div_ceil(UNIT).max(SMALLEST), "location": location }))
+        Ok(json!({ "size": wanted.bytes.div_ceil(UNIT).max(MIN_SIZE), "location": location }))
     };
     let found = api.ensure(KIND, &wanted.name, new)?;
     if found["status"] != "available" {
-        return Err(Stop::Wait("the volume is being made".into()));
+        return Err(Stop::Wait("the volume is being created".into()));
     }
     Ok(Volume {
         id: id_of(&found)?.to_string(),
         bytes: found["size"].as_u64().unwrap_or_default().saturating_mul(UNIT),
-        topology: [("topology.kubernetes.io/region".into(), text(&found["location"]["name"]))].into(),
+        topology: [("topology.kubernetes.io/region".into(), text(&found["location"]["name"]).to_owned())]
+            .into(),
     })
 }
 
@@ -45,7 +48,7 @@ pub(crate) fn attach(api: &Api<'_>, id: u64, server: u64) -> Outcome<String> {
         Some(has) => return Err(format!("the volume {id} is attached to another server, {has}").into()),
         None => api.act(KIND, &found, &[("attach", json!({ "server": server, "automount": false }))])?,
     }
-    Ok(text(&found["linux_device"]))
+    Ok(text(&found["linux_device"]).to_owned())
 }
 
 pub(crate) fn detach(api: &Api<'_>, id: u64, server: u64) -> Outcome<()> {

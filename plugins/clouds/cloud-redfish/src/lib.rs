@@ -1,7 +1,7 @@
-//! Switches plain machines on and off through their management controllers.
+//! Powers bare-metal machines on and off through their management controllers (BMCs).
 //!
-//! The machines are a pool: each has Orlop installed and has joined once. An Instance borrows one that is off, and gives it back
-//! switched off. Source of the behaviour: the schema `ComputerSystem` of DMTF's Redfish.
+//! The machines form a pool: each has Orlop installed and has joined the cluster once. An Instance takes a machine that
+//! is off, and powers it off again when it is deleted. Based on the `ComputerSystem` schema of DMTF Redfish.
 
 use orlop_sdk::cloud::{Cloud, Context, Instance, NewInstance, Outcome, Response, State, Stop};
 use serde::Deserialize;
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 const SCHEME: &str = "redfish://";
 
-/// The plugin, which is its configuration.
+/// The plugin and its configuration.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Redfish {
     /// The URL of each machine's ComputerSystem, by the name of its node.
     machines: BTreeMap<String, String>,
-    /// The `ResetType` that switches one off.
+    /// The `ResetType` that powers a machine off.
     shutdown: Option<String>,
 }
 
@@ -24,7 +24,7 @@ pub struct Redfish {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Parameters {
-    /// Which may be taken; all where nothing is said.
+    /// The machines that may be used. Defaults to all.
     machines: Option<Vec<String>>,
 }
 
@@ -43,10 +43,10 @@ fn name_of(id: &str) -> &str {
     id.strip_prefix(SCHEME).unwrap_or(id)
 }
 
-fn refusal(name: &str, response: &Response) -> Stop {
+fn rejection(name: &str, response: &Response) -> Stop {
     let error = &response.json()["error"];
     let said = error["@Message.ExtendedInfo"][0]["Message"].as_str().or(error["message"].as_str());
-    format!("{name}: status {}: {}", response.status, said.unwrap_or("it does not say why")).into()
+    format!("{name}: status {}: {}", response.status, said.unwrap_or("no error message")).into()
 }
 
 impl System<'_> {
@@ -62,7 +62,7 @@ impl System<'_> {
         }
     }
 
-    /// By the first of these types that it knows.
+    /// Resets the machine with the first of these types that it supports.
     fn reset(&self, cx: &Context<'_>, types: &[&str]) -> Outcome<()> {
         let (name, action) = (self.name, &self.json["Actions"]["#ComputerSystem.Reset"]);
         let target =
@@ -70,12 +70,12 @@ impl System<'_> {
         let allowed = action["ResetType@Redfish.AllowableValues"].as_array();
         let kind = types.iter().find(|kind| allowed.is_none_or(|all| all.iter().any(|one| one == **kind)));
         let kind =
-            kind.ok_or_else(|| format!("{name} does not know the ResetType {}", types.join(" or ")))?;
+            kind.ok_or_else(|| format!("{name} does not support the ResetType {}", types.join(" or ")))?;
         let origin = self.url.splitn(4, '/').take(3).collect::<Vec<_>>().join("/");
         let url = if target.starts_with('/') { format!("{origin}{target}") } else { target.to_owned() };
         let response = cx.json("POST", &url, &json!({ "ResetType": kind }))?;
-        // A conflict: it is on its way there already.
-        if response.is_success() || response.status == 409 { Ok(()) } else { Err(refusal(name, &response)) }
+        // A conflict means that the machine is already changing to that state.
+        if response.is_success() || response.status == 409 { Ok(()) } else { Err(rejection(name, &response)) }
     }
 }
 
@@ -84,24 +84,25 @@ impl Redfish {
         let url = self
             .machines
             .get(name)
-            .ok_or_else(|| format!("{name} is not among the machines of the plugin's config"))?;
+            .ok_or_else(|| format!("{name} is not listed under machines in the plugin's config"))?;
         let response = cx.json("GET", url, &Value::Null)?;
         if !response.is_success() {
-            return Err(refusal(name, &response));
+            return Err(rejection(name, &response));
         }
         let system = System { name, url, json: response.json() };
         if system.power().is_empty() {
-            return Err(
-                format!("{name}: {url} has no PowerState; name a member of /redfish/v1/Systems").into()
-            );
+            return Err(format!(
+                "{name}: {url} has no PowerState; use the URL of a member of /redfish/v1/Systems"
+            )
+            .into());
         }
         Ok(system)
     }
 
-    /// A machine that is off and that no other Instance has.
+    /// Chooses a machine that is off and not used by another Instance.
     fn choose(&self, cx: &Context<'_>, wanted: &NewInstance) -> Outcome<Instance> {
         let given = Parameters::deserialize(&wanted.parameters).map_err(|e| format!("parameters: {e}"))?;
-        let mut why = Stop::from("no machine is left that is off and not taken");
+        let mut why = Stop::from("no machine is available: all are powered on or in use");
         for name in given.machines.unwrap_or_else(|| self.machines.keys().cloned().collect()) {
             if !wanted.taken.iter().any(|id| name_of(id) == name) {
                 match self.system(cx, &name) {
@@ -125,14 +126,14 @@ impl Cloud for Redfish {
                 || !url.starts_with("https://")
             {
                 return Err(format!(
-                    "machines.{name}: must be the name of a node, with the https:// URL of its system"
+                    "machines.{name}: the key must be a node name, and the value the https:// URL of its system"
                 ));
             }
         }
         Ok(plugin)
     }
 
-    /// A controller that does not answer says nothing of its machine; the user is told where none does.
+    /// An unresponsive BMC reveals nothing about its machine. This fails only if no BMC responds.
     fn list_instances(&self, cx: &Context<'_>) -> Outcome<Vec<Instance>> {
         let states: Vec<_> =
             self.machines.keys().map(|name| self.system(cx, name).map(|it| it.state())).collect();
@@ -147,7 +148,7 @@ impl Cloud for Redfish {
             .collect())
     }
 
-    /// A plain machine does not vanish.
+    /// A bare-metal machine never ceases to exist.
     fn get_instance(&self, cx: &Context<'_>, id: &str) -> Outcome<Option<Instance>> {
         let name = name_of(id);
         Ok(Some(instance(name, self.system(cx, name).map(|it| it.state()).unwrap_or_default())))

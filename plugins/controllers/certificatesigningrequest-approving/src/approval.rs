@@ -1,11 +1,11 @@
-//! Who may have which certificate.
+//! The approval policy.
 //!
-//! | who asks | for | answer |
+//! | Requester | Certificate | Decision |
 //! |---|---|---|
-//! | a node | a client's certificate of its own name | approved: it renews |
-//! | a node | a server's certificate of its own name and addresses | approved, if nothing else has them: see `serving` |
-//! | who has a bootstrap token | a client's certificate of a node that does not exist | approved: it joins |
-//! | who has a bootstrap token | one of a node that exists | denied: nobody may take its place |
+//! | A node | Client certificate for its own name | Approved (renewal) |
+//! | A node | Serving certificate for its own name and addresses | Approved if nothing else uses them; see `serving` |
+//! | A bootstrap token | Client certificate for a node that does not exist | Approved (join) |
+//! | A bootstrap token | Client certificate for an existing node | Denied, to prevent impersonation |
 
 use crate::pkcs10::{self, Request};
 use crate::serving;
@@ -19,10 +19,10 @@ const SERVING: &str = "kubernetes.io/kubelet-serving";
 const NODE_PREFIX: &str = "system:node:";
 const NODES: &str = "system:nodes";
 const BOOTSTRAPPERS: &str = "system:bootstrappers";
-/// Bounds of the pause before a request is looked at again whose node has not yet reported its addresses.
-const PAUSE: (i64, i64) = (100, 30_000);
-/// How long a request waits before somebody is told why.
-const TIMEOUT: i64 = 10_000;
+/// The minimum and maximum requeue delay while a node has not reported its addresses, in milliseconds.
+const REQUEUE_BOUNDS: (i64, i64) = (100, 30_000);
+/// How long a request waits before an event reports the reason, in milliseconds.
+const REPORT_AFTER: i64 = 10_000;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -54,7 +54,8 @@ impl Spec {
         self.groups.iter().flatten().any(|g| g == group)
     }
 
-    /// Whether it wants these uses and no others. Keys other than those of RSA encipher nothing.
+    /// Whether the request has exactly the usages for this purpose. Key encipherment is optional, because only RSA keys
+    /// support it.
     fn is_for(&self, purpose: &str) -> bool {
         let has = |usage: &str| self.usages.iter().flatten().any(|u| u == usage);
         let known = ["digital signature", "key encipherment", purpose];
@@ -65,7 +66,7 @@ impl Spec {
 }
 
 impl Request {
-    /// The node whose certificate this would be.
+    /// Returns the node that the certificate would identify.
     fn node(&self) -> Option<&str> {
         let ([common_name], [organization]) = (self.common_names.as_slice(), self.organizations.as_slice())
         else {
@@ -118,7 +119,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         return Ok(join(&csr, name, item.first::<IgnoredAny>("node")?.is_some(), now));
     }
     let message = "Auto approving kubelet serving certificate for the node's own name and addresses.";
-    Ok(match serving::objection(item, &request, name)? {
+    Ok(match serving::denial_reason(item, &request, name)? {
         None => decide(&csr, "Approved", "AutoApproved", message, now),
         Some(why) => wait(item, &csr, &why, now),
     })
@@ -130,26 +131,27 @@ fn join(csr: &SigningRequest, name: &str, exists: bool, now: i64) -> Plan {
         return decide(csr, "Approved", "AutoApproved", message, now);
     }
     let message = format!(
-        "a node called {name} exists; choose another --node-name, or remove the old one by \"kubectl delete node {name}\""
+        "a node called {name} exists; choose another --node-name, or remove the old node with \"kubectl delete node {name}\""
     );
     decide(csr, "Denied", "NodeExists", &message, now)
 }
 
-/// The node may report its addresses later. Whoever waits long is told why.
+/// Requeues a request, because the node may report its addresses later. After a long wait, records an event with the
+/// reason.
 fn wait(item: &Item<'_>, csr: &SigningRequest, why: &str, now: i64) -> Plan {
     let waited = now - item.memo["since"].as_i64().unwrap_or(now);
     let mut memo = item.memo.clone();
     let mut plan = Plan::default();
-    if waited >= TIMEOUT && memo["told"].is_null() {
+    if waited >= REPORT_AFTER && memo["told"].is_null() {
         let message = format!(
-            "not approved: {why}; if it shall have this certificate: kubectl certificate approve {}",
+            "not approved: {why}; to issue this certificate anyway, run: kubectl certificate approve {}",
             csr.metadata.name
         );
         plan.writes.push(Write::event(Event::warning("NotApproved", message)));
         memo["told"] = true.into();
     }
     plan.memo = memo;
-    plan.look_again(waited.clamp(PAUSE.0, PAUSE.1));
+    plan.look_again(waited.clamp(REQUEUE_BOUNDS.0, REQUEUE_BOUNDS.1));
     plan
 }
 

@@ -1,13 +1,13 @@
-//! Approves certificates that nodes may have: the `certificatesigningrequest-approving-controller`.
+//! The `certificatesigningrequest-approving-controller`, which approves certificates for nodes.
 //!
-//! Who may have which is in `approval`. What this controller does not know it leaves alone, for
-//! `kubectl certificate approve`. The host signs what is approved.
+//! `approval` holds the policy. Unrecognized requests are left for `kubectl certificate approve`. The host signs
+//! approved requests.
 //!
-//! The name of the node stands in the request itself, in PKCS#10, which only the plugin reads: it notes the name down in its
-//! memo, and is handed the Node of that name the next time.
+//! The node name is inside the PKCS#10 request, which only the plugin parses. The plugin stores the name in its memo,
+//! and the host passes in that Node on the next reconciliation.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/certificates/approver` and
-//! `pkg/apis/certificates/helpers.go`. Upstream leaves certificates of kubelets' servers to people.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/certificates/approver` and
+//! `pkg/apis/certificates/helpers.go`. Upstream does not approve kubelet serving certificates automatically.
 
 mod approval;
 mod pkcs10;

@@ -1,4 +1,4 @@
-//! What a PKCS#10 request asks for, as far as an approver has to know it.
+//! Parses the parts of a PKCS#10 request that the approver needs.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,8 +9,8 @@ use x509_cert::der::{Decode, DecodePem, Tag, Tagged};
 use x509_cert::ext::pkix::name::{GeneralName, GeneralNames};
 use x509_cert::request::{CertReq, ExtensionReq};
 
-/// Longest request that is read, in base64. One with a key of 16,384 bits has 6 KiB.
-const MOST: usize = 64 << 10;
+/// The maximum size of a request in base64. A request with a 16,384-bit key has 6 KiB.
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const ORGANIZATION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.10");
 const EXTENSION_REQUEST: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14");
@@ -27,9 +27,9 @@ pub(crate) struct Request {
     pub(crate) has_others: bool,
 }
 
-/// Reads `spec.request`: PEM, in base64. `None` where it is nothing that can be understood whole.
+/// Parses `spec.request`, which is base64-encoded PEM. Returns `None` unless the whole request is understood.
 pub(crate) fn parse(request: &str) -> Option<Request> {
-    if request.len() > MOST {
+    if request.len() > MAX_REQUEST_BYTES {
         return None;
     }
     let info = CertReq::from_pem(STANDARD.decode(request).ok()?).ok()?.info;

@@ -4,22 +4,15 @@
 //! proves, and those of its reported addresses that nothing else in the cluster has.
 
 use crate::pkcs10::Request;
+use orlop_sdk::apimachinery::json::{items, text};
 use orlop_sdk::controller::Item;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Names in the API server's certificate, other than that of its node and those of the form of a Service's name.
 const API_NAMES: [&str; 3] = ["localhost", "kubernetes", "kubernetes.default"];
-/// The annotation of a master's Lease.
+/// The annotation that holds a control plane server's address on its Lease.
 const MASTER_ADDRESS: &str = "orlop.dev/address";
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
 
 fn name_of(object: &Value) -> &str {
     text(&object["metadata"]["name"])
@@ -31,11 +24,15 @@ fn contains(ranges: &Value, address: IpAddr) -> bool {
     ranges.any(|range| range.contains(&address))
 }
 
-/// Why a request of the node `name` is not approved; `None` if it is.
+/// Returns the reason not to approve a request from the node `name`, or `None` to approve it.
 ///
 /// # Errors
-/// An input cannot be read.
-pub(crate) fn objection(item: &Item<'_>, request: &Request, name: &str) -> Result<Option<String>, String> {
+/// Fails if an input cannot be parsed.
+pub(crate) fn denial_reason(
+    item: &Item<'_>,
+    request: &Request,
+    name: &str,
+) -> Result<Option<String>, String> {
     let Some(node) = item.first::<Value>("node")? else {
         return Ok(Some(format!("there is no node {name}")));
     };
@@ -74,7 +71,7 @@ fn is_reserved(name: &str, cluster_domain: &str) -> bool {
     API_NAMES.contains(&name) || matches!(labels[..], [.., _, _, "svc" | "pod"])
 }
 
-/// What else than the node `name` an address belongs to.
+/// Describes the owner of an address, if it has one other than the node `name`.
 fn other_owner(
     item: &Item<'_>,
     cluster: &Value,

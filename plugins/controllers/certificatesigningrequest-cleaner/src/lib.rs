@@ -1,15 +1,15 @@
-//! Deletes requests for certificates that are done with: the `certificatesigningrequest-cleaner-controller`.
+//! The `certificatesigningrequest-cleaner-controller`, which deletes old CertificateSigningRequests.
 //!
-//! | request | goes |
+//! | Request | Deleted |
 //! |---|---|
-//! | approved, with its certificate | an hour after the approval, or when the certificate expires |
-//! | denied or failed | after an hour |
-//! | approved, without a certificate | a day after the approval |
-//! | nobody decided | a day after it was made |
+//! | Approved and issued | An hour after approval, or when the certificate expires |
+//! | Denied or failed | After an hour |
+//! | Approved but not issued | A day after approval |
+//! | Pending | A day after creation |
 //!
-//! Upstream looks at all requests once an hour; here each is looked at again when its time has come.
+//! Upstream scans all requests once an hour. This controller requeues each request for its deadline.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/certificates/cleaner`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/certificates/cleaner`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,10 +17,10 @@ use orlop_sdk::controller::{Condition, Controller, Item, Meta, Plan, Write, pars
 use serde::Deserialize;
 use x509_cert::Certificate;
 
-/// Milliseconds that decided requests stay.
-const DECIDED: i64 = 3_600_000;
-/// Milliseconds that requests stay for which nobody did what was to be done.
-const PENDING: i64 = 24 * DECIDED;
+/// How long finished requests are kept, in milliseconds.
+const FINISHED_TTL: i64 = 3_600_000;
+/// How long pending and unissued requests are kept, in milliseconds.
+const PENDING_TTL: i64 = 24 * FINISHED_TTL;
 
 /// The plugin; it has no configuration.
 #[derive(Debug)]
@@ -66,18 +66,20 @@ impl Controller for Cleaner {
     }
 }
 
-/// When a request goes, in milliseconds since 1970.
+/// Returns when a request is deleted, in milliseconds since the Unix epoch.
 fn end(csr: &SigningRequest) -> Option<i64> {
     let conditions = csr.status.conditions.as_deref().unwrap_or_default();
     if conditions.is_empty() {
-        return Some(csr.metadata.created()).filter(|created| *created > 0).map(|created| created + PENDING);
+        return Some(csr.metadata.created())
+            .filter(|created| *created > 0)
+            .map(|created| created + PENDING_TTL);
     }
     let certificate = csr.status.certificate.as_deref().filter(|c| !c.is_empty());
     let decided = conditions.iter().filter_map(|condition| {
         let stays = match condition.kind.as_str() {
-            "Denied" | "Failed" => DECIDED,
-            "Approved" if certificate.is_some() => DECIDED,
-            "Approved" => PENDING,
+            "Denied" | "Failed" => FINISHED_TTL,
+            "Approved" if certificate.is_some() => FINISHED_TTL,
+            "Approved" => PENDING_TTL,
             _ => return None,
         };
         let at = condition.last_update_time.as_deref().or(condition.last_transition_time.as_deref())?;
@@ -86,7 +88,8 @@ fn end(csr: &SigningRequest) -> Option<i64> {
     decided.chain(certificate.and_then(expiry)).min()
 }
 
-/// When the first certificate of a chain expires, in milliseconds since 1970; `None` where it cannot be read.
+/// Returns when the first certificate of a chain expires, in milliseconds since the Unix epoch, or `None` if it is
+/// invalid.
 fn expiry(chain: &str) -> Option<i64> {
     let chain = Certificate::load_pem_chain(&STANDARD.decode(chain).ok()?).ok()?;
     let expires = chain.first()?.tbs_certificate().validity().not_after.to_unix_duration();

@@ -1,4 +1,4 @@
-//! Machines that are not needed: little is asked of them, and all their pods may be evicted and have room elsewhere.
+//! Scale-down: removes underutilized nodes whose pods can all be evicted and fit elsewhere.
 
 use crate::Memo;
 use crate::fit::{Cluster, Node};
@@ -8,17 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 /// Milliseconds after which a node that is not ready is replaced.
-const UNREADY: i64 = 20 * 60_000;
-/// Nodes with pods of which one scan works out where these would go.
-const MAX_TRIED: usize = 30;
-/// Nodes that are watched at once; a memo is small.
+const UNREADY_TIMEOUT: i64 = 20 * 60_000;
+/// The maximum number of non-empty nodes for which one scan simulates rescheduling.
+const MAX_SIMULATED: usize = 30;
+/// The maximum number of unneeded nodes to track, because the memo's size is limited.
 const MAX_UNNEEDED: usize = 400;
-/// Empty nodes that one scan removes.
+/// The maximum number of empty nodes that one scan removes.
 const MAX_REMOVED: usize = 10;
 
-/// Whether the pods of a node can go to others, of which `idle` are no help: they would only be kept instead.
+/// Whether a node's pods fit on other nodes. Nodes in `idle` are excluded, because they would then have to be kept
+/// instead.
 fn can_be_emptied(cluster: &Cluster<'_>, node: &Node<'_>, idle: &BTreeSet<&str>) -> bool {
-    let pods: Vec<_> = node.tenants().collect();
+    let pods: Vec<_> = node.workload_pods().collect();
     if !pods.iter().all(|pod| pod.is_movable) || !cluster.may_evict(&pods) {
         return false;
     }
@@ -49,30 +50,33 @@ pub(crate) fn shrink(
             group.instances.iter().filter_map(|it| Some((at, it.meta().name.clone(), it.node(cluster)?)));
         all.extend(with_nodes.filter(|(_, name, node)| {
             !needed.contains(name)
-                && !cluster.keepers.contains(&node.meta.name)
+                && !cluster.local_volume_nodes.contains(&node.meta.name)
                 && node.meta.annotation(DISABLED) != Some("true")
         }));
     }
-    let is_empty = |node: &Node<'_>| node.tenants().next().is_none();
+    let is_empty = |node: &Node<'_>| node.workload_pods().next().is_none();
     all.sort_by_cached_key(|(_, _, node)| (!is_empty(node), node.utilization()));
     let idle = all
         .iter()
         .filter(|(_, _, node)| is_empty(node))
         .map(|(_, _, node)| node.meta.name.as_str())
         .collect();
-    // Pods that are on their way take room that nobody has counted.
-    let is_calm = needed.is_empty() && groups.iter().all(|group| group.leaving == 0 && group.added == 0);
+    // Pods that are still being placed will use capacity that has not been counted.
+    let is_stable = needed.is_empty() && groups.iter().all(|group| group.leaving == 0 && group.added == 0);
     let (before, mut tried, mut removed) = (std::mem::take(&mut memo.unneeded), 0, 0);
     for (at, name, node) in all {
         let Some(group) = groups.get_mut(at) else { continue };
         let (is_broken, is_surplus) =
-            (!node.is_ready && now - node.since > UNREADY, group.size() > group.max);
+            (!node.is_ready && now - node.since > UNREADY_TIMEOUT, group.size() > group.max);
         if !is_broken && (!node.is_ready || group.size() <= group.min) {
             continue;
         }
         if !is_empty(node) {
             let is_busy = node.utilization() >= group.setting("scaleDownUtilizationPercent", 50).into();
-            if is_busy && !is_surplus || tried >= MAX_TRIED || !node.tenants().all(|pod| pod.is_movable) {
+            if is_busy && !is_surplus
+                || tried >= MAX_SIMULATED
+                || !node.workload_pods().all(|pod| pod.is_movable)
+            {
                 continue;
             }
             tried += 1;
@@ -83,8 +87,8 @@ pub(crate) fn shrink(
         let since = before.get(&name).copied().unwrap_or(now);
         let is_due =
             is_broken || is_surplus || (now - since) / 1000 >= group.setting("scaleDownUnneededSeconds", 600);
-        if is_due && if is_empty(node) { removed < MAX_REMOVED } else { removed == 0 && is_calm } {
-            let why = if is_broken { "has not been ready for long" } else { "is not needed" };
+        if is_due && if is_empty(node) { removed < MAX_REMOVED } else { removed == 0 && is_stable } {
+            let why = if is_broken { "has been unready for too long" } else { "is not needed" };
             let event =
                 Event::normal("ScaleDown", format!("Removing the node {}, which {why}", node.meta.name));
             plan.writes.extend(group.remove(&name, event));

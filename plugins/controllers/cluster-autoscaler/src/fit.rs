@@ -1,8 +1,9 @@
-//! Whether a pod fits a node, real or to come: by resources, labels, taints, host ports, whom it avoids, and its volumes.
+//! Simulates whether a pod fits an existing or future node: resources, labels, taints, host ports, anti-affinity and
+//! volumes.
 
 use crate::pod::{HOSTNAME, Pod};
-use crate::{items, text};
-use orlop_pod_resources::{ResourceList, add, list};
+use orlop_sdk::apimachinery::json::{items, text};
+use orlop_sdk::apimachinery::resources::{Amount, ResourceList, list};
 use orlop_sdk::apimachinery::{NodeSelector, Quantity, Selector};
 use orlop_sdk::controller::{Item, Meta, parse_time};
 use orlop_taints::{Grant, Taint, grant};
@@ -17,7 +18,7 @@ pub(crate) struct Node<'p> {
     pub(crate) taints: Vec<Taint>,
     pub(crate) allocatable: ResourceList,
     pub(crate) is_ready: bool,
-    /// Since when it is ready, or is not.
+    /// The time of the last transition of its `Ready` condition.
     pub(crate) since: i64,
     pub(crate) pods: Vec<&'p Pod>,
     pub(crate) requested: ResourceList,
@@ -28,7 +29,7 @@ impl<'p> Node<'p> {
         let mut taints: Vec<Value> = items(&node["spec"]["taints"]).cloned().collect();
         let ready =
             items(&node["status"]["conditions"]).find(|c| c["type"] == "Ready").unwrap_or(&Value::Null);
-        // Before this taint is gone it takes no pods.
+        // The node accepts no pods until this taint is removed.
         let is_ready =
             ready["status"] == "True" && !taints.iter().any(|it| it["key"] == "node.kubernetes.io/not-ready");
         if node["spec"]["unschedulable"] == true {
@@ -37,7 +38,7 @@ impl<'p> Node<'p> {
         Self {
             meta: Meta::deserialize(&node["metadata"]).unwrap_or_default(),
             taints: Vec::deserialize(Value::from(taints)).unwrap_or_default(),
-            allocatable: list(node, "/status/allocatable"),
+            allocatable: list(node.pointer("/status/allocatable")),
             is_ready,
             since: parse_time(text(&ready["lastTransitionTime"])).unwrap_or_default(),
             ..Self::default()
@@ -45,20 +46,20 @@ impl<'p> Node<'p> {
     }
 
     pub(crate) fn take(&mut self, pod: &'p Pod) {
-        add(&mut self.requested, &pod.requests);
+        self.requested.accumulate(&pod.requests);
         self.pods.push(pod);
     }
 
-    /// The pods that would have to go elsewhere.
-    pub(crate) fn tenants(&self) -> impl Iterator<Item = &'p Pod> {
+    /// Returns the pods that would have to be rescheduled.
+    pub(crate) fn workload_pods(&self) -> impl Iterator<Item = &'p Pod> {
         self.pods.iter().copied().filter(|pod| !pod.is_daemon && !pod.meta.is_being_deleted())
     }
 
-    /// The larger share of processors and memory that its tenants ask for, in percent.
+    /// Returns the higher of the CPU and memory shares that those pods request, in percent.
     pub(crate) fn utilization(&self) -> i128 {
         let share = |resource: &str| {
             let asked: i128 =
-                self.tenants().filter_map(|pod| pod.requests.get(resource)).map(|it| it.nanos()).sum();
+                self.workload_pods().filter_map(|pod| pod.requests.get(resource)).map(|it| it.nanos()).sum();
             asked.saturating_mul(100) / self.allocatable.get(resource).map_or(1, |it| it.nanos().max(1))
         };
         share("cpu").max(share("memory"))
@@ -72,13 +73,13 @@ pub(crate) struct Budget {
     allowed: usize,
 }
 
-/// What there is.
+/// A snapshot of the cluster.
 pub(crate) struct Cluster<'p> {
     pub(crate) nodes: BTreeMap<String, Node<'p>>,
-    /// Where the volume of a claim can be had, by namespace and name.
+    /// The node affinity of each PVC's volume, by namespace and name.
     volumes: BTreeMap<(String, String), NodeSelector>,
-    /// Nodes on whose own disks a claim has its data.
-    pub(crate) keepers: BTreeSet<String>,
+    /// The nodes that hold local volumes of PVCs.
+    pub(crate) local_volume_nodes: BTreeSet<String>,
     budgets: Vec<Budget>,
 }
 
@@ -106,7 +107,7 @@ impl<'p> Cluster<'p> {
             })
         };
         let volumes: Vec<Value> = item.input("volumes")?;
-        let keepers = volumes
+        let local_volume_nodes = volumes
             .iter()
             .filter(|volume| volume["status"]["phase"] == "Bound")
             .flat_map(|volume| items(&volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]))
@@ -115,7 +116,7 @@ impl<'p> Cluster<'p> {
             .flat_map(|it| items(&it["values"]));
         Ok(Self {
             nodes,
-            keepers: keepers.map(|name| text(name).to_owned()).collect(),
+            local_volume_nodes: local_volume_nodes.map(|name| text(name).to_owned()).collect(),
             volumes: volumes.iter().filter_map(place).collect(),
             budgets: item.input("budgets")?.iter().filter_map(budget).collect(),
         })
@@ -125,7 +126,7 @@ impl<'p> Cluster<'p> {
         let label = |key: &str| node.meta.labels.get(key).map(String::as_str);
         let amount =
             |all: &ResourceList, resource: &str| all.get(resource).copied().unwrap_or(Quantity::ZERO);
-        let has_room = |(resource, asked): (&String, &Quantity)| {
+        let has_capacity = |(resource, asked): (&String, &Quantity)| {
             asked.is_zero()
                 || amount(&node.requested, resource).add(*asked) <= amount(&node.allocatable, resource)
         };
@@ -140,14 +141,14 @@ impl<'p> Cluster<'p> {
             .claims
             .iter()
             .filter_map(|claim| self.volumes.get(&(pod.meta.namespace.clone(), claim.clone())));
-        pod.requests.iter().all(has_room)
+        pod.requests.iter().all(has_capacity)
             && pod.selector.matches_with(label)
             && pod.affinity.iter().chain(volumes).all(|required| required.matches(&node.meta.name, label))
             && !matches!(grant(&pod.tolerations, &hard()), Grant::Nothing)
             && !node.pods.iter().any(clashes)
     }
 
-    /// Whether no budget forbids to evict all of them at once.
+    /// Whether the PodDisruptionBudgets allow evicting all of these pods at once.
     pub(crate) fn may_evict(&self, pods: &[&Pod]) -> bool {
         self.budgets.iter().all(|budget| {
             let is_covered =

@@ -1,20 +1,21 @@
 //! NodeGroups with their Instances.
 
+use crate::Memo;
 use crate::fit::{Cluster, Node};
 use crate::pod::HOSTNAME;
-use crate::{Memo, text};
-use orlop_pod_resources::list;
 use orlop_sdk::apimachinery::Quantity;
+use orlop_sdk::apimachinery::json::text;
+use orlop_sdk::apimachinery::resources::list;
 use orlop_sdk::controller::{Event, Item, Meta, Object, OwnerReference, Plan, Write, parse_time};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 const API: &str = "orlop.dev/v1";
 const GROUP: &str = "orlop.dev/node-group";
-/// Milliseconds for which a provider may refuse a machine, before other groups get their turn.
-const REFUSED: i64 = 60_000;
-/// Milliseconds for which a group is left alone after a machine of it was given up.
-const PAUSE: i64 = 5 * 60_000;
+/// How long a provider may fail to create an instance before other groups are tried, in milliseconds.
+const PROVIDER_ERROR_TIMEOUT: i64 = 60_000;
+/// How long a group is backed off after one of its instances was abandoned, in milliseconds.
+const BACKOFF: i64 = 5 * 60_000;
 
 pub(crate) struct Instance(Object<Value>);
 
@@ -41,23 +42,23 @@ pub(crate) struct Group {
     object: Object<Value>,
     pub(crate) min: usize,
     pub(crate) max: usize,
-    /// Without those that are leaving.
+    /// The instances that are not being deleted.
     pub(crate) instances: Vec<Instance>,
-    /// Their machines are still there.
+    /// The number of instances that are being deleted but still exist.
     pub(crate) leaving: usize,
-    /// By this scan.
+    /// The number of instances added by this scan.
     pub(crate) added: usize,
-    /// A pod would have got a machine of it, but for `max`.
-    pub(crate) is_short: bool,
+    /// Whether `max` prevented adding an instance for a pending pod.
+    pub(crate) is_at_max: bool,
 }
 
 impl Group {
-    /// In the order of their names.
+    /// Reads all groups, sorted by name.
     pub(crate) fn read(item: &Item<'_>) -> Result<Vec<Self>, String> {
         let group = |object: Object<Value>| {
             let [min, max] = ["minSize", "maxSize"]
                 .map(|field| usize::deserialize(&object.spec[field]).unwrap_or_default());
-            Self { object, min, max, instances: Vec::new(), leaving: 0, added: 0, is_short: false }
+            Self { object, min, max, instances: Vec::new(), leaving: 0, added: 0, is_at_max: false }
         };
         let mut all: Vec<Self> = item.input("groups")?.into_iter().map(group).collect();
         all.retain(|group| !group.object.metadata.is_being_deleted());
@@ -84,8 +85,8 @@ impl Group {
         self.instances.iter().filter_map(|it| it.node(cluster)).filter(|node| node.is_ready).count()
     }
 
-    /// What is being drained still costs money, and counts.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether the group can grow. Instances that are being drained still cost money, so they count.
+    pub(crate) fn has_capacity(&self) -> bool {
         self.size() + self.leaving < self.max
     }
 
@@ -97,7 +98,7 @@ impl Group {
         event.about(API, "NodeGroup", &self.object.metadata)
     }
 
-    /// What a new node would be. One that was made from the same template knows best, and has the pods of DaemonSets.
+    /// Predicts a new node. An existing node from the same template is the best model, and includes DaemonSet pods.
     pub(crate) fn template<'p>(&self, cluster: &Cluster<'p>) -> Node<'p> {
         let (spec, mut new) = (&self.object.spec, Node::default());
         let template = &spec["template"];
@@ -108,9 +109,9 @@ impl Group {
             new.allocatable = sample.allocatable.clone();
             sample.pods.iter().filter(|pod| pod.is_daemon).for_each(|pod| new.take(pod));
         }
-        // What a device plugin is yet to announce, too.
+        // This also covers resources that a device plugin has not advertised yet.
         let usual = ("pods".to_owned(), Quantity::from_milli(110_000, Quantity::ZERO.format()));
-        for (resource, amount) in list(spec, "/allocatable").into_iter().chain([usual]) {
+        for (resource, amount) in list(spec.pointer("/allocatable")).into_iter().chain([usual]) {
             new.allocatable.entry(resource).or_insert(amount);
         }
         let known = [
@@ -129,7 +130,7 @@ impl Group {
         new
     }
 
-    /// Makes the Instances that were added.
+    /// Creates the added Instances.
     pub(crate) fn create(&self) -> Option<Write> {
         let meta = &self.object.metadata;
         let body = json!({ "apiVersion": API, "kind": "Instance", "spec": self.object.spec["template"],
@@ -147,28 +148,31 @@ impl Group {
         Some(Write::delete(API, "instances", instance.meta()).then(self.about(event)))
     }
 
-    /// Removes the machines that do not come.
-    pub(crate) fn give_up(&mut self, now: i64, memo: &mut Memo, plan: &mut Plan) {
+    /// Deletes the instances that fail to become nodes.
+    pub(crate) fn abandon_failed(&mut self, now: i64, memo: &mut Memo, plan: &mut Plan) {
         let patience = self.setting("maxNodeProvisionSeconds", 900).saturating_mul(1000);
         let is_late = |it: &&Instance| match text(&it.0.status["phase"]) {
             "Running" => false,
             "Joining" => now - it.since() > patience,
-            phase => phase == "Failed" && now - it.since() > REFUSED || now - it.meta().created() > patience,
+            phase => {
+                phase == "Failed" && now - it.since() > PROVIDER_ERROR_TIMEOUT
+                    || now - it.meta().created() > patience
+            }
         };
         let said =
             |it: &Instance| (it.meta().name.clone(), format!("{:.300}", text(&it.0.status["message"])));
         for (name, why) in self.instances.iter().filter(is_late).map(said).collect::<Vec<_>>() {
-            let why = format!("{name} was given up: {why}");
+            let why = format!("{name} was abandoned: {why}");
             plan.writes.extend(self.remove(&name, Event::warning("ScaleUpFailed", &why)));
-            memo.paused.insert(self.name().to_owned(), (now + PAUSE, why));
+            memo.paused.insert(self.name().to_owned(), (now + BACKOFF, why));
         }
     }
 
-    /// Its status, unless that stands there.
+    /// Returns the write that updates the group's status, or `None` if it is unchanged.
     pub(crate) fn report(&self, cluster: &Cluster<'_>, memo: &Memo) -> Option<Write> {
         let message = match memo.paused.get(self.name()) {
-            Some((_, why)) => Some(format!("pauses after {why}")),
-            None => self.is_short.then(|| "pods wait, and maxSize is reached".to_owned()),
+            Some((_, why)) => Some(format!("scale-up is paused because {why}")),
+            None => self.is_at_max.then(|| "pods are pending, but maxSize is reached".to_owned()),
         };
         let status = json!({ "size": self.size(), "ready": self.ready(cluster), "message": message });
         let differs =

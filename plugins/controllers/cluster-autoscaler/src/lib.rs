@@ -1,10 +1,10 @@
-//! Adds machines where pods fit nowhere, and removes idle ones: the `cluster-autoscaler`.
+//! The `cluster-autoscaler`, which adds nodes for unschedulable pods and removes idle nodes.
 //!
-//! It only makes and deletes Instances; the host has the provider make their machines, and drains them. One key stands for the
-//! whole cluster, and comes by the clock and not by events, of which there are too many. Pods are read only while one waits for a
-//! node, or a group could shrink.
+//! It only creates and deletes Instances. The host provisions their machines through the provider, and drains them. One
+//! key represents the whole cluster, and is reconciled periodically because there would be too many events. Pods are
+//! read only while a pod is pending or a group could shrink.
 //!
-//! The names of annotations and Events are those of Kubernetes' cluster autoscaler.
+//! Annotation names and event reasons match those of the Kubernetes cluster autoscaler.
 
 mod down;
 mod fit;
@@ -19,33 +19,25 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The plugin, which is its configuration.
+/// The plugin and its configuration.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Autoscaler {
     scan_interval_seconds: Option<i64>,
 }
 
-/// What is kept between scans. Its loss only delays.
+/// The state kept between scans. Losing it only delays scaling.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Memo {
-    /// Inputs on demand.
+    /// The on-demand inputs to request.
     want: Vec<String>,
-    /// Since when each Instance was not needed.
+    /// The time since which each Instance has been unneeded.
     unneeded: BTreeMap<String, i64>,
-    /// Until when a group is not asked for machines, and why.
+    /// The end time and reason of each group's backoff.
     paused: BTreeMap<String, (i64, String)>,
-    /// Pods that were told that no machine would help.
+    /// The pods that already have an event saying that no new node would help.
     told: BTreeSet<String>,
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 impl Controller for Autoscaler {
@@ -80,7 +72,7 @@ impl Autoscaler {
         }
         memo.paused.retain(|_, (until, _)| *until > now);
         for group in &mut groups {
-            group.give_up(now, &mut memo, &mut plan);
+            group.abandon_failed(now, &mut memo, &mut plan);
         }
         let needed = up::grow(&mut groups, &cluster, &pods, now, &mut memo, &mut plan);
         if has_pods {

@@ -1,7 +1,7 @@
-//! What of a pod says where it fits, and whether it may be moved.
+//! The pod fields that determine where a pod fits and whether it may be evicted.
 
-use crate::{items, text};
-use orlop_pod_resources::{ResourceList, add, list, of_pod};
+use orlop_sdk::apimachinery::json::{items, text};
+use orlop_sdk::apimachinery::resources::{ResourceList, pod_requests};
 use orlop_sdk::apimachinery::{NodeSelector, Quantity, Selector};
 use orlop_sdk::controller::Meta;
 use orlop_taints::Toleration;
@@ -16,14 +16,14 @@ const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 #[serde(from = "Value")]
 pub(crate) struct Pod {
     pub(crate) meta: Meta,
-    /// Empty while it has none.
+    /// The node name; empty while the pod is unscheduled.
     pub(crate) node: String,
     pub(crate) has_ended: bool,
-    /// The scheduler has found no node for it, nor one where others make room.
-    pub(crate) fits_nowhere: bool,
-    /// It comes and goes with its node.
+    /// The scheduler found no node for the pod, even with preemption.
+    pub(crate) is_unschedulable: bool,
+    /// The pod is tied to its node: a DaemonSet or mirror pod.
     pub(crate) is_daemon: bool,
-    /// It loses nothing when it is evicted, and it is known where else it could run.
+    /// Evicting the pod loses no data, and the simulation understands its constraints.
     pub(crate) is_movable: bool,
     pub(crate) requests: ResourceList,
     pub(crate) tolerations: Vec<Toleration>,
@@ -31,7 +31,7 @@ pub(crate) struct Pod {
     pub(crate) affinity: Option<NodeSelector>,
     /// Protocol and number.
     pub(crate) host_ports: Vec<(String, u64)>,
-    /// Whom it shares no node with.
+    /// The selectors of its required anti-affinity terms.
     avoids: Vec<Selector>,
     pub(crate) claims: Vec<String>,
 }
@@ -50,8 +50,7 @@ impl From<Value> for Pod {
     fn from(pod: Value) -> Self {
         let (spec, status) = (&pod["spec"], &pod["status"]);
         let mut meta = Meta::deserialize(&pod["metadata"]).unwrap_or_default();
-        let mut requests = of_pod(&pod, "requests");
-        add(&mut requests, &list(&pod, "/spec/overhead"));
+        let mut requests = pod_requests(spec);
         requests.insert("pods".into(), Quantity::from_milli(1000, Quantity::ZERO.format()));
 
         let apart = &spec["affinity"]["podAntiAffinity"][REQUIRED];
@@ -60,7 +59,7 @@ impl From<Value> for Pod {
                 && term["namespaces"].is_null()
                 && term["namespaceSelector"].is_null()
         };
-        // Rules about pods of other nodes are the scheduler's to judge.
+        // Only the scheduler can evaluate rules that involve pods on other nodes.
         let is_understood = items(apart).all(is_plain)
             && items(&spec["affinity"]["podAffinity"][REQUIRED]).next().is_none()
             && !items(&spec["topologySpreadConstraints"])
@@ -88,7 +87,7 @@ impl From<Value> for Pod {
         let node = text(&spec["nodeName"]).to_owned();
         Self {
             has_ended: ["Succeeded", "Failed"].contains(&text(&status["phase"])),
-            fits_nowhere: node.is_empty()
+            is_unschedulable: node.is_empty()
                 && !meta.is_being_deleted()
                 && text(&status["nominatedNodeName"]).is_empty()
                 && items(&status["conditions"]).any(is_refused),

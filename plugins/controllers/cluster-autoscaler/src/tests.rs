@@ -1,4 +1,5 @@
 use super::*;
+use orlop_sdk::apimachinery::json::{items, text};
 use orlop_sdk::controller::{now_text, serve};
 
 const NOW: i64 = 1_800_000_000_000;
@@ -59,7 +60,8 @@ impl World {
         self.with("pods", merged(pod, more))
     }
 
-    /// What a scan makes and deletes. As the host does, it gives pods only where they were asked for.
+    /// Runs a scan and returns its creations and deletions. Like the host, this passes pods only if they were
+    /// requested.
     fn scan(&mut self, after: i64) -> Vec<String> {
         let mut inputs = self.inputs.clone();
         inputs.retain(|name, _| {
@@ -84,7 +86,7 @@ impl World {
         items(&plan["writes"]).filter_map(word).collect()
     }
 
-    /// What goes once nothing has changed for long.
+    /// Returns the deletions after a long period without changes.
     fn in_the_end(mut self) -> Vec<String> {
         [self.scan(0), self.scan(599_000)].iter().for_each(|early| assert!(early.is_empty(), "{early:?}"));
         self.scan(600_000)
@@ -102,7 +104,7 @@ fn waiting(world: World, count: usize, cpu: &str, more: &Value) -> World {
 }
 
 #[test]
-fn pods_bring_as_many_machines_as_they_fill() {
+fn adds_as_many_nodes_as_the_pods_fill() {
     let plain = &json!({});
     assert_eq!(waiting(one_group(), 5, "1500m", plain).scan(0), ["g-3"]);
     assert_eq!(waiting(one_group(), 50, "3", plain).scan(0), ["g-5"], "maxSize");
@@ -122,7 +124,7 @@ fn pods_bring_as_many_machines_as_they_fill() {
 }
 
 #[test]
-fn the_smallest_group_that_suits_grows() {
+fn the_smallest_suitable_group_grows() {
     let gpu = json!({ "template": { "labels": { "gpu": "yes" }, "taints": [{ "key": "gpu", "effect": "NoSchedule" }] } });
     let world = one_group().group("big", json!({ "allocatable": { "cpu": "16" } })).group("a-gpu", gpu);
     assert_eq!(world.clone().pod("", "1", json!({})).scan(0), ["g-1"]);
@@ -134,12 +136,12 @@ fn the_smallest_group_that_suits_grows() {
 }
 
 #[test]
-fn a_pod_that_scorns_an_empty_node_brings_no_more() {
+fn a_pod_that_avoids_an_empty_node_triggers_no_scale_up() {
     assert_eq!(one_group().node("a", json!({})).pod("", "1", json!({})).in_the_end(), NOTHING);
 }
 
 #[test]
-fn a_machine_that_does_not_come_is_given_up_for_another_group() {
+fn a_failed_instance_is_abandoned_for_another_group() {
     let world = one_group().group("big", json!({ "allocatable": { "cpu": "16" } })).pod("", "1", json!({}));
     assert_eq!(world.clone().instance("a", "Failed", 30_000).scan(0), NOTHING);
     assert_eq!(world.clone().instance("a", "Failed", 61_000).scan(0), ["delete a", "big-1"]);
@@ -150,7 +152,7 @@ fn a_machine_that_does_not_come_is_given_up_for_another_group() {
 }
 
 #[test]
-fn idle_machines_go_down_to_the_least() {
+fn idle_nodes_are_removed_down_to_the_minimum() {
     let three = |spec| {
         ["a", "b", "c"].iter().fold(World::default().group("g", spec), |w, name| w.node(name, json!({})))
     };
@@ -167,7 +169,7 @@ fn idle_machines_go_down_to_the_least() {
 }
 
 #[test]
-fn a_machine_stays_for_a_pod_that_cannot_go() {
+fn a_node_with_an_unmovable_pod_is_kept() {
     let two = || one_group().node("a", json!({})).node("b", json!({})).pod("b", "2500m", json!({}));
     assert_eq!(two().pod("a", "1", json!({})).in_the_end(), ["delete a"]);
     assert_eq!(two().pod("a", "1600m", json!({})).in_the_end(), NOTHING, "no room");

@@ -1,19 +1,19 @@
-//! Machines for the pods that fit nowhere: the largest pod first, each into the first machine that has room, else into a new one
-//! of the smallest kind that would take it.
+//! Scale-up: bin-packs unschedulable pods, largest first. Each goes on the first node with capacity, or else on a new
+//! node of the smallest type that fits it.
 
 use crate::Memo;
 use crate::fit::{Cluster, Node};
 use crate::groups::Group;
 use crate::pod::Pod;
-use orlop_pod_resources::ResourceList;
+use orlop_sdk::apimachinery::resources::ResourceList;
 use orlop_sdk::controller::{Event, Plan, Write};
 use std::collections::BTreeSet;
 
-/// Milliseconds after its joining in which the scheduler may not have come to fill a node.
-const FRESH: i64 = 60_000;
-/// Pods of one scan; the others have the next.
+/// How long after joining a node may stay empty because the scheduler has not filled it yet, in milliseconds.
+const NEW_NODE_GRACE: i64 = 60_000;
+/// The maximum number of pods per scan. The rest wait for the next scan.
 const MAX_PODS: usize = 5000;
-const MAX_TOLD: usize = 200;
+const MAX_EVENTS: usize = 200;
 
 fn size(resources: &ResourceList) -> [i128; 2] {
     ["cpu", "memory"].map(|resource| resources.get(resource).map_or(0, |amount| amount.nanos()))
@@ -29,26 +29,27 @@ pub(crate) fn grow(
     plan: &mut Plan,
 ) -> BTreeSet<String> {
     let templates: Vec<Node<'_>> = groups.iter().map(|group| group.template(cluster)).collect();
-    // With the name of their Instance, where they have one.
+    // Candidate nodes, each with the name of its Instance if it has one.
     let mut offered: Vec<(String, Node<'_>)> = Vec::new();
     for (group, template) in groups.iter_mut().zip(&templates) {
         for instance in &group.instances {
-            let is_fresh = !instance.is_running() || now - instance.since() < FRESH;
+            let is_fresh = !instance.is_running() || now - instance.since() < NEW_NODE_GRACE;
             let node = match instance.node(cluster).filter(|node| node.is_ready) {
-                // A pod that stays away from an empty node does so for reasons that are not known here. More of them would not help.
-                Some(node) if is_fresh || node.tenants().next().is_none() => node,
+                // If a pod is not scheduled on an empty node, the reason is unknown here, and more such nodes would
+                // not help.
+                Some(node) if is_fresh || node.workload_pods().next().is_none() => node,
                 None if is_fresh => template,
                 _ => continue,
             };
             offered.push((instance.meta().name.clone(), node.clone()));
         }
-        while group.size() < group.min && group.has_room() && !memo.paused.contains_key(group.name()) {
+        while group.size() < group.min && group.has_capacity() && !memo.paused.contains_key(group.name()) {
             group.added += 1;
             offered.push((String::new(), template.clone()));
         }
     }
     let mut waiting: Vec<&Pod> =
-        pods.iter().filter(|pod| pod.fits_nowhere && !pod.is_daemon).take(MAX_PODS).collect();
+        pods.iter().filter(|pod| pod.is_unschedulable && !pod.is_daemon).take(MAX_PODS).collect();
     waiting.sort_by_key(|pod| std::cmp::Reverse(size(&pod.requests)));
     let (mut needed, mut events, told_before) = (BTreeSet::new(), Vec::new(), std::mem::take(&mut memo.told));
     for pod in waiting {
@@ -64,7 +65,7 @@ pub(crate) fn grow(
             Write::event(Event::normal(reason, message).about("v1", "Pod", &pod.meta))
         };
         if let Some((group, template)) =
-            suited.iter_mut().find(|(it, _)| it.has_room() && !memo.paused.contains_key(it.name()))
+            suited.iter_mut().find(|(it, _)| it.has_capacity() && !memo.paused.contains_key(it.name()))
         {
             group.added += 1;
             let mut node = template.clone();
@@ -76,8 +77,8 @@ pub(crate) fn grow(
             ));
             continue;
         }
-        suited.iter_mut().for_each(|(group, _)| group.is_short = !group.has_room());
-        if memo.told.len() < MAX_TOLD
+        suited.iter_mut().for_each(|(group, _)| group.is_at_max = !group.has_capacity());
+        if memo.told.len() < MAX_EVENTS
             && memo.told.insert(pod.meta.uid.clone())
             && !told_before.contains(&pod.meta.uid)
         {
@@ -85,7 +86,7 @@ pub(crate) fn grow(
                 Some((group, _)) => {
                     format!("the NodeGroup {} cannot grow; see `kubectl get nodegroups`", group.name())
                 }
-                None => "it would fit a new node of no NodeGroup".to_owned(),
+                None => "it would not fit a new node of any NodeGroup".to_owned(),
             };
             events.push(tell("NotTriggerScaleUp", format!("pod didn't trigger scale-up: {why}")));
         }

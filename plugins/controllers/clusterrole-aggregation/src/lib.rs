@@ -1,9 +1,9 @@
-//! Gathers the rules of aggregated ClusterRoles: the `clusterrole-aggregation-controller`.
+//! The `clusterrole-aggregation-controller`, which computes the rules of aggregated ClusterRoles.
 //!
-//! There is one key for all of them, since every role may be a part of any other; a role that is
-//! part of an aggregated one and is itself aggregated comes about in another round.
+//! All roles share one key, because any role may be aggregated into any other. Nested aggregation converges over
+//! several reconciliations.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/clusterroleaggregation`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/clusterroleaggregation`.
 
 use orlop_sdk::apimachinery::Selector;
 use orlop_sdk::controller::{Controller, Item, Meta, Plan, Write};
@@ -34,8 +34,8 @@ impl Role {
     }
 }
 
-/// The rules of all roles that a selector selects, each once, in the order of the roles' names.
-fn gathered(role: &Role, aggregation: &Aggregation, roles: &[Role]) -> Result<Vec<Value>, String> {
+/// Returns the distinct rules of all selected roles, ordered by role name.
+fn aggregated_rules(role: &Role, aggregation: &Aggregation, roles: &[Role]) -> Result<Vec<Value>, String> {
     let mut rules: Vec<Value> = Vec::new();
     for selector in &aggregation.cluster_role_selectors {
         let selector = Selector::from_label_selector(selector).map_err(|e| e.to_string())?;
@@ -57,8 +57,8 @@ fn reconcile(item: &Item<'_>) -> Result<Plan, String> {
     let mut writes = Vec::new();
     for role in &roles {
         let Some(aggregation) = &role.aggregation_rule else { continue };
-        let rules = gathered(role, aggregation, &roles)?;
-        // Their order says nothing.
+        let rules = aggregated_rules(role, aggregation, &roles)?;
+        // The order of rules is not significant.
         let same = rules.len() == role.rules().len() && rules.iter().all(|r| role.rules().contains(r));
         if !same {
             let body = json!({ "rules": rules });
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_gathered_once_each_in_the_order_of_names() {
+    fn rules_are_deduplicated_and_ordered_by_role_name() {
         let roles = json!([
             whole("all", "x", &[]),
             part("b", "x", &[rule("pods"), rule("nodes")]),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gathered_already_is_left_alone() {
+    fn an_up_to_date_role_is_not_written() {
         let roles =
             json!([whole("all", "x", &[rule("b"), rule("a")]), part("p", "x", &[rule("a"), rule("b")])]);
         assert_eq!(writes(&roles), []);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_is_no_part_of_itself() {
+    fn a_role_does_not_aggregate_itself() {
         let mut itself = whole("all", "x", &[rule("a")]);
         itself["metadata"]["labels"] = json!({"x": "true"});
         assert_eq!(writes(&json!([itself])), [("all".to_owned(), json!([]))]);

@@ -1,4 +1,4 @@
-//! Which Jobs are active, which have ended, and which of those stay.
+//! Tracks active and finished Jobs, and enforces the history limits.
 
 use crate::model::{CronJob, Job, Reference, SCHEDULED_AT, Status, job_name, time};
 use orlop_sdk::controller::{Event, Write, now_text, parse_time};
@@ -12,7 +12,7 @@ pub(crate) fn delete(job: &Job) -> Write {
     Write { propagation: "Background", ..write }
 }
 
-/// The Jobs that ended so, above the number that stays; the oldest go.
+/// Returns the oldest Jobs with this outcome that exceed the history limit.
 pub(crate) fn surplus<'j>(jobs: &'j [Job], end: &str, limit: Option<usize>) -> Vec<&'j Job> {
     let ended = jobs.iter().filter(|job| job.status.end() == Some(end) && !job.metadata.is_being_deleted());
     let mut ended: Vec<&Job> = ended.collect();
@@ -22,19 +22,19 @@ pub(crate) fn surplus<'j>(jobs: &'j [Job], end: &str, limit: Option<usize>) -> V
     ended
 }
 
-/// The time for which a Job was made, in milliseconds; `None` for one that somebody else made.
+/// Returns a Job's scheduled time in milliseconds, or `None` if this controller did not create it.
 fn scheduled(cron: &CronJob, job: &Job) -> Option<i64> {
     let at = parse_time(job.metadata.annotations.get(SCHEDULED_AT)?)?;
     (job.metadata.name == job_name(cron, at)).then_some(at)
 }
 
-/// Brings the status up to date with the Jobs that are there.
+/// Updates the status from the existing Jobs.
 pub(crate) fn follow(cron: &CronJob, jobs: &[Job], status: &mut Status) -> Vec<Event> {
     let mut events = Vec::new();
     for job in jobs {
         let (meta, end) = (&job.metadata, job.status.end());
         let last = time(status.last_schedule_time.as_ref());
-        // One that was made and is not in the status yet.
+        // A Job that was created but is not in the status yet.
         let new = scheduled(cron, job).filter(|at| last.is_none_or(|last| *at > last));
         status.last_schedule_time = new.map(now_text).or(status.last_schedule_time.take());
         match (status.active.iter().position(|active| active.uid == meta.uid), end) {

@@ -1,9 +1,9 @@
-//! Makes Jobs when the schedule of a CronJob says so: the `cronjob-controller`.
+//! The `cronjob-controller`, which creates Jobs on a CronJob's schedule.
 //!
-//! A Job is named after the minute for which it is made, so that none is made twice, whenever this controller stops. Its
-//! uid is known only once it is there: the next look puts it among the active ones.
+//! A Job is named after its scheduled minute, so it is never created twice, even if the controller restarts. Its UID is
+//! known only after creation, so the next reconciliation adds it to the active list.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/cronjob`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/cronjob`.
 
 mod history;
 mod model;

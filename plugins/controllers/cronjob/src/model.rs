@@ -1,10 +1,10 @@
-//! What CronJobs and their Jobs say, as far as this controller reads it.
+//! The fields of CronJobs and Jobs that this controller reads.
 
 use orlop_sdk::controller::{Condition, Meta, Object, parse_time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Annotation of a Job: the time for which it was made.
+/// The annotation that holds a Job's scheduled time.
 pub(crate) const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 pub(crate) type CronJob = Object<Spec, Status>;
@@ -31,7 +31,7 @@ pub(crate) struct Status {
     pub(crate) last_successful_time: Option<String>,
 }
 
-/// `v1.ObjectReference`, as far as it is used for Jobs.
+/// The fields of `v1.ObjectReference` that are used for Jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Reference {
@@ -65,19 +65,19 @@ pub(crate) struct JobStatus {
 }
 
 impl JobStatus {
-    /// `Complete` or `Failed`, once it is one of them.
+    /// Returns `Complete` or `Failed` once the Job has finished.
     pub(crate) fn end(&self) -> Option<&str> {
         let ends = |c: &&Condition| c.status == "True" && matches!(c.kind.as_str(), "Complete" | "Failed");
         self.conditions.iter().find(ends).map(|c| c.kind.as_str())
     }
 }
 
-/// Milliseconds of a time that may be missing.
+/// Parses an optional timestamp into milliseconds.
 pub(crate) fn time(text: Option<&String>) -> Option<i64> {
     text.and_then(|text| parse_time(text))
 }
 
-/// The name of the Job for a time in milliseconds: one for each minute.
+/// Returns the name of the Job for a scheduled time in milliseconds. Each minute has its own name.
 pub(crate) fn job_name(cron: &CronJob, at: i64) -> String {
     format!("{}-{}", cron.metadata.name, at / 60_000)
 }

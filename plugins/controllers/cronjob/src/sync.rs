@@ -1,4 +1,4 @@
-//! One look at a CronJob.
+//! Reconciles one CronJob.
 
 use crate::history::{delete, follow, surplus};
 use crate::model::{CronJob, Job, SCHEDULED_AT, Status, job_name, time};
@@ -21,17 +21,17 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let mut going = surplus(&jobs, "Complete", spec.successful_jobs_history_limit);
     going.extend(surplus(&jobs, "Failed", spec.failed_jobs_history_limit));
 
-    let since = noted_since(&cron, &item.memo, now);
+    let since = observed_since(&cron, &item.memo, now);
     plan.memo = json!({"schedule": spec.schedule, "timeZone": spec.time_zone, "since": since});
-    let look = if cron.metadata.is_being_deleted() {
+    let evaluate = if cron.metadata.is_being_deleted() {
         None
     } else {
-        look(&cron, &jobs, &status, since, now, &mut events)
+        evaluate(&cron, &jobs, &status, since, now, &mut events)
     };
-    if let Some(wait) = look.as_ref().and_then(|look| look.wait) {
+    if let Some(wait) = evaluate.as_ref().and_then(|evaluate| evaluate.wait) {
         plan.look_again(wait);
     }
-    let due = look.and_then(|look| look.due).filter(|_| !is_taken(item.failure.as_ref()));
+    let due = evaluate.and_then(|evaluate| evaluate.due).filter(|_| !is_taken(item.failure.as_ref()));
     if due.is_some() && spec.concurrency_policy == "Replace" {
         let is_active = |job: &&Job| status.active.iter().any(|active| active.uid == job.metadata.uid);
         going.extend(jobs.iter().filter(is_active));
@@ -42,36 +42,36 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     if status != cron.status {
         plan.writes.push(report(&cron, &status));
     }
-    // The next look finds the Job, and puts it into the status.
+    // The next reconciliation finds the Job and adds it to the status.
     plan.writes.extend(due.map(|(zone, at)| create(&cron, &zone, at)));
     Ok(plan)
 }
 
-/// What the schedule says.
-struct Look {
-    /// The time for which a Job is to be made now, and the zone in which it is written.
+/// The result of evaluating the schedule.
+struct Evaluation {
+    /// The scheduled time of the Job to create now, and the time zone to format it in.
     due: Option<(TimeZone, i64)>,
-    /// Milliseconds until the next one.
+    /// Milliseconds until the next scheduled time.
     wait: Option<i64>,
 }
 
-/// Since when the schedule is the one that it is, as far as that is known: it says nothing about times before.
-fn noted_since(cron: &CronJob, memo: &Value, now: i64) -> i64 {
+/// Returns when the current schedule was first observed. The schedule does not apply to earlier times.
+fn observed_since(cron: &CronJob, memo: &Value, now: i64) -> i64 {
     let is_known = !memo.is_null();
     let is_same =
         memo["schedule"] == cron.spec.schedule.as_str() && memo["timeZone"] == json!(cron.spec.time_zone);
     if is_known && !is_same { now } else { memo["since"].as_i64().unwrap_or(0) }
 }
 
-/// `None` where no Job is made before somebody changes the CronJob.
-fn look(
+/// Evaluates the schedule. Returns `None` if no Job will be created until the CronJob changes.
+fn evaluate(
     cron: &CronJob,
     jobs: &[Job],
     status: &Status,
     since: i64,
     now: i64,
     events: &mut Vec<Event>,
-) -> Option<Look> {
+) -> Option<Evaluation> {
     let spec = &cron.spec;
     let name = spec.time_zone.clone().unwrap_or_default();
     let zone = match time_zone(&name) {
@@ -110,7 +110,7 @@ fn look(
         }
     };
     let wait = until_next(&schedule, known, now);
-    let Some(at) = missed.last else { return Some(Look { due: None, wait }) };
+    let Some(at) = missed.last else { return Some(Evaluation { due: None, wait }) };
     if missed.are_many {
         let message =
             "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
@@ -129,10 +129,10 @@ fn look(
     } else {
         Some((zone, at))
     };
-    Some(Look { due, wait })
+    Some(Evaluation { due, wait })
 }
 
-/// Whether somebody else's Job has the name that the last one should have got: then there is none for that minute.
+/// Whether the last creation failed because an unrelated Job has the name. That minute is then skipped.
 fn is_taken(failure: Option<&Failure>) -> bool {
     failure.is_some_and(|failure| failure.op == "create" && failure.reason == "AlreadyExists")
 }
@@ -154,7 +154,7 @@ fn create(cron: &CronJob, zone: &TimeZone, at: i64) -> Write {
         .or_else(Event::warning("FailedCreate", "Error creating job: {error}"))
 }
 
-/// A time as RFC 3339 has it, with the offset of its zone.
+/// Formats a time as RFC 3339, with the offset of its time zone.
 fn in_zone(zone: &TimeZone, at: i64) -> String {
     let at = Timestamp::from_millisecond(at).unwrap_or_default();
     let is_utc = zone.to_offset(at).seconds() == 0;

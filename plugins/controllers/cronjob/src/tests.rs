@@ -1,10 +1,10 @@
-//! CronJobs and their Jobs through a day.
+//! Simulates CronJobs and their Jobs over a day.
 
 use super::*;
 use orlop_sdk::controller::{parse_time, serve};
 use serde_json::{Value, json};
 
-/// A CronJob, its Jobs, and what the last plan said.
+/// A CronJob, its Jobs and the result of the last plan.
 struct Cluster {
     cron: Value,
     jobs: Vec<Value>,
@@ -36,8 +36,8 @@ impl Cluster {
         }
     }
 
-    /// Looks until there is nothing left to write; the reasons of the events of this time.
-    fn look(&mut self, now: &str) -> Vec<String> {
+    /// Reconciles until there are no more writes, and returns the reasons of the new events.
+    fn evaluate(&mut self, now: &str) -> Vec<String> {
         self.events.clear();
         for _ in 0..10 {
             let mut item = json!({"key": {"namespace": "default", "name": "tick"}, "object": self.cron,
@@ -101,10 +101,10 @@ impl Cluster {
 }
 
 #[test]
-fn every_minute_has_its_job() {
+fn a_job_is_created_every_minute() {
     let mut c = Cluster::new(json!({}));
-    assert_eq!((c.look("2026-01-01T00:00:40Z"), c.again), (vec![], Some(20_100)));
-    assert_eq!(c.look("2026-01-01T00:01:00.1Z"), ["SuccessfulCreate"]);
+    assert_eq!((c.evaluate("2026-01-01T00:00:40Z"), c.again), (vec![], Some(20_100)));
+    assert_eq!(c.evaluate("2026-01-01T00:01:00.1Z"), ["SuccessfulCreate"]);
     assert_eq!((c.names(), c.active()), (vec!["tick-29453761"], vec!["tick-29453761"]));
     assert_eq!(
         (&c.cron["status"]["lastScheduleTime"], c.again),
@@ -118,119 +118,119 @@ fn every_minute_has_its_job() {
     );
     assert_eq!(job["metadata"]["ownerReferences"][0]["kind"], "CronJob");
     assert_eq!(c.cron["status"]["active"][0]["uid"], "uid-tick-29453761");
-    assert_eq!(c.look("2026-01-01T00:01:30Z"), [""; 0]);
+    assert_eq!(c.evaluate("2026-01-01T00:01:30Z"), [""; 0]);
     c.end(0, "Complete", "2026-01-01T00:01:31Z");
-    assert_eq!(c.look("2026-01-01T00:01:31Z"), ["SawCompletedJob"]);
+    assert_eq!(c.evaluate("2026-01-01T00:01:31Z"), ["SawCompletedJob"]);
     assert_eq!(
         (c.active().len(), &c.cron["status"]["lastSuccessfulTime"]),
         (0, &json!("2026-01-01T00:01:31Z"))
     );
-    c.look("2026-01-01T00:05:00Z");
+    c.evaluate("2026-01-01T00:05:00Z");
     assert_eq!(c.names(), ["tick-29453761", "tick-29453765"], "of missed times the last one counts");
 }
 
 #[test]
-fn jobs_may_run_together_or_not() {
+fn concurrency_policies_apply() {
     for (policy, names, reason) in [
         ("Allow", vec!["tick-29453761", "tick-29453762"], "SuccessfulCreate"),
         ("Forbid", vec!["tick-29453761"], "JobAlreadyActive"),
         ("Replace", vec!["tick-29453762"], "SuccessfulDelete"),
     ] {
         let mut c = Cluster::new(json!({"concurrencyPolicy": policy}));
-        c.look("2026-01-01T00:01:00Z");
-        assert_eq!(c.look("2026-01-01T00:02:00Z")[0], reason);
+        c.evaluate("2026-01-01T00:01:00Z");
+        assert_eq!(c.evaluate("2026-01-01T00:02:00Z")[0], reason);
         assert_eq!(c.names(), names);
         assert_eq!(c.active(), names);
     }
 }
 
 #[test]
-fn only_some_of_the_past_stays() {
+fn history_limits_apply() {
     let mut c = Cluster::new(json!({"successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 0}));
     for (minute, condition) in [(1, "Complete"), (2, "Failed"), (3, "Complete")] {
         let now = format!("2026-01-01T00:0{minute}:00Z");
-        c.look(&now);
+        c.evaluate(&now);
         let last = c.jobs.len() - 1;
         c.end(last, condition, &now);
     }
-    c.look("2026-01-01T00:03:30Z");
+    c.evaluate("2026-01-01T00:03:30Z");
     assert_eq!(c.names(), ["tick-29453763"]);
 }
 
 #[test]
-fn a_time_zone_says_when_it_is_noon() {
+fn the_schedule_uses_the_time_zone() {
     let mut c = Cluster::new(json!({"schedule": "0 12 * * *", "timeZone": "Asia/Tokyo"}));
-    c.look("2026-01-01T03:00:00Z");
+    c.evaluate("2026-01-01T03:00:00Z");
     let at = &c.jobs[0]["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"];
     assert_eq!(at, "2026-01-01T12:00:00+09:00");
     let mut c = Cluster::new(json!({"timeZone": "Nowhere", "suspend": true}));
-    assert_eq!((c.look("2026-01-01T03:00:00Z"), c.again), (vec!["UnknownTimeZone".to_owned()], None));
+    assert_eq!((c.evaluate("2026-01-01T03:00:00Z"), c.again), (vec!["UnknownTimeZone".to_owned()], None));
 }
 
 #[test]
-fn what_is_too_late_is_passed_over() {
+fn runs_past_the_starting_deadline_are_skipped() {
     let mut c = Cluster::new(json!({"schedule": "0 * * * *", "startingDeadlineSeconds": 60}));
-    assert_eq!((c.look("2026-01-01T05:01:01Z"), c.names().len()), (vec![], 0));
-    c.look("2026-01-01T06:00:59Z");
+    assert_eq!((c.evaluate("2026-01-01T05:01:01Z"), c.names().len()), (vec![], 0));
+    c.evaluate("2026-01-01T06:00:59Z");
     assert_eq!(c.names().len(), 1);
     let mut c = Cluster::new(json!({}));
-    assert_eq!(c.look("2026-01-01T05:00:00Z")[0], "TooManyMissedTimes");
+    assert_eq!(c.evaluate("2026-01-01T05:00:00Z")[0], "TooManyMissedTimes");
     assert_eq!(c.names().len(), 1, "but the last one is made up for");
     let mut c = Cluster::new(json!({"suspend": true}));
-    assert_eq!((c.look("2026-01-01T05:00:00Z"), c.again), (vec![], None));
+    assert_eq!((c.evaluate("2026-01-01T05:00:00Z"), c.again), (vec![], None));
 }
 
 #[test]
-fn a_new_schedule_says_nothing_about_the_past() {
+fn a_new_schedule_does_not_apply_retroactively() {
     let mut c = Cluster::new(json!({"schedule": "0 0 * * *"}));
-    c.look("2026-01-01T15:00:00Z");
+    c.evaluate("2026-01-01T15:00:00Z");
     c.cron["spec"]["schedule"] = json!("0 12 * * *");
-    assert_eq!((c.look("2026-01-01T15:00:10Z"), c.names().len()), (vec![], 0));
+    assert_eq!((c.evaluate("2026-01-01T15:00:10Z"), c.names().len()), (vec![], 0));
     assert_eq!(c.again, Some((21 * 3600 - 10) * 1000 + 100));
-    assert_eq!(c.look("2026-01-02T12:00:00Z"), ["SuccessfulCreate"]);
+    assert_eq!(c.evaluate("2026-01-02T12:00:00Z"), ["SuccessfulCreate"]);
 }
 
 #[test]
-fn jobs_of_others_are_left_alone() {
+fn unrelated_jobs_are_ignored() {
     let mut c = Cluster::new(json!({}));
     c.jobs.push(json!({"metadata": {"name": "by-hand", "namespace": "default", "uid": "h"}}));
-    assert_eq!(c.look("2026-01-01T00:00:40Z"), ["UnexpectedJob"]);
+    assert_eq!(c.evaluate("2026-01-01T00:00:40Z"), ["UnexpectedJob"]);
     assert_eq!(c.active().len(), 0);
-    // A name that somebody has is not asked for again before the next minute.
+    // A name that is taken is not retried before the next minute.
     c.jobs.clear();
     c.failure = json!({"op": "create", "resource": "jobs", "reason": "AlreadyExists", "message": "there"});
-    assert_eq!((c.look("2026-01-01T00:01:00Z"), c.names().len(), c.again), (vec![], 0, Some(60_100)));
+    assert_eq!((c.evaluate("2026-01-01T00:01:00Z"), c.names().len(), c.again), (vec![], 0, Some(60_100)));
 }
 
 #[test]
 fn intervals_count_from_the_last_time() {
     let mut c = Cluster::new(json!({"schedule": "@every 90s"}));
-    c.look("2026-01-01T00:02:00Z");
+    c.evaluate("2026-01-01T00:02:00Z");
     assert_eq!(
         (c.names(), &c.cron["status"]["lastScheduleTime"]),
         (vec!["tick-29453762"], &json!("2026-01-01T00:02:00Z"))
     );
-    c.look("2026-01-01T00:03:31Z");
+    c.evaluate("2026-01-01T00:03:31Z");
     assert_eq!(c.cron["status"]["lastScheduleTime"], "2026-01-01T00:03:30Z");
     let mut c = Cluster::new(json!({"schedule": "@every 2s"}));
-    c.look("2026-01-01T00:00:32Z");
-    c.look("2026-01-01T00:00:34Z");
+    c.evaluate("2026-01-01T00:00:32Z");
+    c.evaluate("2026-01-01T00:00:34Z");
     assert_eq!((c.names(), c.again), (vec!["tick-29453760"], Some(2100)), "one for each minute");
 }
 
 #[test]
-fn a_job_that_went_is_no_longer_active() {
+fn a_deleted_job_is_no_longer_active() {
     let mut c = Cluster::new(json!({"concurrencyPolicy": "Forbid"}));
-    c.look("2026-01-01T00:01:00Z");
+    c.evaluate("2026-01-01T00:01:00Z");
     c.jobs.clear();
-    assert_eq!(c.look("2026-01-01T00:01:10Z"), ["MissingJob"]);
+    assert_eq!(c.evaluate("2026-01-01T00:01:10Z"), ["MissingJob"]);
     assert_eq!((c.active().len(), c.names().len()), (0, 0));
 }
 
 #[test]
-fn nobody_runs_a_schedule_that_cannot_be_read() {
+fn an_invalid_schedule_creates_no_jobs() {
     let mut c = Cluster::new(json!({"schedule": "soon"}));
-    assert_eq!((c.look("2026-01-01T00:01:00Z"), c.again), (vec!["UnparseableSchedule".to_owned()], None));
+    assert_eq!((c.evaluate("2026-01-01T00:01:00Z"), c.again), (vec!["UnparseableSchedule".to_owned()], None));
     let mut c = Cluster::new(json!({"schedule": "0 0 31 2 *"}));
-    assert_eq!((c.look("2026-01-01T00:01:00Z"), c.again), (vec!["InvalidSchedule".to_owned()], None));
+    assert_eq!((c.evaluate("2026-01-01T00:01:00Z"), c.again), (vec!["InvalidSchedule".to_owned()], None));
 }

@@ -1,17 +1,17 @@
-//! For which time a Job is due, and when to look again.
+//! Computes the most recent scheduled time and the next requeue.
 
 use jiff::Timestamp;
 use orlop_cron::Schedule;
 
-/// Milliseconds by which clocks may differ without a time being missed.
-const DELTA: i64 = 100;
-/// More missed times than these are worth a warning.
-const MANY: i64 = 100;
+/// The tolerated clock skew, in milliseconds.
+const CLOCK_SKEW: i64 = 100;
+/// More missed runs than this cause a warning.
+const MAX_MISSED: i64 = 100;
 
-/// Times of a schedule up to now.
+/// The scheduled times up to now.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Missed {
-    /// The last one.
+    /// The most recent scheduled time.
     pub(crate) last: Option<i64>,
     pub(crate) are_many: bool,
 }
@@ -20,13 +20,13 @@ fn next(schedule: &Schedule, after: i64) -> Option<i64> {
     schedule.next(Timestamp::from_millisecond(after).ok()?).map(Timestamp::as_millisecond)
 }
 
-/// The last time of the schedule after `since` and not after `now`.
+/// Finds the most recent scheduled time after `since` and up to `now`.
 ///
-/// How many there were is an estimate from the distance of the first two, so that years without a controller cost no more
-/// than minutes.
+/// The number of missed runs is estimated from the interval between the first two, so a gap of years costs no more than
+/// a gap of minutes.
 ///
 /// # Errors
-/// Where the schedule is never due.
+/// Fails if the schedule never fires.
 pub(crate) fn missed(schedule: &Schedule, since: i64, now: i64) -> Result<Missed, String> {
     let never = || "time difference between two schedules is less than 1 second".to_owned();
     let first = next(schedule, since).ok_or_else(never)?;
@@ -39,23 +39,23 @@ pub(crate) fn missed(schedule: &Schedule, since: i64, now: i64) -> Result<Missed
     }
     let distance = second - first;
     let count = (now - first) / distance + 1;
-    // One distance earlier than need be, for schedules with uneven ones.
+    // Start one interval early, in case the schedule's intervals are uneven.
     let mut at = first + (count - 2) * distance;
     let mut last = None;
     while let Some(time) = next(schedule, at).filter(|time| *time <= now) {
         (at, last) = (time, Some(time));
     }
-    Ok(Missed { last, are_many: count > MANY })
+    Ok(Missed { last, are_many: count > MAX_MISSED })
 }
 
-/// Milliseconds until the schedule is due after `now`; `since` is the last time that is known.
+/// Returns the milliseconds from `now` to the next scheduled time. `since` is the last known scheduled time.
 pub(crate) fn until_next(schedule: &Schedule, since: i64, now: i64) -> Option<i64> {
     let from = match missed(schedule, since, now) {
         Ok(Missed { last: Some(last), .. }) => last,
         Ok(Missed { are_many: false, .. }) => since,
         _ => now,
     };
-    next(schedule, from).map(|time| time + DELTA - now)
+    next(schedule, from).map(|time| time + CLOCK_SKEW - now)
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_missed_time_counts() {
+    fn the_most_recent_missed_time_is_used() {
         check("0 * * * *", "2026-01-01T10:30:00Z", "2026-01-01T10:59:59Z", None, false);
         check(
             "0 * * * *",
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_look_is_a_little_late() {
+    fn the_requeue_allows_for_clock_skew() {
         let schedule = Schedule::parse("0 * * * *").unwrap();
         let wait = |since: &str, now: &str| until_next(&schedule, at(since), at(now));
         assert_eq!(wait("2026-01-01T10:00:00Z", "2026-01-01T10:59:59Z"), Some(1100));

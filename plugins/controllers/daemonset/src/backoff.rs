@@ -1,24 +1,24 @@
-//! How fast failed pods are replaced: at once, then after 1 s, 2 s and so on up to 15 minutes, for each node.
+//! Per-node backoff for replacing failed pods: immediately, then after 1 s, 2 s and so on, up to 15 minutes.
 //!
-//! An agent that rejects a pod rejects the next one as well.
+//! A node agent that rejects a pod is likely to reject its replacement too.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const FIRST: i64 = 1000;
-const LONGEST: i64 = 15 * 60 * 1000;
-/// Nodes that are remembered one by one, so that a memo has room for them. The others share one entry.
-const MOST: usize = 1000;
-/// Entry of the others; no hash.
+const INITIAL_DELAY: i64 = 1000;
+const MAX_DELAY: i64 = 15 * 60 * 1000;
+/// The maximum number of nodes to track individually, so that they fit in the memo. The rest share one entry.
+const MAX_NODES: usize = 1000;
+/// The key of the shared entry, which cannot collide with a hash.
 const OTHERS: &str = "*";
 
-/// The memo of a DaemonSet. A changed DaemonSet begins anew.
+/// The memo of a DaemonSet. It is reset when the DaemonSet changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Backoff {
     generation: i64,
-    /// By hash of the node's name: when its last failed pod was replaced, and for how long the next one waits.
+    /// The time of the last replacement and the next delay, by hash of the node name.
     nodes: BTreeMap<String, (i64, i64)>,
 }
 
@@ -28,7 +28,7 @@ impl Backoff {
         if known.generation != generation {
             known = Self { generation, ..Self::default() };
         }
-        known.nodes.retain(|_, (at, _)| now - *at <= 2 * LONGEST);
+        known.nodes.retain(|_, (at, _)| now - *at <= 2 * MAX_DELAY);
         known
     }
 
@@ -37,10 +37,10 @@ impl Backoff {
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0000_0100_0000_01b3));
         let key = format!("{hash:x}");
-        if self.nodes.contains_key(&key) || self.nodes.len() < MOST { key } else { OTHERS.to_owned() }
+        if self.nodes.contains_key(&key) || self.nodes.len() < MAX_NODES { key } else { OTHERS.to_owned() }
     }
 
-    /// Milliseconds for which a failed pod stays; counts a replacement where it is `None`.
+    /// Returns how many milliseconds to keep a failed pod. Returns `None` if it may be replaced now, and records that.
     pub(crate) fn wait(&mut self, node: &str, now: i64) -> Option<i64> {
         let entry = self.entry(node);
         let known = self.nodes.get(&entry).copied();
@@ -49,7 +49,7 @@ impl Backoff {
         {
             return Some(at + delay - now);
         }
-        let delay = known.map_or(FIRST, |(_, delay)| (2 * delay).min(LONGEST));
+        let delay = known.map_or(INITIAL_DELAY, |(_, delay)| (2 * delay).min(MAX_DELAY));
         self.nodes.insert(entry, (now, delay));
         None
     }

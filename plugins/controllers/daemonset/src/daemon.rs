@@ -11,13 +11,13 @@ use orlop_sdk::apimachinery::Selector;
 use orlop_sdk::controller::{Item, OwnerReference, Plan};
 use serde_json::{Value, json};
 
-/// Annotation of the set and label of its pods, from before there were revisions.
+/// The set's annotation and the pods' label that predate ControllerRevisions.
 const GENERATION: (&str, &str) = ("deprecated.daemonset.template.generation", "pod-template-generation");
 
 pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(set) = item.object::<DaemonSet>()? else { return Ok(Plan::default()) };
     let Ok(selector) = Selector::from_label_selector(&set.spec.selector) else { return Ok(Plan::default()) };
-    // A selector that the API lets nobody have would take every pod of the namespace.
+    // The API rejects an empty selector, which would match every pod in the namespace.
     if set.metadata.is_being_deleted() || selector.is_everything() {
         return Ok(Plan::default());
     }
@@ -50,7 +50,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         let limit = set.spec.revision_history_limit.and_then(|l| usize::try_from(l).ok()).unwrap_or(10);
         plan.writes.extend(history.clean_up(limit, &pods));
     }
-    // After changes that succeed this key comes again and reports what they led to.
+    // After successful changes, the key is reconciled again and reports the result then.
     if changes.is_empty() || item.failure.is_some() {
         let status = state.status();
         plan.writes.extend((status != set.status).then(|| report(&set, &status)));
@@ -62,7 +62,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// A pod of the current revision, without node.
+/// Builds a pod of the current revision that is not yet assigned to a node.
 fn template(set: &DaemonSet, owner: &OwnerReference, hash: &str) -> Value {
     let mut pod = from_template(&set.spec.template, owner);
     pod["metadata"]["labels"][HASH] = json!(hash);

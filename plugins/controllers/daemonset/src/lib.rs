@@ -1,8 +1,8 @@
-//! Runs one pod of a DaemonSet on each of its nodes: the `daemonset-controller`.
+//! The `daemonset-controller`, which runs one pod of a DaemonSet on each eligible node.
 //!
-//! The scheduler binds the pods: each asks for its node by affinity to the node's name.
+//! The scheduler binds the pods. Each pod selects its node through node affinity on the node name.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/daemon`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/daemon`.
 
 mod backoff;
 mod daemon;

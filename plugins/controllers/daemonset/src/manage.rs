@@ -1,4 +1,4 @@
-//! One pod on each node that fits, and none elsewhere.
+//! Keeps exactly one pod on each eligible node, and none on other nodes.
 
 use crate::backoff::Backoff;
 use crate::model::{DaemonSet, Node, Pod};
@@ -8,21 +8,21 @@ use orlop_sdk::controller::{Event, Write};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most creations, and most deletions, of one plan; upstream's `BurstReplicas`.
+/// The maximum number of creations, and of deletions, in one plan; upstream's `BurstReplicas`.
 const BURST: usize = 250;
 
-/// What a plan is made on.
+/// The state from which a plan is computed.
 pub(crate) struct State<'s> {
     pub(crate) set: &'s DaemonSet,
-    /// Of the current revision.
+    /// The hash of the current revision.
     pub(crate) hash: &'s str,
     pub(crate) nodes: Vec<(&'s str, Fit)>,
-    /// By node; on each the one that was bound and made first is the first.
+    /// The pods of each node, sorted with bound and older pods first.
     pub(crate) pods: BTreeMap<&'s str, Vec<&'s Pod>>,
     pub(crate) now: i64,
 }
 
-/// What changes.
+/// The pods to create and delete.
 #[derive(Default)]
 pub(crate) struct Changes<'s> {
     /// Names of the nodes that get a pod.
@@ -89,10 +89,10 @@ impl<'s> State<'s> {
             } else if running.is_empty() {
                 changes.create.extend((*fit == Fit::Runs).then_some(*node));
             } else {
-                self.thin_out(running, &mut changes);
+                self.delete_surplus(running, &mut changes);
             }
         }
-        // Nobody else deletes a pod that waits for a node that is gone.
+        // No other controller deletes a pending pod whose node no longer exists.
         let nodes: BTreeSet<&str> = self.nodes.iter().map(|(name, _)| *name).collect();
         let lost = self.pods.iter().filter(|(node, _)| !nodes.contains(*node)).flat_map(|(_, pods)| pods);
         changes
@@ -101,7 +101,7 @@ impl<'s> State<'s> {
         changes
     }
 
-    /// Deletes a pod that has ended, unless one failed there a moment ago.
+    /// Deletes a terminated pod, unless its node is in backoff.
     fn replace(&self, pod: &'s Pod, node: &str, backoff: &mut Backoff, changes: &mut Changes<'s>) {
         if changes.delete.len() >= BURST {
             return;
@@ -120,8 +120,9 @@ impl<'s> State<'s> {
         changes.delete.push(pod);
     }
 
-    /// Of several pods on a node, at most an old and a new one stay, and the old one only until the new one is available.
-    fn thin_out(&self, running: Vec<&'s Pod>, changes: &mut Changes<'s>) {
+    /// Deletes surplus pods on a node. At most one old and one new pod remain, and the old one only until the new one
+    /// is available.
+    fn delete_surplus(&self, running: Vec<&'s Pod>, changes: &mut Changes<'s>) {
         if running.len() < 2 {
             return;
         }
@@ -140,7 +141,7 @@ impl Changes<'_> {
         self.create.is_empty() && self.delete.is_empty()
     }
 
-    /// `pod` is a pod without node.
+    /// Converts the changes to writes. `pod` is the template for new pods, without a node.
     pub(crate) fn into_writes(self, namespace: &str, pod: &Value) -> Vec<Write> {
         let delete = |gone: &&Pod| {
             Write::delete("v1", "pods", &gone.metadata)

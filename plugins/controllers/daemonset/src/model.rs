@@ -1,4 +1,5 @@
-//! What is read: a DaemonSet, its pods and the nodes. Slim, because there are thousands of pods and nodes.
+//! The fields that are read from a DaemonSet, its pods and the nodes. They are minimal because there can be thousands
+//! of pods and nodes.
 
 use orlop_sdk::controller::Object;
 use serde::{Deserialize, Serialize};
@@ -89,7 +90,7 @@ struct Field {
 }
 
 impl PodSpec {
-    /// The node that it runs on, or is made for; `None` for a pod that was adopted before it was bound.
+    /// Returns the pod's current or target node, or `None` for a pod that was adopted before it was bound.
     pub(crate) fn node(&self) -> Option<&str> {
         if !self.node_name.is_empty() {
             return Some(&self.node_name);

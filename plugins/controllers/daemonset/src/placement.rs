@@ -1,12 +1,12 @@
-//! On which nodes the pods of a DaemonSet run, and how a pod asks for its node.
+//! Decides which nodes run a DaemonSet's pods, and pins each pod to its node.
 
 use crate::model::{Node, Taint};
-use orlop_sdk::apimachinery::NodeSelector;
+use orlop_sdk::apimachinery::{NodeSelector, toleration};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Taints that every daemon pod tolerates, with their effects: it runs on nodes in trouble.
+/// The taints and effects that every daemon pod tolerates, so that it also runs on unhealthy nodes.
 const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
@@ -15,17 +15,17 @@ const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
-/// Tolerated by pods that need no network of their own.
+/// The additional taint that host-network pods tolerate.
 const NO_NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
-/// What a node is to a DaemonSet.
+/// Whether a DaemonSet should run on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fit {
-    /// A pod runs there.
+    /// The node should run a pod.
     Runs,
-    /// A pod that runs there already stays.
+    /// An existing pod may stay, but no new pod is created.
     Stays,
-    /// No pod runs there.
+    /// The node must not run a pod.
     Not,
 }
 
@@ -40,30 +40,26 @@ struct Toleration {
 
 impl Toleration {
     fn tolerates(&self, taint: &Taint) -> bool {
-        (self.effect.is_empty() || self.effect == taint.effect)
-            && (self.key.is_empty() || self.key == taint.key)
-            && match self.operator.as_str() {
-                "" | "Equal" => self.value == taint.value,
-                "Exists" => true,
-                _ => false,
-            }
+        let Self { key, operator, value, effect } = self;
+        let taint = toleration::Taint { key: &taint.key, value: &taint.value, effect: &taint.effect };
+        toleration::Toleration { key, operator, value, effect }.tolerates(&taint)
     }
 }
 
-/// What the template asks of a node.
+/// The template's node constraints.
 pub(crate) struct Placement {
     node_name: String,
     labels: BTreeMap<String, String>,
-    /// `Err` where it cannot be read: such a pod fits nowhere.
+    /// `Err` if the affinity is invalid. Such a pod fits no node.
     affinity: Result<Option<NodeSelector>, ()>,
     tolerations: Vec<Toleration>,
 }
 
 impl Placement {
-    /// Reads the spec of a pod that has the tolerations of daemon pods.
+    /// Reads a pod spec that already has the daemon tolerations.
     ///
     /// # Errors
-    /// Where the spec is none.
+    /// Fails if the spec is malformed.
     pub(crate) fn of(spec: &Value) -> Result<Self, String> {
         let read = |field: &str, error: serde_json::Error| format!("spec.template.spec.{field}: {error}");
         let labels = spec.get("nodeSelector").filter(|s| !s.is_null()).cloned().unwrap_or_else(|| json!({}));
@@ -108,20 +104,15 @@ impl Placement {
     }
 }
 
-/// Gives a pod the tolerations of daemon pods.
+/// Adds the daemon tolerations to a pod.
 pub(crate) fn tolerate(spec: &mut Value) {
     let on_host = spec.get("hostNetwork") == Some(&Value::Bool(true));
     let mut all: Vec<Value> = spec.get("tolerations").and_then(Value::as_array).cloned().unwrap_or_default();
     for (key, effect) in TOLERATED.into_iter().chain(on_host.then_some(NO_NETWORK)) {
         let wanted = json!({"key": key, "operator": "Exists", "effect": effect});
-        let is_same = |t: &Value| {
-            let text = |field: &str| t.get(field).and_then(Value::as_str).unwrap_or_default();
-            text("key") == key
-                && text("operator") == "Exists"
-                && text("effect") == effect
-                && text("value").is_empty()
-        };
-        // One that holds for some seconds only is replaced.
+        let same = toleration::Toleration { key, operator: "Exists", value: "", effect };
+        let is_same = |t: &Value| toleration::Toleration::from_value(t) == same;
+        // A matching toleration with `tolerationSeconds` is replaced.
         match all.iter_mut().find(|t| is_same(t)) {
             Some(known) => *known = wanted,
             None => all.push(wanted),
@@ -130,7 +121,7 @@ pub(crate) fn tolerate(spec: &mut Value) {
     spec["tolerations"] = Value::Array(all);
 }
 
-/// Makes a pod ask for one node. What it asked of nodes held for this one.
+/// Pins a pod to one node. This replaces its required node affinity, which the node is known to satisfy.
 pub(crate) fn bind_to(spec: &mut Value, node: &str) {
     let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]);
     spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =

@@ -1,4 +1,4 @@
-//! The current revision of a DaemonSet, made where there is none yet, and the old ones.
+//! Finds or creates the current revision of a DaemonSet, and prunes old ones.
 
 use crate::model::{DaemonSet, Pod};
 use orlop_replicas::history::{self, Revision};
@@ -10,18 +10,18 @@ use serde_json::json;
 pub(crate) const HASH: &str = "controller-revision-hash";
 
 pub(crate) struct History {
-    /// Of the current template.
+    /// The hash of the current template.
     pub(crate) hash: String,
     /// Oldest first.
     old: Vec<Revision>,
-    /// Whether pods are about to get another hash, so that theirs say nothing yet.
+    /// Whether pods are about to be relabeled with another hash, so that their current labels are unreliable.
     pub(crate) relabels: bool,
-    /// What makes it so.
+    /// The writes that bring the revisions to this state.
     pub(crate) writes: Vec<Write>,
 }
 
 impl History {
-    /// `None` where the name of the new revision is that of another object.
+    /// Returns `None` if another object has the new revision's name.
     pub(crate) fn of(
         item: &Item<'_>,
         set: &DaemonSet,
@@ -65,7 +65,7 @@ impl History {
         Ok(Some(Self { hash: kept, old, relabels: !current.is_empty(), writes }))
     }
 
-    /// Deletions of the oldest revisions that no pod has, where there are more than `limit`.
+    /// Deletes the oldest unused revisions in excess of `limit`.
     pub(crate) fn clean_up(&self, limit: usize, pods: &[Pod]) -> Vec<Write> {
         let surplus = self.old.len().saturating_sub(limit);
         let is_live = |r: &Revision| {

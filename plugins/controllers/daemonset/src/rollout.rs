@@ -1,4 +1,4 @@
-//! RollingUpdate: which old pods make room for new ones, or get one beside them.
+//! RollingUpdate: chooses the old pods to replace, either in place or by surging.
 
 use crate::manage::{Changes, State};
 use crate::model::Pod;
@@ -6,17 +6,17 @@ use crate::placement::Fit;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The pods of a node that stay.
+/// The pods on a node that are not being deleted.
 enum Pair<'s> {
-    /// More than one of a revision; they are thinned out first.
-    Crowd,
+    /// More than one pod of a revision. The surplus is deleted first.
+    Surplus,
     Of {
         new: Option<&'s Pod>,
         old: Option<&'s Pod>,
     },
 }
 
-/// A number, or a percentage of `total`, rounded up; 0 where there is none.
+/// Resolves a number, or a percentage of `total` rounded up. An absent value is 0.
 fn scaled(value: &Value, total: usize) -> usize {
     let percent = value.as_str().and_then(|text| text.strip_suffix('%')?.parse::<usize>().ok());
     match percent {
@@ -41,13 +41,13 @@ impl<'s> State<'s> {
         for pod in pods.iter().copied().filter(|p| !p.metadata.is_being_deleted()) {
             let place = if self.is_updated(pod) { &mut new } else { &mut old };
             if place.replace(pod).is_some() {
-                return Pair::Crowd;
+                return Pair::Surplus;
             }
         }
         Pair::Of { new, old }
     }
 
-    /// The next step of a rollout, where pods are where they shall be.
+    /// Computes the next step of a rollout, once every pod is on an eligible node.
     pub(crate) fn roll(&self) -> Changes<'s> {
         let Some(rolling) =
             self.set.spec.update_strategy.rolling_update.as_ref().filter(|_| self.is_rolling())
@@ -65,7 +65,7 @@ impl<'s> State<'s> {
         if surge > 0 {
             return self.surge_over(&by_node, &wanted, surge);
         }
-        // With both at 0 nothing would ever move.
+        // With both at 0, the rollout could never progress.
         self.replace_in_place(&by_node, scaled(&rolling.max_unavailable, wanted.len()).max(1))
     }
 
@@ -81,15 +81,15 @@ impl<'s> State<'s> {
                     broken.push(old);
                     unavailable += 1;
                 }
-                // Something is about to be made or deleted there.
-                Pair::Of { .. } | Pair::Crowd => unavailable += 1,
+                // A pod is about to be created or deleted on this node.
+                Pair::Of { .. } | Pair::Surplus => unavailable += 1,
             }
         }
         broken.extend(working.into_iter().take(most.saturating_sub(unavailable)));
         Changes { delete: broken, ..Changes::default() }
     }
 
-    /// Makes new pods beside old ones, which go when the new ones are available.
+    /// Creates new pods next to old ones, which are deleted once the new ones are available.
     fn surge_over(
         &self,
         by_node: &BTreeMap<&'s str, &[&'s Pod]>,
@@ -101,9 +101,9 @@ impl<'s> State<'s> {
         let mut working = Vec::new();
         for (node, pods) in by_node {
             match self.pair(pods) {
-                Pair::Crowd => surging += 1,
+                Pair::Surplus => surging += 1,
                 Pair::Of { old: None, .. } => {}
-                // A new pod would wait for ever where no pod is placed any more.
+                // A new pod would stay pending forever on a node that no longer accepts pods.
                 Pair::Of { new: None, old: Some(_) } if !wanted.contains(node) => {}
                 Pair::Of { new: None, old: Some(old) } if self.is_available(old) => working.push(*node),
                 Pair::Of { new: None, old: Some(_) } => changes.create.push(*node),

@@ -9,7 +9,7 @@ use orlop_sdk::serde_json::{self, Value, json};
 /// 1970-01-01T00:10:00Z
 const NOW: i64 = 600_000;
 
-/// What a plan is asked for: a DaemonSet `log` with revision `log-new` of its template, and what surrounds it.
+/// The input of a plan: a DaemonSet `log`, its current revision `log-new`, and related objects.
 struct World {
     set: Value,
     inputs: Value,
@@ -76,7 +76,7 @@ fn unready(mut pod: Value) -> Value {
     pod
 }
 
-/// What becomes of pods: `+node` and `-pod`.
+/// Summarizes pod creations as `+node` and deletions as `-pod`.
 fn steps(plan: &Value) -> Vec<String> {
     let writes = plan["writes"].as_array().into_iter().flatten().filter(|w| w["resource"] == "pods");
     let step = |w: &Value| match w["op"].as_str().unwrap() {
@@ -132,14 +132,14 @@ fn a_new_set_gets_a_revision_and_a_pod_on_every_node() {
 }
 
 #[test]
-fn pods_run_where_labels_and_taints_let_them() {
+fn pods_respect_node_labels_and_taints() {
     let mut world = World::new();
     let taint = |key: &str, effect: &str| json!({"taints": [{"key": key, "effect": effect}]});
     world.inputs["nodes"][0]["spec"] = taint("node.kubernetes.io/unschedulable", "NoSchedule");
     world.inputs["nodes"][1]["spec"] = taint("mine", "NoSchedule");
     world.inputs["nodes"][2]["spec"] = taint("mine", "NoExecute");
     assert_eq!(steps(&world.plan()), ["+a"]);
-    // A pod outlives NoSchedule, and goes for NoExecute.
+    // A running pod survives NoSchedule, but is deleted for NoExecute.
     let world = world.with(json!([pod("a-1", "new"), pod("b-1", "new"), pod("c-1", "new")]));
     let plan = world.plan();
     assert_eq!(steps(&plan), ["-c-1"]);
@@ -177,7 +177,7 @@ fn the_status_counts_nodes() {
 }
 
 #[test]
-fn a_pod_that_failed_is_replaced_ever_more_slowly() {
+fn failed_pods_are_replaced_with_backoff() {
     let mut failed = pod("a-1", "new");
     failed["status"]["phase"] = json!("Failed");
     let mut world = World::new().with(json!([failed, pod("b-1", "new"), pod("c-1", "new")]));
@@ -192,7 +192,7 @@ fn a_pod_that_failed_is_replaced_ever_more_slowly() {
     let plan = world.plan();
     assert_eq!((steps(&plan), &plan["afterMilliseconds"]), (Vec::new(), &json!(1000)));
     assert_eq!(plan["memo"], world.rest["memo"]);
-    // Of an older DaemonSet.
+    // The status belongs to an older generation.
     world.set["status"] = json!({"observedGeneration": 3});
     assert_eq!(steps(&world.plan()), ["-a-1"]);
     world.inputs["pods"][0]["status"]["phase"] = json!("Succeeded");
@@ -200,7 +200,7 @@ fn a_pod_that_failed_is_replaced_ever_more_slowly() {
 }
 
 #[test]
-fn pods_are_adopted_released_and_not_left_for_nodes_that_are_gone() {
+fn pods_are_adopted_released_and_deleted_with_their_node() {
     let mut orphan = pod("a-1", "new");
     orphan["metadata"]["ownerReferences"] = json!([]);
     let mut stranger = pod("b-1", "new");

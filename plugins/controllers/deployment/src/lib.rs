@@ -1,8 +1,7 @@
-//! Rolls out what a Deployment describes, by way of ReplicaSets: the `deployment-controller`.
+//! The `deployment-controller`, which rolls out Deployments through ReplicaSets.
 //!
-//! The logic works on a [`model::Rollout`], a copy of the state in which changes are noted, and ends
-//! in one patch per changed object. Source of the behaviour:
-//! `k8s.io/kubernetes/pkg/controller/deployment`.
+//! The logic records its changes in a [`model::Rollout`], a copy of the state, and then emits one patch per changed
+//! object. Source of the behavior: `k8s.io/kubernetes/pkg/controller/deployment`.
 
 mod model;
 mod revision;

@@ -83,7 +83,7 @@ pub(crate) struct ReplicaSet {
     changes: Changes,
 }
 
-/// What the plan writes to a ReplicaSet.
+/// The planned changes to a ReplicaSet.
 #[derive(Clone, Debug, Default)]
 struct Changes {
     annotations: Map<String, Value>,
@@ -95,7 +95,7 @@ struct Changes {
 }
 
 impl ReplicaSet {
-    /// One that does not exist yet.
+    /// Represents a ReplicaSet that does not exist yet.
     pub(crate) fn new(metadata: Meta, spec: SetSpec, body: Value) -> Self {
         let changes = Changes { create: Some(body), ..Changes::default() };
         Self { metadata, spec, status: SetStatus::default(), changes }
@@ -125,7 +125,7 @@ impl ReplicaSet {
         self.changes.delete = true;
     }
 
-    /// Whether the value changed.
+    /// Sets an annotation and returns whether its value changed.
     pub(crate) fn annotate(&mut self, key: &str, value: &str) -> bool {
         if self.annotation(key) == Some(value) {
             return false;
@@ -147,7 +147,7 @@ impl ReplicaSet {
         }
     }
 
-    pub(crate) fn tell(&mut self, event: Event) {
+    pub(crate) fn record_event(&mut self, event: Event) {
         self.changes.events.push(event);
     }
 
@@ -195,10 +195,10 @@ impl ReplicaSet {
     }
 }
 
-/// The state that a plan is made on.
+/// The state from which a plan is computed.
 pub(crate) struct Rollout {
     pub(crate) deployment: Deployment,
-    /// By age, then name.
+    /// Sorted by age, then name.
     pub(crate) sets: Vec<ReplicaSet>,
     /// Index of the set with the current template.
     pub(crate) new: Option<usize>,
@@ -227,7 +227,7 @@ impl Rollout {
         (0..self.sets.len()).filter(|at| Some(*at) != self.new).collect()
     }
 
-    /// Those of `at` that shall have pods.
+    /// Returns the sets in `at` that have a nonzero replica count.
     pub(crate) fn active(&self, at: Vec<usize>) -> Vec<usize> {
         at.into_iter().filter(|i| self.replicas(*i) > 0).collect()
     }
@@ -236,7 +236,7 @@ impl Rollout {
         self.sets.get(at).map_or(0, ReplicaSet::replicas)
     }
 
-    /// Pods that the sets shall have together.
+    /// Returns the total desired replicas of these sets.
     pub(crate) fn total(&self, at: &[usize]) -> i64 {
         at.iter().map(|i| self.replicas(*i)).sum()
     }
@@ -253,8 +253,8 @@ impl Rollout {
         if !self.is_rolling() || self.wanted() == 0 { 0 } else { self.fenceposts().1.min(self.wanted()) }
     }
 
-    /// Surge is rounded up, unavailability down; where both are 0, one pod may be unavailable, or
-    /// nothing could ever move.
+    /// Resolves `maxSurge` (rounded up) and `maxUnavailable` (rounded down). If both are 0, one pod may be unavailable,
+    /// so that the rollout can progress.
     fn fenceposts(&self) -> (i64, i64) {
         let (surge, unavailable) = match &self.deployment.spec.strategy.rolling_update {
             Some(r) => (&r.max_surge, &r.max_unavailable),
@@ -271,7 +271,7 @@ impl Rollout {
     }
 }
 
-/// A number, or a percentage of `total`; what is absent is upstream's default of 25 %.
+/// Resolves a number or a percentage of `total`. An absent value is upstream's default of 25%.
 fn resolve(value: &Value, total: i64, up: bool) -> i64 {
     let percent = match value {
         Value::Number(n) => return n.as_i64().unwrap_or(0).max(0),

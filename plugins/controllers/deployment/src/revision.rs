@@ -1,11 +1,11 @@
-//! Which ReplicaSet has the current template, the hash in its name, and the numbers of revisions.
+//! Finds the ReplicaSet with the current template, hashes templates and numbers revisions.
 
 use crate::model::{DESIRED, Deployment, MAX, REVISION, REVISION_HISTORY, ReplicaSet, Rollout, SetSpec};
 use orlop_sdk::controller::{Event, Meta, OwnerReference};
 use serde_json::{Value, json};
 
 const HASH_LABEL: &str = "pod-template-hash";
-/// Longest revision history, in bytes.
+/// The maximum length of the revision history annotation, in bytes.
 const HISTORY: usize = 2000;
 /// Annotations that belong to the Deployment alone.
 const OWN: [&str; 6] = [
@@ -17,8 +17,8 @@ const OWN: [&str; 6] = [
     "deprecated.deployment.rollback.to",
 ];
 
-/// A template without what does not make it another one: the hash label and nulls.
-fn essence(template: &Value) -> Value {
+/// Normalizes a template for comparison by removing the hash label and nulls.
+fn normalized_template(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH_LABEL);
@@ -27,7 +27,7 @@ fn essence(template: &Value) -> Value {
     template
 }
 
-/// Removes nulls, and what they leave empty in `metadata`.
+/// Removes nulls, and any parts of `metadata` that are then empty.
 fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -41,15 +41,15 @@ fn strip(value: &mut Value) {
 
 /// The oldest set whose template is the Deployment's.
 pub(crate) fn find(deployment: &Deployment, sets: &[ReplicaSet]) -> Option<usize> {
-    let wanted = essence(&deployment.spec.template);
-    sets.iter().position(|set| essence(&set.spec.template) == wanted)
+    let wanted = normalized_template(&deployment.spec.template);
+    sets.iter().position(|set| normalized_template(&set.spec.template) == wanted)
 }
 
-/// Short, stable, free of words: FNV-1a over the template and the number of collisions, in the
-/// alphabet of Kubernetes' generated names.
+/// Computes a short, stable hash: FNV-1a over the template and the collision count, in the vowel-free alphabet of
+/// Kubernetes' generated names.
 pub(crate) fn hash(template: &Value, collisions: Option<i64>) -> String {
     const ALPHABET: [u8; 27] = *b"bcdfghjklmnpqrstvwxz2456789";
-    let mut text = essence(template).to_string();
+    let mut text = normalized_template(template).to_string();
     if let Some(collisions) = collisions {
         text.push_str(&format!("#{collisions}"));
     }
@@ -62,7 +62,7 @@ pub(crate) fn hash(template: &Value, collisions: Option<i64>) -> String {
 }
 
 impl Rollout {
-    /// The number that the current template has or gets.
+    /// Returns the revision number for the current template.
     fn next_revision(&self) -> i64 {
         self.old().iter().filter_map(|at| self.sets.get(*at)).map(ReplicaSet::revision).max().unwrap_or(0) + 1
     }
@@ -80,7 +80,7 @@ impl Rollout {
         set.set_min_ready_seconds(min_ready);
     }
 
-    /// Adds a set with the current template, as large as the strategy allows at once.
+    /// Adds a set with the current template, at the largest size that the strategy allows immediately.
     pub(crate) fn create_new_set(&mut self) {
         let revision = self.next_revision();
         let deployment = &self.deployment;
@@ -121,19 +121,19 @@ impl Rollout {
             set.set_replicas(replicas);
             if replicas > 0 {
                 let message = format!("Scaled up replica set {name} from 0 to {replicas}");
-                set.tell(Event::normal("ScalingReplicaSet", message));
+                set.record_event(Event::normal("ScalingReplicaSet", message));
             }
         }
     }
 }
 
-/// Gives a set its number; an earlier one goes to the history.
+/// Sets a ReplicaSet's revision, moving its previous revision to the history.
 fn number(set: &mut ReplicaSet, revision: i64) {
     let old = set.annotation(REVISION).map(str::to_owned);
     let known = match &old {
         Some(text) => match text.parse::<i64>() {
             Ok(known) => known,
-            // Somebody else's number: leave it alone.
+            // This controller did not write the value, so leave it unchanged.
             Err(_) => return,
         },
         None => 0,

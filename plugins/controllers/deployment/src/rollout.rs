@@ -1,4 +1,4 @@
-//! One step of a rollout: which sets belong to the Deployment, what to resize, create and clean up.
+//! Computes one step of a rollout: claims ReplicaSets, then scales, creates and prunes them.
 
 use crate::model::{Deployment, ReplicaSet, Rollout};
 use crate::revision;
@@ -8,8 +8,8 @@ use orlop_sdk::controller::{Event, Item, Meta, OwnerReference, Plan, Write};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// A name that was taken is tried so often before the hash is changed, because the set that has it
-/// may be our own and not be visible yet.
+/// How often a taken name is retried before the hash is changed. The existing set may be our own and not yet be in the
+/// cache.
 const COLLISION_ATTEMPTS: u32 = 3;
 
 #[derive(Default, Deserialize)]
@@ -29,7 +29,7 @@ struct PodStatus {
 pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(deployment) = item.object::<Deployment>()? else { return Ok(Plan::default()) };
     if selects_all(&deployment.spec.selector) {
-        return Ok(refuse_to_select_all(&deployment));
+        return Ok(reject_empty_selector(&deployment));
     }
     let selector = Selector::from_label_selector(&deployment.spec.selector).map_err(|e| e.to_string())?;
     let mut plan = Plan::default();
@@ -69,7 +69,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     rollout.look_again(&mut plan, &after);
     let owner = rollout.deployment.metadata.clone();
     let changes = rollout.sets.into_iter().flat_map(|set| set.into_writes(&owner));
-    // A failure is reported before it may happen again; else what is done comes first.
+    // Report a failure before retrying. Otherwise, apply the changes before the status.
     if failed {
         plan.writes.extend(report);
         plan.writes.extend(changes);
@@ -89,7 +89,7 @@ fn selects_all(selector: &Value) -> bool {
     empty("matchLabels") && empty("matchExpressions")
 }
 
-fn refuse_to_select_all(deployment: &Deployment) -> Plan {
+fn reject_empty_selector(deployment: &Deployment) -> Plan {
     let message = "This deployment is selecting all pods. A non-empty selector is required.";
     let mut writes = vec![Write::event(Event::warning("SelectingAll", message))];
     let meta = &deployment.metadata;
@@ -136,7 +136,7 @@ impl Rollout {
         self.progress()
     }
 
-    /// Stops all old pods, waits for their end, then starts the new ones.
+    /// Scales down all old sets, waits for their pods to terminate, then scales up the new set.
     fn recreate(&mut self, item: &Item<'_>, pods: &[Pod]) {
         let mut stopped = false;
         for at in self.active(self.old()) {

@@ -1,4 +1,4 @@
-//! How many pods each ReplicaSet shall have.
+//! Computes the size of each ReplicaSet.
 
 use crate::model::{DESIRED, MAX, Rollout};
 use orlop_sdk::controller::Event;
@@ -18,7 +18,7 @@ impl Rollout {
         current + (most - now).min(self.wanted() - current)
     }
 
-    /// Sets the size of one set, with the annotations that say what the Deployment wanted. Whether the size changed.
+    /// Scales one set and records the Deployment's desired size in its annotations. Returns whether the size changed.
     pub(crate) fn resize(&mut self, at: usize, replicas: i64) -> bool {
         let (wanted, most) = (self.wanted(), self.wanted() + self.max_surge());
         let Some(set) = self.sets.get_mut(at) else { return false };
@@ -31,7 +31,7 @@ impl Rollout {
         let direction = if old < replicas { "up" } else { "down" };
         let message =
             format!("Scaled {direction} replica set {} from {old} to {replicas}", set.metadata.name);
-        set.tell(Event::normal("ScalingReplicaSet", message));
+        set.record_event(Event::normal("ScalingReplicaSet", message));
         set.set_replicas(replicas);
         true
     }
@@ -50,7 +50,7 @@ impl Rollout {
             .any(|desired| desired != wanted)
     }
 
-    /// Follows a change of the Deployment's size: the one active set alone, or all in proportion.
+    /// Applies a change in the Deployment's size to the only active set, or to all active sets proportionally.
     pub(crate) fn scale(&mut self) {
         let wanted = self.wanted();
         if let Some(only) = self.active_or_latest() {
@@ -69,7 +69,7 @@ impl Rollout {
         let mut sets = self.active(self.all());
         let allowed = if wanted > 0 { wanted + self.max_surge() } else { 0 };
         let to_add = allowed - self.total(&sets);
-        // The largest first; of equal ones the newer when growing, the older when shrinking.
+        // Largest first. Ties go to the newer set when scaling up, and to the older when scaling down.
         let created = |at: usize| self.sets.get(at).map_or(0, |s| s.metadata.created());
         sets.sort_by(|a, b| {
             let age = if to_add > 0 { created(*b).cmp(&created(*a)) } else { created(*a).cmp(&created(*b)) };
@@ -90,7 +90,7 @@ impl Rollout {
         }
     }
 
-    /// The set that alone counts: the only active one, or the newest where none is; `None` with several active ones.
+    /// Returns the only active set, or the newest if none is active. Returns `None` if several are active.
     fn active_or_latest(&self) -> Option<usize> {
         match self.active(self.all()).as_slice() {
             [] => self.new.or_else(|| self.old().last().copied()),
@@ -108,7 +108,7 @@ impl Rollout {
         })
     }
 
-    /// A set's share of what is added to all (or, negative, taken from them).
+    /// Returns a set's share of the replicas to add, which is negative when scaling down.
     fn proportion(&self, at: usize, to_add: i64, added: i64) -> i64 {
         let Some(set) = self.sets.get(at).filter(|s| s.replicas() != 0) else { return 0 };
         if to_add == added {
@@ -126,7 +126,7 @@ impl Rollout {
         if to_add > 0 { fraction.min(allowed) } else { fraction.max(allowed) }
     }
 
-    /// Grows or shrinks the new set; whether it did.
+    /// Scales the new set and returns whether it changed.
     pub(crate) fn resize_new(&mut self) -> bool {
         let Some(at) = self.new else { return false };
         let (current, wanted) = (self.replicas(at), self.wanted());
@@ -137,7 +137,7 @@ impl Rollout {
         self.resize_if_other(at, size)
     }
 
-    /// Shrinks the old sets as far as enough pods stay available; whether it did.
+    /// Scales down the old sets while keeping enough pods available. Returns whether any changed.
     pub(crate) fn resize_old(&mut self) -> bool {
         let old = self.active(self.old());
         if self.total(&old) == 0 {
@@ -150,7 +150,7 @@ impl Rollout {
             return false;
         }
         let mut changed = false;
-        // First the pods that do not work anyway.
+        // Remove unhealthy pods first.
         let mut down = 0;
         for at in &old {
             let Some(set) = self.sets.get(*at) else { continue };

@@ -25,7 +25,8 @@ pub(crate) fn find<'s>(status: &'s Status, kind: &str) -> Option<&'s Condition> 
     status.conditions.iter().find(|c| c.kind == kind)
 }
 
-/// Keeps a condition of the same status and reason; keeps the time of transition with the same status.
+/// Sets a condition. It is unchanged if status and reason are the same, and keeps its transition time if the status is
+/// the same.
 fn set(status: &mut Status, mut new: Condition) {
     if let Some(known) = find(status, &new.kind) {
         if known.status == new.status && known.reason == new.reason {
@@ -49,13 +50,13 @@ pub(crate) fn is_complete(deployment: &Deployment, status: &Status) -> bool {
 }
 
 impl Rollout {
-    /// Notes on the Deployment's own status, before the rollout goes on: paused, resumed, found, created, failed.
+    /// Sets the Progressing condition before the rollout continues: paused, resumed, found, created or failed.
     pub(crate) fn note(&mut self, status: &str, reason: &str, message: String) {
         let new = condition(self.now, PROGRESSING, status, reason, message);
         set(&mut self.deployment.status, new);
     }
 
-    /// Says on Progressing that the Deployment was paused or resumed.
+    /// Records in Progressing that the Deployment was paused or resumed.
     pub(crate) fn note_paused(&mut self) {
         if !self.has_progress_deadline() {
             return;
@@ -73,7 +74,7 @@ impl Rollout {
         }
     }
 
-    /// Says on Progressing which set the rollout leads to.
+    /// Records the rollout's new set in Progressing.
     pub(crate) fn note_new_set(&mut self, created: bool) {
         if !self.has_progress_deadline() {
             return;
@@ -93,7 +94,7 @@ impl Rollout {
         }
     }
 
-    /// Counts and Available.
+    /// Computes the replica counts and the Available condition.
     pub(crate) fn counts(&self) -> Status {
         let existing = || self.sets.iter();
         let sum = |f: fn(&ReplicaSet) -> i64| existing().map(f).sum::<i64>();
@@ -120,7 +121,7 @@ impl Rollout {
         status
     }
 
-    /// Counts, Available, Progressing and ReplicaFailure, of a Deployment that is rolled out.
+    /// Computes the counts and the Available, Progressing and ReplicaFailure conditions during a rollout.
     pub(crate) fn progress(&self) -> Status {
         let mut status = self.counts();
         let deployment = &self.deployment;
@@ -144,7 +145,8 @@ impl Rollout {
                 if let Some(current) = current.filter(|c| c.status == "True") {
                     new.last_transition_time = current.last_transition_time;
                 }
-                // Written even where only its time of update differs: the deadline counts from there.
+                // Write the condition even if only its update time differs, because the deadline is measured from that
+                // time.
                 status.conditions.retain(|c| c.kind != PROGRESSING);
                 status.conditions.push(new);
             } else if self.has_timed_out(&status) {
@@ -167,7 +169,8 @@ impl Rollout {
             || new.available_replicas > old.available_replicas
     }
 
-    /// Milliseconds until the deadline; negative after it. `None` where none counts.
+    /// Returns the milliseconds until the progress deadline, negative once it has passed, or `None` if no deadline
+    /// applies.
     fn time_left(&self, progressing: Option<&Condition>) -> Option<i64> {
         let deadline =
             self.deployment.spec.progress_deadline_seconds.filter(|_| self.has_progress_deadline())?;
@@ -192,7 +195,7 @@ impl Rollout {
         Some(Condition { last_update_time: found.last_transition_time.clone(), ..found })
     }
 
-    /// Looks again when the deadline is over, while a rollout is on its way.
+    /// Requeues for the progress deadline while a rollout is in progress.
     pub(crate) fn look_again(&self, plan: &mut Plan, status: &Status) {
         let progressing = find(status, PROGRESSING);
         if is_complete(&self.deployment, status) || progressing.is_none_or(|c| c.reason == TIMED_OUT) {
@@ -203,7 +206,7 @@ impl Rollout {
         }
     }
 
-    /// Writes of the Deployment itself: its status, then the number of its revision.
+    /// Returns the writes to the Deployment itself: its status, then its revision number.
     pub(crate) fn report(&self, before: &Status, after: &Status) -> Vec<Write> {
         let meta = &self.deployment.metadata;
         let mut writes = Vec::new();

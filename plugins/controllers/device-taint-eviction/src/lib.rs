@@ -1,10 +1,12 @@
-//! Evicts pods whose devices have a NoExecute taint that they do not tolerate, or no longer: the
-//! `device-taint-eviction-controller`.
+//! The `device-taint-eviction-controller`, which evicts pods that do not tolerate, or no longer tolerate, a NoExecute
+//! taint on their devices.
 //!
-//! A key is an allocated ResourceClaim. The memo says since when its pods are due to go; a taint without a time counts from then.
+//! A key is an allocated ResourceClaim. The memo records when an eviction first became due. That time is used for
+//! taints without `timeAdded`.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/devicetainteviction`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/devicetainteviction`.
 
+use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Condition, Controller, Event, Item, Object, Plan, Write, parse_time};
 use orlop_sdk::serde_json::{Value, json};
 use orlop_taints::{Grant, Taint, Toleration, evict, grant};
@@ -26,11 +28,8 @@ impl Controller for DeviceTaintEviction {
 
 orlop_sdk::export_controller!(DeviceTaintEviction);
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-/// When an allocated device must be left, if ever. Only the newest generation of its pool counts.
+/// Returns when pods must be evicted from an allocated device, if ever. Only the newest generation of its pool is
+/// considered.
 fn deadline(result: &Value, slices: &[Object<Value>], since: i64) -> Option<i64> {
     let pool = slices.iter().map(|slice| &slice.spec);
     let pool =

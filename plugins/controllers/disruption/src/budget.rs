@@ -1,4 +1,4 @@
-//! One budget: what its status shall say.
+//! Computes the status of one PodDisruptionBudget.
 
 use crate::scale::{self, Owners};
 use orlop_sdk::controller::{Condition, Event, Item, Meta, Plan, Write, now_text, parse_time};
@@ -6,8 +6,8 @@ use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// So long an eviction that was let through may take to show, in milliseconds.
-const DELETION: i64 = 120_000;
+/// How long to wait for the deletion of a pod whose eviction was allowed, in milliseconds.
+const DELETION_TIMEOUT: i64 = 120_000;
 /// Milliseconds after which a scale is read again, or a failed count is retried: the owners are not watched.
 const RESYNC: i64 = 30_000;
 const ALLOWED: &str = "DisruptionAllowed";
@@ -39,7 +39,7 @@ struct Status {
     conditions: Vec<Condition>,
 }
 
-/// What is read of a pod.
+/// The pod fields that this controller reads.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pod {
@@ -69,7 +69,7 @@ fn scaled(value: &Value, of: i64) -> Result<i64, String> {
     Ok((percent * of + 99).div_euclid(100))
 }
 
-/// Expected and desired number of pods, and the names of those without owner.
+/// Returns the expected and desired pod counts, and the names of pods without a controller.
 fn wanted(owners: &mut Owners, spec: &Spec, pods: &[Pod]) -> Result<(i64, i64, Vec<String>), String> {
     if let Some(most) = &spec.max_unavailable {
         let (expected, unmanaged) = owners.expected(pods)?;
@@ -87,15 +87,15 @@ fn wanted(owners: &mut Owners, spec: &Spec, pods: &[Pod]) -> Result<(i64, i64, V
     }
 }
 
-/// The evictions that were let through and do not show yet, the first time at which one of them
-/// is overdue, and the pods of those that are.
+/// Returns the allowed evictions whose pods are not yet being deleted, the earliest time at which one expires, and the
+/// pods whose eviction has expired.
 fn disrupted(budget: &Budget, pods: &[Pod], now: i64) -> (BTreeMap<String, String>, Option<i64>, Vec<Event>) {
     let mut waiting = BTreeMap::new();
     let mut next: Option<i64> = None;
     let mut overdue = Vec::new();
     for pod in pods.iter().filter(|p| !p.metadata.is_being_deleted()) {
         let Some(since) = budget.status.disrupted_pods.get(&pod.metadata.name) else { continue };
-        let end = parse_time(since).unwrap_or(0) + DELETION;
+        let end = parse_time(since).unwrap_or(0) + DELETION_TIMEOUT;
         if end < now {
             let Meta { namespace, name, .. } = &budget.metadata;
             let words = format!("Pod was expected by PDB {namespace}/{name} to be deleted but it wasn't");
@@ -131,7 +131,7 @@ fn condition(
     }
 }
 
-/// Decides about one budget.
+/// Reconciles one PodDisruptionBudget.
 pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(budget) = item.object::<Budget>()? else { return Ok(Plan::default()) };
     let pods: Vec<Pod> = item.input("pods")?;
@@ -166,7 +166,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
             let spare = new.current_healthy - desired;
             new.disruptions_allowed = if expected <= 0 { 0 } else { spare.max(0) };
             if !unmanaged.is_empty() {
-                events.push(Event::warning("UnmanagedPods", unmanaged_words(item)));
+                events.push(Event::warning("UnmanagedPods", unmanaged_message(item)));
             }
             let allowed = new.disruptions_allowed > 0;
             let reason = if allowed { "SufficientPods" } else { "InsufficientPods" };
@@ -199,7 +199,7 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-fn unmanaged_words(item: &Item<'_>) -> String {
+fn unmanaged_message(item: &Item<'_>) -> String {
     let selector = item.raw_object().pointer("/spec/selector").cloned().unwrap_or_default();
     let shown = orlop_sdk::apimachinery::Selector::from_label_selector(&selector).map(|s| s.to_string());
     format!(

@@ -1,6 +1,6 @@
-//! Counts how many pods a PodDisruptionBudget can spare: the `disruption-controller`.
+//! The `disruption-controller`, which computes how many disruptions each PodDisruptionBudget allows.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/disruption`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/disruption`.
 
 mod budget;
 mod scale;

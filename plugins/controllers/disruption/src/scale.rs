@@ -1,4 +1,4 @@
-//! The expected number of pods: the sum of what their controllers ask for.
+//! Computes the expected number of pods: the total desired replicas of their controllers.
 
 use crate::budget::Pod;
 use orlop_sdk::controller::{Item, Meta, OwnerReference};
@@ -25,7 +25,7 @@ struct Replicas {
 /// One entry of the input [`SCALES`].
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct ScaleAnswer {
+struct ScaleResponse {
     uid: String,
     error: Option<String>,
     scale: Owner,
@@ -34,7 +34,7 @@ struct ScaleAnswer {
 /// The controllers of the pods, by uid.
 pub(crate) struct Owners {
     cached: BTreeMap<String, Owner>,
-    scales: BTreeMap<String, ScaleAnswer>,
+    scales: BTreeMap<String, ScaleResponse>,
     /// Whether [`Self::expected`] met a controller that is not cached.
     pub(crate) needs_scales: bool,
 }
@@ -55,7 +55,7 @@ impl Owners {
             let owners: Vec<Owner> = item.input(input)?;
             cached.extend(owners.into_iter().map(|o| (o.metadata.uid.clone(), o)));
         }
-        let scales: Vec<ScaleAnswer> = item.input(SCALES)?;
+        let scales: Vec<ScaleResponse> = item.input(SCALES)?;
         let scales = scales.into_iter().map(|answer| (answer.uid.clone(), answer)).collect();
         Ok(Self { cached, scales, needs_scales: false })
     }
@@ -78,16 +78,16 @@ impl Owners {
         }
         match self.scales.get(&reference.uid) {
             None => Ok(None),
-            Some(ScaleAnswer { error: Some(error), .. }) => Err(error.clone()),
+            Some(ScaleResponse { error: Some(error), .. }) => Err(error.clone()),
             // A Scale omits 0.
             Some(answer) => Ok(Some((answer.uid.clone(), answer.scale.spec.replicas.unwrap_or(0)))),
         }
     }
 
-    /// What the controllers of `pods` ask for together, and the names of pods without one.
+    /// Returns the total desired replicas of the controllers of `pods`, and the names of pods without one.
     ///
     /// # Errors
-    /// A controller does not exist, or its scale cannot be read.
+    /// Fails if a controller does not exist or its scale cannot be read.
     pub(crate) fn expected(&mut self, pods: &[Pod]) -> Result<(i64, Vec<String>), String> {
         let mut counts = BTreeMap::new();
         let mut unmanaged = Vec::new();

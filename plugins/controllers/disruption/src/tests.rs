@@ -1,4 +1,4 @@
-//! Tables of budgets.
+//! Table tests for PodDisruptionBudgets.
 
 use crate::Disruption;
 use orlop_sdk::controller::serve;
@@ -50,7 +50,7 @@ fn counts(plan: &Value) -> [i64; 4] {
 }
 
 #[test]
-fn the_owner_of_the_owner_says_how_many_there_shall_be() {
+fn the_deployment_determines_the_expected_count() {
     assert_eq!(counts(&plan(json!({"maxUnavailable": 3}), json!({}), deployment())), [4, 1, 2, 1]);
     assert_eq!(counts(&plan(json!({"maxUnavailable": "30%"}), json!({}), deployment())), [4, 2, 2, 0]);
     assert_eq!(counts(&plan(json!({"maxUnavailable": 9}), json!({}), deployment())), [4, 0, 2, 2]);
@@ -60,7 +60,7 @@ fn the_owner_of_the_owner_says_how_many_there_shall_be() {
 }
 
 #[test]
-fn only_pods_that_are_ready_and_stay_are_healthy() {
+fn only_ready_pods_that_are_not_terminating_are_healthy() {
     let mut inputs = deployment();
     inputs["pods"][0]["metadata"]["deletionTimestamp"] = json!("1970-01-01T00:09:59Z");
     assert_eq!(counts(&plan(json!({"minAvailable": 0}), json!({}), inputs))[2], 1);
@@ -70,7 +70,7 @@ fn only_pods_that_are_ready_and_stay_are_healthy() {
 }
 
 #[test]
-fn an_eviction_that_does_not_show_yet_counts_for_two_minutes() {
+fn a_pending_eviction_counts_for_two_minutes() {
     let status = json!({"disruptedPods": {"a": "1970-01-01T00:09:00Z", "b": "1970-01-01T00:07:00Z", "gone": "1970-01-01T00:09:00Z"}});
     let plan = plan(json!({"minAvailable": 1}), status, deployment());
     assert_eq!(counts(&plan), [2, 1, 1, 0]);
@@ -81,7 +81,7 @@ fn an_eviction_that_does_not_show_yet_counts_for_two_minutes() {
 }
 
 #[test]
-fn what_is_right_already_is_not_written_again() {
+fn an_up_to_date_status_is_not_written() {
     let first = plan(json!({"minAvailable": 1}), json!({}), deployment());
     let status = first["writes"][0]["body"]["status"].clone();
     assert_eq!(status["observedGeneration"], 2);
@@ -93,7 +93,7 @@ fn what_is_right_already_is_not_written_again() {
 }
 
 #[test]
-fn owners_that_say_no_number_fail_and_spare_nothing() {
+fn owners_without_a_scale_allow_no_disruptions() {
     let daemon = pod("a", owner("apps/v1", "DaemonSet", "ds"), true);
     let found =
         plan(json!({"maxUnavailable": 1}), json!({"disruptionsAllowed": 3}), json!({"pods": [daemon]}));

@@ -1,6 +1,6 @@
-//! Says where the pods of a Service are, in Endpoints: the `endpoints-controller`.
+//! The `endpoints-controller`, which lists the pods of each Service in an Endpoints object.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/endpoint`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/endpoint`.
 
 mod subsets;
 
@@ -13,7 +13,7 @@ const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// Most addresses of one object.
+/// The maximum number of addresses in one object.
 const CAPACITY: usize = 1000;
 
 /// The plugin; it has no configuration.
@@ -40,7 +40,7 @@ impl Controller for Endpoints {
 fn plan(item: &Item<'_>) -> Result<Plan, String> {
     let known = item.first::<Object>("endpoints")?;
     let Some(service) = item.object::<Service>()? else {
-        // Only what this controller made goes with the Service; what users made is theirs.
+        // Delete only Endpoints that this controller created, not those of users.
         let ours = |o: &Object| o.metadata.labels.get(MANAGED_BY).map(String::as_str) == Some(MANAGER);
         let gone = known.filter(ours).map(|o| Write::delete("v1", "endpoints", &o.metadata));
         return Ok(gone.map(Plan::write).unwrap_or_default());
@@ -97,7 +97,7 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     Ok(Plan::write(Write::update("v1", "endpoints", &known.metadata, body).or_else(failed)))
 }
 
-/// Stored subsets in the form in which they are computed.
+/// Normalizes stored subsets for comparison with computed ones.
 fn without_revisions(mut subsets: Vec<Value>) -> Vec<Value> {
     for subset in &mut subsets {
         for list in ["addresses", "notReadyAddresses"] {

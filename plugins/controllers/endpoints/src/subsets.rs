@@ -12,7 +12,7 @@ struct Entry {
     ports: Vec<Value>,
 }
 
-/// Ready addresses, others, and the ports that all of them have.
+/// The ready addresses, the unready addresses and the ports that they share.
 type Group = (Vec<Value>, Vec<Value>, Vec<Value>);
 
 /// Subsets in a fixed order, and whether some addresses were left out because there are more than `capacity`.
@@ -27,7 +27,7 @@ pub(crate) fn of(service: &Service, pods: &[Pod], capacity: usize) -> (Vec<Value
     for pod in pods.iter().filter(|p| p.is_reachable() && (publish || !p.metadata.is_being_deleted())) {
         let Some(ip) = pod.addresses_of(family).first().map(|ip| (*ip).to_owned()) else { continue };
         let ports = ports(service, pod);
-        // A port that the pod does not have says nothing about it; a headless Service may have no ports at all.
+        // Skip a pod that has none of the ports, unless the Service is headless and has no ports at all.
         if ports.is_empty() && !(service.is_headless() && service.spec.ports.is_empty()) {
             continue;
         }

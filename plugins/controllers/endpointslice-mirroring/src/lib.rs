@@ -1,7 +1,7 @@
-//! Copies Endpoints that users write for Services without a selector into EndpointSlices, which is what proxies read: the
-//! `endpointslice-mirroring-controller`.
+//! The `endpointslice-mirroring-controller`. Proxies read only EndpointSlices, so it copies the Endpoints that users
+//! write for Services without a selector.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/endpointslicemirroring`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/endpointslicemirroring`.
 
 mod mirror;
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct EndpointSliceMirroring {
-    /// Of one subset no more are copied.
+    /// The maximum number of addresses to mirror from one subset.
     #[serde(default = "thousand")]
     max_endpoints_per_subset: usize,
 }

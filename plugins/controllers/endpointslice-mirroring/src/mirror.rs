@@ -13,7 +13,7 @@ const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
-/// They say something of the Endpoints, and not of what is in them.
+/// Annotations that describe the Endpoints object rather than its contents.
 const OWN_ANNOTATIONS: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
 
@@ -86,7 +86,8 @@ struct ServiceSpec {
 type Group = (&'static str, Vec<Port>);
 
 impl Endpoints {
-    /// Whether they are a user's, and not a lock or somebody's who writes slices too.
+    /// Whether to mirror these Endpoints. Leader election locks and Endpoints whose author also writes slices are
+    /// skipped.
     fn are_mirrored(&self) -> bool {
         !self.metadata.is_being_deleted()
             && self.metadata.labels.get(SKIP_MIRROR).map(String::as_str) != Some("true")
@@ -122,8 +123,8 @@ fn endpoint(address: &Address, ready: bool) -> Value {
     endpoint
 }
 
-/// The endpoints of each group, and what to say of those that are left out.
-fn wanted(endpoints: &Endpoints, most: usize) -> (BTreeMap<Group, Vec<Value>>, Vec<Event>) {
+/// Returns the endpoints of each group, and a message about any that were skipped.
+fn wanted(endpoints: &Endpoints, max_endpoints: usize) -> (BTreeMap<Group, Vec<Value>>, Vec<Event>) {
     let mut groups: BTreeMap<Group, Vec<Value>> = BTreeMap::new();
     let (mut invalid, mut skipped) = (0, 0);
     for subset in &endpoints.subsets {
@@ -141,7 +142,7 @@ fn wanted(endpoints: &Endpoints, most: usize) -> (BTreeMap<Group, Vec<Value>>, V
                 }
             };
             let group = groups.entry((family, ports.clone())).or_default();
-            if taken == most || group.len() == most {
+            if taken == max_endpoints || group.len() == max_endpoints {
                 skipped += 1;
                 continue;
             }
@@ -156,7 +157,7 @@ fn wanted(endpoints: &Endpoints, most: usize) -> (BTreeMap<Group, Vec<Value>>, V
     }
     if skipped > 0 {
         let message = format!(
-            "A max of {most} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
+            "A max of {max_endpoints} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
         );
         events.push(Event::warning("TooManyAddressesToMirror", message));
     }
@@ -165,7 +166,7 @@ fn wanted(endpoints: &Endpoints, most: usize) -> (BTreeMap<Group, Vec<Value>>, V
 }
 
 /// The plan for the Endpoints of one Service.
-pub(crate) fn reconcile(item: &Item<'_>, most: usize) -> Result<Plan, String> {
+pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, String> {
     let mut slices: Vec<Slice> = item.input("slices")?;
     slices.retain(|s| {
         s.metadata.labels.get(MANAGED_BY).map(String::as_str) == Some(MANAGER)
@@ -185,7 +186,7 @@ pub(crate) fn reconcile(item: &Item<'_>, most: usize) -> Result<Plan, String> {
         return Ok(Plan::writes(slices.into_iter().map(delete).collect()));
     };
 
-    let (groups, events) = wanted(&endpoints, most);
+    let (groups, events) = wanted(&endpoints, max_endpoints);
     let (labels, annotations) = (endpoints.labels(), endpoints.annotations());
     let mut writes = Vec::new();
     for ((family, ports), endpoints_of) in groups {
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_told() {
+    fn skipped_addresses_are_reported() {
         let of = endpoints(json!([{"addresses": [{"ip": "x"}, {"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}]}]));
         let (groups, events) = wanted(&of, 1);
         assert_eq!(groups.into_values().map(|e| e.len()).collect::<Vec<_>>(), [1]);
@@ -273,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn locks_and_what_has_slices_already_are_left_alone() {
+    fn locks_and_skip_mirror_endpoints_are_ignored() {
         let mut of = endpoints(json!([]));
         assert!(of.are_mirrored());
         of.metadata.annotations.insert(LEADER.into(), "{}".into());

@@ -1,4 +1,4 @@
-//! Says where the pods of a Service are, in EndpointSlices: the `endpointslice-controller`.
+//! The `endpointslice-controller`, which lists the pods of each Service in EndpointSlices.
 
 mod slices;
 

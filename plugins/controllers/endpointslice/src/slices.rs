@@ -1,10 +1,10 @@
-//! Packs endpoints into slices with as few and as small writes as can be.
+//! Packs endpoints into slices while minimizing the number and size of writes.
 //!
-//! Slices are grouped by address family and by the ports that their endpoints have, because pods may
-//! give one named port different numbers. Within a group an endpoint stays in its slice; new ones
-//! fill slices that change anyway, then the one with the least room that takes them all, then new slices.
+//! Slices are grouped by address family and by ports, because pods may map one named port to different numbers. Within
+//! a group, an endpoint stays in its slice. New endpoints first fill slices that are being written anyway, then the
+//! fullest slice that can take them all, then new slices.
 //!
-//! Source of the behaviour: `k8s.io/endpointslice`.
+//! Source of the behavior: `k8s.io/endpointslice`.
 
 use orlop_sdk::controller::{Event, Item, Meta, OwnerReference, Plan, Write};
 use orlop_service_pods::{Pod, Service};
@@ -78,7 +78,7 @@ struct Target {
 }
 
 impl Endpoint {
-    /// What makes it the same endpoint, whatever its state.
+    /// Returns the fields that identify an endpoint, regardless of its state.
     fn identity(&self) -> (&str, &[String]) {
         (self.target_ref.as_ref().map_or("", |t| &t.uid), &self.addresses)
     }
@@ -94,8 +94,8 @@ struct Node {
 type Group = (String, Vec<Port>);
 
 /// The plan for one Service.
-pub(crate) fn reconcile(item: &Item<'_>, most: usize) -> Result<Plan, String> {
-    // The slices of a Service that is gone go with it, as its dependents.
+pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, String> {
+    // The garbage collector deletes the slices of a deleted Service.
     let Some(service) = item.object::<Service>()? else { return Ok(Plan::default()) };
     if !service.is_managed() || service.metadata.is_being_deleted() {
         return Ok(Plan::default());
@@ -128,7 +128,7 @@ pub(crate) fn reconcile(item: &Item<'_>, most: usize) -> Result<Plan, String> {
             }
         }
     }
-    // A Service always has a slice of each family, if an empty one.
+    // A Service always has at least one slice per family, even if it is empty.
     for family in &families {
         if !wanted.keys().any(|(f, _)| f == family) {
             wanted.insert((family.clone(), Vec::new()), Vec::new());
@@ -143,7 +143,7 @@ pub(crate) fn reconcile(item: &Item<'_>, most: usize) -> Result<Plan, String> {
     let mut changes = Changes::default();
     for (group, endpoints) in wanted {
         let existing = groups.remove(&group).unwrap_or_default();
-        pack(&service, &group, existing, endpoints, most, &mut changes);
+        pack(&service, &group, existing, endpoints, max_endpoints, &mut changes);
     }
     changes.deletes.extend(groups.into_values().flatten());
     plan.writes = changes.into_writes(&service);
@@ -207,7 +207,8 @@ fn ports_value(ports: &[Port]) -> Value {
     if ports.is_empty() { Value::Null } else { json!(ports) }
 }
 
-/// The families of the Service's addresses; as given, else as of its cluster IP, else as of its pods.
+/// Returns the Service's address families: those in its spec, or else that of its cluster IP, or else those of its
+/// pods.
 fn families(service: &Service, pods: &[Pod], slices: &[Slice]) -> Vec<String> {
     if !service.spec.ip_families.is_empty() {
         return service.spec.ip_families.clone();
@@ -276,7 +277,7 @@ fn endpoint(service: &Service, pod: &Pod, node: Option<&Node>, family: &str) -> 
     })
 }
 
-/// The Service's own labels, without those that have a meaning here, and what marks the slice.
+/// Returns a slice's labels: the Service's labels without the reserved ones, plus those that identify the slice.
 fn labels(service: &Service) -> BTreeMap<String, String> {
     let mut labels = service.metadata.labels.clone();
     labels.remove(HEADLESS);
@@ -294,7 +295,7 @@ fn pack(
     group: &Group,
     existing: Vec<Slice>,
     mut wanted: Vec<Endpoint>,
-    most: usize,
+    max_endpoints: usize,
     changes: &mut Changes,
 ) {
     let labels = labels(service);
@@ -313,16 +314,16 @@ fn pack(
     let mut rest = wanted.into_iter().peekable();
     // Slices that are written anyway take new endpoints first.
     for (slice, _) in kept.iter_mut().filter(|(_, changed)| *changed) {
-        while slice.endpoints.len() < most
+        while slice.endpoints.len() < max_endpoints
             && let Some(endpoint) = rest.next()
         {
             slice.endpoints.push(endpoint);
         }
     }
-    // Then the fullest unchanged slice that takes all of the rest, so that one write does.
-    let count = rest.len() % most;
+    // Then use the fullest unchanged slice that can take all the rest, so that one write suffices.
+    let count = rest.len() % max_endpoints;
     if rest.peek().is_some() && count > 0 {
-        let fits = |s: &Slice| s.endpoints.len() + count <= most;
+        let fits = |s: &Slice| s.endpoints.len() + count <= max_endpoints;
         let best =
             kept.iter_mut().filter(|(s, changed)| !changed && fits(s)).max_by_key(|(s, _)| s.endpoints.len());
         if let Some((slice, changed)) = best {
@@ -331,9 +332,9 @@ fn pack(
         }
     }
     while rest.peek().is_some() {
-        changes.creates.push((group.clone(), rest.by_ref().take(most).collect()));
+        changes.creates.push((group.clone(), rest.by_ref().take(max_endpoints).collect()));
     }
-    // Empty slices go, but for the one that stands for a Service without endpoints.
+    // Delete empty slices, except the placeholder for a Service without endpoints.
     let mut placeholder = changes.creates.iter().all(|(g, _)| g != group)
         && kept.iter().all(|(s, _)| s.endpoints.is_empty())
         && group.1.is_empty();

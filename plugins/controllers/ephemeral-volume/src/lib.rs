@@ -1,6 +1,7 @@
-//! Makes the claims of generic ephemeral volumes: the `ephemeral-volume-controller`. They go with their pod, which owns them.
+//! The `ephemeral-volume-controller`, which creates the PVCs of generic ephemeral volumes. The pod owns them, so they
+//! are deleted with it.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/volume/ephemeral`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/volume/ephemeral`.
 
 use orlop_sdk::controller::{Controller, Event, Item, Object, OwnerReference, Plan, Write};
 use orlop_sdk::serde_json::{Value, json};

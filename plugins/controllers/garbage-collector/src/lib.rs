@@ -1,10 +1,10 @@
-//! Deletes what has lost its owners, and carries out foreground and orphan deletion: the
-//! `garbage-collector-controller`.
+//! The `garbage-collector-controller`, which deletes objects whose owners are gone and performs foreground and orphan
+//! deletion.
 //!
-//! The host reads the object itself and every owner that its cache lacks from the API, so nothing
-//! is deleted because a cache was stale; and every write names the revision that was read.
+//! The host reads the object, and every owner that is missing from its cache, directly from the API, so a stale cache
+//! never causes a deletion. Every write has the observed `resourceVersion` as a precondition.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/garbagecollector`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/garbagecollector`.
 
 use orlop_sdk::controller::{Controller, Event, Item, Meta, OwnerReference, Plan, Write};
 use orlop_sdk::serde_json::{Value, json};
@@ -28,7 +28,7 @@ struct Object {
 struct Owner {
     reference: OwnerReference,
     state: String,
-    /// In another namespace, where no owner of the object can be.
+    /// The owner is in another namespace, which is invalid.
     elsewhere: bool,
     metadata: Meta,
 }
@@ -81,13 +81,13 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
         return Ok(plan);
     }
     if !solid.is_empty() {
-        // Somebody still owns it: only the others are forgotten.
+        // The object still has an owner, so only remove the other references.
         let rest: Vec<&OwnerReference> = solid.iter().map(|o| &o.reference).collect();
         plan.writes.push(own(item, &meta, references(&rest)));
         return Ok(plan);
     }
     let policy = if owners.iter().any(waiting) && !dependents.is_empty() {
-        // A circle of objects that wait for one another would never end.
+        // A cycle of objects that wait for each other would never be deleted.
         if dependents.iter().any(|d| waits_for_dependents(&d.metadata)) {
             let unblocked: Vec<OwnerReference> = meta
                 .owner_references
@@ -113,7 +113,7 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// Says why an object goes, or is never collected, although somebody sees its owner.
+/// Builds the event that explains why an object is deleted, or is never collected, although its owner appears to exist.
 fn invalid_namespace(owner: &OwnerReference, dependent: &Meta) -> Write {
     let OwnerReference { api_version, kind, name, uid, .. } = owner;
     let namespace = &dependent.namespace;
@@ -127,7 +127,7 @@ fn references(rest: &[&OwnerReference]) -> Value {
     json!({"metadata": {"ownerReferences": if rest.is_empty() { Value::Null } else { json!(rest) }}})
 }
 
-/// A patch of the key's own object, at the revision that was read.
+/// Patches the key's object, at the observed `resourceVersion`.
 fn own(item: &Item<'_>, meta: &Meta, body: Value) -> Write {
     Write::patch(&item.key.api_version, &item.key.resource, meta, body).at_revision(meta).ignoring("NotFound")
 }
@@ -141,7 +141,7 @@ fn without_finalizer(item: &Item<'_>, meta: &Meta, finalizer: &str) -> Write {
     )
 }
 
-/// Sets the dependents free, then lets the owner go.
+/// Orphans the dependents, then removes the owner's finalizer.
 fn orphan(item: &Item<'_>, meta: &Meta, dependents: &[Dependent]) -> Plan {
     let free = |d: &Dependent| {
         let rest: Vec<&OwnerReference> =
@@ -156,7 +156,7 @@ fn orphan(item: &Item<'_>, meta: &Meta, dependents: &[Dependent]) -> Plan {
     Plan::writes(writes)
 }
 
-/// Lets the owner go once no dependent blocks it. The dependents are deleted under their own keys.
+/// Removes the owner's finalizer once no dependent blocks it. The dependents are deleted under their own keys.
 fn foreground(item: &Item<'_>, meta: &Meta, dependents: &[Dependent]) -> Plan {
     let blocks = |d: &&Dependent| {
         d.metadata.owner_references.iter().any(|r| r.uid == meta.uid && r.block_owner_deletion == Some(true))

@@ -1,4 +1,4 @@
-//! How many replicas one metric asks for.
+//! Computes the replica count for one metric.
 
 use crate::usage::{Groups, Usage, Usages};
 use std::collections::BTreeMap;
@@ -16,27 +16,27 @@ impl Tolerances {
     }
 }
 
-/// What pods shall use.
+/// The target usage of the pods.
 #[derive(Debug)]
 pub(crate) enum Goal {
-    /// A percentage of what they request.
+    /// A percentage of their requests.
     Utilization(i32, BTreeMap<String, i64>),
-    /// So much each, in thousandths.
+    /// A value per pod, in milli-units.
     Average(i64),
 }
 
-/// What a metric says.
+/// The replica count and current values for one metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Proposal {
     pub(crate) replicas: i32,
-    /// Percentage of what is requested, where that is the goal.
+    /// The percentage of requests, for a utilization target.
     pub(crate) utilization: Option<i32>,
-    /// Of each pod, in thousandths.
+    /// The average per pod, in milli-units.
     pub(crate) average: i64,
 }
 
 impl Goal {
-    /// The usage as a share of the goal, and what it is.
+    /// Returns the ratio of usage to target, and the current utilization and average.
     fn compare(&self, usages: &Usages) -> Result<(f64, Option<i32>, i64), String> {
         match self {
             Self::Average(goal) => {
@@ -59,8 +59,8 @@ impl Goal {
         }
     }
 
-    /// What a pod of which nothing is known is taken to use before replicas are taken away.
-    fn presumed(&self, pod: &str) -> i64 {
+    /// Returns the usage that is assumed for a pod without metrics when scaling down.
+    fn fallback_usage(&self, pod: &str) -> i64 {
         match self {
             Self::Average(goal) => *goal,
             Self::Utilization(goal, requests) => {
@@ -70,7 +70,7 @@ impl Goal {
     }
 }
 
-/// The replicas that would bring the pods to their goal. What is not known counts against any change.
+/// Computes the replica count that would meet the target. Missing metrics are assumed to oppose any change.
 pub(crate) fn propose(
     current: i32,
     goal: &Goal,
@@ -87,7 +87,7 @@ pub(crate) fn propose(
     }
     for pod in &groups.missing {
         if ratio < 1.0 {
-            usages.insert(pod.clone(), Usage::assumed(goal.presumed(pod)));
+            usages.insert(pod.clone(), Usage::assumed(goal.fallback_usage(pod)));
         } else if ratio > 1.0 {
             usages.insert(pod.clone(), Usage::assumed(0));
         }

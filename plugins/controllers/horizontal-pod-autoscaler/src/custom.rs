@@ -1,24 +1,21 @@
 //! Metrics of the types Pods, Object and External, which adapters such as KEDA and prometheus-adapter report.
 
 use crate::calculator::Goal;
-use crate::metrics::{Fault, Measured, NO_PODS, Sources};
-use crate::model::{AdapterAnswer, MetricValue, Pod};
+use crate::metrics::{Measured, MetricError, NO_PODS, Sources};
+use crate::model::{AdapterResponse, MetricValue, Pod};
 use crate::usage::Usage;
 use orlop_sdk::apimachinery::Quantity;
+use orlop_sdk::apimachinery::json::pointer::text;
 use orlop_sdk::apimachinery::quantity::Format;
 use serde_json::{Value, json};
 
-/// The target of a metric that is not reported for each pod, in thousandths.
+/// The target of a metric that is not reported per pod, in milli-units.
 #[derive(Clone, Copy)]
 enum Target {
     /// The value itself.
     Total(i64),
     /// The value divided by the number of replicas.
     PerPod(i64),
-}
-
-fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn target(source: &Value, field: &str) -> Option<i64> {
@@ -34,7 +31,7 @@ fn replicas(exact: f64) -> i32 {
     (exact.ceil() as i32).max(0)
 }
 
-impl AdapterAnswer {
+impl AdapterResponse {
     /// The reported values, of which there is at least one. `api` is `custom` or `external`.
     fn values(&self, api: &str) -> Result<&[MetricValue], String> {
         match &self.error {
@@ -46,18 +43,25 @@ impl AdapterAnswer {
 }
 
 impl Sources<'_> {
-    pub(crate) fn pods_metric(&self, source: &Value, answer: &AdapterAnswer) -> Result<Measured, Fault> {
+    pub(crate) fn pods_metric(
+        &self,
+        source: &Value,
+        answer: &AdapterResponse,
+    ) -> Result<Measured, MetricError> {
         let name = text(source, "/metric/name");
-        let fault = |why: String| {
+        let metric_error = |why: String| {
             let error = format!("failed to get pods metric value: {why}");
-            Fault::new("FailedGetPodsMetric", why, error)
+            MetricError::new("FailedGetPodsMetric", why, error)
         };
-        let goal = target(source, "averageValue")
-            .ok_or_else(|| fault("invalid pods metric source: no average value target was set".to_owned()))?;
-        let values =
-            answer.values("custom").map_err(|why| fault(format!("unable to get metric {name}: {why}")))?;
+        let goal = target(source, "averageValue").ok_or_else(|| {
+            metric_error("invalid pods metric source: no average value target was set".to_owned())
+        })?;
+        let values = answer
+            .values("custom")
+            .map_err(|why| metric_error(format!("unable to get metric {name}: {why}")))?;
         let usages = values.iter().map(|v| (v.name.clone(), Usage::assumed(v.value.milli_value())));
-        let found = self.propose_from(usages.collect(), "", |_| Ok(Goal::Average(goal))).map_err(fault)?;
+        let found =
+            self.propose_from(usages.collect(), "", |_| Ok(Goal::Average(goal))).map_err(metric_error)?;
         let current = json!({"averageValue": quantity(found.average)});
         Ok(Measured {
             replicas: found.replicas.max(0),
@@ -66,11 +70,15 @@ impl Sources<'_> {
         })
     }
 
-    pub(crate) fn object_metric(&self, source: &Value, answer: &AdapterAnswer) -> Result<Measured, Fault> {
+    pub(crate) fn object_metric(
+        &self,
+        source: &Value,
+        answer: &AdapterResponse,
+    ) -> Result<Measured, MetricError> {
         let (name, kind) = (text(source, "/metric/name"), text(source, "/describedObject/kind"));
-        let fault = |why: String, context: &str| {
+        let metric_error = |why: String, context: &str| {
             let error = format!("failed to get object metric value: {context}{why}");
-            Fault::new("FailedGetObjectMetric", why, error)
+            MetricError::new("FailedGetObjectMetric", why, error)
         };
         let goal = match text(source, "/target/type") {
             "Value" => target(source, "value").map(Target::Total),
@@ -80,7 +88,7 @@ impl Sources<'_> {
         let (goal, context, shown) = match goal {
             Some(goal @ Target::Total(_)) => (goal, String::new(), format!("{kind} metric {name}")),
             Some(goal) => (goal, format!("failed to get {name} object metric: "), external_name(source)),
-            None => return Err(fault(no_target("object"), "")),
+            None => return Err(metric_error(no_target("object"), "")),
         };
         let value = answer.values("custom").and_then(|values| match values {
             [one] => Ok(one.value.milli_value()),
@@ -92,23 +100,27 @@ impl Sources<'_> {
                 format!("unable to get metric {name}: {kind} on {} {object}/{why}", self.namespace)
             })
             .and_then(|value| self.compare(value, goal))
-            .map_err(|why| fault(why, &context))?;
+            .map_err(|why| metric_error(why, &context))?;
         let status = json!({
             "metric": source["metric"], "describedObject": source["describedObject"], "current": current,
         });
         Ok(Measured { replicas, name: shown, status: json!({"type": "Object", "object": status}) })
     }
 
-    pub(crate) fn external_metric(&self, source: &Value, answer: &AdapterAnswer) -> Result<Measured, Fault> {
+    pub(crate) fn external_metric(
+        &self,
+        source: &Value,
+        answer: &AdapterResponse,
+    ) -> Result<Measured, MetricError> {
         let name = text(source, "/metric/name");
-        let fault = |why: String, context: &str| {
+        let metric_error = |why: String, context: &str| {
             let error = format!("failed to get {name} external metric value: {context}{why}");
-            Fault::new("FailedGetExternalMetric", why, error)
+            MetricError::new("FailedGetExternalMetric", why, error)
         };
         let (goal, context) = match (target(source, "averageValue"), target(source, "value")) {
             (Some(each), _) => (Target::PerPod(each), format!("failed to get {name} external metric: ")),
             (None, Some(all)) => (Target::Total(all), format!("failed to get external metric {name}: ")),
-            (None, None) => return Err(fault(no_target("external"), "")),
+            (None, None) => return Err(metric_error(no_target("external"), "")),
         };
         let sum = |values: &[MetricValue]| {
             values.iter().fold(0, |sum: i64, one| sum.saturating_add(one.value.milli_value()))
@@ -120,7 +132,7 @@ impl Sources<'_> {
                 format!("unable to get external metric {}/{name}/{selector}: {why}", self.namespace)
             })
             .and_then(|values| self.compare(sum(values), goal))
-            .map_err(|why| fault(why, &context))?;
+            .map_err(|why| metric_error(why, &context))?;
         let status =
             json!({"type": "External", "external": {"metric": source["metric"], "current": current}});
         Ok(Measured { replicas, name: external_name(source), status })
@@ -167,7 +179,7 @@ fn external_name(source: &Value) -> String {
     format!("external metric {}({})", text(source, "/metric/name"), selector(&source["metric"]["selector"]))
 }
 
-/// A selector as Go prints it.
+/// Formats a selector as Go prints it.
 fn selector(selector: &Value) -> String {
     if selector.is_null() {
         return "nil".to_owned();

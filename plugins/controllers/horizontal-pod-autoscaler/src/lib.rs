@@ -1,9 +1,9 @@
-//! Scales workloads by what their pods use: the `horizontal-pod-autoscaler-controller`.
+//! The `horizontal-pod-autoscaler-controller`, which scales workloads based on metrics.
 //!
-//! What it recommended and how it scaled of late is in the key's memo, so that a new leader begins with the replicas that
-//! are there.
+//! Recent recommendations and scale events are kept in the key's memo, so a new leader starts from the current replica
+//! count.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/podautoscaler`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/podautoscaler`.
 
 mod calculator;
 mod custom;

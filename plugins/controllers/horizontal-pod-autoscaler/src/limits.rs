@@ -1,38 +1,39 @@
-//! From the replicas that metrics ask for to those that there shall be: stabilization, rates, bounds.
+//! Turns the replica count that the metrics propose into the desired count, applying stabilization, rate limits and
+//! bounds.
 
 use crate::model::{Behavior, Rules};
 use serde::{Deserialize, Serialize};
 use std::cmp::{max, min};
 
-/// How long a scale-down waits, where nothing else is said: seconds.
+/// The default scale-down stabilization window, in seconds.
 const DOWNSCALE_STABILIZATION: i64 = 300;
 
 /// A time in milliseconds, and a number of replicas.
 type Entry = (i64, i32);
 
-/// What the key's memo holds.
+/// The state stored in the key's memo.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Memory {
-    /// What was found right, before any limit.
+pub(crate) struct History {
+    /// Recent recommendations, before any limit was applied.
     recommendations: Vec<Entry>,
-    /// How many replicas were added.
+    /// Recent scale-up events, with the number of replicas added.
     ups: Vec<Entry>,
-    /// How many replicas were taken away.
+    /// Recent scale-down events, with the number of replicas removed.
     downs: Vec<Entry>,
-    /// The replicas that the last plan asked for; whether it got them shows in the scale.
+    /// The replica count that the last plan requested. The scale shows whether the write succeeded.
     asked: Option<i32>,
 }
 
-impl Memory {
-    /// Begins with the replicas that are there.
+impl History {
+    /// Initializes the history with the current replica count.
     pub(crate) fn begin(&mut self, current: i32, now: i64) {
         if self.recommendations.is_empty() {
             self.recommendations.push((now, current));
         }
     }
 
-    /// Notes a change of the scale that is about to be written.
+    /// Records a scale event that is about to be written.
     pub(crate) fn scaled(&mut self, behavior: Option<&Behavior>, from: i32, to: i32, now: i64) {
         self.asked = Some(to);
         let Some(behavior) = behavior else { return };
@@ -46,7 +47,7 @@ impl Memory {
         changes.push((now, (to - from).abs()));
     }
 
-    /// Takes back what was noted of a write that failed. Whether it did.
+    /// Removes the scale event of a write that failed, and returns whether it did.
     pub(crate) fn settle(&mut self, current: i32, has_failed: bool) -> bool {
         let is_refused = self.asked.take().is_some_and(|asked| has_failed && asked != current);
         if is_refused {
@@ -61,37 +62,38 @@ impl Memory {
     }
 }
 
-/// A reason and a message of a condition.
-pub(crate) type Words = (&'static str, &'static str);
+/// The reason and message of a condition.
+pub(crate) type ConditionText = (&'static str, &'static str);
 
-/// The replicas that there shall be, and what the conditions say of them.
+/// The desired replica count and the resulting conditions.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(crate) replicas: i32,
-    pub(crate) able: Words,
+    pub(crate) able: ConditionText,
     pub(crate) is_limited: bool,
-    pub(crate) limited: Words,
+    pub(crate) limited: ConditionText,
 }
 
-const READY: Words = ("ReadyForNewScale", "recommended size matches current size");
-const HIGHER: Words = (
+const READY: ConditionText = ("ReadyForNewScale", "recommended size matches current size");
+const HIGHER: ConditionText = (
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 );
-const LOWER: Words = (
+const LOWER: ConditionText = (
     "ScaleUpStabilized",
     "recent recommendations were lower than current one, applying the lowest recent recommendation",
 );
-const WITHIN: Words = ("DesiredWithinRange", "the desired count is within the acceptable range");
-const TOO_FEW: Words = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
-const TOO_MANY: Words =
+const WITHIN: ConditionText = ("DesiredWithinRange", "the desired count is within the acceptable range");
+const TOO_FEW: ConditionText =
+    ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
+const TOO_MANY: ConditionText =
     ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
-const TOO_FAST_UP: Words =
+const TOO_FAST_UP: ConditionText =
     ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
-const TOO_FAST_DOWN: Words =
+const TOO_FAST_DOWN: ConditionText =
     ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
 
-/// The replicas of a workload, and between which numbers they may be.
+/// The current, minimum and maximum replica counts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Range {
     pub(crate) current: i32,
@@ -99,9 +101,9 @@ pub(crate) struct Range {
     pub(crate) max: i32,
 }
 
-/// Decides, and remembers what was wanted.
+/// Computes the desired replica count and records the recommendation.
 pub(crate) fn decide(
-    memory: &mut Memory,
+    memory: &mut History,
     behavior: Option<&Behavior>,
     range: Range,
     wanted: i32,
@@ -115,8 +117,8 @@ pub(crate) fn decide(
         }
     };
     let (replicas, limited) = match behavior {
-        None => plainly(range, stable),
-        Some(behavior) => at_rate(memory, behavior, range, stable, now),
+        None => limit_without_behavior(range, stable),
+        Some(behavior) => limit_with_behavior(memory, behavior, range, stable, now),
     };
     Decision {
         replicas,
@@ -126,15 +128,15 @@ pub(crate) fn decide(
     }
 }
 
-/// The highest recommendation of late.
-fn highest(memory: &mut Memory, wanted: i32, now: i64) -> i32 {
+/// Returns the highest recent recommendation.
+fn highest(memory: &mut History, wanted: i32, now: i64) -> i32 {
     memory.recommendations.retain(|(at, _)| *at >= now - DOWNSCALE_STABILIZATION * 1000);
     memory.recommendations.push((now, wanted));
     memory.recommendations.iter().map(|(_, replicas)| *replicas).fold(wanted, max)
 }
 
-/// As near to the current replicas as the recommendations in both windows allow.
-fn stabilized(memory: &mut Memory, behavior: &Behavior, current: i32, wanted: i32, now: i64) -> i32 {
+/// Returns the count closest to the current one that the recommendations in both windows allow.
+fn stabilized(memory: &mut History, behavior: &Behavior, current: i32, wanted: i32, now: i64) -> i32 {
     let since = |rules: &Rules, default| now - rules.stabilization_window_seconds.unwrap_or(default) * 1000;
     let up = since(&behavior.scale_up, 0);
     let down = since(&behavior.scale_down, DOWNSCALE_STABILIZATION);
@@ -148,8 +150,8 @@ fn stabilized(memory: &mut Memory, behavior: &Behavior, current: i32, wanted: i3
     min(max(current, lowest), highest)
 }
 
-/// Without behavior the replicas may double, and be four in any case.
-fn plainly(range: Range, wanted: i32) -> (i32, Words) {
+/// Applies the limits without `behavior`: a scale-up may double the replicas or go up to four, whichever is more.
+fn limit_without_behavior(range: Range, wanted: i32) -> (i32, ConditionText) {
     let fastest = max(range.current.saturating_mul(2), 4);
     let (most, words) = if range.max > fastest { (fastest, TOO_FAST_UP) } else { (range.max, TOO_MANY) };
     if wanted < range.min {
@@ -161,7 +163,13 @@ fn plainly(range: Range, wanted: i32) -> (i32, Words) {
     }
 }
 
-fn at_rate(memory: &Memory, behavior: &Behavior, range: Range, wanted: i32, now: i64) -> (i32, Words) {
+fn limit_with_behavior(
+    memory: &History,
+    behavior: &Behavior,
+    range: Range,
+    wanted: i32,
+    now: i64,
+) -> (i32, ConditionText) {
     let current = range.current;
     if wanted > current {
         let fastest = max(limit(memory, &behavior.scale_up, true, current, now), current);
@@ -180,8 +188,8 @@ fn at_rate(memory: &Memory, behavior: &Behavior, range: Range, wanted: i32, now:
     (wanted, WITHIN)
 }
 
-/// How far the policies let the replicas go in one direction.
-fn limit(memory: &Memory, rules: &Rules, is_up: bool, current: i32, now: i64) -> i32 {
+/// Returns the furthest replica count that the policies allow in one direction.
+fn limit(memory: &History, rules: &Rules, is_up: bool, current: i32, now: i64) -> i32 {
     if rules.select_policy == "Disabled" {
         return current;
     }
@@ -199,7 +207,7 @@ fn limit(memory: &Memory, rules: &Rules, is_up: bool, current: i32, now: i64) ->
             (_, false) => start.saturating_sub(policy.value),
         }
     });
-    // The smallest change upwards is the lowest number, downwards the highest.
+    // The smallest change is the lowest count when scaling up, and the highest when scaling down.
     let found = if is_up == (rules.select_policy == "Min") { proposed.min() } else { proposed.max() };
     found.unwrap_or(current)
 }

@@ -1,7 +1,7 @@
-//! The metrics of an autoscaler: what each of them is now, and how many replicas it asks for.
+//! Evaluates an autoscaler's metrics: the current value of each, and the replica count that it proposes.
 
 use crate::calculator::{Goal, Proposal, Tolerances, propose};
-use crate::model::{AdapterAnswer, MetricsAnswer, Pod};
+use crate::model::{AdapterResponse, MetricsResponse, Pod};
 use crate::requests::requests;
 use crate::usage::{Usages, group, usages};
 use orlop_sdk::apimachinery::Quantity;
@@ -10,33 +10,33 @@ use serde_json::{Value, json};
 
 pub(crate) const NO_PODS: &str = "no pods returned by selector while calculating replica count";
 
-/// Why a metric says nothing.
+/// The reason that a metric could not be evaluated.
 #[derive(Clone, Debug)]
-pub(crate) struct Fault {
-    /// Of the Event and of the condition.
+pub(crate) struct MetricError {
+    /// The reason for the event and the condition.
     pub(crate) reason: &'static str,
-    /// What went wrong.
+    /// The error message.
     pub(crate) why: String,
-    /// The same, for who wants to know which metric it was.
+    /// The error message, prefixed with the metric that failed.
     pub(crate) error: String,
 }
 
-impl Fault {
+impl MetricError {
     pub(crate) fn new(reason: &'static str, why: String, error: String) -> Self {
         Self { reason, why, error }
     }
 }
 
-/// One metric that is known.
+/// A successfully evaluated metric.
 pub(crate) struct Measured {
     pub(crate) replicas: i32,
-    /// For Events.
+    /// The metric's description, for events.
     pub(crate) name: String,
     /// The entry of `status.currentMetrics`.
     pub(crate) status: Value,
 }
 
-/// What metrics are measured by.
+/// The inputs for evaluating metrics.
 pub(crate) struct Sources<'a> {
     pub(crate) namespace: &'a str,
     /// `spec.replicas` of the scale.
@@ -44,13 +44,13 @@ pub(crate) struct Sources<'a> {
     /// `status.replicas` of the scale.
     pub(crate) observed_replicas: i32,
     pub(crate) pods: &'a [Pod],
-    pub(crate) metrics: &'a MetricsAnswer,
+    pub(crate) metrics: &'a MetricsResponse,
     pub(crate) tolerances: Tolerances,
     pub(crate) now: i64,
 }
 
 impl Sources<'_> {
-    pub(crate) fn measure(&self, metric: &Value, answer: &AdapterAnswer) -> Result<Measured, Fault> {
+    pub(crate) fn measure(&self, metric: &Value, answer: &AdapterResponse) -> Result<Measured, MetricError> {
         let part = |key: &str| metric.get(key).unwrap_or(&Value::Null);
         match metric["type"].as_str().unwrap_or_default() {
             "Resource" => {
@@ -58,7 +58,7 @@ impl Sources<'_> {
                 let name = source["name"].as_str().unwrap_or_default();
                 self.resource(source, None).map_err(|why| {
                     let error = format!("failed to get {name} resource metric value: {why}");
-                    Fault::new("FailedGetResourceMetric", why, error)
+                    MetricError::new("FailedGetResourceMetric", why, error)
                 })
             }
             "ContainerResource" => {
@@ -66,7 +66,7 @@ impl Sources<'_> {
                 let container = source["container"].as_str().unwrap_or_default();
                 self.resource(source, Some(container)).map_err(|why| {
                     let error = format!("failed to get {container} container metric value: {why}");
-                    Fault::new("FailedGetContainerResourceMetric", why, error)
+                    MetricError::new("FailedGetContainerResourceMetric", why, error)
                 })
             }
             "Pods" => self.pods_metric(part("pods"), answer),
@@ -74,7 +74,7 @@ impl Sources<'_> {
             "External" => self.external_metric(part("external"), answer),
             other => {
                 let why = format!("unknown metric source type {other:?}");
-                Err(Fault::new("InvalidMetricSourceType", why.clone(), why))
+                Err(MetricError::new("InvalidMetricSourceType", why.clone(), why))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What is read of the objects.
+//! The object fields that this controller reads.
 
 use orlop_sdk::apimachinery::Quantity;
 use orlop_sdk::controller::{Condition, Meta, Object};
@@ -34,7 +34,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Whether both name one object: its version does not matter.
+    /// Whether both refer to the same object, ignoring the API version.
     pub(crate) fn is(&self, other: &Self) -> bool {
         let group = |target: &Self| target.api_version.split_once('/').map(|(group, _)| group.to_owned());
         (group(self), &self.kind, &self.name) == (group(other), &other.kind, &other.name)
@@ -85,7 +85,7 @@ pub(crate) struct Status {
 /// The input `scale`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct ScaleAnswer {
+pub(crate) struct ScaleResponse {
     pub(crate) api_version: String,
     pub(crate) resource: String,
     pub(crate) error: Option<String>,
@@ -154,7 +154,7 @@ pub(crate) struct PodStatus {
 /// The input `metrics`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct MetricsAnswer {
+pub(crate) struct MetricsResponse {
     pub(crate) error: Option<String>,
     pub(crate) items: Vec<PodMetrics>,
 }
@@ -178,7 +178,7 @@ pub(crate) struct ContainerMetrics {
 /// One entry of the input `adapterMetrics`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct AdapterAnswer {
+pub(crate) struct AdapterResponse {
     pub(crate) error: Option<String>,
     pub(crate) items: Vec<MetricValue>,
 }

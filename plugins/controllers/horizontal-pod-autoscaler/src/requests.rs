@@ -1,9 +1,10 @@
-//! What pods request of a resource: a utilization is a share of it.
+//! Computes the resource requests of pods, which utilization is relative to.
 
 use crate::model::{Container, Pod};
+use orlop_sdk::apimachinery::resources::{aggregate, is_pod_level};
 use std::collections::BTreeMap;
 
-/// Thousandths by the name of the pod, of one container or of whole pods.
+/// Returns the request of one container or of the whole pod, in milli-units, by pod name.
 pub(crate) fn requests(
     pods: &[Pod],
     resource: &str,
@@ -19,28 +20,28 @@ pub(crate) fn requests(
     pods.iter().map(request).collect()
 }
 
-/// Whether the pod requests something for all of its containers together.
+/// Whether the pod has pod-level requests.
 fn has_own_requests(pod: &Pod) -> bool {
-    let is_shared = |name: &String| name == "cpu" || name == "memory" || name.starts_with("hugepages-");
-    pod.spec.resources.requests.keys().any(is_shared)
+    pod.spec.resources.requests.keys().any(|name| is_pod_level(name))
 }
 
 fn milli(container: &Container, resource: &str) -> Option<i64> {
     container.resources.requests.get(resource).map(|request| request.milli_value())
 }
 
-fn runs_on(container: &&Container) -> bool {
+fn is_sidecar(container: &&Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
 fn of_pod(pod: &Pod, resource: &str) -> Result<i64, String> {
     let spec = &pod.spec;
     let own = spec.resources.requests.get(resource).map(|request| request.milli_value());
-    let running = spec.containers.iter().chain(spec.init_containers.iter().filter(runs_on));
-    let running: Vec<i64> = running.filter_map(|c| milli(c, resource)).collect();
-    let first = spec.init_containers.iter().filter_map(|c| milli(c, resource)).max();
-    let summed = (!running.is_empty()).then(|| running.iter().sum()).max(first);
-    let request: Option<i64> = own.or(summed);
+    let is_requested =
+        spec.containers.iter().chain(&spec.init_containers).any(|c| milli(c, resource).is_some());
+    let amount = |container: &Container| milli(container, resource).unwrap_or(0);
+    let init_containers = spec.init_containers.iter().map(|c| (amount(c), is_sidecar(&c)));
+    let request =
+        own.or_else(|| is_requested.then(|| aggregate(spec.containers.iter().map(amount), init_containers)));
     let overhead = spec.overhead.get(resource).map_or(0, |overhead| overhead.milli_value());
     let name = &pod.metadata.name;
     request
@@ -51,7 +52,7 @@ fn of_pod(pod: &Pod, resource: &str) -> Result<i64, String> {
 fn of_containers(pod: &Pod, resource: &str, only: Option<&str>) -> Result<i64, String> {
     let spec = &pod.spec;
     let name = &pod.metadata.name;
-    let mut containers = spec.containers.iter().chain(spec.init_containers.iter().filter(runs_on));
+    let mut containers = spec.containers.iter().chain(spec.init_containers.iter().filter(is_sidecar));
     let request = |c: &Container| {
         milli(c, resource)
             .ok_or_else(|| format!("missing request for {resource} in container {} of Pod {name}", c.name))

@@ -8,7 +8,7 @@ pub(crate) const SCALING_ACTIVE: &str = "ScalingActive";
 pub(crate) const SCALING_LIMITED: &str = "ScalingLimited";
 
 impl Status {
-    /// Sets a condition, which keeps its place and, while its status is the same, its time.
+    /// Sets a condition. It keeps its position in the list, and its transition time if the status is unchanged.
     pub(crate) fn set(&mut self, kind: &str, is: bool, reason: &str, message: impl Into<String>, now: i64) {
         let at = self.conditions.iter().position(|condition| condition.kind == kind).unwrap_or_else(|| {
             self.conditions.push(Condition { kind: kind.to_owned(), ..Condition::default() });

@@ -1,22 +1,23 @@
-//! One look at an autoscaler.
+//! Reconciles one autoscaler.
 
 use crate::calculator::Tolerances;
-use crate::limits::{Memory, Range, decide};
-use crate::metrics::{Fault, Measured, Sources};
-use crate::model::{AdapterAnswer, Autoscaler, MetricsAnswer, Pod, ScaleAnswer, Spec, Status};
+use crate::limits::{History, Range, decide};
+use crate::metrics::{Measured, MetricError, Sources};
+use crate::model::{AdapterResponse, Autoscaler, MetricsResponse, Pod, ScaleResponse, Spec, Status};
 use crate::status::{ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED};
 use orlop_sdk::apimachinery::Selector;
 use orlop_sdk::controller::{Event, Item, Plan, Write};
 use serde_json::{Value, json};
 
-/// Milliseconds between two looks.
+/// The sync period, in milliseconds.
 const PERIOD: i64 = 15_000;
 const TOLERANCE: f64 = 0.1;
 
 pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(autoscaler) = item.object::<Autoscaler>()? else { return Ok(Plan::default()) };
     let memory = serde_json::from_value(item.memo.clone()).unwrap_or_default();
-    let mut look = Look { status: autoscaler.status.clone(), autoscaler, memory, now, writes: Vec::new() };
+    let mut look =
+        Reconciliation { status: autoscaler.status.clone(), autoscaler, memory, now, writes: Vec::new() };
     look.scale(item)?;
     let mut plan = Plan { memo: json!(look.memory), ..Plan::default() };
     plan.look_again(PERIOD);
@@ -31,21 +32,21 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-struct Look {
+struct Reconciliation {
     autoscaler: Autoscaler,
     status: Status,
-    memory: Memory,
+    memory: History,
     now: i64,
     writes: Vec<Write>,
 }
 
-/// What all metrics together ask for.
+/// The combined proposal of all metrics.
 struct Wanted {
     replicas: i32,
     name: String,
 }
 
-impl Look {
+impl Reconciliation {
     fn set(&mut self, kind: &str, is: bool, reason: &str, message: impl Into<String>) {
         self.status.set(kind, is, reason, message, self.now);
     }
@@ -55,7 +56,7 @@ impl Look {
     }
 
     fn scale(&mut self, item: &Item<'_>) -> Result<(), String> {
-        let answer: ScaleAnswer = item.first("scale")?.unwrap_or_default();
+        let answer: ScaleResponse = item.first("scale")?.unwrap_or_default();
         if let Some(error) = &answer.error {
             self.warn("FailedGetScale", error);
             let message = format!("the HPA controller was unable to get the target's current scale: {error}");
@@ -113,7 +114,7 @@ impl Look {
         Ok(())
     }
 
-    fn rescale(&mut self, answer: &ScaleAnswer, spec: &Spec, replicas: i32, reason: &str) {
+    fn rescale(&mut self, answer: &ScaleResponse, spec: &Spec, replicas: i32, reason: &str) {
         let size = format!("New size: {replicas}; reason: {reason}");
         let body = json!({"spec": {"replicas": replicas}});
         let write = Write::patch(&answer.api_version, &answer.resource, &answer.scale.metadata, body)
@@ -128,14 +129,14 @@ impl Look {
         self.status.last_scale_time = Some(orlop_sdk::controller::now_text(self.now));
     }
 
-    /// The highest number that a metric asks for. The inner error is why none can be followed.
-    fn wanted(&mut self, item: &Item<'_>, answer: &ScaleAnswer) -> Result<Result<Wanted, String>, String> {
+    /// Returns the highest replica count that any metric proposes. The inner error explains why no proposal is usable.
+    fn wanted(&mut self, item: &Item<'_>, answer: &ScaleResponse) -> Result<Result<Wanted, String>, String> {
         let pods: Vec<Pod> = item.input("pods")?;
         if let Err(error) = self.check_selector(item, &answer.scale.status.selector, !pods.is_empty())? {
             self.status.current_metrics.clear();
             return Ok(Err(error));
         }
-        let metrics: MetricsAnswer = item.first("metrics")?.unwrap_or_default();
+        let metrics: MetricsResponse = item.first("metrics")?.unwrap_or_default();
         let replicas = answer.scale.spec.replicas;
         let sources = Sources {
             namespace: &self.autoscaler.metadata.namespace.clone(),
@@ -146,44 +147,45 @@ impl Look {
             tolerances: tolerances(&self.autoscaler.spec),
             now: self.now,
         };
-        let adapters: Vec<AdapterAnswer> = item.input("adapterMetrics")?;
-        let adapters = adapters.into_iter().chain(std::iter::repeat_with(AdapterAnswer::default));
+        let adapters: Vec<AdapterResponse> = item.input("adapterMetrics")?;
+        let adapters = adapters.into_iter().chain(std::iter::repeat_with(AdapterResponse::default));
         let specs = self.autoscaler.spec.metrics.iter().zip(adapters);
-        let measured: Vec<Result<Measured, Fault>> =
+        let measured: Vec<Result<Measured, MetricError>> =
             specs.map(|(metric, answer)| sources.measure(metric, &answer)).collect();
         let unknown = json!({"type": ""});
-        let status = |m: &Result<Measured, Fault>| m.as_ref().map_or(unknown.clone(), |m| m.status.clone());
+        let status =
+            |m: &Result<Measured, MetricError>| m.as_ref().map_or(unknown.clone(), |m| m.status.clone());
         self.status.current_metrics = measured.iter().map(status).collect::<Vec<Value>>();
-        let (count, mut faults, mut best) = (measured.len(), Vec::new(), None::<Measured>);
+        let (count, mut errors, mut best) = (measured.len(), Vec::new(), None::<Measured>);
         for found in measured {
             match found {
                 Ok(found) if best.as_ref().is_none_or(|best| found.replicas > best.replicas) => {
                     best = Some(found);
                 }
                 Ok(_) => {}
-                Err(fault) => faults.push(fault),
+                Err(metric_error) => errors.push(metric_error),
             }
         }
-        for fault in &faults {
-            self.warn(fault.reason, &fault.why);
+        for metric_error in &errors {
+            self.warn(metric_error.reason, &metric_error.why);
         }
-        // A metric that is not known might ask for more: only a scale-up is safe without it.
-        let best = best.filter(|best| faults.is_empty() || best.replicas >= replicas);
+        // A failed metric might propose more replicas, so only a scale-up is safe without it.
+        let best = best.filter(|best| errors.is_empty() || best.replicas >= replicas);
         if let Some(best) = best {
             let message =
                 format!("the HPA was able to successfully calculate a replica count from {}", best.name);
             self.set(SCALING_ACTIVE, true, "ValidMetricFound", message);
             return Ok(Ok(Wanted { replicas: best.replicas, name: best.name }));
         }
-        let Some(first) = faults.first() else { return Ok(Err("there is no metric".to_owned())) };
+        let Some(first) = errors.first() else { return Ok(Err("the autoscaler has no metrics".to_owned())) };
         let message = format!("the HPA was unable to compute the replica count: {}", first.why);
         self.set(SCALING_ACTIVE, false, first.reason, message);
-        let invalid = faults.len();
+        let invalid = errors.len();
         let error = &first.error;
         Ok(Err(format!("invalid metrics ({invalid} invalid out of {count}), first error is: {error}")))
     }
 
-    /// Whether the pods of the target can be found, and are scaled by this autoscaler alone.
+    /// Checks that the target has a valid selector, and that no other autoscaler scales its pods.
     fn check_selector(
         &mut self,
         item: &Item<'_>,

@@ -2,7 +2,7 @@ use crate::HorizontalPodAutoscaler;
 use orlop_sdk::controller::{now_text, parse_time, serve};
 use serde_json::{Value, json};
 
-/// An autoscaler with its workload, as the controller is shown them.
+/// An autoscaler and its workload, as the controller sees them.
 struct Cluster {
     now: i64,
     autoscaler: Value,
@@ -12,11 +12,11 @@ struct Cluster {
     metrics_error: Option<&'static str>,
     /// The input `adapterMetrics`.
     adapters: Value,
-    /// Thousandths of a core that each pod uses; -1 where it is not known.
+    /// The CPU usage of each pod in millicores, or -1 if it is unknown.
     usage: Vec<i64>,
     /// Pods that are not ready yet.
     starting: usize,
-    /// Whether writes of the scale are refused.
+    /// Whether writes to the scale fail.
     refuses: bool,
     memo: Value,
     failure: Value,
@@ -72,7 +72,7 @@ impl Cluster {
         known.map(metrics).collect()
     }
 
-    /// One look, and its writes; the events that it caused.
+    /// Reconciles once, applies the writes and returns the events.
     fn look(&mut self) -> Vec<String> {
         let scale = match self.scale_error {
             Some(error) => json!({"error": error}),
@@ -137,7 +137,7 @@ impl Cluster {
 }
 
 #[test]
-fn more_use_makes_more_replicas() {
+fn higher_usage_adds_replicas() {
     let mut c = Cluster::new(json!({}), &[80, 100]);
     assert_eq!(
         c.look(),
@@ -159,7 +159,7 @@ fn more_use_makes_more_replicas() {
 }
 
 #[test]
-fn a_little_more_changes_nothing() {
+fn usage_within_the_tolerance_changes_nothing() {
     for (usage, replicas) in [([55, 55], 2), ([45, 45], 2), ([56, 56], 3)] {
         let mut c = Cluster::new(json!({}), &usage);
         c.look();
@@ -172,7 +172,7 @@ fn a_little_more_changes_nothing() {
 }
 
 #[test]
-fn fewer_replicas_come_after_five_minutes() {
+fn scale_down_waits_five_minutes() {
     let mut c = Cluster::new(json!({}), &[10, 10, 10, 10]);
     assert_eq!((c.look(), c.replicas), (vec![], 4));
     assert_eq!(c.reason("AbleToScale"), "True ScaleDownStabilized");
@@ -181,7 +181,7 @@ fn fewer_replicas_come_after_five_minutes() {
 }
 
 #[test]
-fn there_are_bounds() {
+fn min_and_max_replicas_apply() {
     let mut c = Cluster::new(json!({"maxReplicas": 3}), &[100, 100]);
     c.look();
     assert_eq!((c.replicas, c.reason("ScalingLimited")), (3, "True TooManyReplicas".to_owned()));
@@ -203,8 +203,8 @@ fn there_are_bounds() {
 }
 
 #[test]
-fn what_is_not_known_counts_against_a_change() {
-    // Without the pod that says nothing there would be 4.
+fn missing_metrics_dampen_a_change() {
+    // Ignoring the pod without metrics would yield 4.
     let mut c = Cluster::new(json!({}), &[100, 100, -1]);
     c.look();
     assert_eq!(c.replicas, 4);
@@ -224,7 +224,7 @@ fn what_is_not_known_counts_against_a_change() {
 }
 
 #[test]
-fn behavior_says_how_fast() {
+fn behavior_limits_the_rate() {
     let policies = |kind: &str, value: i64| json!([{"type": kind, "value": value, "periodSeconds": 60}]);
     let behavior = json!({
         "scaleUp": {"selectPolicy": "Max", "stabilizationWindowSeconds": 0, "policies": policies("Pods", 1)},
@@ -245,7 +245,7 @@ fn behavior_says_how_fast() {
 }
 
 #[test]
-fn a_scale_up_can_wait_as_well() {
+fn scale_up_can_be_stabilized() {
     let policies = json!([{"type": "Percent", "value": 100, "periodSeconds": 15}]);
     let behavior = json!({
         "scaleUp": {"selectPolicy": "Max", "stabilizationWindowSeconds": 60, "policies": policies},
@@ -257,7 +257,7 @@ fn a_scale_up_can_wait_as_well() {
 }
 
 #[test]
-fn every_source_has_its_words() {
+fn every_failing_source_has_its_message() {
     let mut c = Cluster::new(json!({}), &[50]);
     c.metrics_error = Some("gone");
     let why = "failed to get cpu utilization: unable to get metrics for resource cpu: unable to fetch metrics from resource metrics API: gone";
@@ -297,14 +297,14 @@ fn every_source_has_its_words() {
         events[2].starts_with("FailedComputeMetricsReplicas: invalid metrics (2 invalid out of 3)"),
         "{events:?}"
     );
-    // Up is safe.
+    // Scaling up is safe.
     c.usage = vec![100, 100];
     c.look();
     assert_eq!((c.replicas, c.reason("ScalingActive")), (4, "True ValidMetricFound".to_owned()));
 }
 
 #[test]
-fn containers_and_values_count_too() {
+fn container_metrics_and_average_values_are_supported() {
     let of = |name: &str| {
         json!({"metrics": [{"type": "ContainerResource", "containerResource":
         {"name": "cpu", "container": name, "target": {"type": "Utilization", "averageUtilization": 50}}}]})
@@ -330,7 +330,7 @@ fn containers_and_values_count_too() {
 }
 
 #[test]
-fn a_scale_that_is_refused_is_reported_and_tried_again() {
+fn a_failed_scale_write_is_reported_and_retried() {
     let mut c = Cluster::new(json!({}), &[100, 100]);
     c.refuses = true;
     assert_eq!(

@@ -1,15 +1,16 @@
-//! What pods use of a resource, and which of them count.
+//! Computes the resource usage of pods, and decides which pods to count.
 
 use crate::model::{Pod, PodMetrics};
+use orlop_sdk::apimachinery::duration;
 use orlop_sdk::controller::parse_time;
 use std::collections::BTreeMap;
 
-/// How long a pod may take to start, in which its CPU says little.
+/// The startup period in which a pod's CPU usage is unreliable, in milliseconds.
 const CPU_INITIALIZATION: i64 = 300_000;
 /// A pod that became unready so soon after its start has never been ready.
 const INITIAL_READINESS: i64 = 30_000;
 
-/// What one pod uses, in thousandths.
+/// The usage of one pod, in milli-units.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) value: i64,
@@ -24,10 +25,10 @@ impl Usage {
     }
 }
 
-/// By the name of the pod.
+/// Usage by pod name.
 pub(crate) type Usages = BTreeMap<String, Usage>;
 
-/// The usage of a resource, of one container or of whole pods. A pod of which a part is not known is left out.
+/// Returns the usage of one container or of whole pods. A pod with incomplete metrics is omitted.
 pub(crate) fn usages(metrics: &[PodMetrics], resource: &str, container: Option<&str>) -> Usages {
     let value = |pod: &PodMetrics| {
         let counted = pod.containers.iter().filter(|c| container.is_none_or(|name| c.name == name));
@@ -39,45 +40,30 @@ pub(crate) fn usages(metrics: &[PodMetrics], resource: &str, container: Option<&
         let measured = parse_time(&pod.timestamp).unwrap_or_default();
         Some((
             pod.metadata.name.clone(),
-            Usage { value: value(pod)?, measured, window: duration(&pod.window) },
+            Usage { value: value(pod)?, measured, window: window_millis(&pod.window) },
         ))
     };
     metrics.iter().filter_map(usage).collect()
 }
 
-/// Milliseconds of a duration as Go writes it: `1m0s`, `20s`, `1.5s`.
-fn duration(text: &str) -> i64 {
-    let (mut total, mut rest) = (0.0, text);
-    while let Some(end) = rest.find(|c: char| c != '.' && !c.is_ascii_digit()) {
-        let (number, after) = rest.split_at(end);
-        let unit = after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(unit);
-        let factor = match unit {
-            "h" => 3_600_000.0,
-            "m" => 60_000.0,
-            "s" => 1000.0,
-            "ms" => 1.0,
-            _ => 0.0,
-        };
-        total += number.parse::<f64>().unwrap_or_default() * factor;
-        rest = after;
-    }
-    total as i64
+/// Parses a metrics window such as `1m0s` into milliseconds. An invalid window counts as 0.
+fn window_millis(window: &str) -> i64 {
+    duration::parse(window).map_or(0, |nanos| nanos / 1_000_000)
 }
 
-/// Pods by what is known of them.
+/// Pods, grouped by the state of their metrics.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Groups {
-    /// How many count as they are.
+    /// The number of ready pods with metrics.
     pub(crate) ready: i32,
     pub(crate) unready: Vec<String>,
-    /// They run, and nothing is known of them.
+    /// Running pods without metrics.
     pub(crate) missing: Vec<String>,
-    /// They end or have failed.
+    /// Pods that are terminating or have failed.
     ignored: Vec<String>,
 }
 
-/// Sorts the pods, and takes the usages away that do not count.
+/// Groups the pods, and removes the usage of unready and ignored pods.
 pub(crate) fn group(pods: &[Pod], usages: &mut Usages, resource: &str, now: i64) -> Groups {
     let mut groups = Groups::default();
     for pod in pods {
@@ -102,7 +88,7 @@ pub(crate) fn group(pods: &[Pod], usages: &mut Usages, resource: &str, now: i64)
     groups
 }
 
-/// Whether the CPU that a pod uses says nothing about its work.
+/// Whether a pod is too recently started or unready for its CPU usage to reflect its load.
 fn is_unready(pod: &Pod, usage: &Usage, now: i64) -> bool {
     let condition = pod.status.conditions.iter().find(|c| c.kind == "Ready");
     let started = pod.status.start_time.as_deref().and_then(parse_time);
@@ -121,11 +107,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_gos() {
+    fn windows_are_go_durations() {
         for (text, expected) in
             [("20s", 20_000), ("1m0s", 60_000), ("1h2m3.5s", 3_723_500), ("5ms", 5), ("", 0)]
         {
-            assert_eq!(duration(text), expected, "{text}");
+            assert_eq!(window_millis(text), expected, "{text}");
         }
     }
 }

@@ -1,24 +1,25 @@
-//! How long a Job waits after failures before it makes new pods.
+//! Computes the backoff before a Job replaces failed pods.
 
 use crate::model::{Pod, time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const FIRST: i64 = 10_000;
-const LONGEST: i64 = 600_000;
-/// Uids in a memo, which has a bound of its own.
-const SEEN: usize = 1000;
+const INITIAL_DELAY: i64 = 10_000;
+const MAX_DELAY: i64 = 600_000;
+/// The maximum number of UIDs to store, because the memo's size is limited.
+const MAX_SEEN: usize = 1000;
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 
-/// Failures since the last success, as the memo of a Job's key keeps them.
+/// The failures since the last success, as stored in the Job's memo.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Record {
     failures: i64,
     last: i64,
-    /// Uids of pods that are counted here and may be handed over once more, because the status does not name them yet.
+    /// The UIDs of pods that are already counted here, but may be passed in again because the status does not list them
+    /// yet.
     seen: BTreeSet<String>,
 }
 
@@ -31,7 +32,7 @@ impl Record {
         if *self == Self::default() { Value::Null } else { serde_json::to_value(self).unwrap_or_default() }
     }
 
-    /// Takes note of pods that ended; each counts once.
+    /// Records terminated pods, counting each once.
     pub(crate) fn note(&mut self, succeeded: &[&Pod], failed: &[&Pod], template: &Value) {
         let times = |pods: &[&Pod]| -> Vec<i64> {
             let new = pods.iter().filter(|p| !self.seen.contains(&p.metadata.uid));
@@ -44,16 +45,16 @@ impl Record {
         }
         self.failures += i64::try_from(failures.len()).unwrap_or(i64::MAX);
         self.last = failures.into_iter().max().unwrap_or(self.last);
-        self.seen = succeeded.iter().chain(failed).map(|p| p.metadata.uid.clone()).take(SEEN).collect();
+        self.seen = succeeded.iter().chain(failed).map(|p| p.metadata.uid.clone()).take(MAX_SEEN).collect();
     }
 
-    /// Milliseconds until new pods may be made.
+    /// Returns the milliseconds until new pods may be created.
     pub(crate) fn remaining(&self, now: i64) -> i64 {
         remaining(self.failures, self.last, now)
     }
 }
 
-/// The same for the index of a pod that failed and is to be replaced.
+/// Returns the remaining backoff for the index of a failed pod that is being replaced.
 pub(crate) fn remaining_for(replaced: Option<&Pod>, template: &Value, now: i64) -> i64 {
     replaced.map_or(0, |pod| remaining(all_failures(pod) + 1, finished_at(pod, template), now))
 }
@@ -63,20 +64,20 @@ fn remaining(failures: i64, last: i64, now: i64) -> i64 {
         return 0;
     }
     let doubled = u32::try_from(failures - 1).unwrap_or(u32::MAX).min(16);
-    ((FIRST << doubled).min(LONGEST) - (now - last)).max(0)
+    ((INITIAL_DELAY << doubled).min(MAX_DELAY) - (now - last)).max(0)
 }
 
-/// Failures of a pod's index before it, counted and ignored ones.
+/// Returns the number of earlier failures of a pod's index, including ignored ones.
 pub(crate) fn all_failures(pod: &Pod) -> i64 {
     counted_failures(pod) + pod.number(IGNORED)
 }
 
-/// The same without the ignored ones.
+/// Returns the number of earlier failures of a pod's index, excluding ignored ones.
 pub(crate) fn counted_failures(pod: &Pod) -> i64 {
     pod.number(FAILURES)
 }
 
-/// The annotations by which a pod knows how often its index failed.
+/// Returns the annotations that record on a new pod how often its index has failed.
 pub(crate) fn annotations(replaced: Option<&Pod>, is_ignored: bool) -> Vec<(&'static str, i64)> {
     let Some(pod) = replaced else { return vec![(FAILURES, 0)] };
     let (counted, ignored) = (counted_failures(pod), pod.number(IGNORED));
@@ -87,7 +88,7 @@ pub(crate) fn annotations(replaced: Option<&Pod>, is_ignored: bool) -> Vec<(&'st
         .collect()
 }
 
-/// When a pod ended: by its containers, else by its condition, its deletion or at least its creation.
+/// Returns when a pod finished, judging by its containers, or else its condition, its deletion or its creation.
 pub(crate) fn finished_at(pod: &Pod, template: &Value) -> i64 {
     by_containers(pod, template)
         .or_else(|| {
@@ -100,7 +101,7 @@ pub(crate) fn finished_at(pod: &Pod, template: &Value) -> i64 {
         .unwrap_or_else(|| pod.metadata.created())
 }
 
-/// The end of the last container, where all have ended. Sidecars end after the others.
+/// Returns when the last container finished, if all have. Sidecars finish after the others.
 fn by_containers(pod: &Pod, template: &Value) -> Option<i64> {
     let declared = template.pointer("/spec/initContainers").and_then(Value::as_array);
     let is_sidecar = |name: &str| {

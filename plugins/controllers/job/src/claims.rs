@@ -1,4 +1,4 @@
-//! Which pods are whose: adoption, release, and the finalizer that keeps a pod until it is counted.
+//! Pod ownership: adoption, release, and the finalizer that keeps a pod until it is counted.
 
 use crate::model::{FINALIZER, Job, Pod, is_finished};
 use orlop_sdk::apimachinery::Selector;
@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 const VERSION: &str = "batch/v1";
 
-/// The reference by which a Job manages its pods.
+/// Returns the controller reference for a Job's pods.
 pub(crate) fn reference(job: &Job) -> OwnerReference {
     OwnerReference::controller_of(VERSION, "Job", &job.metadata)
 }
 
-/// Adopts pods that the Job selects and nobody has, and releases those that it selects no more.
+/// Adopts orphans that match the Job's selector, and releases pods that no longer match.
 pub(crate) fn claims(job: &Job, selector: &Selector, owned: &[Pod], orphans: &[Pod]) -> Vec<Write> {
     if job.metadata.is_being_deleted() {
         return Vec::new();
@@ -42,7 +42,7 @@ pub(crate) fn claims(job: &Job, selector: &Selector, owned: &[Pod], orphans: &[P
     released.chain(adopted).collect()
 }
 
-/// Takes the finalizer from a pod, and no other that somebody adds meanwhile.
+/// Removes the tracking finalizer from a pod, without affecting finalizers that are added concurrently.
 pub(crate) fn untrack(pod: &Pod) -> Option<Write> {
     let at = pod.metadata.finalizers.iter().position(|f| f == FINALIZER)?;
     let path = format!("/metadata/finalizers/{at}");
@@ -55,7 +55,7 @@ pub(crate) fn untrack(pod: &Pod) -> Option<Write> {
     Some(Write { json_patch: true, ..write })
 }
 
-/// The pod that the key names loses its finalizer where its Job is gone or finished: nobody else would take it away.
+/// Removes the finalizer from the key's pod if its Job is gone or finished. Nothing else would remove it.
 pub(crate) fn forgotten(item: &Item<'_>) -> Result<Option<Write>, String> {
     let Some(pod) = item.first::<Pod>("pod")?.filter(Pod::is_tracked) else { return Ok(None) };
     if pod.metadata.controller().is_some_and(|owner| owner.kind != "Job" || owner.api_version != VERSION) {
@@ -63,6 +63,6 @@ pub(crate) fn forgotten(item: &Item<'_>) -> Result<Option<Write>, String> {
     }
     let job: Option<Job> = item.first("itsJob")?;
     let counts = job.is_some_and(|job| job.spec.is_managed_elsewhere() || !is_finished(&job));
-    // The Job itself may take it at the same time, while it is being deleted: then the patch does not fit any more.
+    // A Job that is being deleted may remove the finalizer concurrently, in which case this patch no longer applies.
     Ok(untrack(&pod).filter(|_| !counts).map(|write| write.ignoring("Invalid")))
 }

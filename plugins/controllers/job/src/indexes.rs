@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// Intervals with both ends, sorted, with gaps between them.
+/// Sorted, inclusive intervals that are not adjacent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes(Vec<(i64, i64)>);
 
 impl Indexes {
-    /// Reads the indexes below `completions`; what cannot be read is passed over.
+    /// Parses the indexes below `completions`, skipping invalid parts.
     pub(crate) fn parse(text: &str, completions: i64) -> Self {
         let interval = |part: &str| {
             let (from, to) = part.split_once('-').unwrap_or((part, part));
@@ -17,7 +17,7 @@ impl Indexes {
         Self(text.split(',').filter_map(interval).collect()).joined()
     }
 
-    /// Both together.
+    /// Returns the union.
     pub(crate) fn with(&self, other: &Self) -> Self {
         Self([self.0.as_slice(), &other.0].concat()).joined()
     }
@@ -62,11 +62,11 @@ impl Indexes {
         common
     }
 
-    /// The first indexes below `completions` that are not in here, at most so many.
-    pub(crate) fn first_missing(&self, completions: i64, most: usize) -> Vec<i64> {
+    /// Returns up to `limit_count` of the lowest indexes below `completions` that are not in the set.
+    pub(crate) fn first_missing(&self, completions: i64, limit_count: usize) -> Vec<i64> {
         let starts = std::iter::once(0).chain(self.0.iter().map(|(_, to)| to + 1));
         let ends = self.0.iter().map(|(from, _)| *from).chain([completions]);
-        starts.zip(ends).flat_map(|(from, to)| from..to.min(completions)).take(most).collect()
+        starts.zip(ends).flat_map(|(from, to)| from..to.min(completions)).take(limit_count).collect()
     }
 }
 

@@ -1,11 +1,11 @@
-//! Runs the pods of Jobs until enough of them have succeeded: the `job-controller`.
+//! The `job-controller`, which runs the pods of a Job until enough of them have succeeded.
 //!
-//! Every pod has a finalizer, which stays until the Job's status names the pod as one that ended. So none is lost and none
-//! counted twice, whoever deletes pods and whenever this controller stops: see [`tracking`].
+//! Every pod has a finalizer, which stays until the Job's status lists the pod as terminated. No pod is lost or counted
+//! twice, even if pods are deleted or this controller restarts: see [`tracking`].
 //!
-//! A key names a Job, or a pod that a Job had: the latter loses the finalizer where no Job counts it any more.
+//! A key names a Job or one of its pods. For a pod, the controller removes the finalizer once no Job tracks it.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/job`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/job`.
 
 mod backoff;
 mod claims;

@@ -1,4 +1,4 @@
-//! What Jobs and their pods say, as far as this controller reads it.
+//! The fields of Jobs and their pods that this controller reads.
 
 use crate::policies::{PodFailurePolicy, SuccessPolicy};
 use orlop_sdk::controller::{Meta, Object, now_text, parse_time};
@@ -47,7 +47,7 @@ pub(crate) struct Status {
     pub(crate) uncounted_terminated_pods: Option<Uncounted>,
 }
 
-/// Uids of pods that ended and are in no counter yet.
+/// The UIDs of terminated pods that have not been added to a counter yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Uncounted {
@@ -72,12 +72,12 @@ pub(crate) struct Condition {
 }
 
 impl Status {
-    /// The condition of this type, where it is true.
+    /// Returns the condition of this type if its status is true.
     pub(crate) fn holds(&self, kind: &str) -> Option<&Condition> {
         self.conditions.iter().find(|c| c.kind == kind && c.status == "True")
     }
 
-    /// Sets a condition; whether that changed anything. What was never true does not become false.
+    /// Sets a condition and returns whether it changed. A false condition is not added if it is absent.
     pub(crate) fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str, now: i64) -> bool {
         let status = if holds { "True" } else { "False" };
         let known = self.conditions.iter_mut().find(|c| c.kind == kind);
@@ -111,17 +111,17 @@ impl Spec {
         self.suspend == Some(true)
     }
 
-    /// Whether another controller looks after the Job.
+    /// Whether another controller manages the Job.
     pub(crate) fn is_managed_elsewhere(&self) -> bool {
         self.managed_by.as_deref().is_some_and(|manager| manager != "kubernetes.io/job-controller")
     }
 
-    /// Whether a pod that is being deleted still takes its place, until it has ended.
+    /// Whether a terminating pod is replaced only after it has fully terminated.
     pub(crate) fn replaces_only_failed(&self) -> bool {
         self.pod_failure_policy.is_some() || self.pod_replacement_policy.as_deref() == Some("Failed")
     }
 
-    /// The index of a pod, where it is one of this Job's.
+    /// Returns the completion index of a pod, if it is valid for this Job.
     pub(crate) fn index_of(&self, pod: &Pod) -> Option<i64> {
         pod.index().filter(|index| *index < self.completions.unwrap_or(0))
     }
@@ -192,7 +192,8 @@ impl Pod {
         !self.is_over() && self.metadata.is_being_deleted()
     }
 
-    /// One that is being deleted may never come to its end, so that it counts as failed, unless its end is waited for.
+    /// Whether the pod counts as failed. A terminating pod may never finish, so it counts as failed unless the Job
+    /// waits for it.
     pub(crate) fn has_failed(&self, spec: &Spec) -> bool {
         self.status.phase == "Failed" || !spec.replaces_only_failed() && self.is_terminating()
     }
@@ -205,7 +206,7 @@ impl Pod {
         self.ready().is_some_and(|c| c.status == "True")
     }
 
-    /// Whether its end is still to be counted.
+    /// Whether the pod still has the tracking finalizer.
     pub(crate) fn is_tracked(&self) -> bool {
         self.metadata.finalizers.iter().any(|f| f == FINALIZER)
     }
@@ -214,14 +215,14 @@ impl Pod {
         self.metadata.annotations.get(INDEX)?.parse().ok().filter(|index| *index >= 0)
     }
 
-    /// A number in an annotation; 0 where there is none that makes sense.
+    /// Parses a numeric annotation. A missing or invalid value is 0.
     pub(crate) fn number(&self, annotation: &str) -> i64 {
         let number = self.metadata.annotations.get(annotation).and_then(|n| n.parse::<i32>().ok());
         number.map_or(0, |n| i64::from(n.max(0)))
     }
 }
 
-/// Milliseconds of a time that may be missing.
+/// Parses an optional timestamp into milliseconds.
 pub(crate) fn time(text: Option<&String>) -> Option<i64> {
     text.and_then(|text| parse_time(text))
 }

@@ -1,4 +1,4 @@
-//! What a failed pod means for its Job, and when an indexed Job has succeeded early.
+//! Evaluates a Job's pod failure policy and success policy.
 
 use crate::indexes::Indexes;
 use crate::model::{ContainerStatus, Pod};
@@ -34,14 +34,14 @@ struct Pattern {
     status: String,
 }
 
-/// What the first rule that a failed pod matches makes of it.
+/// The action of the first rule that a failed pod matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It counts towards the limits; so does one that matches no rule.
+    /// The failure counts toward the backoff limits. This is also the default if no rule matches.
     Count,
     Ignore,
     FailIndex,
-    /// With the reason, for a reader.
+    /// The Job fails with this message.
     FailJob(String),
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn verdict(policy: Option<&PodFailurePolicy>, pod: &Pod) -> Verdict {
 }
 
 impl ExitCodes {
-    /// The first container that ended so, with its exit code.
+    /// Returns the first container whose exit code matches, and that code.
     fn first<'p>(&self, pod: &'p Pod) -> Option<(&'p str, i64)> {
         let all = pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
         all.filter(|c| self.container_name.as_ref().is_none_or(|name| *name == c.name))
@@ -100,7 +100,7 @@ struct SuccessRule {
 }
 
 impl SuccessPolicy {
-    /// The place of the first rule that is met.
+    /// Returns the index of the first rule that is met.
     pub(crate) fn met(&self, succeeded: &Indexes, completions: i64) -> Option<usize> {
         if succeeded.is_empty() {
             return None;

@@ -1,4 +1,4 @@
-//! How many pods there should be, and which are made or deleted for it.
+//! Computes the desired number of pods, and which pods to create or delete.
 
 use crate::backoff::{annotations, remaining_for};
 use crate::claims::{reference, untrack};
@@ -10,46 +10,46 @@ use serde_json::{Value, json};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// Most creations or deletions of one plan.
+/// The maximum number of creations or deletions in one plan.
 const BURST: usize = 500;
-/// Longest `generateName` that is not cut.
+/// The longest `generateName` that is not truncated.
 const NAME_MAX: usize = 58;
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
-/// What is done about the number of pods.
+/// The planned change to the number of pods.
 #[derive(Debug, Default)]
 pub(crate) struct Change {
     pub(crate) writes: Vec<Write>,
     pub(crate) created: usize,
     pub(crate) deleted: usize,
-    /// Of those that are deleted.
+    /// The number of ready pods among those being deleted.
     pub(crate) ready: usize,
-    /// Milliseconds after which more can be done.
+    /// Milliseconds until the backoff allows more creations.
     pub(crate) wait: Option<i64>,
 }
 
-/// Deletes all active pods of a Job that has come to its end. Their finalizers are the concern of who counts them.
+/// Deletes all active pods of a finished Job. `tracking` removes their finalizers.
 pub(crate) fn end(view: &View<'_>) -> Change {
     delete(&view.active)
 }
 
-/// Makes the number of active pods what the Job asks for.
+/// Creates or deletes pods to reach the desired number of active pods.
 pub(crate) fn scale(view: &View<'_>) -> Change {
     let spec = &view.job.spec;
-    let (active, most) = (view.active.len(), count(spec.parallelism.unwrap_or(1)));
+    let (active, limit_count) = (view.active.len(), count(spec.parallelism.unwrap_or(1)));
     let wanted = match spec.completions {
         _ if spec.is_suspended() => 0,
-        // The first success is the Job's, and the other pods may end as they like.
+        // The first success completes the Job, and the remaining pods may finish on their own.
         None if view.succeeded > 0 => active,
-        None => most,
-        Some(completions) => count(completions - view.succeeded).min(most),
+        None => limit_count,
+        Some(completions) => count(completions - view.succeeded).min(limit_count),
     };
     let mut going = surplus(spec, &view.active, active.saturating_sub(wanted));
     if !spec.is_suspended() {
         going.truncate(BURST);
     }
     if !going.is_empty() {
-        // They do not count as failures, so that they are let go first.
+        // Remove their finalizers first, so that they do not count as failures.
         let mut change = delete(&going);
         change.writes.splice(0..0, going.iter().filter_map(|pod| untrack(pod)));
         return change;
@@ -68,7 +68,7 @@ fn delete(pods: &[&Pod]) -> Change {
         let write = Write::delete("v1", "pods", &pod.metadata)
             .then(Event::normal("SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name)))
             .or_else(Event::warning("FailedDelete", "Error deleting: {error}"));
-        // The first stands alone, so that all before it is done before it.
+        // The first write is not parallel, so that all earlier writes complete before it.
         if i == 0 { write } else { write.in_parallel() }
     };
     Change {
@@ -79,8 +79,8 @@ fn delete(pods: &[&Pod]) -> Change {
     }
 }
 
-/// At least so many pods, those with least to lose first; of an indexed Job also all whose index another one has or that
-/// have none.
+/// Returns at least `at_least` pods to delete, least valuable first. For an indexed Job, this includes all pods with a
+/// duplicate or invalid index.
 fn surplus<'p>(spec: &Spec, active: &[&'p Pod], at_least: usize) -> Vec<&'p Pod> {
     let mut ranked = active.to_vec();
     ranked.sort_by(|a, b| before(a, b));
@@ -100,7 +100,8 @@ fn surplus<'p>(spec: &Spec, active: &[&'p Pod], at_least: usize) -> Vec<&'p Pod>
     going
 }
 
-/// Upstream's order of active pods: without node, not running, not ready, ready for less time, restarted, young.
+/// Upstream's deletion order for active pods: unscheduled, not running, not ready, ready for less time, more restarts,
+/// newer.
 fn before(a: &Pod, b: &Pod) -> Ordering {
     let phase = |p: &Pod| match p.status.phase.as_str() {
         "Pending" | "" => 0,
@@ -152,7 +153,7 @@ fn created(job: &Job, body: Value) -> Write {
         .or_else(Event::warning("FailedCreate", "Error creating: {error}"))
 }
 
-/// A pod as the template describes it.
+/// Builds a pod from the template.
 fn pod(job: &Job) -> Value {
     let template = &job.spec.template;
     let mut metadata =
@@ -168,7 +169,7 @@ fn pod(job: &Job) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
 }
 
-/// The same with its index, and with how often that failed before.
+/// Builds a pod with its completion index and the failure count of that index.
 fn indexed_pod(job: &Job, index: i64, replaced: Option<&Pod>) -> Value {
     let mut pod = pod(job);
     let (name, text) = (&job.metadata.name, index.to_string());

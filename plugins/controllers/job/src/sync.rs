@@ -1,4 +1,4 @@
-//! One look at a Job: what its pods came to, whether it is at its end, and what is to be written.
+//! Reconciles one Job: evaluates its pods, decides whether it is finished and plans the writes.
 
 use crate::backoff::{Record, all_failures, counted_failures, finished_at};
 use crate::claims::{claims, forgotten};
@@ -12,25 +12,25 @@ use orlop_sdk::controller::{Event, Item, Plan, Write, now_text};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A Job with its pods, and what follows from them.
+/// A Job, its pods and the state derived from them.
 pub(crate) struct View<'a> {
     pub(crate) job: &'a Job,
-    /// Those of an indexed Job by their index.
+    /// The Job's pods, sorted by index for an indexed Job.
     pub(crate) pods: &'a [Pod],
     pub(crate) now: i64,
     pub(crate) active: Vec<&'a Pod>,
     pub(crate) terminating: usize,
-    /// Pods, or indexes, counted or not.
+    /// The number of succeeded pods or indexes, including uncounted ones.
     pub(crate) succeeded: i64,
     failed: i64,
     pub(crate) succeeded_indexes: Indexes,
     pub(crate) failed_indexes: Option<Indexes>,
-    /// By index the pod that failed last, where no other has its place yet.
+    /// The most recently failed pod of each index that has no replacement yet.
     pub(crate) delayed: BTreeMap<i64, &'a Pod>,
     pub(crate) record: Record,
 }
 
-/// How a Job ends. It says so at once, and is at its end when no pod is left to be counted.
+/// The outcome of a Job. It is reported immediately, and becomes final once all pods are counted.
 pub(crate) struct End {
     pub(crate) is_success: bool,
     reason: String,
@@ -54,7 +54,7 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let mut pods: Vec<Pod> = item.input("pods")?;
     let claims = claims(&job, &selector, &pods, &item.input::<Pod>("orphans")?);
     if !claims.is_empty() {
-        // What they lead to comes with the next look.
+        // The next reconciliation sees the result of these writes.
         plan.writes.extend(claims);
         plan.memo = item.memo.clone();
         return Ok(plan);
@@ -69,14 +69,15 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// `is_hopeful`: the last plan did not fail, so that the status may say already what this one leads to.
-fn decide(view: &View<'_>, is_hopeful: bool, plan: &mut Plan) {
+/// Plans the Job's next step. `is_optimistic` means that the last plan succeeded, so the status may already reflect this
+/// plan's writes.
+fn decide(view: &View<'_>, is_optimistic: bool, plan: &mut Plan) {
     let (job, spec, now) = (view.job, &view.job.spec, view.now);
     let mut status = job.status.clone();
     if status.start_time.is_none() && !spec.is_suspended() {
         status.start_time = Some(now_text(now));
     }
-    // The deadline counts the time for which a Job runs without a break.
+    // The deadline applies to the time for which a Job runs without being suspended.
     let resumes = !spec.is_suspended() && status.holds("Suspended").is_some();
     let start = if resumes { Some(now) } else { time(status.start_time.as_ref()) };
     let deadline = spec.active_deadline_seconds.filter(|_| !spec.is_suspended()).zip(start);
@@ -103,7 +104,7 @@ fn decide(view: &View<'_>, is_hopeful: bool, plan: &mut Plan) {
     }
     let going = tracking::count(view, end.as_ref(), &mut status);
     let (more, fewer, unready) =
-        if is_hopeful { (change.created, change.deleted, change.ready) } else { (0, 0, 0) };
+        if is_optimistic { (change.created, change.deleted, change.ready) } else { (0, 0, 0) };
     let number = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     status.active = number(view.active.len() + more - fewer);
     status.ready = Some(number(view.active.iter().filter(|p| p.is_ready()).count() - unready));
@@ -208,12 +209,12 @@ impl<'a> View<'a> {
             record,
         };
         if spec.is_indexed() {
-            view.look_at_indexes();
+            view.evaluate_indexes();
         }
         view
     }
 
-    fn look_at_indexes(&mut self) {
+    fn evaluate_indexes(&mut self) {
         let (spec, status) = (&self.job.spec, &self.job.status);
         let completions = spec.completions.unwrap_or(0);
         let tracked = || self.pods.iter().filter(|p| p.is_tracked());
@@ -251,16 +252,17 @@ impl<'a> View<'a> {
     }
 
     /// The first indexes that need a pod.
-    pub(crate) fn pending_indexes(&self, most: usize) -> Vec<i64> {
+    pub(crate) fn pending_indexes(&self, limit_count: usize) -> Vec<i64> {
         let spec = &self.job.spec;
         let waits = |pod: &&Pod| pod.is_active() || spec.replaces_only_failed() && pod.is_terminating();
         let taken: Indexes = self.pods.iter().filter(waits).filter_map(Pod::index).collect();
         let taken = self.succeeded_indexes.with(&taken);
         let taken = self.failed_indexes.as_ref().map_or(taken.clone(), |failed| taken.with(failed));
-        taken.first_missing(spec.completions.unwrap_or(0), most)
+        taken.first_missing(spec.completions.unwrap_or(0), limit_count)
     }
 
-    /// How the Job ends, where its pods or the time that is `left` say so. What it said before stays.
+    /// Returns the Job's outcome, if its pods or the time `left` determine one. An outcome that is already in the
+    /// status is final.
     fn end(&self, left: Option<i64>) -> Option<End> {
         let (spec, status) = (&self.job.spec, &self.job.status);
         for (kind, is_success) in [("SuccessCriteriaMet", true), ("FailureTarget", false)] {
@@ -291,7 +293,7 @@ impl<'a> View<'a> {
         }
         let completions = spec.completions.unwrap_or(0);
         if let Some(failed) = self.failed_indexes.as_ref().map(Indexes::count) {
-            if spec.max_failed_indexes.is_some_and(|most| failed > most) {
+            if spec.max_failed_indexes.is_some_and(|limit_count| failed > limit_count) {
                 let message = "Job has exceeded the specified maximal number of failed indexes";
                 return Some(End::new(false, "MaxFailedIndexesExceeded", message));
             }
@@ -303,7 +305,7 @@ impl<'a> View<'a> {
         Some(End::new(true, "SuccessPolicy", format!("Matched rules at index {rule}")))
     }
 
-    /// Containers that are restarted in their pods count towards the limit, too.
+    /// Whether container restarts within the pods exceed the backoff limit.
     fn restarts_too_often(&self) -> bool {
         let spec = &self.job.spec;
         if spec.template.pointer("/spec/restartPolicy").is_none_or(|policy| policy != "OnFailure") {

@@ -1,4 +1,4 @@
-//! Jobs whose pods end as a test says, in a cluster that keeps what plans write.
+//! Tests Jobs against a simulated cluster that applies the plans' writes.
 
 mod cluster;
 mod endings;
@@ -46,7 +46,7 @@ fn a_job_runs_until_enough_pods_have_succeeded() {
 }
 
 #[test]
-fn one_success_is_enough_where_no_number_is_asked_for() {
+fn one_success_is_enough_without_completions() {
     let mut c = Cluster::new(json!({"parallelism": 3}));
     c.settle();
     c.end(1, "Succeeded");
@@ -82,7 +82,7 @@ fn failures_make_a_job_wait_longer_each_time() {
 }
 
 #[test]
-fn a_suspended_job_has_no_pods_and_begins_anew() {
+fn a_suspended_job_has_no_pods_and_restarts_on_resume() {
     let mut c = Cluster::new(
         json!({"completions": 2, "parallelism": 2, "suspend": true, "activeDeadlineSeconds": 60}),
     );
@@ -125,7 +125,7 @@ fn pods_that_match_are_adopted_and_others_released() {
 }
 
 #[test]
-fn a_pod_of_nobody_loses_its_finalizer() {
+fn an_orphaned_pod_loses_its_finalizer() {
     let ask = |owner: &str, job: Option<serde_json::Value>| {
         let pod = json!({"metadata": {"name": "pi-x", "namespace": "default", "uid": "p", "finalizers": ["a", "batch.kubernetes.io/job-tracking"],
             "ownerReferences": [{"apiVersion": "batch/v1", "kind": owner, "name": "pi", "uid": "job", "controller": true}]}});

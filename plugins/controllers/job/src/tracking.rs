@@ -1,9 +1,9 @@
-//! Counts pods that have ended, each once.
+//! Counts each terminated pod exactly once.
 //!
-//! A pod that ended keeps its finalizer until its uid is in the status, under `uncountedTerminatedPods`. Then the finalizer
-//! goes, and only when it is gone the uid moves into a counter. Each of these steps is one write, and what was done is seen
-//! in pod and status: whoever takes over in between goes on where it stopped. Indexes need no uid, because a set takes the
-//! same one twice.
+//! A terminated pod keeps its finalizer until its UID is in `status.uncountedTerminatedPods`. The finalizer is then
+//! removed, and only after that does the UID move into a counter. Each step is one write whose result is visible in the
+//! pod or the status, so a new leader can resume at any point. Indexes need no UID, because adding one to a set is
+//! idempotent.
 
 use crate::claims::untrack;
 use crate::model::{Pod, Status, Uncounted};
@@ -12,10 +12,10 @@ use crate::sync::{End, View};
 use orlop_sdk::controller::Write;
 use std::collections::BTreeSet;
 
-/// Most finalizers that go with one plan: their uids stand in the status.
+/// The maximum number of finalizers to remove in one plan, because their UIDs are stored in the status.
 const BURST: usize = 500;
 
-/// Counts in `status`, and says which finalizers go once it is written.
+/// Updates the counts in `status`, and returns the finalizer removals that must follow its write.
 pub(crate) fn count(view: &View<'_>, end: Option<&End>, status: &mut Status) -> Vec<Write> {
     let spec = &view.job.spec;
     let tracked: BTreeSet<&str> =
@@ -60,8 +60,8 @@ pub(crate) fn count(view: &View<'_>, end: Option<&End>, status: &mut Status) -> 
     going
 }
 
-/// Whether a pod needs its finalizer no more. One that failed and is to be replaced stays until its successor knows how
-/// often their index failed.
+/// Whether a pod no longer needs its finalizer. A failed pod keeps it until its replacement records the failure count
+/// of their index.
 fn is_done(view: &View<'_>, end: Option<&End>, pod: &Pod) -> bool {
     if end.is_some() || view.job.metadata.is_being_deleted() || pod.has_succeeded() {
         return true;

@@ -1,10 +1,10 @@
-//! Which Secrets a pod needs.
+//! Finds the Secrets that a pod references.
 //!
 //! Source: `VisitPodSecretNames` in `k8s.io/kubernetes/pkg/api/v1/pod`.
 
 use orlop_sdk::serde_json::Value;
 
-/// Fields that name a Secret by the `name` in them.
+/// The fields that reference a Secret through a nested `name`.
 const REFERENCES: [&str; 4] = ["nodePublishSecretRef", "secret", "secretKeyRef", "secretRef"];
 
 /// Whether a pod's spec, or a part of it, names a Secret.

@@ -1,4 +1,4 @@
-//! Tokens that are used, that are not, and of which nobody knows.
+//! Tests tokens that are used, unused or untracked.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -65,7 +65,7 @@ fn an_unused_token_is_marked_and_later_deleted() {
 }
 
 #[test]
-fn what_may_be_used_stays() {
+fn possibly_used_tokens_are_kept() {
     let mounts = json!([{"metadata": {}, "spec": {"volumes": [{"secret": {"secretName": "t"}}]}}]);
     for (why, case) in [
         ("used", Case { labels: json!({LAST_USED: "2025-06-15"}), ..old() }),
@@ -79,12 +79,12 @@ fn what_may_be_used_stays() {
         let plan = ask(&case);
         assert!(plan["writes"].is_null() && plan["afterMilliseconds"].as_i64() <= Some(DAY), "{why}: {plan}");
     }
-    // The last day of a period is waited for to its end.
+    // The controller waits until the end of the period's last day.
     assert_eq!(ask(&Case { since: "2025-06-15", ..old() })["afterMilliseconds"], DAY / 2);
 }
 
 #[test]
-fn a_period_of_nothing_is_refused() {
+fn a_zero_period_is_rejected() {
     assert!(LegacyTokenCleaner::new(br#"{"cleanUpPeriodSeconds": 0}"#).is_err());
     assert!(LegacyTokenCleaner::new(br#"{"cleanUpPeriodSeconds": -1}"#).is_err());
 }

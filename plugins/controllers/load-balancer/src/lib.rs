@@ -1,17 +1,19 @@
-//! Gives Services of the type LoadBalancer addresses from AddressPools. The nodes elect who answers for each.
+//! Assigns addresses from AddressPools to Services of type LoadBalancer. The nodes elect one of themselves to announce
+//! each address.
 //!
-//! One key serves all, and what is taken is read from the Services each time. Configuration: `reserved`, ranges with commas
-//! between them that nobody gets.
+//! All Services share one key, and the allocated addresses are read from the Services each time. Configuration:
+//! `reserved` is a comma-separated list of ranges that are never assigned.
 
 mod pools;
 
 use orlop_address_ranges::{Range, parse};
+use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write, now_text};
-use pools::{Pools, items};
+use pools::Pools;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
 
-/// The condition of the Services whose addresses are ours.
+/// The condition that marks Services whose addresses this controller assigned.
 const ASSIGNED: &str = "orlop.dev/AddressAssigned";
 const CLASS: &str = "orlop.dev/load-balancer";
 
@@ -27,7 +29,9 @@ impl Controller for LoadBalancer {
             config["reserved"].as_str().unwrap_or_default().split(',').filter(|text| !text.is_empty());
         Ok(Self {
             reserved: ranges
-                .map(|text| parse(text).ok_or_else(|| format!("config: reserved: {text} is no range")))
+                .map(|text| {
+                    parse(text).ok_or_else(|| format!("config: reserved: invalid address range {text}"))
+                })
                 .collect::<Result<_, _>>()?,
         })
     }
@@ -47,7 +51,7 @@ fn is_marked(service: &Value) -> bool {
     items(&service["status"]["conditions"]).any(|c| c["type"] == ASSIGNED)
 }
 
-/// Not of another class, and not served by another controller.
+/// Whether the Service has no other load balancer class and is not served by another controller.
 fn is_ours(service: &Value) -> bool {
     service["spec"]["loadBalancerClass"].as_str().is_none_or(|class| class == CLASS)
         && (is_marked(service) || service["status"]["loadBalancer"]["ingress"][0].is_null())
@@ -69,7 +73,7 @@ impl LoadBalancer {
         for (meta, service) in &services {
             pools.note(&held(service), meta, service);
         }
-        // Who asks for an address comes before those who take any.
+        // Services that request a specific address go first.
         services.sort_by_key(|(meta, service)| pools::asked(meta, service).is_empty());
         let mut told = Map::new();
         for (meta, service) in services.iter().filter(|(_, service)| is_ours(service)) {
@@ -78,7 +82,7 @@ impl LoadBalancer {
             if addresses != before || addresses.is_empty() && is_marked(service) {
                 plan.writes.push(status(meta, service, &addresses, now));
             }
-            // A memo is small; the others are told when these are served.
+            // The memo's size is limited. The remaining Services get their event once these have an address.
             if let Some(why) = lack.filter(|_| told.len() < 200) {
                 if item.memo["told"][&meta.uid] != why {
                     plan.writes.push(Write::event(
@@ -97,7 +101,7 @@ impl LoadBalancer {
 fn status(meta: &Meta, service: &Value, addresses: &[IpAddr], now: i64) -> Write {
     let mut conditions: Vec<Value> =
         items(&service["status"]["conditions"]).filter(|c| c["type"] != ASSIGNED).cloned().collect();
-    let mut event = Event::warning("AddressRemoved", "It has no address any more");
+    let mut event = Event::warning("AddressRemoved", "The Service no longer has an address");
     if !addresses.is_empty() {
         let message = format!(
             "Assigned {}",
@@ -122,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holders_keep_theirs_and_wishes_come_before_the_rest() {
+    fn existing_addresses_are_kept_and_requests_go_first() {
         let service = |name: &str, wish: &str, has: Option<&str>| {
             let status = has.map(
                 |ip| json!({"loadBalancer": {"ingress": [{"ip": ip}]}, "conditions": [{"type": ASSIGNED}]}),

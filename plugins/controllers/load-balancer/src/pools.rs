@@ -1,17 +1,14 @@
-//! Which addresses there are, and who has them.
+//! Tracks the available addresses and the Services that hold them.
 
 use orlop_address_ranges::{Range, hosts, parse};
+use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Event, Item, Meta, Write};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// So many addresses of a range are looked at for a free one.
-const SEARCH: usize = 1 << 17;
-
-pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
+/// The maximum number of addresses of a range to search for a free one.
+const MAX_SEARCH: usize = 1 << 17;
 
 /// An annotation of MetalLB, with its current or its former prefix.
 fn metallb<'a>(meta: &'a Meta, name: &str) -> Option<&'a str> {
@@ -19,7 +16,7 @@ fn metallb<'a>(meta: &'a Meta, name: &str) -> Option<&'a str> {
     read("metallb.io").or_else(|| read("metallb.universe.tf"))
 }
 
-/// The addresses that a Service asks for.
+/// Returns the addresses that a Service requests.
 pub(crate) fn asked<'a>(meta: &'a Meta, service: &'a Value) -> Vec<&'a str> {
     let all = meta
         .annotation("orlop.dev/load-balancer-ips")
@@ -28,7 +25,7 @@ pub(crate) fn asked<'a>(meta: &'a Meta, service: &'a Value) -> Vec<&'a str> {
     all.unwrap_or_default().split(',').map(str::trim).filter(|text| !text.is_empty()).collect()
 }
 
-/// A Service that has or wants an address.
+/// A Service that holds or requests an address.
 #[derive(Clone)]
 struct Holder {
     /// `namespace/name`.
@@ -54,12 +51,12 @@ impl Holder {
         }
     }
 
-    /// What to do so that both can have the same address; `None` if they can.
-    fn obstacle(&self, other: &Self) -> Option<String> {
+    /// Returns advice if the two Services cannot share an address, or `None` if they can.
+    fn sharing_conflict(&self, other: &Self) -> Option<String> {
         if self.key == other.key {
             None
         } else if self.sharing_key.is_none() || self.sharing_key != other.sharing_key {
-            Some("ask for another, or give both the same metallb.io/allow-shared-ip".to_owned())
+            Some("request another address, or give both the same metallb.io/allow-shared-ip".to_owned())
         } else if let Some(port) = self.ports.intersection(&other.ports).next() {
             Some(format!("it cannot be shared, because both use port {port}"))
         } else if self.local_pods != other.local_pods
@@ -90,7 +87,7 @@ impl Pool {
 pub(crate) struct Pools<'a> {
     pools: Vec<Pool>,
     reserved: &'a [Range],
-    /// The name of the node, and the Services, that have an address.
+    /// The node name for each node address.
     nodes: BTreeMap<IpAddr, String>,
     taken: BTreeMap<IpAddr, Vec<Holder>>,
 }
@@ -121,22 +118,22 @@ impl<'a> Pools<'a> {
         self.pools.is_empty()
     }
 
-    /// If two have the same address and cannot share it, the first keeps it.
+    /// Records a Service's addresses. If two Services have the same address and cannot share it, the first keeps it.
     pub(crate) fn note(&mut self, addresses: &[IpAddr], meta: &Meta, service: &Value) {
         let own = Holder::new(meta, service);
         for ip in addresses {
             let holders = self.taken.entry(*ip).or_default();
-            if holders.iter().all(|other| other.key != own.key && own.obstacle(other).is_none()) {
+            if holders.iter().all(|other| other.key != own.key && own.sharing_conflict(other).is_none()) {
                 holders.push(own.clone());
             }
         }
     }
 
-    /// Why a Service cannot have an address that another one has.
+    /// Returns the reason that a Service cannot use an address that another Service holds.
     fn conflict(&self, ip: &IpAddr, own: &Holder) -> Option<String> {
         let mut holders = self.taken.get(ip)?.iter();
         holders.find_map(|other| {
-            Some(format!("{ip} belongs to the Service {}; {}", other.key, own.obstacle(other)?))
+            Some(format!("{ip} belongs to the Service {}; {}", other.key, own.sharing_conflict(other)?))
         })
     }
 
@@ -144,7 +141,7 @@ impl<'a> Pools<'a> {
         self.nodes.contains_key(ip) || self.reserved.iter().any(|range| range.contains(ip))
     }
 
-    /// An address for each family of a Service, and why one is lacking.
+    /// Assigns an address for each IP family of a Service, and explains any that is missing.
     pub(crate) fn assign(
         &mut self,
         meta: &Meta,
@@ -159,7 +156,10 @@ impl<'a> Pools<'a> {
         let Some(wishes) = wishes.collect::<Option<Vec<_>>>() else {
             return (
                 held.to_vec(),
-                Some("what it asks for is no address of its ipFamilies; correct it".to_owned()),
+                Some(
+                    "the requested address is invalid or not of the Service's ipFamilies; correct it"
+                        .to_owned(),
+                ),
             );
         };
         let (mut addresses, mut lack, own) = (Vec::new(), None, Holder::new(meta, service));
@@ -169,7 +169,7 @@ impl<'a> Pools<'a> {
             match self.choose(meta, &own, is_ipv6, wish, held) {
                 Ok(ip) => addresses.push(ip),
                 Err(why) => {
-                    // A wish that cannot be met takes nothing away.
+                    // If the request cannot be met, the Service keeps its current address.
                     addresses.extend(
                         held.filter(|ip| {
                             self.pools.iter().any(|pool| pool.has(ip)) && self.is_free(ip, &own)
@@ -205,9 +205,9 @@ impl<'a> Pools<'a> {
             Some(ip) => Err(match self.conflict(&ip, own) {
                 Some(conflict) => conflict,
                 None if self.is_clusters(&ip) => {
-                    format!("{ip} is one of the cluster's own addresses; ask for another")
+                    format!("{ip} is one of the cluster's own addresses; request another")
                 }
-                None => format!("{ip} is in no {which}; add it to one"),
+                None => format!("{ip} is not in any {which}; add it to one"),
             }),
             None => {
                 let open =
@@ -221,7 +221,7 @@ impl<'a> Pools<'a> {
                         && ranges.clone().any(|range| range.contains(*ip))
                 };
                 let shared = self.taken.iter().filter(is_shared).map(|(ip, _)| *ip);
-                let unused = ranges.clone().flat_map(|range| hosts(range).take(SEARCH));
+                let unused = ranges.clone().flat_map(|range| hosts(range).take(MAX_SEARCH));
                 let found = held.into_iter().chain(shared).chain(unused).find(is_good);
                 found.ok_or_else(|| {
                     format!(
@@ -250,7 +250,7 @@ impl<'a> Pools<'a> {
                 )
                 .collect();
             let message = (!own.is_empty())
-                .then(|| format!("the cluster's own addresses are left out, such as {}", own.join(", ")));
+                .then(|| format!("the cluster's own addresses are excluded, such as {}", own.join(", ")));
             let (assigned, old) =
                 (self.taken.keys().filter(|ip| pool.has(ip)).count() as u64, &pool.object["status"]);
             let is_told = old["message"].as_str() == message.as_deref();

@@ -1,7 +1,7 @@
-//! Gives claims a folder on the node of their first pod: the `local-path-provisioner`.
+//! The `local-path-provisioner`, which gives each PVC a directory on the node of its first pod.
 //!
-//! A key with a namespace is a claim, one without a volume. Labels of the volume tell the node when to create its directory
-//! and when to remove it. The memo names the node that a key needs to see.
+//! A namespaced key is a PVC, and any other key is a PV. Labels on the PV tell the node when to create and remove the
+//! directory. The memo names the Node that the key needs as input.
 
 use orlop_sdk::apimachinery::local_path::{CREATE_ON, FOLDER, PROVISIONER, REMOVE_ON, REMOVED};
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write};
@@ -10,7 +10,7 @@ use orlop_storage::{
     CLAIMS, Claim, Class, PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER, VOLUMES, Volume,
 };
 
-/// The key that comes once at each start; no object can have this name.
+/// The key that is reconciled once at startup. No object can have this name.
 const START: &str = "Class";
 
 /// The plugin; it has no configuration.
@@ -62,7 +62,7 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     })
 }
 
-/// Decides once the node of this name was looked up.
+/// Requests the named Node as input, and calls `decide` once it has been looked up.
 fn with_node(item: &Item<'_>, name: &str, decide: impl FnOnce(Option<&Meta>) -> Plan) -> Plan {
     let plan = if item.memo["node"] == name {
         decide(item.metas("node").first())
@@ -72,7 +72,8 @@ fn with_node(item: &Item<'_>, name: &str, decide: impl FnOnce(Option<&Meta>) -> 
     Plan { memo: json!({"node": name}), ..plan }
 }
 
-/// A cluster without a class of this provisioner gets one: its default, unless it has one.
+/// Creates a StorageClass for this provisioner if there is none. It becomes the default unless the cluster already has
+/// one.
 fn first_class(classes: &[Class]) -> Option<Write> {
     let is_default = !classes.iter().any(Class::is_default);
     let class = json!({
@@ -86,26 +87,29 @@ fn first_class(classes: &[Class]) -> Option<Write> {
     classes.iter().all(|class| class.provisioner != PROVISIONER).then_some(create)
 }
 
-/// Where the folder of a claim goes once the scheduler has said it, or why a folder is not what it asks for.
+/// Returns the node for a PVC's directory once the scheduler has selected one, or the reason that a directory cannot
+/// satisfy the PVC.
 fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<Option<&'c str>, &'static str> {
     let spec = &claim.spec;
     if spec.access_modes.iter().any(|mode| mode.ends_with("Many")) {
         Err(
-            "a folder of one node cannot be shared between nodes: ask for ReadWriteOnce, or for another class",
+            "a local directory cannot be shared between nodes: request ReadWriteOnce, or use another StorageClass",
         )
     } else if spec.volume_mode == "Block" {
-        Err("a folder is no block device: ask for volumeMode Filesystem, or for another class")
+        Err(
+            "a local directory is not a block device: request volumeMode Filesystem, or use another StorageClass",
+        )
     } else if !spec.selector.is_null()
         || !spec.data_source_ref.is_null()
         || !spec.volume_attributes_class_name.is_empty()
     {
         Err(
-            "a new folder has no labels, data or attributes: leave out selector, dataSource and volumeAttributesClassName",
+            "a new directory has no labels, data or attributes: remove selector, dataSource and volumeAttributesClassName",
         )
     } else if !class.parameters.is_empty() {
-        Err("this provisioner takes no parameters: make the class without them")
+        Err("this provisioner takes no parameters: create the StorageClass without them")
     } else if class.volume_binding_mode != "WaitForFirstConsumer" {
-        Err("nobody chooses a node: the class needs volumeBindingMode WaitForFirstConsumer")
+        Err("no node will be selected: the StorageClass needs volumeBindingMode WaitForFirstConsumer")
     } else {
         Ok(claim.metadata.annotation(SELECTED_NODE))
     }
@@ -116,7 +120,7 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
         // The scheduler then chooses again.
         let again = json!({"metadata": {"annotations": {SELECTED_NODE: null}}});
         let why = format!(
-            "node {at} has no folder for volumes: upgrade it, or keep the pod off it by a node selector"
+            "node {at} has no directory for volumes: upgrade it, or keep the pod off it with a node selector"
         );
         return Write::patch("v1", CLAIMS, &claim.metadata, again)
             .then(Event::warning("ProvisioningFailed", why));
@@ -142,7 +146,7 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
         .or_else(Event::warning("ProvisioningFailed", "{error}"))
 }
 
-/// The finalizer keeps a volume until its folder is gone, whether claim or volume was deleted first.
+/// Reclaims a PV. The finalizer keeps it until its directory is removed, whether the PVC or the PV was deleted first.
 fn reclaim(volume: &Volume, item: &Item<'_>) -> Plan {
     let meta = &volume.metadata;
     let let_go = || Write::finalizer("v1", VOLUMES, meta, PROVISIONER, false);
@@ -153,7 +157,7 @@ fn reclaim(volume: &Volume, item: &Item<'_>) -> Plan {
     let is_asked = meta.labels.contains_key(REMOVE_ON);
     if volume.status.phase != "Released" || volume.spec.persistent_volume_reclaim_policy != "Delete" {
         if is_asked {
-            // Somebody has changed their mind while the node was away.
+            // The removal was cancelled while the node was offline.
             return label(None);
         }
         let leaves =
@@ -163,7 +167,7 @@ fn reclaim(volume: &Volume, item: &Item<'_>) -> Plan {
     let at = meta.annotation(SELECTED_NODE).unwrap_or_default();
     with_node(item, at, |node| match node {
         Some(_) if !is_asked => label(Some(at)),
-        // Until the node answers, or leaves the cluster.
+        // Wait until the node confirms the removal or leaves the cluster.
         Some(_) if volume.status.reason != REMOVED => {
             Plan { after_milliseconds: Some(30_000), ..Plan::default() }
         }

@@ -1,15 +1,16 @@
-//! Empties a namespace that is being deleted, pods first, then lets it go: the `namespace-controller`.
+//! The `namespace-controller`, which deletes the contents of a terminating namespace, pods first, and then finalizes
+//! it.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/namespace/deletion`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/namespace/deletion`.
 
 use orlop_sdk::controller::{Condition, Controller, Item, Meta, Plan, Write, now_text};
 use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// Looks again after so many milliseconds, doubled while nothing goes, up to the second number.
-const SOON: i64 = 20;
-const LATER: i64 = 15_000;
+/// The initial and maximum requeue delays in milliseconds. The delay doubles while there is no progress.
+const MIN_REQUEUE: i64 = 20;
+const MAX_REQUEUE: i64 = 15_000;
 
 /// The plugin; it has no configuration.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ struct Status {
     conditions: Vec<Condition>,
 }
 
-/// What is left of one resource.
+/// The remaining objects of one resource.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Content {
@@ -81,7 +82,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         let mut body = item.raw_object();
         let rest: Vec<&String> = namespace.spec.finalizers.iter().filter(|f| *f != "kubernetes").collect();
         body["spec"]["finalizers"] = json!(rest);
-        // The status may have been written just before, so the revision is left out; uid stays.
+        // The status may have just been written, so omit the `resourceVersion` but keep the UID.
         if let Some(meta) = body["metadata"].as_object_mut() {
             meta.remove("resourceVersion");
         }
@@ -93,7 +94,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         return Ok(plan);
     }
     plan.writes.extend(status);
-    // Pods first, so that nothing that they use goes while they end.
+    // Delete pods first, so that the objects they use still exist while they terminate.
     let pods_left = content.iter().any(|c| c.resource == "pods" && c.group().is_empty());
     let mut deleted = false;
     for c in content.iter().filter(|c| !pods_left || (c.resource == "pods" && c.group().is_empty())) {
@@ -106,13 +107,17 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     }
     let left: usize = content.iter().map(|c| c.items.len()).sum();
     let moved = deleted || item.memo["left"] != json!(left);
-    let wait = if moved { SOON } else { (item.memo["wait"].as_i64().unwrap_or(SOON) * 2).min(LATER) };
+    let wait = if moved {
+        MIN_REQUEUE
+    } else {
+        (item.memo["wait"].as_i64().unwrap_or(MIN_REQUEUE) * 2).min(MAX_REQUEUE)
+    };
     plan.memo = json!({"left": left, "wait": wait});
     plan.look_again(wait);
     Ok(plan)
 }
 
-/// Phase and conditions, where they differ from what is stored.
+/// Returns the phase and conditions if they differ from the stored ones.
 fn status(namespace: &Object, content: &[Content], item: &Item<'_>, now: i64) -> Option<Write> {
     let mut finalizers: BTreeMap<&str, usize> = BTreeMap::new();
     for left in content.iter().flat_map(|c| &c.items) {

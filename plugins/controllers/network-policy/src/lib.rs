@@ -1,9 +1,10 @@
-//! Says what a NetworkPolicy that denies everything leaves open. The nodes enforce policies by themselves.
+//! Records an event that explains which traffic a deny-all NetworkPolicy still allows. The nodes enforce policies on
+//! their own.
 
 use orlop_sdk::controller::{Controller, Event, Item, Object, Plan, Write};
 use serde_json::Value;
 
-/// For so many milliseconds a policy is new.
+/// How long a policy counts as new, in milliseconds.
 const NEW: i64 = 60_000;
 
 /// The plugin; it has no configuration.
@@ -24,11 +25,11 @@ impl Controller for NetworkPolicy {
             .map(str::to_lowercase);
         let closed =
             types.filter(|direction| policy.spec[direction][0].is_null()).collect::<Vec<_>>().join(" or ");
-        // Without a memo, an old one was told of before a restart.
+        // Without a memo, assume that an old policy got its event before a restart.
         let is_news = item.memo.as_str().map_or(now - policy.metadata.created() < NEW, |told| told != closed);
         let message = format!(
-            "It allows its pods no {closed}. No node is cut off: probes, DNS and all else between a pod and its own \
-             node go on, and pods in the host's network are not affected"
+            "This policy allows its pods no {closed}. Traffic between a pod and its own node, including \
+             probes and DNS, is still allowed, and host-network pods are not affected"
         );
         let event =
             (is_news && !closed.is_empty()).then(|| Write::event(Event::normal("DeniesAll", message)));

@@ -1,24 +1,25 @@
-//! One pass over all nodes: those without a range get one.
+//! Allocates a pod CIDR to every node that has none, in one pass.
 //!
-//! A write that is refused harms no other node: it is passed over, and the next pass finds that node waiting still.
+//! A rejected write does not affect other nodes. It is ignored, and the next pass retries that node.
 
 use crate::NodeIpam;
-use crate::cidr::Cidr;
-use crate::pool::Free;
+use crate::cidr;
+use crate::pool::FreeSubnets;
+use ipnet::IpNet;
 use orlop_sdk::controller::{Event, Item, Meta, Plan, Write};
 use serde::Deserialize;
 use serde_json::json;
 
-/// First pause before nodes that still wait are looked at again, in milliseconds. Doubles while nothing moves.
-const PAUSE: i64 = 50;
-/// Passes without any success after which the nodes are told; upstream's `cidrUpdateRetries`.
+/// The initial requeue delay while nodes are waiting, in milliseconds. It doubles while there is no progress.
+const INITIAL_DELAY: i64 = 50;
+/// The number of passes without any success before the nodes get an event; upstream's `cidrUpdateRetries`.
 const RETRIES: u32 = 3;
-/// Doublings of [`PAUSE`]: 51 seconds at most.
-const DOUBLINGS: u32 = 10;
-/// Pause between two times that nodes are told of a full cluster, in milliseconds, and how many are told each time: thousands
-/// may wait, and every node that comes or goes is a reason to look again.
-const REMINDER: i64 = 60_000;
-const TOLD: usize = 100;
+/// The maximum number of times [`INITIAL_DELAY`] is doubled, which gives 51 seconds.
+const MAX_DOUBLINGS: u32 = 10;
+/// The interval in milliseconds between events about exhausted CIDRs, and the number of nodes that get one each time.
+/// Thousands of nodes may be waiting, and every added or deleted node triggers a pass.
+const EVENT_INTERVAL: i64 = 60_000;
+const MAX_EVENTS: usize = 100;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -37,24 +38,24 @@ struct Spec {
 }
 
 impl Spec {
-    /// Both fields, because old or hand-written nodes may have only one.
+    /// Returns the CIDRs in both fields, because old or manually created nodes may set only one.
     fn ranges(&self) -> impl Iterator<Item = &str> {
         let all = self.pod_cidrs.iter().flatten().chain([&self.pod_cidr]);
         all.map(String::as_str).filter(|range| !range.is_empty())
     }
 }
 
-/// Notes between two passes.
+/// The state kept between passes.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Memo {
-    /// Of each pool, where the next search begins.
+    /// The position at which the next search starts, for each pool.
     next: Vec<usize>,
-    /// How many nodes had a range.
+    /// The number of nodes that had a CIDR.
     served: usize,
-    /// Passes in a row that wrote and served nobody before the last one that wrote; `None` where it did not.
+    /// The number of consecutive passes without progress before the previous one; `None` if that pass wrote nothing.
     tries: Option<u32>,
-    /// When nodes were last told that all ranges are taken, in milliseconds since 1970.
+    /// When exhaustion was last reported, in milliseconds since the Unix epoch.
     told: Option<i64>,
 }
 
@@ -68,9 +69,9 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
         return Ok(Plan { memo: json!({"next": memo.next, "served": served.len()}), ..Plan::default() });
     }
     let pools = plugin.pools.iter().enumerate();
-    let mut free: Vec<Free> =
-        pools.map(|(i, pool)| Free::new(*pool, memo.next.get(i).copied().unwrap_or(0))).collect();
-    let held = served.iter().flat_map(|node| node.spec.ranges()).filter_map(|text| Cidr::parse(text).ok());
+    let mut free: Vec<FreeSubnets> =
+        pools.map(|(i, pool)| FreeSubnets::new(*pool, memo.next.get(i).copied().unwrap_or(0))).collect();
+    let held = served.iter().flat_map(|node| node.spec.ranges()).filter_map(|text| cidr::parse(text).ok());
     for range in held.chain(plugin.reserved.iter().copied()) {
         free.iter_mut().for_each(|free| free.take(range));
     }
@@ -81,8 +82,8 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
     let mut given = 0;
     let mut without = Vec::new();
     for node in waiting {
-        // Where one family has none left the node gets nothing: half a range would be final.
-        let ranges: Option<Vec<Cidr>> = free.iter_mut().map(Free::give).collect();
+        // If one family is exhausted, the node gets nothing, because a partial assignment could never be completed.
+        let ranges: Option<Vec<IpNet>> = free.iter_mut().map(FreeSubnets::allocate_next).collect();
         let Some(ranges) = ranges else {
             without.push(node);
             continue;
@@ -90,7 +91,7 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
         let twin = plugin
             .embedded_in
             .zip(ranges.first())
-            .map(|(all, own)| all.part(all.first() | own.first(), 96 + own.prefix()));
+            .and_then(|(parent, v4)| cidr::subnet(parent, cidr::first(*v4), 96 + v4.prefix_len()));
         let ranges: Vec<String> = ranges.iter().chain(&twin).map(ToString::to_string).collect();
         if tries == RETRIES {
             plan.writes.push(Write::event(status(node, "CIDRAssignmentFailed", "")));
@@ -104,18 +105,19 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
     }
     let mut told = memo.told;
     if !without.is_empty() {
-        let mut due = told.map_or(now, |told| told + REMINDER);
+        let mut due = told.map_or(now, |told| told + EVENT_INTERVAL);
         if due <= now {
-            plan.writes.extend(without.iter().take(TOLD).map(|node| Write::event(exhausted(plugin, node))));
+            plan.writes
+                .extend(without.iter().take(MAX_EVENTS).map(|node| Write::event(exhausted(plugin, node))));
             told = Some(now);
-            due = now + REMINDER;
+            due = now + EVENT_INTERVAL;
         }
         plan.look_again(due - now);
     }
     if given > 0 {
-        plan.look_again(PAUSE << tries.min(DOUBLINGS));
+        plan.look_again(INITIAL_DELAY << tries.min(MAX_DOUBLINGS));
     }
-    let next: Vec<usize> = free.iter().map(Free::next).collect();
+    let next: Vec<usize> = free.iter().map(FreeSubnets::next).collect();
     plan.memo =
         json!({"next": next, "served": served.len(), "tries": (given > 0).then_some(tries), "told": told});
     Ok(plan)
@@ -124,7 +126,7 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
 fn exhausted(plugin: &NodeIpam, node: &Node) -> Event {
     let clusters: Vec<String> = plugin.pools.iter().map(|pool| pool.cluster().to_string()).collect();
     let why = format!(
-        ": all ranges of {} are taken; delete nodes that are gone, or give the cluster a larger range",
+        ": all pod CIDRs of {} are allocated; delete nodes that no longer exist, or use a larger cluster CIDR",
         clusters.join(" and ")
     );
     status(node, "CIDRNotAvailable", &why)

@@ -1,19 +1,21 @@
-//! Gives every node a range of addresses for its pods: the `node-ipam-controller`.
+//! The `node-ipam-controller`, which allocates a pod CIDR to every node.
 //!
-//! There is one key for all nodes, so that no two decisions are made at the same time, and one pass serves all nodes that
-//! wait. What is taken is read from the nodes themselves each time: nothing has to be remembered or repaired.
+//! All nodes share one key, so allocations never race, and one pass serves all waiting nodes. The allocated CIDRs are
+//! read from the nodes each time, so there is no state to persist or repair.
 //!
-//! Configuration: `clusterCIDR`, one range or one of each family with a comma between them; `nodeCIDRMaskSize` and
-//! `nodeCIDRMaskSizeIPv6`; `serviceCIDR`, from which no node gets anything; `embeddedIn`, a range of IPv6 that
-//! gives each node a second range, whose last 32 bits are its first one.
+//! Configuration:
+//! - `clusterCIDR`: one CIDR, or one of each family separated by a comma.
+//! - `nodeCIDRMaskSize` and `nodeCIDRMaskSizeIPv6`: the prefix length of a node's CIDR.
+//! - `serviceCIDR`: excluded from allocation.
+//! - `embeddedIn`: an IPv6 CIDR from which each node gets a second CIDR, whose last 32 bits are its IPv4 CIDR.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/nodeipam`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/nodeipam`.
 
 mod allocator;
 mod cidr;
 mod pool;
 
-use cidr::Cidr;
+use ipnet::IpNet;
 use orlop_sdk::controller::{Controller, Item, Plan};
 use pool::Pool;
 use serde::Deserialize;
@@ -23,9 +25,9 @@ use serde::Deserialize;
 pub struct NodeIpam {
     /// One for each family, in the order of the configuration.
     pools: Vec<Pool>,
-    /// Nobody gets anything of these.
-    reserved: Vec<Cidr>,
-    embedded_in: Option<Cidr>,
+    /// The CIDRs that are excluded from allocation.
+    reserved: Vec<IpNet>,
+    embedded_in: Option<IpNet>,
 }
 
 #[derive(Deserialize)]
@@ -57,8 +59,8 @@ impl Default for Config {
 impl Controller for NodeIpam {
     fn new(config: &[u8]) -> Result<Self, String> {
         let config: Config = orlop_sdk::parse_config(config)?;
-        let pool = |cidr: Cidr| {
-            let (field, size) = if cidr.is_ipv4() {
+        let pool = |cidr: IpNet| {
+            let (field, size) = if cidr::is_ipv4(cidr) {
                 ("nodeCIDRMaskSize", config.node_cidr_mask_size)
             } else {
                 ("nodeCIDRMaskSizeIPv6", config.node_cidr_mask_size_ipv6)
@@ -72,16 +74,16 @@ impl Controller for NodeIpam {
         let embedded_in =
             cidr::parse_list(&config.embedded_in).map_err(|e| format!("config: embeddedIn: {e}"))?.pop();
         if embedded_in.is_some_and(|range| {
-            range.is_ipv4() || range.prefix() > 96 || !clusters.iter().all(|c| c.is_ipv4())
+            cidr::is_ipv4(range) || range.prefix_len() > 96 || !clusters.iter().all(|c| cidr::is_ipv4(*c))
         }) {
             return Err(
-                "config: embeddedIn: must be of IPv6 and at least a /96, beside a clusterCIDR of IPv4".into(),
+                "config: embeddedIn: must be an IPv6 CIDR of size /96 or larger, and requires an IPv4 clusterCIDR".into(),
             );
         }
         match clusters.as_slice() {
             [_] => {}
-            [one, other] if one.is_ipv4() != other.is_ipv4() => {}
-            _ => return Err("config: clusterCIDR: must be one range, or one of IPv4 and one of IPv6".into()),
+            [one, other] if cidr::is_ipv4(*one) != cidr::is_ipv4(*other) => {}
+            _ => return Err("config: clusterCIDR: must be one CIDR, or one IPv4 and one IPv6 CIDR".into()),
         }
         Ok(Self { pools: clusters.into_iter().map(pool).collect::<Result<_, _>>()?, reserved, embedded_in })
     }

@@ -1,10 +1,11 @@
-//! Which lost nodes get the `NoExecute` taint that makes their pods go, and how fast.
+//! Rate-limits the `NoExecute` taint, which evicts the pods of unhealthy nodes.
 //!
-//! Many nodes that are lost at once are rather a broken network than broken nodes, and their pods run on. So the taint is
-//! given out slowly: to one node after the other in each zone, more slowly or not at all where most of a large or small zone
-//! is lost, and to none where all nodes of all zones are.
+//! If many nodes fail at once, the cause is more likely the network, and their pods are still running. So nodes are
+//! tainted one at a time in each zone. If most of a zone is unhealthy, tainting slows down in a large zone and stops in
+//! a small one. If all nodes in all zones are unhealthy, no node is tainted.
 //!
-//! One key for all nodes. It is woken by taints alone, which change seldom: the `NoSchedule` taints say who is lost.
+//! All nodes share one key. Only taint changes trigger it, and those are rare: the `NoSchedule` taints identify the
+//! unhealthy nodes.
 
 use crate::NodeLifecycle;
 use crate::taints::{NOT_READY, Taint, UNREACHABLE};
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Name of the key; no node can be called so.
+/// The name of the key, which no node can have.
 pub(crate) const KEY: &str = "NoExecute";
 
 #[derive(Default, Deserialize)]
@@ -81,7 +82,7 @@ impl Node {
 struct Zone<'n> {
     ready: usize,
     lost: usize,
-    /// Lost nodes without the taint, with the taint of the other effect.
+    /// The unhealthy nodes that lack the `NoExecute` taint, each with its `NoSchedule` taint.
     waiting: Vec<(&'n Node, &'n Taint)>,
 }
 
@@ -104,16 +105,16 @@ impl Zone<'_> {
     }
 }
 
-/// Notes between two passes.
+/// The state kept between passes.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Memo {
-    /// Whether all zones were lost.
+    /// Whether all zones were fully unhealthy.
     disrupted: bool,
     last: BTreeMap<String, Last>,
 }
 
-/// The last taint that a zone got.
+/// The most recent taint added in a zone.
 #[derive(Clone, Serialize, Deserialize)]
 struct Last {
     at: i64,
@@ -131,7 +132,7 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
         if !node.is_excluded() {
             *if lost.is_some() { &mut zone.lost } else { &mut zone.ready } += 1;
         }
-        // Without a time it is the API server's taint of a node that has not reported yet.
+        // A taint without a time is the one that the API server puts on a node that has not reported yet.
         if let Some(lost) = lost.filter(|t| t.time_added.is_some() && node.taint("NoExecute").is_none()) {
             zone.waiting.push((node, lost));
         }
@@ -142,7 +143,7 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
     let mut plan = Plan::default();
     let mut last = BTreeMap::new();
     if disrupted {
-        // It is this side that is cut off.
+        // It is probably the control plane that is partitioned.
         plan.writes.extend(nodes.iter().filter(|n| n.taint("NoExecute").is_some()).map(|node| {
             let stays = |t: &&Taint| t.effect != "NoExecute" || t.key != NOT_READY && t.key != UNREACHABLE;
             let taints = node.spec.taints.iter().flatten();
@@ -159,11 +160,11 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
             }
             State::PartialDisruption => 0.0,
         };
-        // A taint whose write failed did not count.
+        // A taint whose write failed does not count toward the rate.
         let is_waiting = |last: &&Last| zone.waiting.iter().any(|(node, _)| node.metadata.name == last.node);
         let mut before = memo.last.get(&name).filter(|last| !is_waiting(last)).cloned();
         if memo.disrupted && !zone.waiting.is_empty() {
-            // The others may come back in a moment, too.
+            // The other nodes may be about to recover too.
             before = Some(Last { at: now, node: String::new() });
         }
         zone.waiting.sort_by_key(|(node, lost)| (&lost.time_added, &node.metadata.name));
@@ -198,9 +199,9 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
     Ok(plan)
 }
 
-/// Milliseconds between two nodes; `None` where there shall be none.
+/// Returns the milliseconds between two taints, or `None` if the rate is zero.
 fn pause(rate: f64) -> Option<i64> {
-    // A century is as good as for ever, and can be added to.
+    // Cap the interval at a century, which is effectively forever but does not overflow.
     (rate > 0.0).then(|| ((1000.0 / rate) as i64).min(3_155_760_000_000))
 }
 

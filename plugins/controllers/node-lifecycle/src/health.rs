@@ -1,7 +1,7 @@
-//! Whether a node lives, what its status says otherwise, and what becomes of its pods' readiness.
+//! Monitors a node's heartbeats, and updates its conditions and the readiness of its pods.
 //!
-//! A node that says itself that it is not ready still looks after its pods, and says which of them are ready. Only those of a
-//! node that fell silent are made not ready here, so that no Service sends anybody to them.
+//! A node that reports NotReady still manages its pods and reports their readiness. Only the pods of a node without
+//! heartbeats are marked not ready here, so that Services stop sending traffic to them.
 
 use crate::NodeLifecycle;
 use crate::taints::{self, Taint};
@@ -86,7 +86,7 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
             format!("Node {0} event: Registered Node {0} in Controller", node.metadata.name),
         )));
     }
-    // Before the first report, silence counts from the node's creation.
+    // Before the first report, the grace period starts at the node's creation.
     let (since, grace) = if ready.is_some() {
         (seen, plugin.node_monitor_grace_period_seconds)
     } else {
@@ -110,7 +110,7 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
         )));
     }
     let mut conditions = node.status.conditions.clone();
-    if is_silent && silence(&mut conditions, &node, now) {
+    if is_silent && mark_unknown(&mut conditions, &node, now) {
         let body = json!({"status": {"conditions": conditions}});
         plan.writes.push(
             Write::patch("v1", "nodes", &node.metadata, body)
@@ -118,11 +118,12 @@ pub(crate) fn reconcile(plugin: &NodeLifecycle, item: &Item<'_>, now: i64) -> Re
                 .at_revision(&node.metadata),
         );
     } else if let Some(taints) = taints::wanted(&node, now) {
-        // In a plan of its own, because each write names the revision that it was decided on.
+        // This needs its own plan, because each write has the observed `resourceVersion` as a precondition.
         let body = json!({"spec": {"taints": if taints.is_empty() { Value::Null } else { json!(taints) }}});
         plan.writes.push(Write::patch("v1", "nodes", &node.metadata, body).at_revision(&node.metadata));
     }
-    // Its pods are asked for only when their readiness has to follow, and until all of them have followed: a write may fail.
+    // Request the node's pods only when their readiness must change, and keep requesting them until all are updated,
+    // because a write may fail.
     let asked = known["want"].is_array();
     if is_lost && (asked || !was_lost) {
         let pods: Vec<Pod> = if asked { item.input("pods")? } else { Vec::new() };
@@ -152,8 +153,8 @@ fn gone(item: &Item<'_>) -> Plan {
     Plan::write(Write::event(event.about("v1", "Node", &meta)))
 }
 
-/// Makes the monitored conditions Unknown; whether anything changed.
-fn silence(conditions: &mut Vec<Condition>, node: &Node, now: i64) -> bool {
+/// Sets the monitored conditions to Unknown, and returns whether any changed.
+fn mark_unknown(conditions: &mut Vec<Condition>, node: &Node, now: i64) -> bool {
     let mut changed = false;
     for kind in MONITORED {
         match conditions.iter_mut().find(|c| c.kind == kind) {

@@ -1,9 +1,9 @@
-//! Notices nodes that went silent, and taints nodes by their conditions: the `node-lifecycle-controller`.
+//! The `node-lifecycle-controller`, which detects nodes without heartbeats and taints nodes based on their conditions.
 //!
-//! A node shows that it lives by its Lease or its status. Both carry the node's own clock, so only
-//! that they change counts, and when this side saw it: the memo.
+//! A heartbeat is an update of the node's Lease or status. Their timestamps come from the node's clock, so the
+//! controller only checks that they change, and stores in its memo when it saw the change.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/nodelifecycle`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/nodelifecycle`.
 
 mod evictions;
 mod health;
@@ -16,17 +16,17 @@ use serde::Deserialize;
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct NodeLifecycle {
-    /// Silence after which a node's state is unknown.
+    /// The time without heartbeats after which a node's state is Unknown.
     pub(crate) node_monitor_grace_period_seconds: i64,
-    /// The same for a node that has never reported.
+    /// The same grace period for a node that has never reported.
     pub(crate) node_startup_grace_period_seconds: i64,
-    /// Lost nodes per second in a zone whose pods begin to go.
+    /// The number of unhealthy nodes per second and zone whose pods are evicted.
     pub(crate) node_eviction_rate: f64,
-    /// The same where most of a large zone is lost.
+    /// The eviction rate when a large zone is unhealthy.
     pub(crate) secondary_node_eviction_rate: f64,
-    /// Zones with more nodes are large; where most of another one is lost no pod goes.
+    /// Zones with more nodes than this are large. In a smaller unhealthy zone, no pods are evicted.
     pub(crate) large_cluster_size_threshold: usize,
-    /// Share of lost nodes that counts as most.
+    /// The fraction of unhealthy nodes at which a zone is unhealthy.
     pub(crate) unhealthy_zone_threshold: f64,
 }
 

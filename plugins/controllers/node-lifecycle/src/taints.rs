@@ -1,6 +1,6 @@
-//! The taints that a node has because of its conditions.
+//! Computes the taints that follow from a node's conditions.
 //!
-//! `NoExecute`, which makes pods go, is only exchanged and taken away here: `evictions` says when a node gets it.
+//! This module only swaps and removes `NoExecute` taints. `evictions` decides when to add one.
 
 use crate::health::Node;
 use orlop_sdk::controller::now_text;
@@ -31,7 +31,7 @@ const BY_CONDITION: [(&str, &str, &str); 6] = [
 ];
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
-/// The node's taints as they shall be; `None` where they are so.
+/// Returns the node's desired taints, or `None` if it already has them.
 pub(crate) fn wanted(node: &Node, now: i64) -> Option<Vec<Taint>> {
     let holds = |kind: &str, status: &str| node.condition(kind).is_some_and(|c| c.status == status);
     let mut due: Vec<(&str, &str)> = BY_CONDITION
@@ -53,12 +53,13 @@ pub(crate) fn wanted(node: &Node, now: i64) -> Option<Vec<Taint>> {
         }
     }
     let ours = |t: &Taint| match t.effect.as_str() {
-        // The API server taints new nodes not-ready; that stands until the first report.
+        // The API server taints new nodes as not ready. Keep that taint until the first report.
         "NoSchedule" if t.key == NOT_READY => reported,
         "NoSchedule" => t.key == UNSCHEDULABLE || BY_CONDITION.iter().any(|(_, _, key)| *key == t.key),
         _ => reported && makes_go(t),
     };
-    // Only the API server's has no time. Once the node has reported it is replaced: `evictions` tells them apart by that.
+    // Only the API server's taint has no time. It is replaced once the node has reported, because `evictions` uses the
+    // time to tell them apart.
     let is_due = |t: &Taint| {
         t.time_added.is_some() && due.iter().any(|(key, effect)| t.key == *key && t.effect == *effect)
     };

@@ -1,10 +1,10 @@
-//! Has CSI volumes attached to the nodes of their pods, and detached when these are done: the
-//! `persistentvolume-attach-detach-controller`.
+//! The `persistentvolume-attach-detach-controller`, which attaches CSI volumes to the nodes of their pods and detaches
+//! them afterwards.
 //!
-//! A key is a volume, so that one call sees all its nodes: what one node alone may have is never given to two. The memo has, for
-//! each node, since when no pod there wants the volume.
+//! A key is a volume, so one reconciliation sees all its nodes, and a single-node volume is never attached to two. For
+//! each node, the memo records since when no pod there needs the volume.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/volume/attachdetach`, `pkg/volume/csi`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/volume/attachdetach`, `pkg/volume/csi`.
 
 mod node;
 
@@ -16,8 +16,8 @@ use sha2::{Digest, Sha256};
 
 const STORAGE: &str = "storage.k8s.io/v1";
 const ATTACHMENTS: &str = "volumeattachments";
-/// Milliseconds for which a node that is not ready may keep a volume that it still has mounted.
-const UNMOUNT: i64 = 6 * 60_000;
+/// How long an unready node may keep a volume that it still has mounted, in milliseconds.
+const UNMOUNT_TIMEOUT: i64 = 6 * 60_000;
 
 type Attachment = Object<Placed>;
 
@@ -69,12 +69,13 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
             }
             node => {
                 let since = item.memo[at].as_i64().unwrap_or(now);
-                if node.is_some_and(|node| node.holds(csi, now - since >= UNMOUNT)) {
+                if node.is_some_and(|node| node.holds(csi, now - since >= UNMOUNT_TIMEOUT)) {
                     plan.memo[at] = since.into();
-                    plan.look_again((since + UNMOUNT - now).max(30_000));
+                    plan.look_again((since + UNMOUNT_TIMEOUT - now).max(30_000));
                     continue;
                 }
-                // First, and only if the node has not begun to use it meanwhile.
+                // Update the node's status first. This fails if the node has started to use the volume in the
+                // meantime.
                 plan.writes.extend(node.and_then(|node| node.report(csi, false)));
                 if !attachment.metadata.is_being_deleted() {
                     plan.writes.push(Write::delete(STORAGE, ATTACHMENTS, &attachment.metadata));
@@ -96,7 +97,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
             plan.writes.extend(wanted.refuse(at, &taken));
         }
     }
-    // No attachment leads here from a node that is yet to come.
+    // A node that does not exist yet has no attachment that would trigger this key.
     if wanted.pods.iter().any(|pod| !taken.contains(&pod.spec.node_name.as_str())) {
         plan.look_again(30_000);
     }
@@ -108,11 +109,11 @@ impl Wanted<'_> {
         self.pods.iter().filter(move |pod| pod.spec.node_name == node)
     }
 
-    fn tell(&self, node: &str, event: &Event) -> Vec<Write> {
+    fn pod_events(&self, node: &str, event: &Event) -> Vec<Write> {
         self.on(node).map(|pod| Write::event(event.clone().about("v1", "Pod", &pod.metadata))).collect()
     }
 
-    /// Kubelets find the attachment by this name.
+    /// Creates the VolumeAttachment, with the name under which kubelets look it up.
     fn attach(&self, node: &str) -> Write {
         let Csi { driver, volume_handle } = self.csi;
         let name = format!("csi-{}", hex::encode(Sha256::digest(format!("{volume_handle}{driver}{node}"))));
@@ -121,18 +122,18 @@ impl Wanted<'_> {
         Write::create(STORAGE, ATTACHMENTS, "", body).ignoring("AlreadyExists")
     }
 
-    /// Tells the node and its pods what the driver says.
+    /// Reports the driver's result in the node's status and in events on its pods.
     fn report(&self, attachment: &Attachment, node: &Node) -> Vec<Write> {
         let (volume, at) = (self.name, &node.metadata.name);
         let is_attached = attachment.status["attached"] == true && !attachment.metadata.is_being_deleted();
         let mut writes: Vec<Write> = node.report(self.csi, is_attached).into_iter().collect();
         if is_attached && !writes.is_empty() {
             let message = format!("AttachVolume.Attach succeeded for volume {volume:?} ");
-            writes.extend(self.tell(at, &Event::normal("SuccessfulAttachVolume", message)));
+            writes.extend(self.pod_events(at, &Event::normal("SuccessfulAttachVolume", message)));
         } else if let (false, Some(why)) = (is_attached, attachment.status["attachError"]["message"].as_str())
         {
             let message = format!("AttachVolume.Attach failed for volume {volume:?} : {why}");
-            writes.extend(self.tell(at, &Event::warning("FailedAttachVolume", message)));
+            writes.extend(self.pod_events(at, &Event::warning("FailedAttachVolume", message)));
         }
         writes
     }
@@ -146,6 +147,6 @@ impl Wanted<'_> {
             format!("used by pod(s) {}", users.join(", "))
         };
         let message = format!("Multi-Attach error for volume {:?} Volume is already {why}", self.name);
-        self.tell(node, &Event::warning("FailedAttachVolume", message))
+        self.pod_events(node, &Event::warning("FailedAttachVolume", message))
     }
 }

@@ -1,5 +1,6 @@
-//! What a node says of its volumes, and is told.
+//! Reads and updates the volume fields of a node's status.
 
+use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Meta, Write};
 use orlop_sdk::serde_json::{Value, json};
 use orlop_storage::Csi;
@@ -13,16 +14,12 @@ pub(crate) struct Node {
     status: Value,
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn unique_name(csi: &Csi) -> String {
     format!("kubernetes.io/csi/{}^{}", csi.driver, csi.volume_handle)
 }
 
 impl Node {
-    /// Whether it leaves attaching to this controller.
+    /// Whether the node delegates attachment to this controller.
     pub(crate) fn is_managed(&self) -> bool {
         self.metadata.annotation("volumes.kubernetes.io/controller-managed-attach-detach").is_some()
     }
@@ -37,7 +34,7 @@ impl Node {
             && !items(&self.spec["taints"]).any(|taint| taint["key"] == "node.kubernetes.io/out-of-service")
     }
 
-    /// Says in its status whether the volume is attached, unless it stands there.
+    /// Records in the node's status whether the volume is attached, unless it is already correct.
     pub(crate) fn report(&self, csi: &Csi, is_attached: bool) -> Option<Write> {
         let own = json!({"name": unique_name(csi), "devicePath": ""});
         let (told, mut all): (Vec<&Value>, _) =

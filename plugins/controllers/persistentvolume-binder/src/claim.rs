@@ -1,4 +1,4 @@
-//! The next step of a claim.
+//! Computes the next step for a PVC.
 
 use crate::matching::{best, mismatch};
 use crate::{BOUND_BY_CONTROLLER, patch, volume};
@@ -7,9 +7,9 @@ use orlop_sdk::serde_json::{Value, json};
 use orlop_storage::{CLAIMS, Claim, Class, Pod, SELECTED_NODE, STORAGE_PROVISIONER, VOLUMES, Volume};
 use std::cmp::Reverse;
 
-/// Annotation: the claim was bound once, and never gets another volume.
+/// The annotation that marks a PVC as having been bound. It never gets another volume.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// Annotation of a volume whose file system has not grown with it yet.
+/// The annotation of a PV whose file system has not been expanded yet.
 const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
 pub(crate) fn sync(claim: &Claim, item: &Item<'_>) -> Result<Option<Write>, String> {
@@ -61,7 +61,7 @@ fn lost(claim: &Claim, reason: &str, message: &str) -> Option<Write> {
         .then(|| without_volume(claim, "Lost").then(Event::warning(reason, message)))
 }
 
-/// The first write that the binding of the two lacks.
+/// Returns the next write that is needed to bind the PVC and the PV.
 fn bind(claim: &Claim, volume: &Volume) -> Option<Write> {
     if volume.spec.claim_ref.as_ref().is_none_or(|to| to.uid != claim.metadata.uid) {
         let mut body = json!({"spec": {"claimRef": claim.reference()}});
@@ -84,7 +84,7 @@ fn bind(claim: &Claim, volume: &Volume) -> Option<Write> {
     }
     let mut bound = json!({"phase": "Bound", "accessModes": volume.spec.access_modes});
     if claim.status.phase == "Bound" {
-        // Later changes of size and attributes are told by whoever makes them.
+        // Later changes of size and attributes are reported by the controller that makes them.
         return (claim.status.access_modes != volume.spec.access_modes).then(|| status(claim, bound));
     }
     let before = volume.metadata.annotation(PRE_RESIZE_CAPACITY).and_then(|size| size.parse().ok());
@@ -95,7 +95,7 @@ fn bind(claim: &Claim, volume: &Volume) -> Option<Write> {
     Some(status(claim, bound))
 }
 
-/// For a claim that names no volume: takes one, has one made, or says what it waits for.
+/// Handles a PVC without a volume: binds an existing PV, requests provisioning, or reports what it is waiting for.
 fn search(claim: &Claim, item: &Item<'_>) -> Result<Option<Write>, String> {
     let classes: Vec<Class> = item.input("classes")?;
     let name = claim.class().unwrap_or_default();
@@ -103,7 +103,7 @@ fn search(claim: &Claim, item: &Item<'_>) -> Result<Option<Write>, String> {
     let is_delayed = class.is_some_and(|class| class.volume_binding_mode == "WaitForFirstConsumer");
     let kept = item.input::<Volume>("kept")?.into_iter();
     let kept = kept.filter(|v| v.is_for(&claim.metadata) && mismatch(v, claim).is_none());
-    // A binding that has begun goes on.
+    // Complete a binding that has already started.
     let found = match kept.min_by_key(|v| v.spec.claim_ref.as_ref().is_some_and(|to| to.uid.is_empty())) {
         None if !is_delayed => best(item.input("available")?, claim)?,
         kept => kept,
@@ -149,7 +149,7 @@ fn search(claim: &Claim, item: &Item<'_>) -> Result<Option<Write>, String> {
     Ok(Some(Write::event(event)))
 }
 
-/// The newest of the classes that say that they are the default.
+/// Returns the newest class that is marked as the default.
 fn default_class(classes: &[Class]) -> Option<&str> {
     let defaults = classes.iter().filter(|class| class.is_default()).map(|class| &class.metadata);
     defaults.map(|class| (Reverse(class.created()), class.name.as_str())).min().map(|(_, name)| name)

@@ -1,10 +1,10 @@
-//! Binds PersistentVolumeClaims to volumes, and releases volumes whose claims are gone: the
-//! `persistentvolume-binder-controller`.
+//! The `persistentvolume-binder-controller`, which binds PVCs to PVs and releases PVs whose PVC is gone.
 //!
-//! A key with a namespace is a claim, one without a volume. A binding is two pointers. That of the volume is written first, and
-//! only at the revision that was seen, so that two claims never get one volume; all else follows from it, one write at a time.
+//! A namespaced key is a PVC, and any other key is a PV. A binding consists of a reference in each direction. The PV's
+//! reference is written first, at the observed `resourceVersion`, so two PVCs never get the same PV. The rest follows
+//! one write at a time.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/volume/persistentvolume`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/volume/persistentvolume`.
 
 mod claim;
 mod matching;
@@ -13,7 +13,7 @@ mod volume;
 use orlop_sdk::controller::{Controller, Item, Meta, Plan, Write};
 use orlop_sdk::serde_json::Value;
 
-/// Annotation of claims and volumes: no user chose the other one.
+/// The annotation of a PVC or PV whose counterpart was chosen by this controller rather than a user.
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// The plugin; it has no configuration.
@@ -40,7 +40,7 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     };
     let mut plan = Plan::writes(write.into_iter().collect());
     if plan.writes.iter().any(|write| write.op == "event") {
-        // Events expire, and a claim that waits goes on saying why.
+        // Events expire, so a pending PVC repeats its event.
         plan.look_again(15_000);
     }
     Ok(plan)

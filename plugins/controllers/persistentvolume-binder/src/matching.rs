@@ -1,4 +1,4 @@
-//! Which volume suits a claim.
+//! Matches PVs to PVCs.
 
 use orlop_sdk::apimachinery::Selector;
 use orlop_storage::{Claim, Volume};
@@ -8,7 +8,7 @@ pub(crate) fn is_same_mode(volume: &Volume, claim: &Claim) -> bool {
     (volume.spec.volume_mode == "Block") == (claim.spec.volume_mode == "Block")
 }
 
-/// Why a volume is not what a claim asks for. The class of one that is kept for the claim does not matter.
+/// Returns the reason that a PV does not satisfy a PVC. The class of a PV that is reserved for the PVC is ignored.
 pub(crate) fn mismatch(volume: &Volume, claim: &Claim) -> Option<String> {
     let why = if volume.metadata.is_being_deleted() {
         return Some(format!("the volume is marked for deletion {:?}", volume.metadata.name));
@@ -28,8 +28,8 @@ pub(crate) fn mismatch(volume: &Volume, claim: &Claim) -> Option<String> {
     Some(why.to_owned())
 }
 
-/// Of the free volumes that suit, the smallest among those with the fewest access modes. Among equal ones each claim has an order
-/// of its own, so that many at once do not all ask for the same.
+/// Returns the smallest matching free PV among those with the fewest access modes. Each PVC breaks ties differently, so
+/// that concurrent PVCs do not all choose the same PV.
 pub(crate) fn best(volumes: Vec<Volume>, claim: &Claim) -> Result<Option<Volume>, String> {
     let selector = match &claim.spec.selector {
         none if none.is_null() => Selector::everything(),

@@ -1,4 +1,4 @@
-//! The next step of a volume.
+//! Computes the next step for a PV.
 
 use crate::matching::is_same_mode;
 use crate::{BOUND_BY_CONTROLLER, patch};
@@ -6,7 +6,7 @@ use orlop_sdk::controller::{Event, Write};
 use orlop_sdk::serde_json::json;
 use orlop_storage::{Claim, PROVISIONED_BY, VOLUMES, Volume};
 
-/// `claim` is what the API has under the name in the volume's reference.
+/// Reconciles a PV. `claim` is the PVC that currently has the name in its `claimRef`.
 pub(crate) fn sync(volume: &Volume, claim: Option<Claim>) -> Vec<Write> {
     let meta = &volume.metadata;
     let is_taken = volume.spec.claim_ref.as_ref().is_some_and(|to| !to.uid.is_empty());
@@ -16,7 +16,7 @@ pub(crate) fn sync(volume: &Volume, claim: Option<Claim>) -> Vec<Write> {
         None => release(volume),
         Some(claim) if claim.spec.volume_name.is_empty() => return other_mode(volume, &claim),
         Some(claim) if claim.spec.volume_name == meta.name => phase(volume, "Bound", None),
-        // The claim got another one.
+        // The PVC is bound to another PV.
         Some(_) if is_made && volume.spec.persistent_volume_reclaim_policy == "Delete" => release(volume),
         Some(_) if meta.annotation(BOUND_BY_CONTROLLER).is_some() => {
             let free =
@@ -28,13 +28,13 @@ pub(crate) fn sync(volume: &Volume, claim: Option<Claim>) -> Vec<Write> {
     write.into_iter().collect()
 }
 
-/// Brings a volume into a phase, unless it is there.
+/// Sets a PV's phase, unless it already has it.
 pub(crate) fn phase(volume: &Volume, phase: &str, message: Option<&str>) -> Option<Write> {
     let body = json!({"status": {"phase": phase, "message": message}});
     (volume.status.phase != phase).then(|| patch(VOLUMES, &volume.metadata, body).subresource("status"))
 }
 
-/// Data is removed only by whoever made the volume; where that is nobody, the volume says so.
+/// Releases a PV. Only its provisioner deletes the data. If it has none, the PV's status reports that.
 fn release(volume: &Volume) -> Option<Write> {
     let meta = &volume.metadata;
     if !matches!(volume.status.phase.as_str(), "Released" | "Failed") {
@@ -42,9 +42,10 @@ fn release(volume: &Volume) -> Option<Write> {
     }
     let has_deleter = meta.annotation(PROVISIONED_BY).is_some_and(|who| !who.starts_with("kubernetes.io/"));
     let (reason, why) = match volume.spec.persistent_volume_reclaim_policy.as_str() {
-        "Delete" if !has_deleter => {
-            ("VolumeFailedDelete", "no provisioner made this volume, so none deletes it")
-        }
+        "Delete" if !has_deleter => (
+            "VolumeFailedDelete",
+            "this volume was not dynamically provisioned, so no provisioner will delete it",
+        ),
         "Recycle" => ("VolumeFailedRecycle", "the reclaim policy Recycle is not supported"),
         _ => return None,
     };

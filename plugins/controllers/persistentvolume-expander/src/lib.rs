@@ -1,8 +1,8 @@
-//! Says whom a PersistentVolumeClaim that asks for more room waits for: the `persistentvolume-expander-controller`.
+//! The `persistentvolume-expander-controller`, which reports that a PVC is waiting for its driver to expand it.
 //!
-//! Volumes are enlarged by their drivers. No kind that is built into Kubernetes is left for this controller to enlarge.
+//! Drivers expand volumes themselves. Kubernetes has no in-tree volume types left for this controller to expand.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/volume/expand`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/volume/expand`.
 
 use orlop_sdk::controller::{Controller, Event, Item, Plan, Write};
 use orlop_storage::Claim;

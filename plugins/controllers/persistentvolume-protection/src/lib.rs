@@ -1,6 +1,6 @@
-//! Keeps deleted PersistentVolumes as long as a claim is bound to them: the `persistentvolume-protection-controller`.
+//! The `persistentvolume-protection-controller`, which keeps a deleted PV while it is bound to a PVC.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/volume/pvprotection`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/volume/pvprotection`.
 
 use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
 use orlop_sdk::serde_json::Value;

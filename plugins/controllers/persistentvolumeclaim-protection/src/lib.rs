@@ -1,13 +1,13 @@
-//! Keeps deleted PersistentVolumeClaims as long as a pod uses them: the `persistentvolumeclaim-protection-controller`.
+//! The `persistentvolumeclaim-protection-controller`, which keeps a deleted PVC while a pod uses it.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/volume/pvcprotection`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/volume/pvcprotection`.
 
 use orlop_sdk::controller::{Controller, Item, Meta, Object, Plan, Write};
 use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
 
 const FINALIZER: &str = "kubernetes.io/pvc-protection";
-/// A pod that was bound just before the claim was deleted is in the cache by then.
+/// The delay in milliseconds that lets a pod which was bound just before the PVC's deletion reach the cache.
 const SETTLED: i64 = 500;
 
 /// The plugin; it has no configuration.
@@ -35,9 +35,10 @@ struct Source {
     claim_name: String,
 }
 
-/// Only pods that have a node count: no node starts one whose claim is being deleted.
+/// Whether a pod uses the PVC. Unscheduled pods do not count, because no node starts a pod whose PVC is being deleted.
 fn uses(pod: &Object<PodSpec>, claim: &Meta) -> bool {
-    // The node is done with it, or somebody did not want to wait: only finalizers can hold it, maybe until the claim goes.
+    // The node has finished with the pod, or it was force-deleted. Only finalizers keep it, possibly until the PVC is
+    // gone.
     let is_over = pod.metadata.is_being_deleted() && pod.metadata.deletion_grace_period_seconds == Some(0);
     let is_owner = claim.is_controlled_by(&pod.metadata);
     !pod.spec.node_name.is_empty()

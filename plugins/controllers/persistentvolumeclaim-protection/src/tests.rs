@@ -51,7 +51,7 @@ fn a_deleted_claim_waits_for_its_pods() {
 }
 
 #[test]
-fn an_ephemeral_claim_goes_with_its_pod() {
+fn an_ephemeral_claim_is_deleted_with_its_pod() {
     let mut deleted = claim(true, &[FINALIZER]);
     deleted["metadata"]["name"] = json!("p-v");
     let mut pod = pod("node", json!({"name": "v", "ephemeral": {}}));

@@ -1,21 +1,21 @@
-//! Deletes pods that nobody will finish: the `pod-garbage-collector-controller`.
+//! The `pod-garbage-collector-controller`, which deletes pods that nothing else will clean up:
 //!
-//! - pods of a node that has been gone for 40 s, as verified at the API by the host;
-//! - pods that are terminating and were never given to a node;
-//! - terminating pods of a node that is out of service;
-//! - the oldest of more than 12,500 pods that are over.
+//! - pods whose node has been gone for 40 s, which the host verifies with the API;
+//! - terminating pods that were never scheduled;
+//! - terminating pods on a node that is out of service;
+//! - the oldest terminated pods, if there are more than 12,500.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/podgc`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/podgc`.
 
 use orlop_sdk::controller::{Condition, Controller, Item, Meta, Plan, Write, now_text};
 use orlop_sdk::serde_json::json;
 use serde::Deserialize;
 
-/// A node is missed for so long before its pods go, in milliseconds.
+/// How long a node must be missing before its pods are deleted, in milliseconds.
 const QUARANTINE: i64 = 40_000;
-/// Pods that are over and may stay; the manifest's `moreThan`.
+/// The number of terminated pods to keep. This equals `moreThan` in the manifest.
 const KEPT: usize = 12_500;
-/// Deletions of one plan.
+/// The maximum number of deletions in one plan.
 const BURST: usize = 500;
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -108,7 +108,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(delete(&pod, Some("PodGC: node no longer exists"), now))
 }
 
-/// The oldest go, evicted ones first.
+/// Deletes surplus terminated pods: evicted ones first, then the oldest.
 fn terminated(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let mut pods: Vec<Pod> = item.input("terminated")?;
     if pods.len() <= KEPT {
@@ -130,7 +130,7 @@ fn terminated(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// Marks a pod as failed where it is not over, then removes it without grace.
+/// Marks a pod as failed unless it has terminated, then force-deletes it.
 fn delete(pod: &Pod, disruption: Option<&str>, now: i64) -> Plan {
     let meta = &pod.metadata;
     let mut writes = Vec::new();

@@ -1,4 +1,4 @@
-//! Tables of pods.
+//! Table tests for pod garbage collection.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -52,7 +52,7 @@ fn single_pods() {
 }
 
 #[test]
-fn the_oldest_of_too_many_go() {
+fn the_oldest_surplus_pods_are_deleted() {
     let over = |i: usize| {
         json!({"metadata": {"name": format!("p{i:05}"), "namespace": "d",
         "creationTimestamp": now_text(i64::try_from(i).unwrap() * 1000)}, "status": {"phase": "Succeeded"}})

@@ -1,4 +1,4 @@
-//! Keeps the number of pods that a ReplicaSet asks for: the `replicaset-controller`.
+//! The `replicaset-controller`, which maintains the desired number of pods of each ReplicaSet.
 
 use orlop_replicas::Flavor;
 use orlop_sdk::apimachinery::Selector;

@@ -1,7 +1,6 @@
-//! Keeps the number of pods that a ReplicationController asks for: the
-//! `replicationcontroller-controller`.
+//! The `replicationcontroller-controller`, which maintains the desired number of pods of each ReplicationController.
 //!
-//! As upstream, it is the ReplicaSet's logic with another kind and another form of selector.
+//! As upstream, it reuses the ReplicaSet logic with a different kind and selector format.
 
 use orlop_replicas::Flavor;
 use orlop_sdk::apimachinery::Selector;

@@ -1,15 +1,16 @@
-//! The next step of a claim that is needed less, or no more.
+//! Releases the reservations and the allocation of a ResourceClaim whose pods are done.
 
-use crate::{CLAIMS, Object, VERSION, is_done, items, patch_status};
+use crate::{CLAIMS, Object, VERSION, is_done, patch_status};
+use orlop_sdk::apimachinery::json::list;
 use orlop_sdk::controller::Write;
 use orlop_sdk::serde_json::{Value, json};
 
-/// Schedulers give it to the claims that they allocate.
+/// The finalizer that schedulers add to the claims that they allocate.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 
 pub(crate) fn sync(claim: &Object, consumers: &[Object], owner: Option<&Object>) -> Option<Write> {
     let meta = &claim.metadata;
-    let reserved = items(&claim.status["reservedFor"]);
+    let reserved = list(&claim.status["reservedFor"]);
     let stays = |entry: &&Value| {
         let is_pod = entry["resource"] == "pods" && entry["apiGroup"].as_str().is_none_or(str::is_empty);
         !is_pod || consumers.iter().any(|pod| entry["uid"] == pod.metadata.uid && !is_done(pod))

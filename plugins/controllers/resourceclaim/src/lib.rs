@@ -1,8 +1,8 @@
-//! Makes ResourceClaims from templates, and frees those whose pods are done: the `resourceclaim-controller`.
+//! The `resourceclaim-controller`, which creates ResourceClaims from templates and releases those whose pods are done.
 //!
-//! A key is the name of a pod, of a claim, or of both.
+//! A key is the name of a pod, a claim or both.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/resourceclaim`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/resourceclaim`.
 
 mod claim;
 mod pod;
@@ -44,14 +44,10 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// Whether a pod has ended, or will never begin.
+/// Whether a pod has terminated or will never start.
 fn is_done(pod: &Object) -> bool {
     matches!(pod.status["phase"].as_str(), Some("Succeeded" | "Failed"))
         || pod.metadata.is_being_deleted() && pod.spec["nodeName"].is_null()
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn patch_status(claim: &Object, status: Value) -> Write {

@@ -1,26 +1,27 @@
-//! What a pod lacks of its claims.
+//! Creates and reserves the ResourceClaims that a pod needs.
 
-use crate::{CLAIMS, Object, VERSION, items, patch_status};
+use crate::{CLAIMS, Object, VERSION, patch_status};
+use orlop_sdk::apimachinery::json::list;
 use orlop_sdk::controller::{Event, Item, Meta, OwnerReference, Write};
 use orlop_sdk::serde_json::{Value, json};
 
-/// Annotation of a claim: for which entry of its pod it was made.
+/// The annotation that names the pod's entry for which a claim was created.
 const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
-/// Characters of a generated name before its random end.
+/// The maximum length of a generated name before its random suffix.
 const STEM: usize = 57;
 
 pub(crate) fn sync(pod: &Object, item: &Item<'_>) -> Result<Vec<Write>, String> {
     let meta = &pod.metadata;
     let (owned, templates): (Vec<Object>, Vec<Object>) = (item.input("owned")?, item.input("templates")?);
-    let told = items(&pod.status["resourceClaimStatuses"]);
+    let told = list(&pod.status["resourceClaimStatuses"]);
     let (mut writes, mut statuses) = (Vec::new(), told.to_vec());
-    for entry in items(&pod.spec["resourceClaims"]) {
+    for entry in list(&pod.spec["resourceClaims"]) {
         let (Some(name), Some(template)) =
             (entry["name"].as_str(), entry["resourceClaimTemplateName"].as_str())
         else {
             continue;
         };
-        // An entry of the status without a claim says that none is needed.
+        // A status entry without a claim name means that no claim is needed.
         let known =
             told.iter().find(|status| status["name"] == name).map(|status| &status["resourceClaimName"]);
         if known
@@ -49,7 +50,7 @@ pub(crate) fn sync(pod: &Object, item: &Item<'_>) -> Result<Vec<Write>, String> 
         let body = json!({"status": {"resourceClaimStatuses": statuses}});
         writes.insert(0, Write::patch("v1", "pods", meta, body).subresource("status").ignoring("NotFound"));
     }
-    // No scheduler has seen a pod that came with its node.
+    // A pod that was created with `nodeName` has bypassed the scheduler.
     if !pod.spec["nodeName"].is_null() {
         writes.extend(owned.iter().chain(&item.input("named")?).filter_map(|claim| reserve(claim, meta)));
     }
@@ -76,7 +77,7 @@ fn create(pod: &Meta, entry: &str, template: &Value) -> Write {
 }
 
 fn reserve(claim: &Object, pod: &Meta) -> Option<Write> {
-    let mut reserved = items(&claim.status["reservedFor"]).to_vec();
+    let mut reserved = list(&claim.status["reservedFor"]).to_vec();
     let is_usable = !claim.status["allocation"].is_null() && !claim.metadata.is_being_deleted();
     if !is_usable || reserved.iter().any(|entry| entry["uid"] == pod.uid) {
         return None;

@@ -1,17 +1,18 @@
-//! Puts the limits of ResourceQuotas into force, and has their use counted: the `resourcequota-controller`.
+//! The `resourcequota-controller`, which activates the limits of ResourceQuotas and triggers the recalculation of their
+//! usage.
 //!
-//! A quota is in force as its status says. The API server keeps `used` right with every write, and counts anew whenever a
-//! status is written; this plugin says when: as soon as the limits are others, once more shortly afterwards, for what was
-//! under way, and then from time to time, since some use ends without a write.
+//! The limits in a quota's status are the ones that are enforced. The API server updates `used` with every write, and
+//! recalculates it whenever a status is written. This plugin writes the status as soon as the limits change, again
+//! shortly afterwards to include in-flight requests, and then periodically, because some usage ends without a write.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/resourcequota`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/resourcequota`.
 
 use orlop_sdk::controller::{Controller, Item, Meta, Plan, Write};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-/// After new limits, in milliseconds.
-const SOON: i64 = 10_000;
+/// The delay before the second recalculation after a change of limits, in milliseconds.
+const RECOUNT_DELAY: i64 = 10_000;
 /// Upstream's `--resource-quota-sync-period`.
 const PERIOD: i64 = 300_000;
 
@@ -45,7 +46,7 @@ impl Controller for ResourceQuotas {
             Err(message) => return Plan::error(message),
         };
         let is_settled = quota.spec.hard == quota.status.hard;
-        // The time of the next count.
+        // The time of the next recalculation.
         let next = item.memo.as_i64().filter(|next| is_settled && *next > now);
         let mut plan = Plan::default();
         if next.is_none() {
@@ -57,7 +58,7 @@ impl Controller for ResourceQuotas {
             let write = Write::patch("v1", "resourcequotas", &quota.metadata, status).subresource("status");
             plan = Plan::write(write.ignoring("NotFound"));
         }
-        let next = next.unwrap_or(now + if is_settled { PERIOD } else { SOON });
+        let next = next.unwrap_or(now + if is_settled { PERIOD } else { RECOUNT_DELAY });
         plan.memo = next.into();
         plan.look_again(next - now);
         plan

@@ -1,4 +1,4 @@
-//! When quotas are counted.
+//! Tests when usage is recalculated.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -13,13 +13,13 @@ fn ask(spec: Value, status: Value, memo: Value, now: i64) -> Value {
 }
 
 #[test]
-fn new_limits_are_put_into_force_and_counted_twice() {
+fn new_limits_are_activated_and_counted_twice() {
     let plan = ask(json!({"pods": "1"}), json!({"cpu": "1"}), json!(5_000_000), 1_000);
     let write = &plan["writes"][0];
     assert_eq!(write["body"], json!({"status": {"hard": {"pods": "1", "cpu": null}}}));
     assert_eq!((&write["subresource"], &write["uid"]), (&json!("status"), &json!("u")));
     assert_eq!((&plan["memo"], &plan["afterMilliseconds"]), (&json!(11_000), &json!(10_000)));
-    // The status says so now; the second count is due later, and the next after a while.
+    // The status now has the limits. The second recalculation is due soon, and the next after the sync period.
     let limits = json!({"pods": "1"});
     let waiting = ask(limits.clone(), limits.clone(), plan["memo"].clone(), 4_000);
     assert_eq!(waiting, json!({"memo": 11_000, "afterMilliseconds": 7_000}));
@@ -28,7 +28,7 @@ fn new_limits_are_put_into_force_and_counted_twice() {
 }
 
 #[test]
-fn what_is_not_known_to_be_counted_is_counted() {
+fn a_quota_without_a_known_count_is_recalculated() {
     let limits = json!({"pods": "1"});
     assert_eq!(ask(limits.clone(), limits, Value::Null, 0)["writes"].as_array().unwrap().len(), 1);
 }

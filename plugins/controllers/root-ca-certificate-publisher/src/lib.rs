@@ -1,5 +1,5 @@
-//! Gives every namespace the certificate of the cluster's CA, as ConfigMap `kube-root-ca.crt`: the
-//! `root-ca-certificate-publisher-controller`.
+//! The `root-ca-certificate-publisher-controller`, which publishes the cluster's CA certificate in every namespace as
+//! the ConfigMap `kube-root-ca.crt`.
 //!
 //! The certificate is the plugin's configuration: `{"rootCA": "-----BEGIN CERTIFICATE-----…"}`.
 
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 const NAME: &str = "kube-root-ca.crt";
 const DESCRIPTION: &str = "kubernetes.io/description";
-/// Upstream's words, word for word, because clients may compare them.
+/// Upstream's exact text, because clients may compare it.
 const TEXT: &str = "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes clusters.";
 
 /// The plugin.

@@ -1,21 +1,19 @@
-//! Keeps deleted ranges of Service addresses (ServiceCIDRs) as long as addresses of them are in use, and says which are
-//! ready: the `service-cidr-controller`.
+//! The `service-cidr-controller`, which reports the readiness of ServiceCIDRs and keeps a deleted one while its
+//! addresses are in use.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/servicecidrs`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/servicecidrs`.
 
-mod prefix;
-
+use ipnet::IpNet;
 use orlop_sdk::controller::{Condition, Controller, Item, Meta, Object, Plan, Write, now_text, parse_time};
 use orlop_sdk::serde_json::json;
-use prefix::Prefix;
 use serde::Deserialize;
 use std::net::IpAddr;
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
-/// Whoever gives Services their addresses.
+/// The `managed-by` label value of the Service IP allocator.
 const MANAGER: &str = "ipallocator.k8s.io";
-/// After so many milliseconds every API server knows that a range is deleted, and takes no more addresses of it.
+/// The time in milliseconds after which every API server has seen a deletion and stopped allocating from the CIDR.
 const GRACE: i64 = 10_000;
 
 /// The plugin; it has no configuration.
@@ -36,29 +34,29 @@ struct Status {
 
 type Range = Object<Spec, Status>;
 
-fn prefixes(range: &Range) -> impl Iterator<Item = Prefix> {
-    range.spec.cidrs.iter().filter_map(|text| Prefix::parse(text))
+fn prefixes(range: &Range) -> impl Iterator<Item = IpNet> {
+    range.spec.cidrs.iter().filter_map(|text| text.parse().ok())
 }
 
-/// Whether a range other than `range` has the address, too. Of two equal ranges that are both deleted, one has to stay.
-fn is_elsewhere(address: IpAddr, own: Prefix, range: &Range, ranges: &[Range]) -> bool {
+/// Whether another ServiceCIDR also contains the address. If two equal CIDRs are both deleted, one must remain.
+fn is_elsewhere(address: IpAddr, own: IpNet, range: &Range, ranges: &[Range]) -> bool {
     ranges.iter().filter(|other| other.metadata.name != range.metadata.name).any(|other| {
         let is_deleted = other.metadata.is_being_deleted();
-        let stays = |prefix: &Prefix| !is_deleted || prefix.length() < own.length();
-        prefixes(other).any(|prefix| stays(&prefix) && prefix.contains(address))
+        let stays = |prefix: &IpNet| !is_deleted || prefix.prefix_len() < own.prefix_len();
+        prefixes(other).any(|prefix| stays(&prefix) && prefix.contains(&address))
     })
 }
 
-/// Whether an address that is in use would be in no range any more.
+/// Whether removing the ServiceCIDR would leave an allocated address outside all CIDRs.
 fn leaves_orphans(range: &Range, ranges: &[Range], addresses: &[Meta]) -> bool {
     let managed = addresses.iter().filter(|a| a.labels.get(MANAGED_BY).is_some_and(|by| by == MANAGER));
     let mut used = managed.filter_map(|address| address.name.parse::<IpAddr>().ok());
     used.any(|address| {
-        prefixes(range).any(|own| own.contains(address) && !is_elsewhere(address, own, range, ranges))
+        prefixes(range).any(|own| own.contains(&address) && !is_elsewhere(address, own, range, ranges))
     })
 }
 
-/// The write that makes this the range's condition `Ready`; `None` where it is already.
+/// Returns the write that sets the `Ready` condition, or `None` if it is already set.
 fn ready(range: &Range, (status, reason, message): (&str, &str, &str), now: i64) -> Option<Write> {
     let known = range.status.conditions.iter().find(|c| c.kind == "Ready");
     if known.is_some_and(|c| c.status == status && c.reason == reason && c.message == message) {
@@ -97,7 +95,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(deleted) = meta.deletion_timestamp.as_deref() else {
         if protected.is_none() {
             finalizers.push(FINALIZER.to_owned());
-            // Its status follows when the change is seen.
+            // The status is written once this change has been observed.
             let body = json!({"metadata": {"finalizers": finalizers}});
             return Ok(Plan::write(patch(&range, body).at_revision(meta)));
         }

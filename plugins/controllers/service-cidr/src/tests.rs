@@ -1,4 +1,4 @@
-//! Ranges that are used, covered by others, and free.
+//! Tests ServiceCIDRs that are in use, covered by others or free.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -66,4 +66,23 @@ fn a_deleted_range_stays_while_it_is_needed() {
     assert!(!goes(&[range("part", "10.1.0.0/28", false)], &["10.1.0.99"]));
     let early = ask(&deleted, &[], &[], "2026-01-01T00:00:04Z");
     assert_eq!(early, json!({"afterMilliseconds": 6000}));
+}
+
+#[test]
+fn a_cidr_contains_the_addresses_with_its_prefix() {
+    let parse = |cidr: &str| {
+        let mut range = super::Range::default();
+        range.spec.cidrs.push(cidr.to_owned());
+        super::prefixes(&range).next()
+    };
+    let has =
+        |cidr, address: &str| parse(cidr).unwrap().contains(&address.parse::<std::net::IpAddr>().unwrap());
+    assert!(has("10.96.0.0/16", "10.96.255.255") && !has("10.96.0.0/16", "10.97.0.0"));
+    assert!(has("0.0.0.0/0", "1.2.3.4") && !has("0.0.0.0/0", "::1"));
+    assert!(has("1.2.3.4/32", "1.2.3.4") && !has("1.2.3.4/32", "1.2.3.5"));
+    assert!(has("fd00::/108", "fd00::f:ffff") && !has("fd00::/108", "fd00::10:0"));
+    assert!(has("::1/128", "::1"));
+    for invalid in ["", "10.0.0.0", "10.0.0.0/33", "x/8", "::/129"] {
+        assert_eq!(parse(invalid), None, "{invalid}");
+    }
 }

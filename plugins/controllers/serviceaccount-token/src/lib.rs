@@ -1,12 +1,12 @@
-//! Has Secrets of type `kubernetes.io/service-account-token` filled with a token of the ServiceAccount that they name, and
-//! deletes them with it: the `serviceaccount-token-controller`.
+//! The `serviceaccount-token-controller`, which populates Secrets of type `kubernetes.io/service-account-token` and
+//! deletes them with their ServiceAccount.
 //!
-//! The plugin writes the account's uid, the CA and the namespace; by the uid the API server knows that it shall add a token,
+//! The plugin writes the account's UID, the CA and the namespace. The UID signals the API server to add the token,
 //! which only it can sign.
 //!
-//! A key is a name in a namespace: that of a Secret, of an account, or of both.
+//! A key is a namespaced name of a Secret, an account or both.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/serviceaccount/tokens_controller.go`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/serviceaccount/tokens_controller.go`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 const TYPE: &str = "kubernetes.io/service-account-token";
 const ACCOUNT: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-/// So many milliseconds an account has to be missing: it may have been made together with its Secret, and be seen later.
+/// How long an account must be missing before its Secret is deleted, in milliseconds. It may have been created with the
+/// Secret but observed later.
 const TIMEOUT: i64 = 5_000;
 
 /// The plugin.
@@ -54,7 +55,7 @@ impl Secret {
         self.kind == TYPE && !self.metadata.is_being_deleted()
     }
 
-    /// The account that it is for.
+    /// Returns the ServiceAccount that the Secret belongs to.
     fn account<'a>(&self, accounts: &'a [Meta]) -> Option<&'a Meta> {
         let (name, uid) = (self.annotation(ACCOUNT), self.annotation(ACCOUNT_UID));
         accounts.iter().find(|account| account.name == name && (uid.is_empty() || account.uid == uid))
@@ -108,7 +109,7 @@ impl ServiceAccountToken {
         Ok(plan)
     }
 
-    /// What a Secret lacks; `None` where that is nothing.
+    /// Returns the write that adds a Secret's missing fields, or `None` if it is complete.
     fn complete(&self, secret: &Secret, account: &Meta) -> Option<Write> {
         let data = |key: &str| secret.data.as_ref().and_then(|data| data.get(key)).map_or("", String::as_str);
         let is_complete =

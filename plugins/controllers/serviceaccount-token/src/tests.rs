@@ -32,7 +32,7 @@ fn a_new_secret_is_completed() {
 }
 
 #[test]
-fn what_is_complete_or_something_else_is_left_alone() {
+fn complete_and_unrelated_secrets_are_ignored() {
     let annotations = json!({ACCOUNT: "bot", ACCOUNT_UID: "b"});
     let complete = json!({"ca.crt": STANDARD.encode(CA), "namespace": "bg==", "token": "dA=="});
     let accounts = [("bot", "b")];
@@ -49,9 +49,9 @@ fn what_is_complete_or_something_else_is_left_alone() {
 }
 
 #[test]
-fn secrets_go_with_their_account() {
+fn secrets_are_deleted_with_their_account() {
     let token = secret(TYPE, json!({ACCOUNT: "bot", ACCOUNT_UID: "b"}), Value::Null);
-    // The account is another one of the same name.
+    // The account was recreated with the same name.
     for (key, accounts) in [("t", &[][..]), ("bot", &[]), ("bot", &[("bot", "new")])] {
         let first = ask(key, std::slice::from_ref(&token), accounts, &Value::Null);
         assert_eq!(first, json!({"afterMilliseconds": TIMEOUT, "memo": {"missingSince": 100_000}}));
@@ -62,7 +62,7 @@ fn secrets_go_with_their_account() {
 }
 
 #[test]
-fn a_ca_that_is_none_is_refused() {
+fn an_invalid_ca_is_rejected() {
     assert!(ServiceAccountToken::new(br#"{"rootCA": "x"}"#).unwrap_err().contains("rootCA"));
     assert!(ServiceAccountToken::new(b"{}").is_err());
 }

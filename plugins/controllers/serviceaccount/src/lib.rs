@@ -1,4 +1,4 @@
-//! Gives every namespace its default ServiceAccount: the `serviceaccount-controller`.
+//! The `serviceaccount-controller`, which creates the default ServiceAccount in every namespace.
 
 use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
 use orlop_sdk::serde_json::{Value, json};

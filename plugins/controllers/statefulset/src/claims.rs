@@ -1,4 +1,4 @@
-//! The PersistentVolumeClaims of pods: made before them, and given to whoever's end shall be theirs.
+//! Creates the PVCs of a StatefulSet's pods, and sets their owners according to the retention policy.
 
 use crate::model::{Claim, Pod, StatefulSet};
 use orlop_sdk::controller::{Event, Meta, OwnerReference, Write};
@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 
 const DELETE: &str = "Delete";
 
-/// The scheduler spreads claims over zones by names of this form.
+/// Returns a PVC's name. The scheduler relies on this format to spread PVCs over zones.
 pub(crate) fn claim_name(set: &StatefulSet, template: &Value, ordinal: i64) -> String {
     format!("{}-{}-{ordinal}", template["metadata"]["name"].as_str().unwrap_or_default(), set.metadata.name)
 }
 
-/// Whether claims go with the pods that scaling takes, and with the set.
+/// Returns whether PVCs are deleted on scale-down, and whether they are deleted with the set.
 fn policy(set: &StatefulSet) -> (bool, bool) {
     let policy = set.spec.persistent_volume_claim_retention_policy.as_ref();
     policy.map_or((false, false), |p| (p.when_scaled == DELETE, p.when_deleted == DELETE))
 }
 
-/// Creates the claim of a pod that stays.
+/// Creates a PVC for a pod within the desired replicas.
 pub(crate) fn create(set: &StatefulSet, owner: &OwnerReference, template: &Value, ordinal: i64) -> Write {
     let (name, of) = (claim_name(set, template, ordinal), &set.metadata.name);
     let mut body = template.clone();
@@ -49,15 +49,15 @@ fn names(reference: &OwnerReference, kind: &str, meta: &Meta) -> bool {
     reference.kind == kind && reference.name == meta.name
 }
 
-/// Whether a claim belongs to an earlier pod of this name, with which it will go.
+/// Whether a PVC is owned by an earlier pod of this name, and will be deleted with it.
 pub(crate) fn is_stale(set: &StatefulSet, claim: &Claim, pod: &str) -> bool {
     let earlier = |r: &OwnerReference| r.kind == "Pod" && r.name == pod;
     policy(set).0 && claim.metadata.owner_references.iter().any(earlier)
 }
 
-/// Gives a claim the owners that the retention policy asks for; `None` where it has them, or where they are not ours to
-/// change.
-pub(crate) fn hand_over(
+/// Sets the owners that the retention policy requires. Returns `None` if they are already correct, or if this set must
+/// not change them.
+pub(crate) fn update_claim_owners(
     set: &StatefulSet,
     owner: &OwnerReference,
     claim: &Claim,
@@ -68,7 +68,7 @@ pub(crate) fn hand_over(
     let of_set = |r: &&OwnerReference| names(r, "StatefulSet", &set.metadata);
     let of_pod = |r: &&OwnerReference| names(r, "Pod", &pod.metadata);
     let (by_set, by_pod) = (references.iter().find(of_set), references.iter().find(of_pod));
-    // An earlier set or pod of this name had it: the garbage collector decides.
+    // The PVC belongs to an earlier set or pod of this name, so leave it to the garbage collector.
     if by_set.is_some_and(|r| r.uid != set.metadata.uid) || by_pod.is_some_and(|r| r.uid != pod.metadata.uid)
     {
         return None;

@@ -1,4 +1,4 @@
-//! What makes a pod the one of its ordinal: name, host name, labels and volumes.
+//! The stable identity of a pod: name, hostname, labels and volumes.
 
 use crate::claims::claim_name;
 use crate::model::{Pod, StatefulSet};
@@ -6,7 +6,7 @@ use orlop_replicas::from_template;
 use orlop_sdk::controller::OwnerReference;
 use serde_json::{Map, Value, json};
 
-/// Its value is the name of the pod's revision.
+/// The label that holds the name of the pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
@@ -22,7 +22,7 @@ fn volume_name(volume: &Value) -> &str {
     volume["name"].as_str().unwrap_or_default()
 }
 
-/// The volumes of the claims of an ordinal.
+/// Returns the PVC volumes for an ordinal.
 fn claimed(set: &StatefulSet, ordinal: i64) -> Vec<Value> {
     let templates = set.spec.volume_claim_templates.iter().flatten();
     let volume = |template: &Value| {
@@ -32,7 +32,7 @@ fn claimed(set: &StatefulSet, ordinal: i64) -> Vec<Value> {
     templates.map(volume).collect()
 }
 
-/// `volumes` with those of the claims, which take the place of others of their names.
+/// Returns `volumes` plus the PVC volumes, which replace any with the same name.
 fn with_claimed(set: &StatefulSet, ordinal: i64, volumes: &[Value]) -> Vec<Value> {
     let mut all = claimed(set, ordinal);
     let is_free = |v: &&Value| !all.iter().any(|claimed| volume_name(claimed) == volume_name(v));
@@ -69,7 +69,7 @@ pub(crate) fn pod(
     pod
 }
 
-/// The patch that gives a pod its identity back; `None` where it has it.
+/// Returns the patch that restores a pod's identity, or `None` if it is intact.
 pub(crate) fn repair(set: &StatefulSet, pod: &Pod, ordinal: i64) -> Option<Value> {
     let wanted = [(POD_NAME, pod.metadata.name.clone()), (POD_INDEX, ordinal.to_string())];
     let labels: Map<String, Value> = wanted

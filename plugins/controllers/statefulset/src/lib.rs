@@ -1,6 +1,6 @@
-//! Keeps the pods of a StatefulSet, each with its name and its volumes: the `statefulset-controller`.
+//! The `statefulset-controller`, which maintains the pods of a StatefulSet, each with a stable name and volumes.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/statefulset`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/statefulset`.
 
 mod claims;
 mod identity;
@@ -52,14 +52,14 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let steps = state.steps();
     let mut plan = Plan::default();
     plan.writes.extend(revisions.writes.iter().cloned().chain(claimed));
-    if steps.leave_pods_alone() {
+    if steps.changes_no_pods() {
         plan.writes.extend(revisions.clean_up(&set, &pods));
     }
-    // After steps that succeed this key comes again and reports what they led to. But which revisions there are must be
-    // known before pods of them are made and deleted.
+    // After successful steps, the key is reconciled again and reports the result then. However, the revisions must be
+    // in the status before their pods are created or deleted.
     let is_news = (&status.current_revision, &status.update_revision)
         != (&set.status.current_revision, &set.status.update_revision);
-    if steps.leave_pods_alone() || is_news || item.failure.is_some() {
+    if steps.changes_no_pods() || is_news || item.failure.is_some() {
         plan.writes.extend(reports);
     }
     for left in [steps.wait, state.next_available()].into_iter().flatten() {

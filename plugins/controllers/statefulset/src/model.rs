@@ -1,4 +1,4 @@
-//! What is read: a StatefulSet, its pods and their claims.
+//! The fields that are read from a StatefulSet, its pods and their PVCs.
 
 use orlop_sdk::controller::{Meta, Object};
 use serde::{Deserialize, Serialize};
@@ -80,13 +80,13 @@ pub(crate) struct Claim {
 }
 
 impl Spec {
-    /// The ordinals that shall have a pod.
+    /// Returns the ordinals that should have a pod.
     pub(crate) fn ordinals(&self) -> std::ops::Range<i64> {
         let start = self.ordinals.as_ref().map_or(0, |o| o.start);
         start..start.saturating_add(self.replicas.unwrap_or(1))
     }
 
-    /// Whether one pod follows the other.
+    /// Whether pods are managed one at a time, in order.
     pub(crate) fn is_ordered(&self) -> bool {
         self.pod_management_policy != "Parallel"
     }

@@ -1,4 +1,4 @@
-//! A pod for each ordinal, in order or all at once, and none beyond.
+//! Keeps one pod for each ordinal, in order or in parallel, and deletes any others.
 
 use crate::claims::{self, claim_name};
 use crate::identity::{self, REVISION};
@@ -8,24 +8,24 @@ use crate::steps::{BURST, Steps};
 use orlop_sdk::controller::{OwnerReference, Write};
 use std::collections::BTreeMap;
 
-/// How often a claim is looked at that must go before its successor can be made, in milliseconds.
-const CLAIM_GOES: i64 = 2000;
+/// The poll interval while a stale PVC must be deleted before it can be recreated, in milliseconds.
+const STALE_CLAIM_POLL: i64 = 2000;
 
-/// A place of the set.
+/// One ordinal of the set.
 pub(crate) struct Replica<'s> {
     ordinal: i64,
     pub(crate) pod: Option<&'s Pod>,
 }
 
-/// What a plan is made on.
+/// The state from which a plan is computed.
 pub(crate) struct State<'s> {
     pub(crate) set: &'s StatefulSet,
     pub(crate) revisions: &'s Revisions,
     owner: &'s OwnerReference,
     pub(crate) pods: Vec<&'s Pod>,
-    /// By ordinal; where thousands are missing, the first ones.
+    /// Sorted by ordinal. If thousands of pods are missing, only the first are included.
     pub(crate) replicas: Vec<Replica<'s>>,
-    /// Pods that are too many, the highest ordinal first.
+    /// The surplus pods, highest ordinal first.
     pub(crate) condemned: Vec<&'s Pod>,
     claims: BTreeMap<&'s str, &'s Claim>,
     pub(crate) now: i64,
@@ -60,8 +60,8 @@ impl<'s> State<'s> {
         self.is_ready(pod) && pod.is_available(self.set.spec.min_ready_seconds, self.now)
     }
 
-    /// Whether a pod serves, and will.
-    pub(crate) fn serves(&self, pod: &Pod) -> bool {
+    /// Whether a pod is available and not terminating.
+    pub(crate) fn is_healthy(&self, pod: &Pod) -> bool {
         self.is_available(pod) && !pod.metadata.is_being_deleted()
     }
 
@@ -70,7 +70,7 @@ impl<'s> State<'s> {
         let ordered = self.set.spec.is_ordered();
         for replica in &self.replicas {
             let goes_on = match replica.pod {
-                Some(pod) => self.tend(pod, replica.ordinal, &mut steps),
+                Some(pod) => self.reconcile_pod(pod, replica.ordinal, &mut steps),
                 None => {
                     self.create(replica.ordinal, &mut steps);
                     false
@@ -81,10 +81,10 @@ impl<'s> State<'s> {
             }
         }
         for pod in &self.condemned {
-            steps.hand_over(self.hand_over(pod));
+            steps.update_claim_owners(self.update_claim_owners(pod));
         }
-        // The lowest one that does not serve may go although others wait for it.
-        let stuck = self.condemned.iter().rev().find(|p| !self.serves(p)).map(|p| &p.metadata.uid);
+        // The lowest unavailable pod may be deleted even though others are waiting for it.
+        let stuck = self.condemned.iter().rev().find(|p| !self.is_healthy(p)).map(|p| &p.metadata.uid);
         for pod in &self.condemned {
             let blocks = pod.metadata.is_being_deleted()
                 || !self.is_available(pod) && Some(&pod.metadata.uid) != stuck;
@@ -102,8 +102,8 @@ impl<'s> State<'s> {
         steps
     }
 
-    /// Looks after a pod that is there; whether its successors may be looked at.
-    fn tend(&self, pod: &Pod, ordinal: i64, steps: &mut Steps) -> bool {
+    /// Reconciles an existing pod, and returns whether the following pods may be processed.
+    fn reconcile_pod(&self, pod: &Pod, ordinal: i64, steps: &mut Steps) -> bool {
         if pod.is_over() {
             if !pod.metadata.is_being_deleted() {
                 steps.delete(self.set, pod);
@@ -113,7 +113,7 @@ impl<'s> State<'s> {
         if pod.status.phase == "Pending" {
             steps.claim(self.missing_claims(ordinal));
         }
-        if self.set.spec.is_ordered() && !self.serves(pod) {
+        if self.set.spec.is_ordered() && !self.is_healthy(pod) {
             return false;
         }
         if let Some(patch) = identity::repair(self.set, pod, ordinal) {
@@ -122,7 +122,7 @@ impl<'s> State<'s> {
             }
             steps.repair(self.set, pod, patch);
         }
-        steps.hand_over(self.hand_over(pod));
+        steps.update_claim_owners(self.update_claim_owners(pod));
         true
     }
 
@@ -138,20 +138,21 @@ impl<'s> State<'s> {
         missing.map(|t| claims::create(self.set, self.owner, t, ordinal)).collect()
     }
 
-    fn hand_over(&self, pod: &Pod) -> impl Iterator<Item = Write> {
+    fn update_claim_owners(&self, pod: &Pod) -> impl Iterator<Item = Write> {
         let ordinal = identity::ordinal(&self.set.metadata.name, &pod.metadata.name).unwrap_or(-1);
-        self.claims_of(ordinal).filter_map(|claim| claims::hand_over(self.set, self.owner, claim, pod))
+        self.claims_of(ordinal)
+            .filter_map(|claim| claims::update_claim_owners(self.set, self.owner, claim, pod))
     }
 
     fn create(&self, ordinal: i64, steps: &mut Steps) {
         let name = format!("{}-{ordinal}", self.set.metadata.name);
         if self.claims_of(ordinal).any(|c| claims::is_stale(self.set, c, &name)) {
-            steps.wait = Some(CLAIM_GOES);
+            steps.wait = Some(STALE_CLAIM_POLL);
             return;
         }
         if let Some(going) = self.claims_of(ordinal).find(|c| c.metadata.is_being_deleted()) {
             steps.refuse(self.set, ordinal, &format!("pvc {} is being deleted", going.metadata.name));
-            steps.wait = Some(CLAIM_GOES);
+            steps.wait = Some(STALE_CLAIM_POLL);
             return;
         }
         let (template, revision) = self.revisions.of_new_pod(self.set, ordinal);

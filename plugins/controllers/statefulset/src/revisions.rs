@@ -1,4 +1,4 @@
-//! The revision that pods had, the one that they get, and the old ones.
+//! Finds or creates a StatefulSet's current and update revisions, and prunes old ones.
 
 use crate::identity::REVISION;
 use crate::model::{Pod, StatefulSet};
@@ -12,17 +12,17 @@ const HASH: &str = "controller.kubernetes.io/hash";
 pub(crate) struct Revisions {
     /// Oldest first.
     all: Vec<Revision>,
-    /// Name of the one that the last rollout ended with.
+    /// The name of the revision that the last rollout completed with.
     pub(crate) current: String,
     current_template: Value,
-    /// Name of the one with the set's template.
+    /// The name of the revision that has the set's template.
     pub(crate) update: String,
-    /// What makes it so.
+    /// The writes that bring the revisions to this state.
     pub(crate) writes: Vec<Write>,
 }
 
 impl Revisions {
-    /// `None` where the name of the new revision is that of another object.
+    /// Returns `None` if another object has the new revision's name.
     pub(crate) fn of(
         item: &Item<'_>,
         set: &StatefulSet,
@@ -60,7 +60,7 @@ impl Revisions {
         Ok(Some(Self { all, current, current_template, update, writes }))
     }
 
-    /// Template and name of the revision that a missing pod gets.
+    /// Returns the template and revision name for a missing pod.
     pub(crate) fn of_new_pod<'s>(&'s self, set: &'s StatefulSet, ordinal: i64) -> (&'s Value, &'s str) {
         let strategy = &set.spec.update_strategy;
         let kept = match &strategy.rolling_update {
@@ -75,7 +75,7 @@ impl Revisions {
         }
     }
 
-    /// Deletions of the oldest revisions that nothing has, where there are more than the limit.
+    /// Deletes the oldest unused revisions in excess of the history limit.
     pub(crate) fn clean_up(&self, set: &StatefulSet, pods: &[Pod]) -> Vec<Write> {
         let limit = set.spec.revision_history_limit.map_or(10, |l| usize::try_from(l).unwrap_or(usize::MAX));
         if self.all.len() <= limit {

@@ -1,31 +1,31 @@
-//! What a plan does to pods and claims, in the order in which it must happen.
+//! Collects a plan's writes to pods and PVCs in the order in which they must happen.
 
 use crate::model::{Pod, StatefulSet};
 use orlop_sdk::controller::{Event, Write};
 use serde_json::Value;
 
-/// Most pods that one plan makes.
+/// The maximum number of pods that one plan creates.
 pub(crate) const BURST: usize = 500;
 
 #[derive(Default)]
 pub(crate) struct Steps {
     events: Vec<Write>,
     /// Patches of claims.
-    handed_over: Vec<Write>,
+    claim_patches: Vec<Write>,
     /// Patches of pods.
     repairs: Vec<Write>,
     deletions: Vec<Write>,
-    /// Pods whose claims are there: a claim that is refused does not hold them up.
+    /// Creations of pods whose PVCs exist. A rejected PVC of another pod does not block them.
     ready: Vec<Write>,
     claims: Vec<Write>,
     /// Pods that wait for `claims`.
     waiting: Vec<Write>,
-    /// Milliseconds after which something that no event tells of may have changed.
+    /// Milliseconds until a requeue, for changes that trigger no event.
     pub(crate) wait: Option<i64>,
 }
 
-/// The Events after `verb` was done to a pod, or failed.
-fn told(write: Write, verb: &str, set: &StatefulSet, pod: &str) -> Write {
+/// Attaches the success and failure events for `verb` to a pod's write.
+fn with_events(write: Write, verb: &str, set: &StatefulSet, pod: &str) -> Write {
     let set = &set.metadata.name;
     let mut reason = verb.to_owned();
     if let Some(first) = reason.get_mut(..1) {
@@ -39,8 +39,8 @@ fn told(write: Write, verb: &str, set: &StatefulSet, pod: &str) -> Write {
 }
 
 impl Steps {
-    /// Whether no pod changes, so that no change will bring this key again.
-    pub(crate) fn leave_pods_alone(&self) -> bool {
+    /// Whether the plan changes no pod, so that no pod event will trigger this key again.
+    pub(crate) fn changes_no_pods(&self) -> bool {
         [&self.repairs, &self.deletions, &self.ready, &self.waiting].iter().all(|writes| writes.is_empty())
     }
 
@@ -50,15 +50,15 @@ impl Steps {
 
     pub(crate) fn delete(&mut self, set: &StatefulSet, pod: &Pod) {
         let write = Write::delete("v1", "pods", &pod.metadata).in_parallel();
-        self.deletions.push(told(write, "delete", set, &pod.metadata.name));
+        self.deletions.push(with_events(write, "delete", set, &pod.metadata.name));
     }
 
-    /// Makes a pod after its claims.
+    /// Creates a pod after its PVCs.
     pub(crate) fn create(&mut self, set: &StatefulSet, pod: Value, claims: Vec<Write>) {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let write = Write::create("v1", "pods", &set.metadata.namespace, pod).in_parallel();
         let place = if claims.is_empty() { &mut self.ready } else { &mut self.waiting };
-        place.push(told(write, "create", set, &name));
+        place.push(with_events(write, "create", set, &name));
         self.claims.extend(claims);
     }
 
@@ -66,16 +66,16 @@ impl Steps {
         self.claims.extend(claims);
     }
 
-    pub(crate) fn hand_over(&mut self, claims: impl Iterator<Item = Write>) {
-        self.handed_over.extend(claims);
+    pub(crate) fn update_claim_owners(&mut self, claims: impl Iterator<Item = Write>) {
+        self.claim_patches.extend(claims);
     }
 
     pub(crate) fn repair(&mut self, set: &StatefulSet, pod: &Pod, patch: Value) {
         let write = Write::patch("v1", "pods", &pod.metadata, patch).at_revision(&pod.metadata);
-        self.repairs.push(told(write, "update", set, &pod.metadata.name));
+        self.repairs.push(with_events(write, "update", set, &pod.metadata.name));
     }
 
-    /// Says why a pod cannot be made now.
+    /// Records an event that explains why a pod cannot be created now.
     pub(crate) fn refuse(&mut self, set: &StatefulSet, ordinal: i64, why: &str) {
         let set = &set.metadata.name;
         let message = format!("create Pod {set}-{ordinal} in StatefulSet {set} failed error: {why}");
@@ -83,11 +83,13 @@ impl Steps {
     }
 
     pub(crate) fn into_writes(mut self) -> Vec<Write> {
-        // Parallel writes that stand together are done together: the last claim parts them from the pods.
+        // Adjacent parallel writes run concurrently, so the last PVC write is made sequential to separate them from
+        // the pods.
         if let Some(last) = self.claims.last_mut() {
             last.parallel = false;
         }
-        let first = self.events.into_iter().chain(self.handed_over).chain(self.repairs).chain(self.deletions);
+        let first =
+            self.events.into_iter().chain(self.claim_patches).chain(self.repairs).chain(self.deletions);
         first.chain(self.ready).chain(self.claims).chain(self.waiting).collect()
     }
 }

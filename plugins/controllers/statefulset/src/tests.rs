@@ -10,7 +10,7 @@ use orlop_sdk::serde_json::{self, Value, json};
 /// 1970-01-01T00:10:00Z
 const NOW: i64 = 600_000;
 
-/// What a plan is asked for: a StatefulSet `db` of three whose revision `db-new` is rolled out, and what surrounds it.
+/// The input of a plan: a StatefulSet `db` with three replicas, its rolled-out revision `db-new`, and related objects.
 struct World {
     set: Value,
     inputs: Value,
@@ -47,7 +47,7 @@ impl World {
         serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
     }
 
-    /// What becomes of pods and claims: `+name`, `-name` or `~name`.
+    /// Summarizes the writes to pods and PVCs as `+name`, `-name` or `~name`.
     fn steps(&self) -> Vec<String> {
         let plan = self.plan();
         let writes = plan["writes"].as_array().into_iter().flatten();
@@ -124,7 +124,7 @@ fn the_first_pod_of_a_new_set_has_its_identity() {
     );
     assert_eq!(made["event"]["message"], "create Pod db-0 in StatefulSet db successful");
     assert_eq!(made["failureEvent"]["reason"], "FailedCreate");
-    // Known before there are pods of it.
+    // The revision is in the status before any of its pods exist.
     let status = &write(&plan, "statefulsets")["body"]["status"];
     assert_eq!((&status["currentRevision"], &status["updateRevision"]), (&json!(name), &json!(name)));
     assert_eq!(
@@ -145,7 +145,7 @@ fn an_ordered_set_grows_and_shrinks_one_by_one() {
     assert_eq!(steps(&[at(0), at(1), at(2), at(3), at(4)]), ["-db-4"]);
     assert_eq!(steps(&[at(0), at(1), at(2), at(3), going(at(4))]), [""; 0]);
     assert_eq!(steps(&[at(0), unready(at(1)), at(2), at(3)]), [""; 0]);
-    // Of those that go, the lowest one that does not work holds up nobody.
+    // The lowest unavailable surplus pod does not block the scale-down.
     assert_eq!(steps(&[at(0), at(1), at(2), at(3), unready(at(4))]), ["-db-4"]);
     assert_eq!(steps(&[at(0), at(1), at(2), unready(at(3)), unready(at(4))]), [""; 0]);
     let mut world = World::new(&[at(0), at(1), at(2)]);
@@ -154,7 +154,7 @@ fn an_ordered_set_grows_and_shrinks_one_by_one() {
 }
 
 #[test]
-fn a_parallel_set_waits_for_nobody() {
+fn a_parallel_set_does_not_wait() {
     let steps = |pods: &[Value]| World::new(pods).parallel().steps();
     let at = |ordinal| pod(ordinal, "new");
     assert_eq!(steps(&[]), ["+db-0", "+db-1", "+db-2"]);
@@ -165,7 +165,7 @@ fn a_parallel_set_waits_for_nobody() {
 }
 
 #[test]
-fn a_pod_that_ended_is_made_anew_and_one_that_lost_its_labels_gets_them_back() {
+fn terminated_pods_are_recreated_and_lost_labels_are_restored() {
     for phase in ["Failed", "Succeeded"] {
         let mut over = pod(1, "new");
         over["status"]["phase"] = json!(phase);

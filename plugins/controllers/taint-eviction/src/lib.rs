@@ -1,10 +1,10 @@
-//! Evicts pods that do not tolerate a NoExecute taint of their node, or no longer: the
-//! `taint-eviction-controller`.
+//! The `taint-eviction-controller`, which evicts pods that do not tolerate, or no longer tolerate, a NoExecute taint of
+//! their node.
 //!
-//! The time that a toleration grants runs from when the taint was added, where the taint says so, but not from before the pod
-//! came to the node; else from when the taint was first seen here: the memo.
+//! `tolerationSeconds` counts from the taint's `timeAdded`, or from when the pod was scheduled if that is later. For a
+//! taint without a time, it counts from when this controller first saw the taint, which the memo records.
 //!
-//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/tainteviction`.
+//! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/tainteviction`.
 
 use orlop_sdk::controller::{Condition, Controller, Event, Item, Meta, Plan, Write, parse_time};
 use orlop_sdk::serde_json::json;
@@ -49,8 +49,8 @@ struct NodeSpec {
 }
 
 impl Pod {
-    /// When it was given to its node, in milliseconds since 1970; where that is not known, when it was made.
-    fn came(&self) -> i64 {
+    /// Returns when the pod was scheduled, or else created, in milliseconds since the Unix epoch.
+    fn scheduled_at(&self) -> i64 {
         let scheduled =
             self.status.conditions.iter().find(|c| c.kind == "PodScheduled" && c.status == "True");
         let since = scheduled.and_then(|c| c.last_transition_time.as_deref()).and_then(parse_time);
@@ -90,7 +90,8 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         Grant::Nothing => Ok(evict(&pod, now)),
         Grant::Milliseconds(granted) => {
             let added = taints.iter().filter_map(|t| t.time_added.as_deref().and_then(parse_time)).max();
-            let since = scheduled.or(added.map(|added| added.max(pod.came()))).unwrap_or(now).min(now);
+            let since =
+                scheduled.or(added.map(|added| added.max(pod.scheduled_at()))).unwrap_or(now).min(now);
             if granted <= now - since {
                 return Ok(evict(&pod, now));
             }

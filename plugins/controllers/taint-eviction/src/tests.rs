@@ -1,4 +1,4 @@
-//! Tables of taints and tolerations.
+//! Table tests for taints and tolerations.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -52,7 +52,7 @@ fn tolerations_decide_whether_and_when() {
 }
 
 #[test]
-fn an_old_taint_grants_a_new_pod_its_whole_time() {
+fn a_new_pod_gets_its_full_toleration_for_an_old_taint() {
     let pod = |status: Value| {
         json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "creationTimestamp": "1970-01-01T02:00:00Z"},
             "spec": {"nodeName": "n", "tolerations": [{"operator": "Exists", "tolerationSeconds": 60}]}, "status": status})

@@ -1,8 +1,9 @@
-//! Deletes bootstrap tokens that have expired: the `token-cleaner-controller`.
+//! The `token-cleaner-controller`, which deletes expired bootstrap tokens.
 //!
-//! A token is a Secret of type `bootstrap.kubernetes.io/token` in `kube-system`; without `expiration` it stays for ever.
+//! A token is a Secret of type `bootstrap.kubernetes.io/token` in `kube-system`. Without `expiration`, it never
+//! expires.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/bootstrap/tokencleaner.go`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/bootstrap/tokencleaner.go`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -45,7 +46,7 @@ impl Controller for TokenCleaner {
             return Plan::default();
         }
         let text = STANDARD.decode(expiration).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        // An end that nobody can read is as good as past: it must not make a token of it that never ends.
+        // An invalid expiration counts as expired, so that it cannot produce a permanent token.
         let end = text.and_then(|text| parse_time(&text)).unwrap_or(now);
         if end <= now {
             return Plan::write(Write::delete("v1", "secrets", &secret.metadata).ignoring("Conflict"));

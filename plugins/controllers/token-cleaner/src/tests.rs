@@ -1,4 +1,4 @@
-//! Tokens with and without an end.
+//! Tests tokens with and without an expiration.
 
 use super::*;
 use orlop_sdk::controller::serve;
@@ -15,7 +15,7 @@ fn ask(kind: &str, expiration: Option<&str>) -> Value {
 }
 
 #[test]
-fn tokens_go_when_they_expire() {
+fn tokens_are_deleted_when_they_expire() {
     let token = "bootstrap.kubernetes.io/token";
     let deletes = |plan: &Value| plan["writes"][0]["op"] == "delete" && plan["writes"][0]["uid"] == "u";
     assert!(deletes(&ask(token, Some("2025-12-31T23:59:59Z"))));

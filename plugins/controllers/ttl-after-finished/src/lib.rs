@@ -1,6 +1,6 @@
-//! Deletes Jobs, with their pods, some time after they finished: the `ttl-after-finished-controller`.
+//! The `ttl-after-finished-controller`, which deletes finished Jobs and their pods after their TTL.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/ttlafterfinished`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/ttlafterfinished`.
 
 use orlop_sdk::controller::{Condition, Controller, Item, Object, Plan, Write, parse_time};
 use serde::Deserialize;
@@ -50,7 +50,7 @@ impl Controller for TtlAfterFinished {
             plan.look_again(left);
             return plan;
         }
-        // Only the Job that was seen: a longer time may have been asked for meanwhile.
+        // Delete only the observed version, because the TTL may have been extended since.
         let delete = Write::delete("batch/v1", "jobs", &job.metadata).at_revision(&job.metadata);
         Plan::write(Write { propagation: "Foreground", ..delete })
     }

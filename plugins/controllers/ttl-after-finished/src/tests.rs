@@ -18,7 +18,7 @@ fn ask(ttl: Option<i64>, condition: &str, more: Value) -> Value {
 }
 
 #[test]
-fn a_job_goes_when_its_time_is_over() {
+fn a_job_is_deleted_when_its_ttl_expires() {
     let gone = ask(Some(60), "Complete", json!({}));
     let write = &gone["writes"][0];
     assert_eq!((&write["op"], &write["propagation"]), (&json!("delete"), &json!("Foreground")));

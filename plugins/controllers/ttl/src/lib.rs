@@ -1,16 +1,16 @@
-//! Tells nodes for how long they may keep Secrets and ConfigMaps, by the size of the cluster: the `ttl-controller`.
+//! The `ttl-controller`, which tells nodes how long to cache Secrets and ConfigMaps, based on the size of the cluster.
 //!
-//! There is one key for all nodes, because their number decides.
+//! All nodes share one key, because the TTL depends on their number.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/ttl`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/ttl`.
 
 use orlop_sdk::controller::{Controller, Item, Plan, Write};
 use orlop_sdk::serde_json::json;
 
 const ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
 
-/// Fewest and most nodes of a step, and the seconds that hold there. Steps overlap, so that a node that comes and goes does
-/// not change all others each time.
+/// The minimum and maximum node count of each step, and its TTL in seconds. Steps overlap, so that adding and removing
+/// one node does not update all others each time.
 const STEPS: [(usize, usize, u32); 6] = [
     (0, 100, 0),
     (90, 500, 15),
@@ -24,13 +24,13 @@ const STEPS: [(usize, usize, u32); 6] = [
 #[derive(Debug)]
 pub struct Ttl;
 
-/// The step for so many nodes, from the one that held before.
+/// Returns the step for a node count, given the previous step.
 fn step(before: usize, nodes: usize) -> usize {
     let fits = |(least, most, _): &(usize, usize, u32)| (*least..=*most).contains(&nodes);
     if STEPS.get(before).is_some_and(fits) {
         return before;
     }
-    // From above the highest that fits, from below the lowest: one step at a time.
+    // Choose the matching step that is closest to the previous one.
     let is_above = STEPS.get(before).is_none_or(|(least, ..)| nodes < *least);
     let found = if is_above { STEPS.iter().rposition(fits) } else { STEPS.iter().position(fits) };
     found.unwrap_or_default()

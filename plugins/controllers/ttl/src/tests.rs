@@ -5,7 +5,7 @@ use orlop_sdk::controller::serve;
 use orlop_sdk::serde_json::{self, Value};
 
 #[test]
-fn steps_are_left_late() {
+fn steps_have_hysteresis() {
     let mut held = 0;
     let mut seconds = |nodes: usize| {
         held = step(held, nodes);
@@ -16,7 +16,7 @@ fn steps_are_left_late() {
 }
 
 #[test]
-fn nodes_that_say_something_else_are_told() {
+fn nodes_with_another_ttl_are_updated() {
     let node = |name: &str, ttl: Value| json!({"metadata": {"name": name, "uid": name, "annotations": ttl}});
     let nodes =
         [node("a", json!({ANNOTATION: "0"})), node("b", json!({ANNOTATION: "soon"})), node("c", Value::Null)];

@@ -1,7 +1,7 @@
-//! Keeps deleted VolumeAttributesClasses as long as a volume or a claim names them: the
-//! `volumeattributesclass-protection-controller`.
+//! The `volumeattributesclass-protection-controller`, which keeps a deleted VolumeAttributesClass while a PV or PVC
+//! references it.
 //!
-//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/volume/vacprotection`.
+//! Source of the behavior: `k8s.io/kubernetes/pkg/controller/volume/vacprotection`.
 
 use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
 

@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use orlop_sdk::scheduler::{BatchPlugin, Binder, Delta, Placement, Prepared, Synced};
 use orlop_sdk::serde_json::Value;
@@ -17,7 +17,7 @@ impl BatchPlugin for DefaultBinder {
     }
 
     fn prepare(&mut self, _class: u32, _pod: &Value) -> Result<Prepared, String> {
-        // It does bind: only the hooks of the filter are not wanted.
+        // Skip only filtering and scoring. The bind hook must still be called.
         Ok(Prepared { skip_filter: true, skip_score: true, ..Prepared::default() })
     }
 

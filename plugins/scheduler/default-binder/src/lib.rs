@@ -1,4 +1,4 @@
-//! DefaultBinder: the host binds the pod.
+//! DefaultBinder: delegates binding to the host.
 
 mod binder;
 

@@ -1,4 +1,4 @@
-//! Which candidate is best.
+//! Chooses the best candidate node.
 //!
 //! Source: `pickOneNodeForPreemption` of `k8s.io/kubernetes/pkg/scheduler/framework/preemption`.
 
@@ -6,12 +6,11 @@ use orlop_sdk::scheduler::CandidatePods;
 use std::cmp::Reverse;
 use std::ops::Range;
 
-/// What is compared, the lowest first: violations, highest priority, sum of priorities, number of
-/// victims, and the start of the one that has run longest among those of the highest priority, latest
-/// first.
+/// The cost of a candidate, compared in order with lower being better: PDB violations, highest victim priority, sum of
+/// priorities, number of victims, and the earliest start time among the highest-priority victims (later is better).
 type Cost = (u64, i64, i64, usize, Reverse<i64>);
 
-/// So that a sum of negative priorities does not fall with their number.
+/// Added to each priority, so that more victims never lower the sum.
 const OFFSET: i64 = 1 << 31;
 
 fn cost(pods: &CandidatePods, range: Range<usize>) -> Cost {
@@ -22,11 +21,11 @@ fn cost(pods: &CandidatePods, range: Range<usize>) -> Cost {
     let highest = priorities.iter().copied().max();
     let sum = priorities.iter().map(|p| i64::from(*p) + OFFSET).sum();
     let longest = priorities.iter().zip(started).filter(|(p, _)| Some(**p) == highest).map(|(_, s)| *s).min();
-    // A candidate without victims costs least of all.
+    // A candidate without victims has the lowest cost.
     (violations, highest.map_or(i64::MIN, i64::from), sum, priorities.len(), Reverse(longest.unwrap_or(0)))
 }
 
-/// The position of the best candidate; the first among equals.
+/// Returns the position of the best candidate. Ties go to the first.
 pub(crate) fn best(victims: &CandidatePods) -> u32 {
     let costs = victims.candidates().map(|range| cost(victims, range));
     costs.zip(0_u32..).min().map_or(0, |(_, position)| position)

@@ -1,4 +1,4 @@
-//! DefaultPreemption: a pod that fits nowhere may take the place of less important ones.
+//! DefaultPreemption: evicts lower-priority pods for a pod that fits no node.
 
 mod choice;
 mod preemption;

@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use crate::choice::best;
 use orlop_sdk::scheduler::{BatchPlugin, CandidatePods, Delta, Prepared, Synced};

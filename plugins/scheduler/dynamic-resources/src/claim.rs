@@ -1,31 +1,28 @@
-//! Resource claims, as pods ask for them and as they are.
+//! Resolves and inspects the ResourceClaims of a pod.
 //!
 //! Source: `k8s.io/dynamic-resource-allocation/resourceclaim`.
 
+use orlop_sdk::apimachinery::json::pointer::text;
 use orlop_sdk::apimachinery::selector::NodeSelector;
 use orlop_sdk::scheduler::Objects;
 use orlop_sdk::serde_json::Value;
 
-/// So many pods may share a claim.
+/// The maximum number of pods that may share a claim.
 const MAX_CONSUMERS: usize = 256;
-
-fn text<'a>(of: &'a Value, pointer: &str) -> &'a str {
-    of.pointer(pointer).and_then(Value::as_str).unwrap_or("")
-}
 
 /// One claim of a pod: an item of `computed.resourceClaims`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requested {
     pub(crate) namespace: String,
     pub(crate) name: String,
-    /// The pod that must own it; `None` where the pod names the claim itself.
+    /// The pod that must own the claim, or `None` if the pod references it by name.
     pod: Option<(String, String)>,
 }
 
-/// The claims that a pod needs.
+/// Returns the claims that a pod needs.
 ///
 /// # Errors
-/// Where one of them was not made yet.
+/// Fails if a claim has not been created yet.
 pub(crate) fn requested(pod: &Value) -> Result<Vec<Requested>, String> {
     let items = pod.pointer("/computed/resourceClaims").and_then(Value::as_array).into_iter().flatten();
     let mut claims = Vec::new();
@@ -53,22 +50,22 @@ pub(crate) fn requested(pod: &Value) -> Result<Vec<Requested>, String> {
     Ok(claims)
 }
 
-/// Whether a pod is among those that a claim is reserved for.
+/// Whether a claim is reserved for a pod.
 pub(crate) fn is_reserved_for(claim: &Value, uid: &str) -> bool {
     consumers(claim).iter().any(|consumer| text(consumer, "/uid") == uid)
 }
 
-/// Those that a claim is reserved for.
+/// Returns the consumers that a claim is reserved for.
 pub(crate) fn consumers(claim: &Value) -> &[Value] {
     claim.pointer("/status/reservedFor").and_then(Value::as_array).map_or(&[], |list| list)
 }
 
-/// Whether somebody has allocated the claim.
+/// Whether the claim is allocated.
 pub(crate) fn is_allocated(claim: &Value) -> bool {
     claim.pointer("/status/allocation").is_some_and(|a| !a.is_null())
 }
 
-/// Whether the claim is going.
+/// Whether the claim is being deleted.
 pub(crate) fn is_being_deleted(claim: &Value) -> bool {
     !text(claim, "/metadata/deletionTimestamp").is_empty()
 }
@@ -79,10 +76,10 @@ impl Requested {
         format!("{}/{}", self.namespace, self.name)
     }
 
-    /// The claim itself, if the pod may use it.
+    /// Returns the claim, if the pod may use it.
     ///
     /// # Errors
-    /// Why the pod has to wait.
+    /// The reason that the pod must wait.
     pub(crate) fn find<'a>(&self, objects: &'a Objects) -> Result<&'a Value, String> {
         let claim = objects
             .get(0, &self.namespace, &self.name)
@@ -104,10 +101,10 @@ impl Requested {
         Err(format!("ResourceClaim {key} was not created for Pod {namespace}/{pod} (Pod is not owner)"))
     }
 
-    /// Where a claim is available: `None` is everywhere.
+    /// Returns the nodes on which a claim is available, or `None` for all nodes.
     ///
     /// # Errors
-    /// Why it is of no use for now.
+    /// The reason that the claim is currently unusable.
     pub(crate) fn nodes(&self, claim: &Value) -> Result<Option<NodeSelector>, String> {
         if is_allocated(claim) {
             let own = self.pod.as_ref().is_some_and(|(_, uid)| is_reserved_for(claim, uid));

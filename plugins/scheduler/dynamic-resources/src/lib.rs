@@ -1,4 +1,4 @@
-//! DynamicResources: a pod waits for its resource claims, and they are reserved for it.
+//! DynamicResources: waits for a pod's ResourceClaims and reserves them.
 
 mod claim;
 mod resources;

@@ -11,7 +11,7 @@ use orlop_sdk::serde_json::{Value, json};
 use std::collections::HashMap;
 
 const GROUP: &str = "resource.k8s.io/v1";
-/// Keeps a claim while it is allocated.
+/// The finalizer that protects an allocated claim.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 
 /// The plugin; it has no arguments.
@@ -19,14 +19,14 @@ const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 pub struct DynamicResources {
     mirror: Mirror,
     objects: Objects,
-    /// Where the claims of a class are available, for those that are not everywhere.
+    /// The node selectors of each class's claims. Claims that are available on all nodes have none.
     classes: HashMap<u32, Vec<NodeSelector>>,
-    /// Claims that are being allocated for a pod, by its number.
+    /// The claims that are being allocated, each with the ID of its pod.
     pending: HashMap<String, u64>,
 }
 
 impl DynamicResources {
-    /// Where all claims are available, or why they are of no use.
+    /// Returns the node selectors of all claims, or the reason that one is unusable.
     fn nodes(&self, claims: &[Requested]) -> Result<Vec<NodeSelector>, String> {
         let mut selectors = Vec::new();
         for claim in claims {
@@ -50,7 +50,7 @@ impl DynamicResources {
     }
 }
 
-/// Allocates a claim without devices, if nobody has, and reserves it for the pod.
+/// Allocates a claim without devices if it is unallocated, and reserves it for the pod.
 fn reserve(requested: &Requested, claim: &Value, placement: &Placement, writes: &mut Vec<Write>) {
     let field = |pointer: &str| claim.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_owned();
     let meta = Meta {
@@ -78,7 +78,7 @@ fn reserve(requested: &Requested, claim: &Value, placement: &Placement, writes: 
         }
     }
     let write = patch(json!({ "status": status })).subresource("status");
-    // After the finalizer the revision is another one, which nobody knows yet.
+    // Adding the finalizer changes the `resourceVersion`, so the next write cannot use it as a precondition.
     writes.push(if protected { write.at_revision(&meta) } else { write });
 }
 

@@ -1,4 +1,4 @@
-//! ImageLocality: a pod goes where its images are.
+//! ImageLocality: prefers nodes that already have a pod's images.
 
 mod locality;
 

@@ -1,19 +1,19 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 //!
-//! An image counts with its size, scaled by the share of nodes that have it, so that pods do not
-//! heap on the few nodes that pulled it first. Its size is the one that was reported first in the
-//! cluster, as in Kubernetes, until no node has it any more.
+//! An image contributes its size, scaled by the fraction of nodes that have it, so that pods do not pile up on the few
+//! nodes that pulled it first. As in Kubernetes, the first reported size is used until no node has the image.
 
+use orlop_sdk::apimachinery::json::pointer;
 use orlop_sdk::scheduler::{BatchPlugin, Delta, Mirror, Prepared, Synced, column, dictionary};
 use orlop_sdk::serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 
 const MIB: i64 = 1 << 20;
 const MIN_THRESHOLD: i64 = 23 * MIB;
-/// Per image.
+/// The upper threshold, per image.
 const MAX_THRESHOLD: i64 = 1000 * MIB;
 
-/// An image that nodes have.
+/// An image that is present on some nodes.
 #[derive(Debug, Default)]
 struct Held {
     bytes: u64,
@@ -25,9 +25,9 @@ struct Held {
 #[derive(Debug, Default)]
 pub struct ImageLocality {
     mirror: Mirror,
-    /// By number.
+    /// Indexed by dictionary number.
     images: Vec<Held>,
-    /// By slot: the images that it is a holder of.
+    /// The images of each slot.
     listed: Vec<Vec<u32>>,
     classes: HashMap<u32, Vec<String>>,
 }
@@ -46,7 +46,7 @@ fn to_i64(at: usize) -> i64 {
 }
 
 fn images_of(pod: &Value) -> Vec<String> {
-    let items = |path: &str| pod.pointer(path).and_then(Value::as_array).into_iter().flatten();
+    let items = |path: &str| pointer::items(pod, path);
     let image = |c: &Value| c.get("image").and_then(Value::as_str).map(normalized);
     let volume = |v: &Value| v.pointer("/image/reference").and_then(Value::as_str).map(normalized);
     let containers = items("/spec/initContainers").chain(items("/spec/containers")).filter_map(image);
@@ -54,8 +54,7 @@ fn images_of(pod: &Value) -> Vec<String> {
 }
 
 impl ImageLocality {
-    /// Lists the images of changed slots. Answers the images of which other nodes' scores may depend
-    /// on that.
+    /// Reindexes the images of changed slots. Returns the images whose change may affect the scores of other nodes.
     fn relist(&mut self, rows: &[u32]) -> BTreeSet<u32> {
         let mut changed = BTreeSet::new();
         self.listed.resize(self.mirror.slots(), Vec::new());
@@ -94,7 +93,7 @@ impl ImageLocality {
     }
 }
 
-/// From the sum over images to 0 to 100.
+/// Scales the sum over all images to a score from 0 to 100.
 fn priority(sum: i64, images: usize) -> u8 {
     let max = MAX_THRESHOLD.saturating_mul(to_i64(images));
     let sum = sum.max(MIN_THRESHOLD).min(max);
@@ -129,7 +128,7 @@ impl BatchPlugin for ImageLocality {
             let number = self.mirror.number(dictionary::IMAGES, image);
             number.and_then(|n| self.images.get(n as usize)).is_some_and(|held| !held.holders.is_empty())
         };
-        // No say while no node has any of them.
+        // Skip scoring while no node has any of the images.
         let skip_score = !images.iter().any(is_held);
         if images.is_empty() {
             self.classes.remove(&class);
@@ -159,7 +158,7 @@ impl BatchPlugin for ImageLocality {
         }
         let mut scores = vec![0; slots];
         let mut sums = vec![0; if held.len() > 1 { slots } else { 0 }];
-        // Neighbours mostly have the same images: divided only where the sum differs from the last one.
+        // Adjacent nodes usually have the same images, so divide only when the sum changes.
         let mut last = (0, priority(0, images.len()));
         for (holders, counts) in &held {
             for slot in *holders {
@@ -217,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_the_one_that_was_told_first() {
+    fn the_first_reported_size_is_used() {
         let sizes = |bench: &mut Bench<ImageLocality>, mib: [u64; 3]| {
             let cells = mib.map(|mib| if mib == 0 { vec![] } else { vec![mib << 20] });
             let images = mib.map(|mib| if mib == 0 { vec![] } else { vec![0] });
@@ -235,10 +234,10 @@ mod tests {
         let mut bench: Bench<ImageLocality> = Bench::new(&json!({}), nodes, &pod).unwrap();
         // 600 MiB on one of three nodes; (200 - 23) / 977 = 18 %.
         assert_eq!(bench.plugin.score(1, &[]), [18, 0, 0]);
-        // The second node tells of 900 MiB: 600 of two thirds, (400 - 23) / 977 = 38 %.
+        // The second node reports 900 MiB, but 600 is used on two of three nodes: (400 - 23) / 977 = 38 %.
         let both = vec![38, 38, 0];
         assert_eq!(sizes(&mut bench, [600, 900, 0]), (both.clone(), both));
-        // Once nobody has it, the next one says how large it is.
+        // Once no node has the image, the next report sets its size.
         assert_eq!(sizes(&mut bench, [0, 0, 0]).0, [0, 0, 0]);
         let last = vec![0, 0, 28];
         assert_eq!(sizes(&mut bench, [0, 0, 900]), (last.clone(), last));
@@ -259,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_completed() {
+    fn names_are_normalized() {
         for (name, full) in [
             ("a", "a:latest"),
             ("r:5000/a", "r:5000/a:latest"),

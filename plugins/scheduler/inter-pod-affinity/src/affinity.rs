@@ -1,4 +1,4 @@
-//! The plugin: follows the cluster and answers from the sums.
+//! The plugin, which tracks the cluster and evaluates pods from per-domain sums.
 
 use crate::args::Args;
 use crate::group::Group;
@@ -16,14 +16,14 @@ pub struct InterPodAffinity {
     args: Args,
     mirror: Mirror,
     topology: Topology,
-    /// Kinds of placed pods.
+    /// The distinct placed pods, indexed by dictionary entry.
     entries: Vec<Pod>,
-    /// Those of them that have terms: no others matter to a pod without any.
-    demanding: Vec<u32>,
-    /// By entry and slot: how many there are, so that a new group looks only at the pods that matter to it.
+    /// The entries that have affinity terms. No other entry affects a pod without terms.
+    entries_with_terms: Vec<u32>,
+    /// The pod count by entry and slot, so that a new group visits only the pods that affect it.
     placed: BTreeMap<(u32, usize), i64>,
-    /// By entry: the groups to which such pods matter.
-    mattering: Vec<Vec<usize>>,
+    /// The groups that each entry affects.
+    affected_groups: Vec<Vec<usize>>,
     groups: Vec<Option<Group>>,
     by_wish: HashMap<String, usize>,
     /// The group of each class.
@@ -35,30 +35,31 @@ impl InterPodAffinity {
         self.groups.get(*self.classes.get(&class)?)?.as_ref()
     }
 
-    /// Takes in new entries, and tries them on all groups.
-    fn learn(&mut self, news: Vec<DictionaryDelta>) {
-        for news in news {
-            self.entries.truncate(news.first as usize);
-            self.mattering.truncate(news.first as usize);
-            self.demanding.truncate(self.demanding.partition_point(|entry| *entry < news.first));
-            for json in &news.entries {
+    /// Decodes new entries and matches them against all groups.
+    fn add_entries(&mut self, additions: Vec<DictionaryDelta>) {
+        for additions in additions {
+            self.entries.truncate(additions.first as usize);
+            self.affected_groups.truncate(additions.first as usize);
+            self.entries_with_terms
+                .truncate(self.entries_with_terms.partition_point(|entry| *entry < additions.first));
+            for json in &additions.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
                 let entry = Pod::read_placed(&serde_json::from_str(json).unwrap_or(Value::Null));
                 let mut matters = Vec::new();
                 for (at, group) in self.groups.iter_mut().enumerate() {
                     let Some(group) = group else { continue };
-                    if group.meet(number, &entry, &self.args, &self.mirror, &mut self.topology) {
+                    if group.match_entry(number, &entry, &self.args, &self.mirror, &mut self.topology) {
                         matters.push(at);
                     }
                 }
-                self.demanding.extend((!entry.terms.is_empty()).then_some(number));
+                self.entries_with_terms.extend((!entry.terms.is_empty()).then_some(number));
                 self.entries.push(entry);
-                self.mattering.push(matters);
+                self.affected_groups.push(matters);
             }
         }
     }
 
-    /// Tells the groups of pods that came to a node or left it.
+    /// Updates the groups for pods that were added to or removed from a node.
     fn exchange(
         &mut self,
         slot: usize,
@@ -66,14 +67,14 @@ impl InterPodAffinity {
         after: Option<&[u64]>,
         touched: &mut BTreeSet<usize>,
     ) {
-        let Self { mirror, topology, groups, mattering, placed, .. } = self;
+        let Self { mirror, topology, groups, affected_groups, placed, .. } = self;
         let after = after.unwrap_or_else(|| mirror.list(column::PODS, slot));
         pod_changes(before, after, |entry, by| {
             match placed.entry((entry, slot)) {
                 btree_map::Entry::Occupied(count) if count.get() + by == 0 => drop(count.remove()),
                 count => *count.or_default() += by,
             }
-            for at in mattering.get(entry as usize).into_iter().flatten() {
+            for at in affected_groups.get(entry as usize).into_iter().flatten() {
                 if let Some(Some(group)) = groups.get_mut(*at) {
                     group.shift(topology, slot, entry, by);
                     touched.insert(*at);
@@ -82,7 +83,7 @@ impl InterPodAffinity {
         });
     }
 
-    /// Whether the labels or the very node of a row changed, not only its pods.
+    /// Whether a row's node or labels changed, rather than only its pods.
     fn is_new(&self, replaced: &Replaced, position: usize, slot: usize) -> bool {
         let was_live = replaced.was_live.get(position).copied().unwrap_or(false);
         let labels = replaced.list(column::LABELS, position);
@@ -90,10 +91,10 @@ impl InterPodAffinity {
             || labels.is_some_and(|labels| labels != self.mirror.list(column::LABELS, slot))
     }
 
-    /// Moves the sums by what the rows changed; answers the groups that may have noticed, and whether more
-    /// than pods changed.
+    /// Updates the sums for the changed rows. Returns the affected groups, and whether anything other than pods
+    /// changed.
     fn follow(&mut self, replaced: &Replaced) -> (BTreeSet<usize>, bool) {
-        let (mut touched, mut upset) = (BTreeSet::new(), false);
+        let (mut touched, mut nodes_changed) = (BTreeSet::new(), false);
         self.topology.update(&self.mirror, &[]);
         for (position, row) in replaced.rows.iter().enumerate() {
             let slot = *row as usize;
@@ -106,7 +107,7 @@ impl InterPodAffinity {
                 }
             };
             if self.is_new(replaced, position, slot) {
-                upset = true;
+                nodes_changed = true;
                 self.exchange(slot, before, Some(&[]), &mut touched);
                 self.topology.update(&self.mirror, &[*row]);
                 self.exchange(slot, &[], None, &mut touched);
@@ -114,21 +115,21 @@ impl InterPodAffinity {
                 self.exchange(slot, before, None, &mut touched);
             }
         }
-        (touched, upset)
+        (touched, nodes_changed)
     }
 
-    /// A group for such pods, with what is placed already.
-    fn gather(&mut self, pod: Pod, at: usize) -> Group {
+    /// Creates a group for pods like this one, initialized from the placed pods.
+    fn new_group(&mut self, pod: Pod, at: usize) -> Group {
         let mut group = Group::new(pod, &self.mirror, &mut self.topology);
         let has_terms = !group.pod.terms.is_empty();
         let all = (0..).take(if has_terms { self.entries.len() } else { 0 });
-        let demanding = self.demanding.iter().copied().filter(|_| !has_terms);
-        for number in all.chain(demanding) {
+        let entries_with_terms = self.entries_with_terms.iter().copied().filter(|_| !has_terms);
+        for number in all.chain(entries_with_terms) {
             let Some(entry) = self.entries.get(number as usize) else { continue };
-            if !group.meet(number, entry, &self.args, &self.mirror, &mut self.topology) {
+            if !group.match_entry(number, entry, &self.args, &self.mirror, &mut self.topology) {
                 continue;
             }
-            self.mattering.get_mut(number as usize).into_iter().for_each(|groups| groups.push(at));
+            self.affected_groups.get_mut(number as usize).into_iter().for_each(|groups| groups.push(at));
             for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
                 group.place(&self.topology, *slot, number, *pods);
             }
@@ -145,9 +146,9 @@ impl BatchPlugin for InterPodAffinity {
             mirror: Mirror::default(),
             topology: Topology::default(),
             entries: Vec::new(),
-            demanding: Vec::new(),
+            entries_with_terms: Vec::new(),
             placed: BTreeMap::new(),
-            mattering: Vec::new(),
+            affected_groups: Vec::new(),
             groups: Vec::new(),
             by_wish: HashMap::new(),
             classes: HashMap::new(),
@@ -160,27 +161,27 @@ impl BatchPlugin for InterPodAffinity {
         if full {
             self.topology.clear();
             self.entries.clear();
-            self.demanding.clear();
+            self.entries_with_terms.clear();
             self.placed.clear();
-            self.mattering.clear();
+            self.affected_groups.clear();
             self.groups.iter_mut().flatten().for_each(Group::clear);
         }
         let replaced = self.mirror.exchange(delta);
-        self.learn(pods);
-        let (touched, upset) = self.follow(&replaced);
+        self.add_entries(pods);
+        let (touched, nodes_changed) = self.follow(&replaced);
         let mut stale = Vec::new();
         for at in if full { (0..self.groups.len()).collect() } else { touched } {
             if let Some(Some(group)) = self.groups.get_mut(at)
-                && group.settle(&self.topology, upset)
+                && group.settle(&self.topology, nodes_changed)
             {
                 stale.extend_from_slice(&group.classes);
             }
         }
         for group in self.groups.iter_mut().flatten() {
             let prepared = group.prepared();
-            if prepared != group.told {
+            if prepared != group.last_prepared {
                 stale.extend_from_slice(&group.classes);
-                group.told = prepared;
+                group.last_prepared = prepared;
             }
         }
         stale.sort_unstable();
@@ -197,7 +198,7 @@ impl BatchPlugin for InterPodAffinity {
             Some(at) => *at,
             None => {
                 let at = self.groups.iter().position(Option::is_none).unwrap_or(self.groups.len());
-                let group = self.gather(pod, at);
+                let group = self.new_group(pod, at);
                 if at == self.groups.len() {
                     self.groups.push(None);
                 }
@@ -211,8 +212,8 @@ impl BatchPlugin for InterPodAffinity {
         self.classes.insert(class, at);
         let Some(Some(group)) = self.groups.get_mut(at) else { return Ok(Prepared::default()) };
         group.classes.push(class);
-        group.told = group.prepared();
-        Ok(group.told.clone())
+        group.last_prepared = group.prepared();
+        Ok(group.last_prepared.clone())
     }
 
     fn release(&mut self, class: u32) {
@@ -222,7 +223,7 @@ impl BatchPlugin for InterPodAffinity {
         group.classes.retain(|c| *c != class);
         if group.classes.is_empty() {
             for entry in group.interests() {
-                let groups = self.mattering.get_mut(entry as usize);
+                let groups = self.affected_groups.get_mut(entry as usize);
                 groups.into_iter().for_each(|groups| groups.retain(|group| *group != at));
             }
             *cell = None;
@@ -236,7 +237,7 @@ impl BatchPlugin for InterPodAffinity {
             return group.filter(&self.mirror, &self.topology);
         }
         Asked::new(rows, self.mirror.slots())
-            .mask(|slot| self.mirror.is_live(slot) && group.judge(&self.topology, slot).is_none())
+            .mask(|slot| self.mirror.is_live(slot) && group.violation(&self.topology, slot).is_none())
     }
 
     fn normalize(&mut self, class: u32, feasible: &[u64], _raw: &[i64]) -> Vec<u8> {
@@ -249,7 +250,7 @@ impl BatchPlugin for InterPodAffinity {
         let mut explanation = Explanation::default();
         let group = self.group_of(class);
         for slot in rows {
-            if let Some(reason) = group.and_then(|g| g.judge(&self.topology, *slot as usize)) {
+            if let Some(reason) = group.and_then(|g| g.violation(&self.topology, *slot as usize)) {
                 explanation.because(reason);
             }
             explanation.end_row();
@@ -258,7 +259,7 @@ impl BatchPlugin for InterPodAffinity {
     }
 
     fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
-        self.learn(delta.take_dictionary(dictionary::PODS));
+        self.add_entries(delta.take_dictionary(dictionary::PODS));
         let Some(at) = self.classes.get(&class) else { return Vec::new() };
         let Some(Some(group)) = self.groups.get_mut(*at) else { return Vec::new() };
         let pods = delta.list_columns.iter().find(|(number, _)| *number == column::PODS);
@@ -273,7 +274,7 @@ impl BatchPlugin for InterPodAffinity {
             let after = cell(position).unwrap_or(before);
             position += 1;
             pod_changes(before, after, |entry, by| group.place(&self.topology, slot, entry, by));
-            let fits = self.mirror.is_live(slot) && group.judge(&self.topology, slot).is_none();
+            let fits = self.mirror.is_live(slot) && group.violation(&self.topology, slot).is_none();
             pod_changes(before, after, |entry, by| group.place(&self.topology, slot, entry, -by));
             fits
         })

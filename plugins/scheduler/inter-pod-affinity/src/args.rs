@@ -6,7 +6,7 @@ use orlop_sdk::serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(crate = "orlop_sdk::serde", rename_all = "camelCase", deny_unknown_fields, default)]
 pub(crate) struct Args {
-    /// What a required affinity of a placed pod is worth in scores.
+    /// The score weight of a placed pod's required affinity.
     pub(crate) hard_pod_affinity_weight: i64,
     /// Pods without preferred terms are not scored.
     pub(crate) ignore_preferred_terms_of_existing_pods: bool,

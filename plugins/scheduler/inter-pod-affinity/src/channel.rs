@@ -2,16 +2,16 @@
 
 use orlop_sdk::scheduler::Topology;
 
-/// What a sum is for.
+/// The use of a sum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Pods that all required affinity terms of the waiting pod mean.
+    /// Counts pods that match all required affinity terms of the pending pod.
     Affinity,
-    /// Pods that required anti-affinity terms of the waiting pod mean.
+    /// Counts pods that match a required anti-affinity term of the pending pod.
     AntiAffinity,
-    /// Required anti-affinity terms of placed pods that mean the waiting pod.
+    /// Counts required anti-affinity terms of placed pods that match the pending pod.
     ExistingAntiAffinity,
-    /// Weights.
+    /// Adds up score weights.
     Score,
 }
 
@@ -21,11 +21,11 @@ pub(crate) struct Channel {
     pub(crate) purpose: Purpose,
     pub(crate) key: usize,
     sums: Vec<i64>,
-    /// How many are not 0.
+    /// The number of nonzero sums.
     used: usize,
-    /// All of them together.
+    /// The total of all sums.
     total: i64,
-    /// Domains whose sums moved since the last answer, and whether they were above 0.
+    /// The domains whose sums changed since the last result, and whether each was above 0 before.
     moved: Vec<(u32, bool)>,
 }
 
@@ -34,7 +34,7 @@ impl Channel {
         Self { purpose, key, sums: Vec::new(), used: 0, total: 0, moved: Vec::new() }
     }
 
-    /// Starts over.
+    /// Resets all sums.
     pub(crate) fn clear(&mut self) {
         *self = Self::new(self.purpose, self.key);
     }
@@ -43,12 +43,12 @@ impl Channel {
         self.sums.get(domain as usize).copied().unwrap_or(0)
     }
 
-    /// By domain; those beyond the end are 0.
+    /// Returns the sums by domain. Domains beyond the end have 0.
     pub(crate) fn sums(&self) -> &[i64] {
         &self.sums
     }
 
-    /// Whether no domain has anything.
+    /// Whether all sums are 0.
     pub(crate) const fn is_idle(&self) -> bool {
         self.used == 0
     }
@@ -57,7 +57,7 @@ impl Channel {
         self.total
     }
 
-    /// Moves the sum of a domain.
+    /// Adds to the sum of a domain.
     pub(crate) fn add(&mut self, domain: u32, by: i64) {
         let at = domain as usize;
         if self.sums.len() <= at {
@@ -70,7 +70,7 @@ impl Channel {
         self.used += usize::from(*sum != 0);
     }
 
-    /// The same, to be asked about by [`Channel::settle`].
+    /// Like [`Channel::add`], but records the change for [`Channel::settle`].
     pub(crate) fn shift(&mut self, domain: u32, by: i64) {
         if self.purpose != Purpose::Score {
             self.moved.push((domain, self.of(domain) > 0));
@@ -78,10 +78,10 @@ impl Channel {
         self.add(domain, by);
     }
 
-    /// Whether a domain with other nodes than those that changed came above 0 or fell to it. The one node of
-    /// a domain is the one whose pods changed, but where nodes came or went as well.
-    pub(crate) fn settle(&mut self, topology: &Topology, upset: bool) -> bool {
-        let own = u32::from(!upset);
+    /// Whether a sum crossed 0 in a domain that contains unchanged nodes. In a single-node domain, that node is the one
+    /// whose pods changed, unless nodes were also added or removed.
+    pub(crate) fn settle(&mut self, topology: &Topology, nodes_changed: bool) -> bool {
+        let own = u32::from(!nodes_changed);
         let moved = std::mem::take(&mut self.moved);
         let flipped = |(domain, was): &(u32, bool)| {
             *was != (self.of(*domain) > 0) && topology.nodes(self.key, *domain) > own

@@ -1,4 +1,4 @@
-//! Waiting pods that are alike, and the placed pods as they see them.
+//! A group of equivalent pending pods, with the placed pods' effect on them.
 
 use crate::args::Args;
 use crate::channel::{Channel, Purpose};
@@ -12,13 +12,13 @@ use std::collections::HashMap;
 pub(crate) struct Group {
     pub(crate) pod: Pod,
     pub(crate) classes: Vec<u32>,
-    /// What its classes were told last.
-    pub(crate) told: Prepared,
+    /// The last result of `prepare` for its classes.
+    pub(crate) last_prepared: Prepared,
     channels: Vec<Channel>,
-    /// By entry of the dictionary of placed pods: the channels that such a pod moves, and by how much.
-    /// Entries that move none are left out.
+    /// For each entry of the dictionary of placed pods: the channels that such a pod changes, and by how much. Entries
+    /// that change none are omitted.
     interest: HashMap<u32, Vec<(usize, i64)>>,
-    /// The pod is meant by its own affinity terms: it may be the first of its kind.
+    /// The pod matches its own affinity terms, so it may be placed as the first of its kind.
     may_be_first: bool,
     was_first: bool,
     last_scores: LastScores,
@@ -30,14 +30,14 @@ impl Group {
         let mut group = Self {
             pod,
             classes: Vec::new(),
-            told: Prepared::default(),
+            last_prepared: Prepared::default(),
             channels: Vec::new(),
             interest: HashMap::new(),
             may_be_first,
             was_first: false,
             last_scores: LastScores::default(),
         };
-        // Its nodes need the labels of all affinity terms, whether pods match them or not.
+        // A node needs the topology labels of all affinity terms, whether or not any pod matches them.
         let keys: Vec<usize> =
             group.pod.terms.affinity.iter().map(|term| topology.track(mirror, &term.topology_key)).collect();
         keys.into_iter().for_each(|key| _ = group.channel(Purpose::Affinity, key));
@@ -52,8 +52,9 @@ impl Group {
         })
     }
 
-    /// Tries the terms on an entry, and the terms of the entry on the pod. Says whether such pods matter.
-    pub(crate) fn meet(
+    /// Matches the group's terms against an entry, and the entry's terms against the group's pod. Returns whether the
+    /// entry affects the group.
+    pub(crate) fn match_entry(
         &mut self,
         entry: u32,
         placed: &Pod,
@@ -107,8 +108,8 @@ impl Group {
         matters
     }
 
-    /// What there is to be asked. It scores nothing while neither the pod's own terms nor those of placed pods meet a pod
-    /// that they mean, and filters nothing while it has none of its own and those of placed pods do not mean it.
+    /// Returns which hooks are needed. Scoring is skipped while no term, of the pod or of a placed pod, has a match.
+    /// Filtering is skipped while the pod has no required terms and no placed pod's terms match it.
     pub(crate) fn prepared(&self) -> Prepared {
         let skip_score = self.of(Purpose::Score).next().is_none();
         let wants_nothing = self.pod.terms.affinity.is_empty() && self.pod.terms.anti_affinity.is_empty();
@@ -121,7 +122,7 @@ impl Group {
         args.ignore_preferred_terms_of_existing_pods && self.pod.terms.preferred.is_empty()
     }
 
-    /// The entries whose pods matter.
+    /// Returns the entries that affect the group.
     pub(crate) fn interests(&self) -> impl Iterator<Item = u32> {
         self.interest.keys().copied()
     }
@@ -132,7 +133,7 @@ impl Group {
         self.channels.iter_mut().for_each(Channel::clear);
     }
 
-    /// So many pods of an entry came to a node, or left it.
+    /// Records that pods of an entry were added to or removed from a node.
     pub(crate) fn shift(&mut self, topology: &Topology, slot: usize, entry: u32, by: i64) {
         for (channel, weight) in self.interest.get(&entry).into_iter().flatten() {
             let Some(channel) = self.channels.get_mut(*channel) else { continue };
@@ -142,7 +143,8 @@ impl Group {
         }
     }
 
-    /// The same, without its being noticed: for new groups, and to be taken back before the next answer.
+    /// Like `shift`, but without recording the change. Used for new groups, and for changes that are undone before the
+    /// next result.
     pub(crate) fn place(&mut self, topology: &Topology, slot: usize, entry: u32, by: i64) {
         for (channel, weight) in self.interest.get(&entry).into_iter().flatten() {
             let Some(channel) = self.channels.get_mut(*channel) else { continue };
@@ -156,17 +158,19 @@ impl Group {
         self.channels.iter().filter(move |channel| channel.purpose == purpose)
     }
 
-    /// The pod is meant by its own terms, and nowhere is a pod that they mean.
+    /// Whether the pod matches its own terms and no placed pod does.
     fn is_first(&self) -> bool {
         self.may_be_first && self.of(Purpose::Affinity).all(|channel| channel.total() == 0)
     }
 
-    /// Whether the filter may have a new answer for nodes that did not change. `upset`: nodes came, went or
-    /// changed their labels, and not only their pods.
-    pub(crate) fn settle(&mut self, topology: &Topology, upset: bool) -> bool {
+    /// Whether the filter result may have changed for unchanged nodes. `nodes_changed` means that nodes were added, removed or
+    /// relabeled.
+    pub(crate) fn settle(&mut self, topology: &Topology, nodes_changed: bool) -> bool {
         let first = self.is_first();
         let changed = std::mem::replace(&mut self.was_first, first) != first;
-        self.channels.iter_mut().fold(changed, |stale, channel| channel.settle(topology, upset) || stale)
+        self.channels
+            .iter_mut()
+            .fold(changed, |stale, channel| channel.settle(topology, nodes_changed) || stale)
     }
 
     /// Which nodes satisfy all required terms.
@@ -189,8 +193,8 @@ impl Group {
         mask
     }
 
-    /// Why a node does not satisfy them; `None` where it does.
-    pub(crate) fn judge(&self, topology: &Topology, slot: usize) -> Option<Reason> {
+    /// Returns the reason that a node violates the terms, or `None` if it satisfies them.
+    pub(crate) fn violation(&self, topology: &Topology, slot: usize) -> Option<Reason> {
         let first = self.is_first();
         let at = |channel: &Channel| topology.domain(channel.key, slot).map(|domain| channel.of(domain));
         if !self.of(Purpose::Affinity).all(|c| at(c).is_some_and(|sum| first || sum > 0)) {
@@ -206,7 +210,7 @@ impl Group {
         None
     }
 
-    /// 0 to 100 for each slot, where the `feasible` ones are left to choose from.
+    /// Returns a score from 0 to 100 for each slot, normalized over the `feasible` nodes.
     pub(crate) fn scores(&mut self, slots: usize, topology: &Topology, feasible: &[u64]) -> Vec<u8> {
         let Self { channels, last_scores, .. } = self;
         let active: Vec<&Channel> =
@@ -229,7 +233,7 @@ impl Group {
         let mut span = Span::EMPTY;
         each_bit(feasible, |slot| {
             if let Some(score) = scores.get(slot) {
-                span.reach(*score);
+                span.extend_span(*score);
             }
         });
         if span.is_flat() {

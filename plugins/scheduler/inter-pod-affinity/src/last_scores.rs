@@ -1,8 +1,8 @@
-//! Scores by one topology key, which is the usual case: worked out by domain, and from what changed since the last time.
+//! A fast path for the common case of one topology key: scores are computed per domain and updated incrementally.
 
 use orlop_sdk::scheduler::Topology;
 
-/// From the least and the most of the sums to 0 to 100.
+/// The minimum and maximum sum, for scaling sums to 0 to 100.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     least: i64,
@@ -10,20 +10,20 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// Of no node.
+    /// The span of an empty set of nodes.
     pub(crate) const EMPTY: Self = Self { least: i64::MAX, most: i64::MIN };
 
-    pub(crate) fn reach(&mut self, sum: i64) {
+    pub(crate) fn extend_span(&mut self, sum: i64) {
         self.least = self.least.min(sum);
         self.most = self.most.max(sum);
     }
 
-    /// Whether all nodes score the same: 0.
+    /// Whether all nodes have the same sum, and so score 0.
     pub(crate) const fn is_flat(self) -> bool {
         self.least >= self.most
     }
 
-    /// Sums of nodes that are not feasible may lie beyond.
+    /// Scales a sum to a score. The sums of infeasible nodes may lie outside the span.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -35,33 +35,33 @@ impl Span {
             return 0;
         }
         let span = (self.most - self.least) as f64;
-        // In this order, as upstream: 29 of 50 is 57 so, and not 58.
+        // The order of operations is upstream's: 29 of 50 yields 57, not 58.
         (100.0 * ((sum.clamp(self.least, self.most) - self.least) as f64 / span)) as u8
     }
 }
 
-/// The last answer of a group, and what it was made of.
+/// A group's previous scores and their inputs.
 #[derive(Debug, Default)]
 pub(crate) struct LastScores {
     key: usize,
-    /// Of the topology key.
+    /// The `moves` counter of the topology key.
     moves: u64,
     feasible: Vec<u64>,
-    /// By domain, and last for none: how many of the feasible nodes are there.
+    /// The number of feasible nodes in each domain. The last item counts nodes without a domain.
     nodes: Vec<u32>,
-    /// In the same order.
+    /// The score of each domain, in the same order.
     by_domain: Vec<u8>,
-    /// By slot.
+    /// The score of each slot.
     scores: Vec<u8>,
 }
 
 impl LastScores {
-    /// Whether domains are so few that it pays to work by them.
+    /// Whether there are few enough domains for this fast path to pay off.
     pub(crate) fn suits(topology: &Topology, key: usize, slots: usize) -> bool {
         topology.domains(key) * 8 <= slots
     }
 
-    /// The scores of all slots; `sums` are by domain of `key`, those beyond the end are 0.
+    /// Returns the scores of all slots. `sums` is indexed by the domains of `key`, and domains beyond its end have 0.
     pub(crate) fn follow(
         &mut self,
         topology: &Topology,
@@ -102,7 +102,7 @@ impl LastScores {
         let sum = |domain: usize| if domain == domains { 0 } else { sums.get(domain).copied().unwrap_or(0) };
         let mut span = Span::EMPTY;
         let inhabited = self.nodes.iter().enumerate().filter(|(_, nodes)| **nodes > 0);
-        inhabited.for_each(|(domain, _)| span.reach(sum(domain)));
+        inhabited.for_each(|(domain, _)| span.extend_span(sum(domain)));
         let by_domain: Vec<u8> = (0..=domains).map(|domain| span.score(sum(domain))).collect();
         if by_domain != self.by_domain {
             for (score, domain) in self.scores.iter_mut().zip(by_slot) {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_followed_is_what_is_worked_out_anew() {
+    fn incremental_scores_match_a_full_computation() {
         let mut state = 0x9E37_79B9_7F4A_7C15_u64;
         let mut draw = |end: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -166,7 +166,7 @@ mod tests {
             let sum = |slot: usize| topology.domain(key, slot).map_or(0, |domain| sums[domain as usize]);
             let mut span = Span::EMPTY;
             let slots = mirror.slots();
-            (0..slots).filter(|slot| test_bit(&feasible, *slot)).for_each(|slot| span.reach(sum(slot)));
+            (0..slots).filter(|slot| test_bit(&feasible, *slot)).for_each(|slot| span.extend_span(sum(slot)));
             let anew: Vec<u8> = (0..slots).map(|slot| span.score(sum(slot))).collect();
             assert_eq!(last.follow(&topology, key, &sums, slots, &feasible), anew, "round {round}");
         }

@@ -1,7 +1,7 @@
-//! InterPodAffinity: pods go where other pods are, or keep away from them.
+//! InterPodAffinity: places pods near other pods or away from them.
 //!
-//! Terms are tried once per entry of the dictionary of placed pods, never per pod; changed rows move
-//! the sums of the domains that they lie in.
+//! Terms are matched once per entry of the dictionary of placed pods, never per pod. A changed row updates only the
+//! sums of its domains.
 
 mod affinity;
 mod args;

@@ -1,11 +1,11 @@
-//! Affinity terms, and the pods that they are tried on.
+//! Affinity terms and the pods that they are matched against.
 //!
 //! Source: `AffinityTerm` of `pkg/scheduler/framework/types.go`.
 
 use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::serde_json::{Value, json};
 
-/// What terms look at.
+/// The pod fields that terms match.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject {
     namespace: String,
@@ -27,7 +27,7 @@ pub(crate) struct Term {
 pub(crate) struct Terms {
     pub(crate) affinity: Vec<Term>,
     pub(crate) anti_affinity: Vec<Term>,
-    /// With their weights; those of anti-affinity are negative.
+    /// The preferred terms with their weights, which are negative for anti-affinity.
     pub(crate) preferred: Vec<(i64, Term)>,
 }
 
@@ -57,7 +57,7 @@ impl Term {
         })
     }
 
-    /// Whether the term means the pod.
+    /// Whether the term matches the pod.
     pub(crate) fn matches(&self, pod: &Subject) -> bool {
         let here = self.namespaces.contains(&pod.namespace)
             || self.namespace_selector.matches_value(&pod.namespace_labels);
@@ -65,8 +65,8 @@ impl Term {
     }
 }
 
-/// The term's selector with `matchLabelKeys` and `mismatchLabelKeys`. The API server may have put them in
-/// already; a second time changes nothing.
+/// Returns the term's selector with `matchLabelKeys` and `mismatchLabelKeys` merged in. The API server may already have
+/// merged them; doing so again has no effect.
 fn narrowed(term: &Value, labels: &Value) -> Value {
     let mut selector = term.get("labelSelector").cloned().unwrap_or_default();
     if !selector.is_object() {
@@ -113,7 +113,7 @@ impl Pod {
         }
     }
 
-    /// Reads a pod that waits; a term that makes no sense is an error.
+    /// Reads a pending pod. An invalid term is an error.
     pub(crate) fn read(pod: &Value) -> Result<Self, String> {
         let subject = Self::subject(pod);
         let terms = Terms {
@@ -129,7 +129,7 @@ impl Pod {
         Ok(Self { subject, terms })
     }
 
-    /// Reads a placed pod; terms that make no sense are left out.
+    /// Reads a placed pod, skipping invalid terms.
     pub(crate) fn read_placed(pod: &Value) -> Self {
         let subject = Self::subject(pod);
         let terms = Terms {
@@ -151,7 +151,7 @@ impl Terms {
         self.affinity.is_empty() && self.anti_affinity.is_empty() && self.preferred.is_empty()
     }
 
-    /// Whether the pod is meant by every required affinity term, and there is one.
+    /// Whether there are required affinity terms and the pod matches all of them.
     pub(crate) fn attract(&self, pod: &Subject) -> bool {
         !self.affinity.is_empty() && self.affinity.iter().all(|term| term.matches(pod))
     }

@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use crate::args::Args;
 use orlop_sdk::scheduler::node_selector::{Postings, RequiredNodeAffinity, Term};
@@ -13,18 +13,18 @@ type Required = Vec<Term>;
 /// Terms and their weights.
 type Preferred = Vec<(i64, Term)>;
 
-/// Why nodes are out that PreFilter does not name; the other plugins are not asked about them.
+/// The reason for nodes that PreFilter excludes by name. Other plugins do not evaluate them.
 const NOT_NAMED: &str = "node(s) didn't satisfy plugin(s) [NodeAffinity]";
 
 #[derive(Debug, Default)]
 struct Class {
     required: RequiredNodeAffinity,
     preferred: Preferred,
-    /// The nodes that come into question, where every term names some.
+    /// The eligible node names, if every term restricts the name.
     named: Option<Vec<String>>,
 }
 
-/// The nodes that the required terms of a `NodeAffinity` name, each term some.
+/// Returns the node names in the required terms of a `NodeAffinity`, if every term restricts the name.
 fn named_by(affinity: Option<&Value>) -> Option<Vec<String>> {
     let terms = affinity?.pointer("/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms")?;
     let mut named = Vec::new();
@@ -50,7 +50,7 @@ pub struct NodeAffinity {
     mirror: Mirror,
     postings: Postings,
     classes: HashMap<u32, Class>,
-    /// `addedAffinity`: holds for every pod of the profile.
+    /// The required terms of `addedAffinity`, which apply to every pod of the profile.
     added_required: Option<Required>,
     added_preferred: Preferred,
 }

@@ -26,7 +26,7 @@ struct Selector {
 #[derive(Debug, Deserialize)]
 #[serde(crate = "orlop_sdk::serde", rename_all = "camelCase", deny_unknown_fields)]
 struct Preferred {
-    #[expect(dead_code, reason = "has to be there, as a number")]
+    #[expect(dead_code, reason = "must be set to a number")]
     weight: i32,
     preference: Requirements,
 }
@@ -39,7 +39,7 @@ struct Requirements {
 }
 
 impl Requirements {
-    /// Finds the first one that cannot be read. An empty term can: it matches nothing.
+    /// Reports the first invalid requirement. An empty term is valid and matches nothing.
     fn check(&self, path: &str) -> Result<(), String> {
         for (list, requirements) in
             [("matchExpressions", &self.match_expressions), ("matchFields", &self.match_fields)]

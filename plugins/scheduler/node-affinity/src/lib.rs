@@ -1,4 +1,4 @@
-//! NodeAffinity: a pod chooses nodes by their labels (`nodeSelector`, `affinity.nodeAffinity`).
+//! NodeAffinity: selects nodes by their labels (`nodeSelector` and `affinity.nodeAffinity`).
 
 mod affinity;
 mod args;

@@ -1,5 +1,6 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
+use orlop_sdk::apimachinery::json::key::items;
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Synced, column, dictionary,
 };
@@ -9,16 +10,11 @@ use std::collections::HashMap;
 /// Whether a pod with this spec needs a feature.
 type Needs = fn(&Value) -> bool;
 
-/// What the features are called, and which pods need them. Those that only concern updates of pods are
-/// not here.
+/// Each feature's name and the test for whether a pod needs it. Features that concern only pod updates are omitted.
 const FEATURES: [(&str, Needs); 2] = [
     ("RestartAllContainersOnContainerExits", restarts_all_containers),
     ("UserNamespacesHostNetworkSupport", user_namespace_on_host_network),
 ];
-
-fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    of.get(key).and_then(Value::as_array).into_iter().flatten()
-}
 
 fn restarts_all_containers(spec: &Value) -> bool {
     items(spec, "containers")
@@ -36,7 +32,7 @@ fn user_namespace_on_host_network(spec: &Value) -> bool {
 #[derive(Debug, Default)]
 pub struct NodeDeclaredFeatures {
     mirror: Mirror,
-    /// What the pods of each class need; nothing for those that need nothing.
+    /// The features that each class needs.
     classes: HashMap<u32, Vec<&'static str>>,
 }
 
@@ -104,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_without_needs_are_left_alone() {
+    fn pods_that_need_no_feature_are_skipped() {
         for spec in [
             json!({}),
             json!({"hostNetwork": true}),
@@ -130,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_declares_fits_nowhere() {
+    fn an_undeclared_feature_fits_no_node() {
         let pod = json!({"spec": {"hostNetwork": true, "hostUsers": false}});
         let mut bench = Bench::<NodeDeclaredFeatures>::new(&json!({}), Nodes::new(2), &pod).unwrap();
         assert_eq!(bench.fits(2), [false, false]);

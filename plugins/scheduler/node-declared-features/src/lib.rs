@@ -1,4 +1,4 @@
-//! NodeDeclaredFeatures: a pod fits a node that declares the features that it needs.
+//! NodeDeclaredFeatures: rejects nodes that do not declare the features that a pod needs.
 
 mod features;
 

@@ -1,4 +1,4 @@
-//! NodeName: a pod that names its node fits only there.
+//! NodeName: rejects all nodes other than the one in a pod's `nodeName`.
 
 use orlop_sdk::scheduler::{Node, NodePlugin, Preparation, Reason};
 use orlop_sdk::serde_json::Value;

@@ -1,4 +1,4 @@
-//! NodePorts: a host port is given to one pod of a node.
+//! NodePorts: rejects nodes on which a pod's host ports are in use.
 
 mod ports;
 

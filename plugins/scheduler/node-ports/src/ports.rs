@@ -1,7 +1,8 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 //!
 //! `0.0.0.0` (entry 0 of the dictionary of IPs) stands for every address, as in Kubernetes.
 
+use orlop_sdk::apimachinery::json::key;
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Synced, column, dictionary, each_bit,
     set_bit,
@@ -9,17 +10,17 @@ use orlop_sdk::scheduler::{
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// A wanted port.
+/// A requested host port.
 #[derive(Debug, PartialEq, Eq)]
 struct Wanted {
     ip: String,
-    /// Protocol and port as they are packed.
+    /// The protocol and port, packed as in the column.
     low: u64,
 }
 
 impl Wanted {
     fn read(port: &Value) -> Option<Self> {
-        let text = |key: &str| port.get(key).and_then(Value::as_str).unwrap_or("");
+        let text = |field: &str| key::text(port, field);
         let protocol = match text("protocol") {
             "UDP" => 1,
             "SCTP" => 2,
@@ -47,7 +48,7 @@ fn fits(wanted: &[Wanted], mirror: &Mirror, slot: usize) -> bool {
 #[derive(Debug, Default)]
 pub struct NodePorts {
     mirror: Mirror,
-    /// The slots where any host port is used: few, and the only ones to be looked at.
+    /// The slots that have any host port in use. There are usually few, and only they need to be checked.
     users: Vec<u64>,
     classes: HashMap<u32, Vec<Wanted>>,
 }
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_without_host_ports_are_not_looked_at() {
+    fn pods_without_host_ports_are_skipped() {
         let bench: Bench<NodePorts> = Bench::new(&json!({}), Nodes::new(1), &json!({})).unwrap();
         assert!(bench.prepared.skip_filter && bench.prepared.skip_score);
     }

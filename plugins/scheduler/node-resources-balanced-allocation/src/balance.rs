@@ -1,9 +1,8 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 //!
-//! The score tells how much the pod improves the balance of a node: 75 where it changes nothing.
-//! Balance is 1 minus the standard deviation of the requested shares. As in Kubernetes v1.36 the
-//! node with the pod is compared to the node without it; that half is kept per node and worked out
-//! only when a node changes.
+//! The score measures how much the pod improves a node's balance, and is 75 if it changes nothing. Balance is 1 minus
+//! the standard deviation of the requested fractions. As in Kubernetes v1.36, the node with the pod is compared to the
+//! node without it. The latter is cached per node and recomputed only when the node changes.
 
 use orlop_sdk::scheduler::lanes::{at_most_one, floor, scores};
 use orlop_sdk::scheduler::{Asked, BatchPlugin, Delta, Mirror, Prepared, Synced, column, dictionary};
@@ -30,26 +29,26 @@ struct Args {
 pub struct NodeResourcesBalancedAllocation {
     resources: Vec<String>,
     mirror: Mirror,
-    /// Where only CPU and memory count.
-    usual: Usual,
-    /// By class: what a pod requests, in the order of `resources`.
+    /// The fast path for when only CPU and memory are scored.
+    fast_path: FastPath,
+    /// The requests of each class, in the order of `resources`.
     classes: HashMap<u32, Vec<i64>>,
 }
 
-/// What the usual score is made of, by slot: worked out when a node changes, so that a node costs two
-/// divisions when it is asked about.
+/// The per-slot inputs of the fast path. They are updated when a node changes, so that scoring a node costs two
+/// divisions.
 ///
-/// Floating numbers are exact up to 2^53, which is 8 PiB of memory.
+/// Floating-point numbers are exact up to 2^53, which is 8 PiB of memory.
 #[derive(Debug, Default)]
-struct Usual {
-    /// Allocatable CPU and memory; infinite where a node lacks one of them, which makes it balanced.
+struct FastPath {
+    /// Allocatable CPU and memory. Infinite if a node lacks one of them, which makes it balanced.
     allocatable: [Vec<f64>; 2],
     requested: [Vec<f64>; 2],
     /// The balance without the pod.
     without: Vec<u8>,
 }
 
-impl Usual {
+impl FastPath {
     fn resize(&mut self, slots: usize) {
         self.allocatable.iter_mut().for_each(|column| column.resize(slots, f64::INFINITY));
         self.requested.iter_mut().for_each(|column| column.resize(slots, 0.0));
@@ -77,7 +76,7 @@ impl Usual {
     }
 }
 
-/// A requested share; over-commitment counts as full.
+/// Returns the requested fraction of a resource, capped at 1.
 #[expect(clippy::cast_precision_loss, reason = "as upstream")]
 fn share(requested: i64, allocatable: i64) -> f64 {
     at_most_one(requested as f64 / allocatable as f64)
@@ -105,9 +104,9 @@ fn rate_of(shares: &[f64]) -> u64 {
     }
 }
 
-/// From two rates, 50 to 100 each; 75 where nothing changes.
+/// Computes the score from two balances of 50 to 100 each. Equal balances give 75.
 const fn improvement(with: u8, without: u8) -> u8 {
-    // Wraps as vectors do; it never comes to that.
+    // Wraps like the vector instruction does, but these values never overflow.
     50 + with.wrapping_add(50).wrapping_sub(without) / 2
 }
 
@@ -125,30 +124,30 @@ impl NodeResourcesBalancedAllocation {
         (self.mirror.s64(allocatable), self.mirror.s64(requested))
     }
 
-    fn is_usual(&self) -> bool {
+    fn has_fast_path(&self) -> bool {
         matches!(&self.resources[..], [a, b] if a == "cpu" && b == "memory")
     }
 
     fn remember(&mut self, rows: &[u32]) {
-        if !self.is_usual() {
+        if !self.has_fast_path() {
             return;
         }
-        let mut usual = std::mem::take(&mut self.usual);
-        usual.resize(self.mirror.slots());
+        let mut fast_path = std::mem::take(&mut self.fast_path);
+        fast_path.resize(self.mirror.slots());
         let ((ca, cr), (ma, mr)) = (self.columns("cpu"), self.columns("memory"));
         for slot in rows {
             let at = *slot as usize;
             let cells = (ca.get(at), cr.get(at), ma.get(at), mr.get(at));
             let (Some(ca), Some(cr), Some(ma), Some(mr)) = cells else { continue };
-            usual.set(at, [*ca, *ma], [*cr, *mr]);
+            fast_path.set(at, [*ca, *ma], [*cr, *mr]);
         }
-        self.usual = usual;
+        self.fast_path = fast_path;
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "see `Usual`")]
-    fn usual(&self, cpu: i64, memory: i64, asked: Asked<'_>) -> Vec<u8> {
+    #[expect(clippy::cast_precision_loss, reason = "see `FastPath`")]
+    fn fast_path(&self, cpu: i64, memory: i64, asked: Asked<'_>) -> Vec<u8> {
         let (cpu, memory) = (cpu as f64, memory as f64);
-        let Usual { allocatable: [ca, ma], requested: [cr, mr], without } = &self.usual;
+        let FastPath { allocatable: [ca, ma], requested: [cr, mr], without } = &self.fast_path;
         let with = |[ca, cr, ma, mr]: [f64; 4]| {
             rate_of_two(at_most_one((cr + cpu) / ca), at_most_one((mr + memory) / ma))
         };
@@ -175,7 +174,7 @@ impl NodeResourcesBalancedAllocation {
             .resources
             .iter()
             .zip(wanted)
-            // Extended resources that the pod does not request say nothing about it.
+            // Extended resources that the pod does not request are ignored.
             .filter(|(name, wanted)| **wanted != 0 || is_native(name))
             .map(|(name, wanted)| {
                 let (allocatable, requested) = self.columns(name);
@@ -213,7 +212,12 @@ impl BatchPlugin for NodeResourcesBalancedAllocation {
         if resources.is_empty() {
             resources = vec!["cpu".to_owned(), "memory".to_owned()];
         }
-        Ok(Self { resources, mirror: Mirror::default(), usual: Usual::default(), classes: HashMap::new() })
+        Ok(Self {
+            resources,
+            mirror: Mirror::default(),
+            fast_path: FastPath::default(),
+            classes: HashMap::new(),
+        })
     }
 
     fn sync(&mut self, delta: Delta) -> Synced {
@@ -240,7 +244,7 @@ impl BatchPlugin for NodeResourcesBalancedAllocation {
         let Some(wanted) = self.classes.get(&class) else { return Vec::new() };
         let asked = Asked::new(rows, self.mirror.slots());
         match &wanted[..] {
-            [cpu, memory] if self.is_usual() => self.usual(*cpu, *memory, asked),
+            [cpu, memory] if self.has_fast_path() => self.fast_path(*cpu, *memory, asked),
             _ => self.any(wanted, asked),
         }
     }
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pod_that_evens_out_scores_more_than_fifty() {
+    fn a_pod_that_improves_the_balance_scores_above_fifty() {
         // Node 0: 0/0 -> 0/50 %: 100 -> 75. Node 1: 50/0 -> 50/50: 75 -> 100. Node 2: 0/100 stays,
         // memory is capped: 50 -> 50. Node 3 has one resource: always in balance.
         let scores = bench(&json!({}), 0, 500).plugin.score(1, &[]);
@@ -272,12 +276,12 @@ mod tests {
     }
 
     #[test]
-    fn any_set_of_resources_agrees_with_the_usual_one() {
+    fn the_general_path_agrees_with_the_fast_path() {
         let args = json!({"resources": [{"name": "memory", "weight": 1}, {"name": "cpu", "weight": 1}]});
         for (cpu, memory) in [(0, 500), (100, 300), (999, 1), (2000, 0)] {
-            let usual = bench(&json!({}), cpu, memory).plugin.score(1, &[]);
-            assert_eq!(bench(&args, cpu, memory).plugin.score(1, &[]), usual);
-            assert_eq!(bench(&json!({}), cpu, memory).plugin.score(1, &[2, 1]), [usual[2], usual[1]]);
+            let fast_path = bench(&json!({}), cpu, memory).plugin.score(1, &[]);
+            assert_eq!(bench(&args, cpu, memory).plugin.score(1, &[]), fast_path);
+            assert_eq!(bench(&json!({}), cpu, memory).plugin.score(1, &[2, 1]), [fast_path[2], fast_path[1]]);
         }
     }
 

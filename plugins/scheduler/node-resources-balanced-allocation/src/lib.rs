@@ -1,4 +1,4 @@
-//! NodeResourcesBalancedAllocation: a pod goes where it evens out the use of resources.
+//! NodeResourcesBalancedAllocation: prefers nodes on which a pod balances resource usage.
 
 mod balance;
 

@@ -89,13 +89,13 @@ impl Args {
         self.scoring_strategy.r#type == "MostAllocated"
     }
 
-    /// The line that scores follow, where it is of that strategy.
+    /// Returns the scoring function, if the strategy is RequestedToCapacityRatio.
     pub(crate) const fn shape(&self) -> Option<&Shape> {
         self.scoring_strategy.requested_to_capacity_ratio.as_ref()
     }
 
-    /// Whether CPU and memory count, equally, and the emptier node is preferred.
-    pub(crate) fn are_usual(&self) -> bool {
+    /// Whether the strategy is the default: LeastAllocated with equal weights for CPU and memory.
+    pub(crate) fn has_fast_path(&self) -> bool {
         let weight =
             |name: &str| self.scoring_strategy.resources.iter().find(|r| r.name == name).map(|r| r.weight);
         !self.prefers_most()
@@ -105,7 +105,7 @@ impl Args {
             && weight("cpu") == weight("memory")
     }
 
-    /// Whether the filter does not look at a resource. Kubernetes' own are never left out.
+    /// Whether the filter ignores a resource. Native Kubernetes resources are never ignored.
     pub(crate) fn ignores(&self, resource: &str) -> bool {
         let Some((group, _)) = resource.split_once('/') else { return false };
         if group.ends_with("kubernetes.io") {

@@ -1,10 +1,10 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use crate::args::Args;
+use crate::fast_path::FastPath;
+use crate::headroom::Headroom;
 use crate::quotient::percent;
-use crate::room::Room;
 use crate::shape::{Shape, rounded};
-use crate::usual::Usual;
 use orlop_sdk::scheduler::lanes::full;
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Synced, column, dictionary,
@@ -12,7 +12,7 @@ use orlop_sdk::scheduler::{
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// What a pod of a class requests.
+/// The requests of a pod class.
 #[derive(Clone, Debug, Default)]
 struct Request {
     cpu: i64,
@@ -23,12 +23,12 @@ struct Request {
     nonzero_memory: i64,
 }
 
-/// A resource beyond those that every node has.
+/// A requested resource other than those that every node has.
 #[derive(Clone, Debug)]
 struct Extended {
     name: String,
     units: i64,
-    /// Whether the filter looks at it; scores do in any case.
+    /// Whether the filter checks it. Scoring always considers it.
     is_compared: bool,
 }
 
@@ -64,11 +64,11 @@ impl Request {
     }
 }
 
-/// A resource that is compared: what the pod wants, what there is, what is taken.
+/// A resource that the filter checks: the pod's request, and the allocatable and requested columns.
 struct Compared<'a> {
     name: &'a str,
     wanted: i64,
-    /// Number of the column `allocatable`; 0 where there is none.
+    /// The number of the `allocatable` column, or 0 if there is none.
     column: u32,
     allocatable: &'a [i64],
     requested: &'a [i64],
@@ -85,10 +85,10 @@ impl Compared<'_> {
         self.wanted <= allocatable - requested
     }
 
-    /// The nodes of a block of 64 that have too little.
+    /// Returns the nodes in a block of 64 that have too little free capacity.
     fn full(&self, block: usize) -> u64 {
         if self.allocatable.is_empty() {
-            // Nobody ever offered it.
+            // No node has ever advertised this resource.
             return u64::MAX;
         }
         let of = |column| <[i64]>::chunks(column, 64).nth(block).unwrap_or(&[]);
@@ -116,8 +116,8 @@ impl Scored<'_> {
 pub struct NodeResourcesFit {
     args: Args,
     mirror: Mirror,
-    room: Room,
-    usual: Usual,
+    headroom: Headroom,
+    fast_path: FastPath,
     classes: HashMap<u32, Request>,
 }
 
@@ -132,7 +132,7 @@ fn extended<'a>(mirror: &'a Mirror, name: &str) -> (&'a [i64], &'a [i64]) {
 }
 
 impl Request {
-    /// What has to be compared, in Kubernetes' order.
+    /// Returns the resources to check, in Kubernetes' order.
     fn compared<'a>(&'a self, mirror: &'a Mirror) -> Vec<Compared<'a>> {
         let mut all = Vec::with_capacity(3 + self.extended.len());
         for (name, wanted, allocatable, requested) in [
@@ -167,7 +167,7 @@ impl NodeResourcesFit {
                 "ephemeral-storage" => {
                     fixed(request.ephemeral, column::ALLOCATABLE_EPHEMERAL, column::REQUESTED_EPHEMERAL)
                 }
-                // Extended resources that the pod does not request say nothing about it.
+                // Extended resources that the pod does not request are ignored.
                 _ if request.of(name) == 0 => None,
                 _ => {
                     let (allocatable, requested) = extended(&self.mirror, name);
@@ -179,8 +179,8 @@ impl NodeResourcesFit {
     }
 }
 
-/// Whether there is room for one more pod.
-fn has_room(allocatable: &[i64], requested: &[i64], slot: usize) -> bool {
+/// Whether the node can take one more pod.
+fn has_pod_capacity(allocatable: &[i64], requested: &[i64], slot: usize) -> bool {
     let cell = |column: &[i64]| column.get(slot).copied().unwrap_or(0);
     cell(requested) < cell(allocatable)
 }
@@ -191,12 +191,12 @@ fn least(wanted: i64, allocatable: i64, requested: i64) -> i64 {
     if requested > allocatable { 0 } else { percent(allocatable - requested, allocatable) }
 }
 
-/// MostAllocated of one resource; what is over-committed counts as full.
+/// MostAllocated of one resource. An overcommitted resource counts as full.
 fn most(wanted: i64, allocatable: i64, requested: i64) -> i64 {
     percent((requested + wanted).min(allocatable), allocatable)
 }
 
-/// RequestedToCapacityRatio: of the resources whose score is not 0.
+/// RequestedToCapacityRatio, averaged over the resources with a nonzero score.
 fn by_shape(shape: &Shape, scored: &[Scored<'_>], slot: usize) -> i64 {
     let (mut sum, mut weights) = (0, 0);
     for resource in scored {
@@ -222,21 +222,21 @@ impl BatchPlugin for NodeResourcesFit {
         Ok(Self {
             args: Args::parse(args)?,
             mirror: Mirror::default(),
-            room: Room::default(),
-            usual: Usual::default(),
+            headroom: Headroom::default(),
+            fast_path: FastPath::default(),
             classes: HashMap::new(),
         })
     }
 
     fn sync(&mut self, delta: Delta) -> Synced {
         if delta.full {
-            self.room = Room::default();
-            self.usual = Usual::default();
+            self.headroom = Headroom::default();
+            self.fast_path = FastPath::default();
         }
         let rows = self.mirror.apply(delta);
-        self.room.touch(&self.mirror, &rows);
-        if self.args.are_usual() {
-            self.usual.follow(&self.mirror, &rows);
+        self.headroom.touch(&self.mirror, &rows);
+        if self.args.has_fast_path() {
+            self.fast_path.follow(&self.mirror, &rows);
         }
         Synced::rows(self.mirror.checksum())
     }
@@ -257,10 +257,10 @@ impl BatchPlugin for NodeResourcesFit {
             (self.mirror.s64(column::ALLOCATABLE_PODS), self.mirror.s64(column::REQUESTED_PODS));
         if !rows.is_empty() {
             return Asked::new(rows, self.mirror.slots())
-                .mask(|slot| has_room(most, taken, slot) && compared.iter().all(|c| c.fits(slot)));
+                .mask(|slot| has_pod_capacity(most, taken, slot) && compared.iter().all(|c| c.fits(slot)));
         }
         let mut mask = self.mirror.live().to_vec();
-        self.room.settle(&self.mirror);
+        self.headroom.settle(&self.mirror);
         let one_pod = Compared {
             name: "",
             wanted: 1,
@@ -269,7 +269,7 @@ impl BatchPlugin for NodeResourcesFit {
             requested: taken,
         };
         for c in std::iter::once(&one_pod).chain(&compared) {
-            for block in self.room.scarce(c.column, c.wanted) {
+            for block in self.headroom.scarce(c.column, c.wanted) {
                 if let Some(word) = mask.get_mut(block) {
                     *word &= !c.full(block);
                 }
@@ -281,8 +281,8 @@ impl BatchPlugin for NodeResourcesFit {
     fn score(&mut self, class: u32, rows: &[u32]) -> Vec<u8> {
         let Some(request) = self.classes.get(&class) else { return Vec::new() };
         if rows.is_empty()
-            && self.args.are_usual()
-            && let Some(scores) = self.usual.scores(request.nonzero_cpu, request.nonzero_memory)
+            && self.args.has_fast_path()
+            && let Some(scores) = self.fast_path.scores(request.nonzero_cpu, request.nonzero_memory)
         {
             return scores;
         }
@@ -311,7 +311,7 @@ impl BatchPlugin for NodeResourcesFit {
         self.mirror.overlay(delta, |mirror, slot| {
             let (most, taken) = (mirror.s64(column::ALLOCATABLE_PODS), mirror.s64(column::REQUESTED_PODS));
             mirror.is_live(slot)
-                && has_room(most, taken, slot)
+                && has_pod_capacity(most, taken, slot)
                 && request.compared(mirror).iter().all(|c| c.fits(slot))
         })
     }
@@ -327,11 +327,11 @@ impl BatchPlugin for NodeResourcesFit {
             (self.mirror.s64(column::ALLOCATABLE_PODS), self.mirror.s64(column::REQUESTED_PODS));
         for slot in rows {
             let slot = *slot as usize;
-            if !has_room(most, taken, slot) {
+            if !has_pod_capacity(most, taken, slot) {
                 explanation.because(Reason::new("Too many pods"));
             }
             for c in compared.iter().filter(|c| !c.fits(slot)) {
-                // Where even the empty node is too small, evicting cannot help.
+                // If the request exceeds the node's allocatable, preemption cannot help.
                 let unresolvable = c.wanted > c.at(slot).0;
                 explanation.because(Reason { text: format!("Insufficient {}", c.name), unresolvable });
             }

@@ -1,14 +1,14 @@
-//! NodeResourcesFit: a pod fits where what it requests is free, best where most is free.
+//! NodeResourcesFit: rejects nodes without enough free resources, and by default prefers the emptiest.
 //!
-//! Semantics of Kubernetes v1.36: the filter compares exact requests, the score (LeastAllocated, MostAllocated
-//! or RequestedToCapacityRatio) takes CPU and memory with defaults for containers that request none.
+//! The semantics are those of Kubernetes v1.36. The filter compares exact requests. The score (LeastAllocated,
+//! MostAllocated or RequestedToCapacityRatio) assumes default CPU and memory requests for containers that have none.
 
 mod args;
+mod fast_path;
 mod fit;
+mod headroom;
 mod quotient;
-mod room;
 mod shape;
-mod usual;
 
 pub use fit::NodeResourcesFit;
 

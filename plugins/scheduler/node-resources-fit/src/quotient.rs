@@ -1,9 +1,9 @@
-//! Exact integer shares, without integer division.
+//! Computes exact integer percentages without integer division.
 
-/// `part * 100 / whole`, rounded down, for `0 <= part <= whole`, `whole > 0`.
+/// Returns `part * 100 / whole`, rounded down, for `0 <= part <= whole` and `whole > 0`.
 ///
-/// A 64-bit integer division costs several times a floating one; the quotient is at most 100, so
-/// the floating one is off by at most one, which the remainder tells.
+/// A 64-bit integer division costs several times as much as a floating-point one. The quotient is at most 100, so the
+/// floating-point result is off by at most one, and the remainder corrects it.
 #[must_use]
 #[expect(
     clippy::cast_precision_loss,

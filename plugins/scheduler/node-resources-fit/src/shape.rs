@@ -1,4 +1,4 @@
-//! RequestedToCapacityRatio: a score that follows the utilization along a broken line.
+//! RequestedToCapacityRatio: scores utilization with a piecewise linear function.
 //!
 //! Source: `requested_to_capacity_ratio.go` and `BuildBrokenLinearFunction` of
 //! `k8s.io/kubernetes/pkg/scheduler/framework/plugins`.
@@ -6,7 +6,7 @@
 use crate::quotient::percent;
 use orlop_sdk::serde::Deserialize;
 
-/// From the score of a point, 0 to 10, to that of a node.
+/// Converts a point's score (0 to 10) to a node score.
 const SCALE: i64 = 10;
 
 /// A point of the line.
@@ -25,7 +25,7 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Whether it is a line of points from 0 to 100 and 0 to 10, in increasing order.
+    /// Checks that utilizations are increasing and within 0 to 100, and that scores are within 0 to 10.
     pub(crate) fn check(&self, path: &str) -> Result<(), String> {
         if self.shape.is_empty() {
             return Err(format!("{path}.shape: Required value: at least one point must be specified"));
@@ -52,7 +52,7 @@ impl Shape {
         Ok(())
     }
 
-    /// The score, 0 to 100, of one resource; there is some of it, and so much is taken with the pod.
+    /// Returns the score (0 to 100) of one resource. `allocatable` is positive, and `requested` includes the pod.
     pub(crate) fn score(&self, requested: i64, allocatable: i64) -> i64 {
         self.at(if requested > allocatable { 100 } else { percent(requested.max(0), allocatable) })
     }
@@ -71,9 +71,9 @@ impl Shape {
     }
 }
 
-/// Of sums over resources; those whose score is 0 do not count, as upstream.
+/// Returns the rounded weighted average. As upstream, resources with a score of 0 are excluded from both sums.
 pub(crate) const fn rounded(sum: i64, weights: i64) -> i64 {
-    // Half up, of numbers that are not negative.
+    // Rounds half up. The values are never negative.
     if weights == 0 { 0 } else { (2 * sum + weights) / (2 * weights) }
 }
 
@@ -91,11 +91,11 @@ mod tests {
     }
 
     #[test]
-    fn the_line_is_broken_at_its_points() {
+    fn the_function_is_linear_between_its_points() {
         let line = shape(&[(10, 1), (50, 9), (70, 2)]);
         line.check("").unwrap();
         let at: Vec<i64> = [0, 10, 11, 30, 50, 51, 60, 70, 100].map(|u| line.at(u)).into();
-        // Divisions are cut off towards zero: a falling line is rounded up.
+        // Division truncates toward zero, so a falling segment is rounded up.
         assert_eq!(at, [10, 10, 12, 50, 90, 87, 55, 20, 20]);
         assert_eq!((line.score(3, 10), line.score(11, 10), line.score(10, 10)), (50, 20, 20));
         assert_eq!((rounded(0, 0), rounded(7, 2), rounded(10, 3), rounded(11, 3)), (0, 4, 3, 4));

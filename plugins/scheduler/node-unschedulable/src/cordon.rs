@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Stale, Synced, Taint, column, tolerates,
@@ -9,7 +9,7 @@ use orlop_sdk::serde_json::Value;
 #[derive(Debug, Default)]
 pub struct NodeUnschedulable {
     mirror: Mirror,
-    /// By slot: whether it holds a node that is not cordoned.
+    /// A bit set of the slots that hold a schedulable node.
     open: Vec<u64>,
 }
 
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn cordoned_nodes_are_left_out_unless_tolerated() {
+    fn cordoned_nodes_are_rejected_unless_tolerated() {
         let mut plain = bench(json!({}));
         assert_eq!(plain.fits(2), [false, true]);
         assert_eq!(plain.plugin.filter(1, &[1, 0]), [0b01]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_no_say_while_nothing_is_cordoned() {
+    fn it_is_skipped_while_nothing_is_cordoned() {
         let mut plugin = bench(json!({})).plugin;
         let cordon = |slot: u32, cordoned: u32| {
             Nodes::rows(2, &[slot]).u32(column::UNSCHEDULABLE, &[cordoned]).delta()
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cordon_comes_and_goes() {
+    fn cordoning_and_uncordoning_are_tracked() {
         let mut plain = bench(json!({}));
         plain.plugin.sync(Nodes::rows(2, &[0]).u32(column::UNSCHEDULABLE, &[0]).delta());
         assert_eq!(plain.plugin.filter(1, &[]), [0b11]);

@@ -1,6 +1,6 @@
-//! NodeUnschedulable: a cordoned node takes no pods but those that tolerate it.
+//! NodeUnschedulable: rejects cordoned nodes, unless the pod tolerates them.
 //!
-//! Which nodes are cordoned changes seldom, so the answer lies ready as a bit set.
+//! Nodes are rarely cordoned, so the result is kept precomputed as a bit set.
 
 mod cordon;
 

@@ -1,7 +1,7 @@
-//! What nodes have attached, counted when it is asked for and again when something of it changed.
+//! Counts the volumes attached to each node. Counts are computed on demand and cached until an input changes.
 
 use crate::csi_node::CsiNode;
-use crate::volume::{Volume, inline, of_persistent_volume, to_come};
+use crate::volume::{Volume, inline, of_persistent_volume, placeholder};
 use orlop_sdk::scheduler::volumes::{RequestedClaim, controller, requested_claims, storage_class};
 use orlop_sdk::scheduler::{DictionaryDelta, Mirror, Node, ObjectChange, column, each_bit, set_bit};
 use orlop_sdk::serde_json::{Value, from_str};
@@ -13,15 +13,15 @@ const CLASSES: u32 = 2;
 const NODES: u32 = 3;
 const ATTACHMENTS: u32 = 4;
 
-/// What a pod asks for.
+/// The volumes and PVCs that a pod requests.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct PodVolumes {
     pub(crate) claims: Vec<RequestedClaim>,
     inline: Vec<Volume>,
 }
 
-impl Asked {
-    /// Of a pod, or of an entry of the dictionary of placed pods.
+impl PodVolumes {
+    /// Reads a pending pod, or an entry of the dictionary of placed pods.
     pub(crate) fn of(pod: &Value) -> Self {
         Self { claims: requested_claims(pod), inline: inline(pod) }
     }
@@ -31,17 +31,17 @@ impl Asked {
     }
 }
 
-/// What one node may attach, and has.
+/// A node's attachment limits and attached volumes.
 #[derive(Debug, Default)]
 pub(crate) struct Count {
     csi_node: CsiNode,
-    /// Of its pods; not counted where there is no limit.
+    /// The volumes of its pods. Not collected if the node has no limit.
     volumes: BTreeSet<Volume>,
-    /// By driver; those of VolumeAttachments included.
+    /// The volume count by driver, including VolumeAttachments.
     by_driver: BTreeMap<String, usize>,
 }
 
-/// What a count was made from: where it changes, the count is void.
+/// An input of a count. A change to it invalidates the count.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Source {
     Claim(String, String),
@@ -57,10 +57,10 @@ struct Attachment {
     volume: String,
 }
 
-/// A PersistentVolumeClaim, as far as it is read.
+/// The fields of a PersistentVolumeClaim that this plugin reads.
 #[derive(Debug)]
 pub(crate) struct Claim {
-    /// Uid of the owner that controls it.
+    /// The UID of its controller.
     pub(crate) controller: Option<Box<str>>,
     volume: String,
     class: Box<str>,
@@ -73,7 +73,7 @@ struct Persistent {
     csi: bool,
 }
 
-/// Objects, entries and counts.
+/// The watched objects, the placed pods and the cached counts.
 #[derive(Debug, Default)]
 pub(crate) struct Attached {
     /// By namespace and name.
@@ -85,16 +85,16 @@ pub(crate) struct Attached {
     attachments: HashMap<String, Attachment>,
     /// Names of the attachments of a node.
     by_node: HashMap<String, BTreeSet<String>>,
-    entries: Vec<Asked>,
+    entries: Vec<PodVolumes>,
     /// By slot.
     counts: Vec<Option<Count>>,
-    /// The slots that were counted and have no limit: the usual case, where there is nothing to look at.
+    /// The slots that are known to have no limit. This is the common case, and needs no further checks.
     unlimited: Vec<u64>,
     slots_of: HashMap<Source, BTreeSet<usize>>,
 }
 
 impl Attached {
-    /// Takes in what changed of the watched objects.
+    /// Applies changes of the watched objects.
     pub(crate) fn apply(&mut self, full: bool, changes: Vec<ObjectChange>) {
         if full {
             let entries = std::mem::take(&mut self.entries);
@@ -118,7 +118,7 @@ impl Attached {
                 CLASSES => {
                     let provisioner = object.and_then(|o| o.get("provisioner")).and_then(Value::as_str);
                     put(&mut self.classes, name, provisioner.map(str::to_owned));
-                    // Classes hardly ever change.
+                    // StorageClasses rarely change.
                     self.forget_all();
                 }
                 NODES => {
@@ -162,7 +162,7 @@ impl Attached {
         }
     }
 
-    /// The pods of a slot changed.
+    /// Invalidates the count of a slot whose pods changed.
     pub(crate) fn forget_slot(&mut self, slot: usize) {
         if let Some(count) = self.counts.get_mut(slot) {
             *count = None;
@@ -170,26 +170,26 @@ impl Attached {
         set_bit(&mut self.unlimited, slot, false);
     }
 
-    /// Everything may have changed.
+    /// Invalidates all counts.
     pub(crate) fn forget_all(&mut self) {
         self.counts.clear();
         self.unlimited.clear();
         self.slots_of.clear();
     }
 
-    /// Takes in new entries of the dictionary of placed pods; `full`: there were none before.
+    /// Decodes new entries of the dictionary of placed pods. If `full` is set, they replace all previous entries.
     pub(crate) fn extend(&mut self, full: bool, dictionaries: Vec<DictionaryDelta>) {
         if full {
             self.entries.clear();
         }
         for DictionaryDelta { first, entries, .. } in dictionaries {
             self.entries.truncate(first as usize);
-            let decode = |entry: &String| Asked::of(&from_str(entry).unwrap_or_default());
+            let decode = |entry: &String| PodVolumes::of(&from_str(entry).unwrap_or_default());
             self.entries.extend(entries.iter().map(decode));
         }
     }
 
-    /// A claim that there is.
+    /// Looks up a PVC.
     pub(crate) fn claim(&self, claim: &RequestedClaim) -> Option<&Claim> {
         self.claims.get(&claim.namespace)?.get(&claim.name)
     }
@@ -199,12 +199,12 @@ impl Attached {
         if let Some(persistent) = self.volumes.get(&claim.volume) {
             return persistent.volume.clone();
         }
-        // Not bound yet, or to a volume that is not there (any more).
-        to_come(self.classes.get(&*claim.class)?, &requested.namespace, &requested.name)
+        // The PVC is unbound, or its PV does not exist.
+        placeholder(self.classes.get(&*claim.class)?, &requested.namespace, &requested.name)
     }
 
     /// The volumes of a pod, each once.
-    pub(crate) fn volumes(&self, asked: &Asked) -> Vec<Volume> {
+    pub(crate) fn volumes(&self, asked: &PodVolumes) -> Vec<Volume> {
         let claimed = asked.claims.iter().filter_map(|claim| self.volume_of(claim));
         let mut volumes: Vec<Volume> = claimed.chain(asked.inline.iter().cloned()).collect();
         volumes.sort_unstable();
@@ -212,7 +212,7 @@ impl Attached {
         volumes
     }
 
-    fn entries_at(&self, mirror: &Mirror, slot: usize) -> impl Iterator<Item = &Asked> {
+    fn entries_at(&self, mirror: &Mirror, slot: usize) -> impl Iterator<Item = &PodVolumes> {
         let numbers = mirror.list(column::PODS, slot).to_vec();
         numbers.into_iter().filter_map(|n| self.entries.get(usize::try_from(n).ok()?))
     }
@@ -247,16 +247,16 @@ impl Attached {
         self.by_node.get(node).into_iter().flatten().filter_map(|name| self.attachments.get(name))
     }
 
-    /// The slots of nodes where the volumes may be attached too.
-    pub(crate) fn with_room(&mut self, mirror: &Mirror, new: &[Volume]) -> Vec<u64> {
+    /// Returns the slots of the nodes that can also attach these volumes.
+    pub(crate) fn with_capacity(&mut self, mirror: &Mirror, new: &[Volume]) -> Vec<u64> {
         let mut mask = mirror.live().to_vec();
         self.unlimited.resize(mask.len(), 0);
         let limited: Vec<u64> = mask.iter().zip(&self.unlimited).map(|(live, free)| live & !free).collect();
-        each_bit(&limited, |slot| set_bit(&mut mask, slot, self.counted(mirror, slot).has_room(new)));
+        each_bit(&limited, |slot| set_bit(&mut mask, slot, self.counted(mirror, slot).has_capacity(new)));
         mask
     }
 
-    /// As [`Self::count`], remembered.
+    /// Like [`Self::count`], but cached.
     pub(crate) fn counted(&mut self, mirror: &Mirror, slot: usize) -> &Count {
         if self.counts.len() <= slot {
             self.counts.resize_with(mirror.slots().max(slot + 1), || None);
@@ -312,7 +312,7 @@ impl Persistent {
 
 impl Count {
     /// Whether the new volumes may be attached too.
-    pub(crate) fn has_room(&self, new: &[Volume]) -> bool {
+    pub(crate) fn has_capacity(&self, new: &[Volume]) -> bool {
         self.csi_node.limits.iter().all(|(driver, limit)| {
             let adds =
                 |v: &&Volume| v.driver == **driver && self.csi_node.attaches(v) && !self.volumes.contains(*v);

@@ -1,11 +1,11 @@
-//! What a CSINode says.
+//! Reads CSINodes.
 
 use crate::volume::Volume;
 use orlop_sdk::serde_json::Value;
 
 const MIGRATED: &str = "storage.alpha.kubernetes.io/migrated-plugins";
 
-/// A CSINode, as far as it is read.
+/// The fields of a CSINode that this plugin reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CsiNode {
     /// Drivers that have a limit, and the limit.

@@ -1,4 +1,4 @@
-//! NodeVolumeLimits: a node takes no more volumes of a driver than it can attach.
+//! NodeVolumeLimits: rejects nodes that would exceed a driver's limit of attached volumes.
 
 mod attached;
 mod csi_node;

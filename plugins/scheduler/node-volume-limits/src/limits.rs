@@ -8,13 +8,13 @@ use orlop_sdk::scheduler::{
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// What a class adds to a node.
+/// The volumes that a pod class would attach.
 #[derive(Debug)]
 struct Class {
     volumes: Vec<Volume>,
-    /// Why it fits no node. VolumeBinding has better words for it, and is heard first, since these are
-    /// only found by looking at nodes.
-    fault: Option<String>,
+    /// The reason that the class fits no node. It is reported during filtering, so that the better message from
+    /// VolumeBinding comes first.
+    error: Option<String>,
 }
 
 /// The plugin; it has no arguments.
@@ -22,12 +22,12 @@ struct Class {
 pub struct NodeVolumeLimits {
     mirror: Mirror,
     attached: Attached,
-    /// Those that add volumes.
+    /// The classes that attach volumes.
     classes: HashMap<u32, Class>,
 }
 
 impl NodeVolumeLimits {
-    fn fault(&self, asked: &attached::Asked) -> Option<String> {
+    fn error(&self, asked: &attached::PodVolumes) -> Option<String> {
         asked.claims.iter().find_map(|claim| {
             if claim.name.is_empty() {
                 return Some("PersistentVolumeClaim had no name".to_owned());
@@ -66,15 +66,15 @@ impl BatchPlugin for NodeVolumeLimits {
 
     fn prepare(&mut self, class: u32, pod: &Value) -> Result<Prepared, String> {
         self.classes.remove(&class);
-        let asked = attached::Asked::of(pod);
+        let asked = attached::PodVolumes::of(pod);
         if asked.is_empty() {
             return Ok(Prepared::skip());
         }
         let volumes = self.attached.volumes(&asked);
-        let fault = self.fault(&asked);
-        let skip_filter = volumes.is_empty() && fault.is_none();
+        let error = self.error(&asked);
+        let skip_filter = volumes.is_empty() && error.is_none();
         if !skip_filter {
-            self.classes.insert(class, Class { volumes, fault });
+            self.classes.insert(class, Class { volumes, error });
         }
         Ok(Prepared { skip_filter, reads_objects: true, ..Prepared::skip() })
     }
@@ -87,13 +87,13 @@ impl BatchPlugin for NodeVolumeLimits {
         let Self { mirror, attached, classes } = self;
         let Some(class) = classes.get(&class) else { return Vec::new() };
         let asked = Asked::new(rows, mirror.slots());
-        if class.fault.is_some() {
+        if class.error.is_some() {
             return vec![0; asked.len().div_ceil(64)];
         }
         if rows.is_empty() {
-            return attached.with_room(mirror, &class.volumes);
+            return attached.with_capacity(mirror, &class.volumes);
         }
-        asked.mask(|slot| attached.counted(mirror, slot).has_room(&class.volumes))
+        asked.mask(|slot| attached.counted(mirror, slot).has_capacity(&class.volumes))
     }
 
     fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
@@ -101,16 +101,16 @@ impl BatchPlugin for NodeVolumeLimits {
         let Self { mirror, attached, classes } = self;
         let Some(class) = classes.get(&class) else { return Vec::new() };
         mirror.overlay(delta, |mirror, slot| {
-            class.fault.is_none() && attached.count(mirror, slot).has_room(&class.volumes)
+            class.error.is_none() && attached.count(mirror, slot).has_capacity(&class.volumes)
         })
     }
 
     fn explain(&mut self, class: u32, rows: &[u32]) -> Explanation {
         let mut explanation = Explanation::default();
-        let fault = self.classes.get(&class).and_then(|class| class.fault.as_ref());
-        let reason = fault.map_or_else(
+        let error = self.classes.get(&class).and_then(|class| class.error.as_ref());
+        let reason = error.map_or_else(
             || Reason::new("node(s) exceed max volume count"),
-            |fault| Reason::unresolvable(fault.clone()),
+            |error| Reason::unresolvable(error.clone()),
         );
         for _ in rows {
             explanation.because(reason.clone());

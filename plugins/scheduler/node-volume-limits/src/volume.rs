@@ -1,7 +1,6 @@
-//! Volumes as the limits count them.
+//! Identifies volumes for counting against limits.
 //!
-//! Source: `k8s.io/kubernetes/pkg/scheduler/framework/plugins/nodevolumelimits` and
-//! `k8s.io/csi-translation-lib`.
+//! Source: `k8s.io/kubernetes/pkg/scheduler/framework/plugins/nodevolumelimits` and `k8s.io/csi-translation-lib`.
 
 use orlop_sdk::serde_json::Value;
 
@@ -9,20 +8,20 @@ use orlop_sdk::serde_json::Value;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Volume {
     pub(crate) driver: String,
-    /// Which of the driver's volumes.
+    /// The volume's handle within the driver.
     pub(crate) handle: String,
     /// Counts only on nodes whose CSINode lists this in-tree plugin as migrated.
     pub(crate) if_migrated: Option<&'static str>,
 }
 
-/// An in-tree plugin that a CSI driver took over.
+/// An in-tree plugin that was migrated to a CSI driver.
 struct InTree {
     plugin: &'static str,
     /// Field of a pod's volume, and of a PersistentVolume's spec.
     source: &'static str,
     id: &'static str,
     driver: &'static str,
-    /// Whether each node decides.
+    /// Whether migration is decided per node.
     optional: bool,
 }
 
@@ -66,13 +65,12 @@ impl InTree {
     }
 }
 
-/// A volume that a pod names itself, or that is the spec of a PersistentVolume; `None` where it is not
-/// attached by a CSI driver.
+/// Reads an in-tree volume source from a pod's volume or a PV's spec. Returns `None` if no CSI driver attaches it.
 pub(crate) fn in_tree_volume(holder: &Value) -> Option<Volume> {
     IN_TREE.iter().find_map(|plugin| plugin.read(holder))
 }
 
-/// The volumes that a pod names itself.
+/// Returns a pod's inline volumes.
 pub(crate) fn inline(pod: &Value) -> Vec<Volume> {
     let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
     volumes.filter_map(in_tree_volume).collect()
@@ -92,8 +90,8 @@ pub(crate) fn of_persistent_volume(object: &Value) -> Option<Volume> {
     })
 }
 
-/// The volume that a provisioner will make for a claim.
-pub(crate) fn to_come(provisioner: &str, namespace: &str, name: &str) -> Option<Volume> {
+/// Returns a placeholder for the volume that a provisioner will create for a PVC.
+pub(crate) fn placeholder(provisioner: &str, namespace: &str, name: &str) -> Option<Volume> {
     // No handle of a driver begins with a control character.
     let handle = format!("\u{1}{namespace}/{name}");
     match IN_TREE.iter().find(|plugin| plugin.plugin == provisioner) {

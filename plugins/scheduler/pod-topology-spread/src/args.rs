@@ -1,5 +1,6 @@
 //! `PodTopologySpreadArgs`
 
+use orlop_sdk::apimachinery::json::key;
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::{Value, json};
 
@@ -10,12 +11,12 @@ struct Args {
     defaulting_type: Option<String>,
 }
 
-/// Constraints of pods that have none of their own.
+/// The default constraints for pods that have none.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Defaults {
     /// As in a pod, without selectors.
     pub(crate) constraints: Vec<Value>,
-    /// Nodes that miss a label are scored all the same.
+    /// Whether nodes that lack a topology label are still scored.
     pub(crate) lenient: bool,
 }
 
@@ -31,9 +32,10 @@ impl Defaults {
                 ],
                 lenient: true,
             }),
-            None | Some("" | "System") => {
-                Err("defaultConstraints: must be empty where defaultingType is System; set it to List".into())
-            }
+            None | Some("" | "System") => Err(
+                "defaultConstraints: must be empty when defaultingType is System; set defaultingType to List"
+                    .into(),
+            ),
             Some("List") => {
                 check(&args.default_constraints)?;
                 Ok(Self { constraints: args.default_constraints, lenient: false })
@@ -48,7 +50,7 @@ fn system(key: &str, max_skew: i64) -> Value {
 }
 
 fn check(constraints: &[Value]) -> Result<(), String> {
-    let text = |c: &Value, key: &str| c.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
+    let text = |c: &Value, field: &str| key::text(c, field).to_owned();
     let pair = |c: &Value| (text(c, "topologyKey"), text(c, "whenUnsatisfiable"));
     for (i, constraint) in constraints.iter().enumerate() {
         let at = |field: &str| format!("defaultConstraints[{i}].{field}");
@@ -72,7 +74,7 @@ fn check(constraints: &[Value]) -> Result<(), String> {
             ));
         }
         if constraints.iter().take(i).any(|other| pair(other) == pair(constraint)) {
-            return Err(format!("defaultConstraints[{i}]: {key} with {action} is there twice"));
+            return Err(format!("defaultConstraints[{i}]: duplicate constraint for {key} with {action}"));
         }
     }
     Ok(())
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_its_place() {
+    fn invalid_arguments_are_rejected_with_their_path() {
         let good = json!({"topologyKey": "zone", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"});
         let with = |key: &str, value: Value| {
             let mut bad = good.clone();
@@ -109,7 +111,7 @@ mod tests {
         assert!(with("whenUnsatisfiable", json!("Never")).contains("\"Never\" is not supported"));
         assert!(with("labelSelector", json!({})).starts_with("defaultConstraints[0].labelSelector"));
         let twice = json!({"defaultingType": "List", "defaultConstraints": [good, good]});
-        assert!(parse(&twice).unwrap_err().contains("zone with DoNotSchedule is there twice"));
+        assert!(parse(&twice).unwrap_err().contains("duplicate constraint for zone with DoNotSchedule"));
         let system = json!({"defaultConstraints": [good]});
         assert!(parse(&system).unwrap_err().contains("must be empty"));
         assert!(parse(&json!({"defaultingType": "Some"})).unwrap_err().contains("want System or List"));

@@ -1,8 +1,9 @@
-//! What a pod wants of its spreading.
+//! Reads a pod's topology spread constraints.
 //!
 //! Source: `pkg/scheduler/framework/plugins/podtopologyspread/common.go`.
 
 use crate::args::Defaults;
+use orlop_sdk::apimachinery::json::key::text;
 use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::scheduler::node_selector::RequiredNodeAffinity;
 use orlop_sdk::serde_json::{Value, json};
@@ -16,11 +17,11 @@ pub(crate) struct Spec {
     pub(crate) honours_affinity: bool,
     pub(crate) honours_taints: bool,
     pub(crate) selector: Selector,
-    /// Whether the pod itself will count.
+    /// Whether the pod matches its own selector.
     pub(crate) self_match: bool,
 }
 
-/// The constraints of a pod, and what they depend on. Pods for which this is equal share all counts.
+/// A pod's constraints and the fields that they depend on. Pods with equal values share all counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) namespace: String,
@@ -28,14 +29,10 @@ pub(crate) struct Wanted {
     pub(crate) hard: Vec<Spec>,
     /// `ScheduleAnyway`
     pub(crate) soft: Vec<Spec>,
-    /// Nodes that miss a label of a soft constraint are scored all the same.
+    /// Whether nodes that lack the label of a soft constraint are still scored.
     pub(crate) lenient: bool,
     pub(crate) required: RequiredNodeAffinity,
     pub(crate) tolerations: Value,
-}
-
-fn text<'a>(value: &'a Value, key: &str) -> &'a str {
-    value.get(key).and_then(Value::as_str).unwrap_or("")
 }
 
 /// The constraint's selector, narrowed by `matchLabelKeys`.

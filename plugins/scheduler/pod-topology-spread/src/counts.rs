@@ -1,15 +1,15 @@
-//! Matching pods by domain, and the least of them, without looking through the domains.
+//! Counts matching pods per domain, and tracks the minimum without scanning the domains.
 
 /// Counts of one constraint. A domain exists while it has an eligible node.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     counts: Vec<i32>,
-    /// By domain: eligible nodes.
+    /// The number of eligible nodes in each domain.
     nodes: Vec<u32>,
-    /// By count: how many domains have it.
+    /// The number of domains with each count.
     histogram: Vec<u32>,
     domains: usize,
-    /// No domain has less.
+    /// A lower bound on the count of any domain.
     least: usize,
 }
 
@@ -18,20 +18,20 @@ fn index(count: i32) -> usize {
 }
 
 impl Counts {
-    /// Starts over with `domains` domains that do not exist.
+    /// Resets to `domains` domains, none of which has an eligible node.
     pub(crate) fn clear(&mut self, domains: usize) {
         *self = Self { counts: vec![0; domains], nodes: vec![0; domains], ..Self::default() };
     }
 
-    /// Makes room for domains.
-    pub(crate) fn reach(&mut self, domains: usize) {
+    /// Grows the tables to hold `domains` domains.
+    pub(crate) fn grow(&mut self, domains: usize) {
         if self.counts.len() < domains {
             self.counts.resize(domains, 0);
             self.nodes.resize(domains, 0);
         }
     }
 
-    /// By domain; 0 for those that do not exist.
+    /// Returns the count of each domain, which is 0 for domains that do not exist.
     pub(crate) fn by_domain(&self) -> &[i32] {
         &self.counts
     }
@@ -40,7 +40,7 @@ impl Counts {
         self.counts.get(domain as usize).copied().unwrap_or(0)
     }
 
-    /// Adds an eligible node with so many pods, without keeping the least; [`Counts::index`] must follow.
+    /// Adds an eligible node with `pods` pods, without updating the minimum. [`Counts::index`] must follow.
     pub(crate) fn load(&mut self, domain: u32, pods: i32) {
         let at = domain as usize;
         if let (Some(nodes), Some(count)) = (self.nodes.get_mut(at), self.counts.get_mut(at)) {
@@ -49,7 +49,7 @@ impl Counts {
         }
     }
 
-    /// Works out the least after [`Counts::load`].
+    /// Computes the minimum after [`Counts::load`].
     pub(crate) fn index(&mut self) {
         self.histogram.clear();
         self.domains = 0;
@@ -90,9 +90,9 @@ impl Counts {
         }
     }
 
-    /// A node with so many pods becomes eligible.
+    /// Adds a node with `pods` pods that has become eligible.
     pub(crate) fn enter(&mut self, domain: u32, pods: i32) {
-        self.reach(domain as usize + 1);
+        self.grow(domain as usize + 1);
         self.load(domain, 0);
         if self.nodes.get(domain as usize) == Some(&1) {
             self.insert(self.of(domain));
@@ -100,7 +100,7 @@ impl Counts {
         self.add(domain, pods);
     }
 
-    /// A node with so many pods is not eligible any more.
+    /// Removes a node with `pods` pods that is no longer eligible.
     pub(crate) fn leave(&mut self, domain: u32, pods: i32) {
         self.add(domain, -pods);
         let Some(nodes) = self.nodes.get_mut(domain as usize) else { return };
@@ -110,7 +110,7 @@ impl Counts {
         }
     }
 
-    /// An eligible node of the domain gets so many pods more.
+    /// Adds `pods` pods to an eligible node of the domain.
     pub(crate) fn add(&mut self, domain: u32, pods: i32) {
         let Some(count) = self.counts.get_mut(domain as usize) else { return };
         if pods == 0 {
@@ -122,7 +122,7 @@ impl Counts {
         self.remove(before);
     }
 
-    /// The least count of a domain; 0 with fewer than `min_domains` domains.
+    /// Returns the minimum count of any domain, or 0 if there are fewer than `min_domains` domains.
     pub(crate) fn least(&self, min_domains: usize) -> i32 {
         if self.domains == 0 || self.domains < min_domains {
             return 0;
@@ -130,7 +130,7 @@ impl Counts {
         i32::try_from(self.least).unwrap_or(i32::MAX)
     }
 
-    /// The same, if an existing domain had another count.
+    /// Returns the minimum as it would be if an existing domain had the given count.
     pub(crate) fn least_with(&self, min_domains: usize, domain: u32, count: i32) -> i32 {
         if self.nodes.get(domain as usize).is_none_or(|nodes| *nodes == 0) {
             return self.least(min_domains);
@@ -157,7 +157,7 @@ mod tests {
     use super::Counts;
 
     #[test]
-    fn the_least_follows_every_change() {
+    fn the_minimum_follows_every_change() {
         let mut counts = Counts::default();
         assert_eq!(counts.least(1), 0);
         counts.enter(0, 3);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn one_domain_may_be_thought_otherwise() {
+    fn the_minimum_with_a_hypothetical_count() {
         let mut counts = Counts::default();
         for (domain, pods) in [(0, 2), (1, 4), (2, 4)] {
             counts.enter(domain, pods);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn loading_is_entering() {
+    fn bulk_loading_equals_incremental_updates() {
         let (mut loaded, mut entered) = (Counts::default(), Counts::default());
         loaded.clear(3);
         for (domain, pods) in [(0, 2), (2, 4), (2, 1)] {

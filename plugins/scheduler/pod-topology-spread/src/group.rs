@@ -1,4 +1,4 @@
-//! The constraints of pods that are alike, and the state of the cluster as they see it.
+//! A group of pods with equal constraints, and their counts.
 
 use crate::constraint::{Spec, Wanted};
 use crate::counts::Counts;
@@ -9,12 +9,12 @@ use orlop_sdk::scheduler::{
 };
 use orlop_sdk::serde_json::Value;
 
-/// Scores count by node where this is the key, whether the node is eligible or not.
+/// With this topology key, scoring counts pods per node, whether or not the node is eligible.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// What groups look at.
+/// The cluster state that groups read.
 #[derive(Clone, Copy)]
-pub(crate) struct Sight<'a> {
+pub(crate) struct ClusterView<'a> {
     pub(crate) mirror: &'a Mirror,
     pub(crate) topology: &'a Topology,
     pub(crate) matchers: &'a Matchers,
@@ -26,14 +26,14 @@ pub(crate) struct Constraint {
     pub(crate) spec: Spec,
     pub(crate) key: usize,
     pub(crate) matcher: Option<usize>,
-    /// Scored by node: nothing is counted by domain.
+    /// Whether the constraint is scored per node, without domain counts.
     pub(crate) per_node: bool,
-    /// Nodes that count.
+    /// The nodes whose pods are counted.
     eligible: Vec<u64>,
     pub(crate) counts: Counts,
-    /// The highest count at which a domain is still good, as of the last answer.
+    /// The highest count at which a domain satisfies the constraint, as of the last result.
     limit: i32,
-    /// Domains whose counts moved since, and what they were.
+    /// The domains whose counts have changed since then, with their previous counts.
     moved: Vec<(u32, i32)>,
 }
 
@@ -51,7 +51,7 @@ impl Constraint {
         self.counts.add(domain, by);
     }
 
-    /// Whether nodes other than those whose pods changed may be judged differently.
+    /// Whether the result may have changed for nodes whose pods did not change.
     fn settle(&mut self, topology: &Topology) -> bool {
         let (before, after) = (self.limit, self.limit());
         let shared = |domain: u32| topology.nodes(self.key, domain) > 1;
@@ -66,15 +66,15 @@ impl Constraint {
     }
 }
 
-/// Constraints of one kind.
+/// A group's hard or soft constraints.
 #[derive(Debug, Default)]
 pub(crate) struct Constraints {
     pub(crate) all: Vec<Constraint>,
-    /// A node that misses the label of one of them counts for none.
+    /// Whether a node that lacks any constraint's label is excluded from all of them.
     pub(crate) strict: bool,
 }
 
-/// Pods that want the same.
+/// Pods with equal constraints.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) hard: Constraints,
@@ -82,8 +82,8 @@ pub(crate) struct Group {
     pub(crate) classes: Vec<u32>,
     required: RequiredNodeAffinity,
     tolerations: Value,
-    /// Labels, taints or nodes came or went since the last answer.
-    upset: bool,
+    /// Whether nodes, labels or taints have changed since the last result.
+    nodes_changed: bool,
 }
 
 impl Group {
@@ -114,34 +114,34 @@ impl Group {
             classes: Vec::new(),
             required: wanted.required,
             tolerations: wanted.tolerations,
-            upset: false,
+            nodes_changed: false,
         };
-        group.count(Sight { mirror, topology, matchers });
+        group.count(ClusterView { mirror, topology, matchers });
         group
     }
 
-    /// Counts from nothing.
-    pub(crate) fn count(&mut self, sight: Sight<'_>) {
+    /// Recomputes all counts.
+    pub(crate) fn count(&mut self, view: ClusterView<'_>) {
         let Self { hard, soft, required, tolerations, .. } = self;
-        let slots = sight.mirror.slots();
+        let slots = view.mirror.slots();
         let asked = hard.all.iter().chain(&soft.all).any(|c| c.spec.honours_affinity);
         let affine = (asked && !required.is_everything())
-            .then(|| pack(slots, |slot| required.matches(sight.mirror, slot)));
+            .then(|| pack(slots, |slot| required.matches(view.mirror, slot)));
         for constraints in [hard, soft] {
             let keys: Vec<usize> = constraints.all.iter().map(|c| c.key).collect();
             let strict = constraints.strict;
             for constraint in &mut constraints.all {
-                constraint.counts.clear(sight.topology.domains(constraint.key));
+                constraint.counts.clear(view.topology.domains(constraint.key));
                 constraint.eligible = vec![0; slots.div_ceil(64)];
-                let pods = sight.matchers.pods(constraint.matcher);
-                let domains = sight.topology.by_slot(constraint.key);
+                let pods = view.matchers.pods(constraint.matcher);
+                let domains = view.topology.by_slot(constraint.key);
                 for (slot, domain) in domains.iter().enumerate() {
                     let shut_out = constraint.spec.honours_affinity
                         && affine.as_ref().is_some_and(|affine| !test_bit(affine, slot));
                     if *domain == NO_DOMAIN
                         || shut_out
-                        || strict && !has_all(&keys, sight.topology, slot)
-                        || !tolerated(&constraint.spec, tolerations, sight.mirror, slot)
+                        || strict && !has_all(&keys, view.topology, slot)
+                        || !tolerated(&constraint.spec, tolerations, view.mirror, slot)
                     {
                         continue;
                     }
@@ -153,44 +153,44 @@ impl Group {
                 constraint.moved.clear();
             }
         }
-        self.upset = false;
+        self.nodes_changed = false;
     }
 
-    /// Takes a node out of the counts, before its labels, taints or pods change.
-    pub(crate) fn retract(&mut self, sight: Sight<'_>, slot: usize) {
-        self.upset = true;
+    /// Removes a node from the counts, before its labels, taints or pods change.
+    pub(crate) fn retract(&mut self, view: ClusterView<'_>, slot: usize) {
+        self.nodes_changed = true;
         for constraint in self.hard.all.iter_mut().chain(&mut self.soft.all) {
             if test_bit(&constraint.eligible, slot)
-                && let Some(domain) = sight.topology.domain(constraint.key, slot)
+                && let Some(domain) = view.topology.domain(constraint.key, slot)
             {
-                let pods = sight.matchers.pods(constraint.matcher).get(slot).copied().unwrap_or(0);
+                let pods = view.matchers.pods(constraint.matcher).get(slot).copied().unwrap_or(0);
                 constraint.counts.leave(domain, pods);
                 set_bit(&mut constraint.eligible, slot, false);
             }
         }
     }
 
-    /// Puts it back as it is now.
-    pub(crate) fn admit(&mut self, sight: Sight<'_>, slot: usize) {
+    /// Adds a node back to the counts with its current state.
+    pub(crate) fn admit(&mut self, view: ClusterView<'_>, slot: usize) {
         let Self { hard, soft, required, tolerations, .. } = self;
         for constraints in [hard, soft] {
             let keys: Vec<usize> = constraints.all.iter().map(|c| c.key).collect();
-            if constraints.strict && !has_all(&keys, sight.topology, slot) {
+            if constraints.strict && !has_all(&keys, view.topology, slot) {
                 continue;
             }
             for constraint in &mut constraints.all {
-                let Some(domain) = sight.topology.domain(constraint.key, slot) else { continue };
-                if included(&constraint.spec, required, tolerations, sight.mirror, slot) {
-                    constraint.eligible.resize(sight.mirror.slots().div_ceil(64), 0);
+                let Some(domain) = view.topology.domain(constraint.key, slot) else { continue };
+                if included(&constraint.spec, required, tolerations, view.mirror, slot) {
+                    constraint.eligible.resize(view.mirror.slots().div_ceil(64), 0);
                     set_bit(&mut constraint.eligible, slot, true);
-                    let pods = sight.matchers.pods(constraint.matcher).get(slot).copied().unwrap_or(0);
+                    let pods = view.matchers.pods(constraint.matcher).get(slot).copied().unwrap_or(0);
                     constraint.counts.enter(domain, pods);
                 }
             }
         }
     }
 
-    /// Pods that a matcher selects came to a node or left it.
+    /// Records that pods selected by a matcher were added to or removed from a node.
     pub(crate) fn shift(&mut self, topology: &Topology, matcher: usize, slot: usize, by: i32) {
         for constraint in self.hard.all.iter_mut().chain(&mut self.soft.all) {
             if constraint.matcher == Some(matcher)
@@ -203,33 +203,33 @@ impl Group {
         }
     }
 
-    /// Whether the filter may have a new answer for nodes whose pods did not change.
+    /// Whether the filter result may have changed for nodes whose pods did not change.
     pub(crate) fn settle(&mut self, topology: &Topology) -> bool {
-        let upset = std::mem::take(&mut self.upset) && !self.hard.all.is_empty();
+        let nodes_changed = std::mem::take(&mut self.nodes_changed) && !self.hard.all.is_empty();
         self.soft.all.iter_mut().for_each(|constraint| constraint.moved.clear());
-        self.hard.all.iter_mut().fold(upset, |stale, constraint| constraint.settle(topology) || stale)
+        self.hard.all.iter_mut().fold(nodes_changed, |stale, constraint| constraint.settle(topology) || stale)
     }
 
     /// Which nodes satisfy all hard constraints.
-    pub(crate) fn filter(&mut self, sight: Sight<'_>) -> Vec<u64> {
-        let mut mask = sight.mirror.live().to_vec();
+    pub(crate) fn filter(&mut self, view: ClusterView<'_>) -> Vec<u64> {
+        let mut mask = view.mirror.live().to_vec();
         for constraint in &mut self.hard.all {
-            constraint.counts.reach(sight.topology.domains(constraint.key));
+            constraint.counts.grow(view.topology.domains(constraint.key));
             let (limit, counts) = (constraint.limit(), constraint.counts.by_domain());
             // A node without the label lies beyond the last domain.
             let good = |domain: &u32| counts.get(*domain as usize).is_some_and(|count| *count <= limit);
-            narrow(&mut mask, sight.topology.by_slot(constraint.key), good);
+            narrow(&mut mask, view.topology.by_slot(constraint.key), good);
         }
         mask
     }
 
-    /// Why a node does not satisfy them; `None` where it does.
-    pub(crate) fn judge(&self, topology: &Topology, slot: usize) -> Option<Reason> {
-        self.judge_with(topology, slot, |_| 0)
+    /// Returns the reason that a node violates the constraints, or `None` if it satisfies them.
+    pub(crate) fn violation(&self, topology: &Topology, slot: usize) -> Option<Reason> {
+        self.violation_with(topology, slot, |_| 0)
     }
 
-    /// The same, if the node had so many more pods of each matcher.
-    pub(crate) fn judge_with(
+    /// Evaluates a node as if it had the given number of additional pods for each matcher.
+    pub(crate) fn violation_with(
         &self,
         topology: &Topology,
         slot: usize,

@@ -1,6 +1,6 @@
-//! PodTopologySpread: pods are spread over zones, nodes and other domains.
+//! PodTopologySpread: spreads pods over zones, nodes and other domains.
 //!
-//! Nothing is counted anew: changed rows move the counts of the domains that they lie in.
+//! Counts are incremental: a changed row updates only the counts of its domains.
 
 mod args;
 mod constraint;

@@ -1,7 +1,7 @@
-//! Which placed pods count, and how many of them each node has.
+//! Matches selectors against placed pods, and counts the matches on each node.
 //!
-//! Pods that are equal in the declared fields share an entry of the dictionary, so a selector is tried
-//! once per entry. Constraints with the same namespace and selector share a matcher.
+//! Pods that are equal in the declared fields share a dictionary entry, so a selector is evaluated once per entry.
+//! Constraints with the same namespace and selector share a matcher.
 
 use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::scheduler::{DictionaryDelta, Mirror, pod_changes};
@@ -32,24 +32,24 @@ struct Matcher {
     key: (String, String),
     selector: Selector,
     uses: usize,
-    /// Groups with a constraint that counts by it.
+    /// The groups with a constraint that uses this matcher.
     groups: Vec<usize>,
     /// The entries that it selects.
     entries: Vec<u32>,
-    /// By slot.
+    /// The number of matching pods in each slot.
     pods: Vec<i32>,
 }
 
 /// All matchers.
 #[derive(Debug, Default)]
 pub(crate) struct Matchers {
-    /// `None` for pods that are being deleted: they count nowhere.
+    /// The decoded entries. `None` for terminating pods, which are never counted.
     entries: Vec<Option<Entry>>,
-    /// The entries of each namespace, in their order: a matcher is tried on no others.
+    /// The entries of each namespace, in order. A matcher is evaluated only against those of its namespace.
     by_namespace: HashMap<String, Vec<u32>>,
-    /// By entry: the matchers that select it.
+    /// The matchers that select each entry.
     selected_by: Vec<Vec<usize>>,
-    /// By entry and slot: how many there are, so that a new matcher counts its own pods and looks at no others.
+    /// The pod count by entry and slot, so that a new matcher visits only its own pods.
     placed: BTreeMap<(u32, usize), i32>,
     matchers: Vec<Option<Matcher>>,
     by_key: HashMap<(String, String), usize>,
@@ -75,11 +75,11 @@ impl Matchers {
         self.by_namespace.retain(|_, entries| !entries.is_empty());
     }
 
-    /// Takes in new entries.
-    pub(crate) fn learn(&mut self, news: Vec<DictionaryDelta>) {
-        for news in news {
-            self.truncate(news.first);
-            for json in &news.entries {
+    /// Decodes new entries.
+    pub(crate) fn add_entries(&mut self, additions: Vec<DictionaryDelta>) {
+        for additions in additions {
+            self.truncate(additions.first);
+            for json in &additions.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
                 let (entry, mut by) = (Entry::read(json), Vec::new());
                 if let Some(Entry { namespace, labels }) = &entry {
@@ -99,8 +99,8 @@ impl Matchers {
         }
     }
 
-    /// Makes room for slots.
-    pub(crate) fn reach(&mut self, slots: usize) {
+    /// Grows the tables to hold `slots` slots.
+    pub(crate) fn grow(&mut self, slots: usize) {
         self.matchers.iter_mut().flatten().for_each(|m| m.pods.resize(slots, 0));
     }
 
@@ -109,7 +109,8 @@ impl Matchers {
         self.selected_by.get(entry as usize).map_or(&[], |s| s)
     }
 
-    /// Pods of an entry came to a node or left it; [`Self::shift`] follows for each matcher that selects them.
+    /// Records that pods of an entry were added to or removed from a node. Call [`Self::shift`] next for each matcher
+    /// that selects them.
     pub(crate) fn place(&mut self, entry: u32, slot: usize, by: i32) {
         match self.placed.entry((entry, slot)) {
             btree_map::Entry::Occupied(count) if count.get() + by == 0 => drop(count.remove()),
@@ -117,7 +118,7 @@ impl Matchers {
         }
     }
 
-    /// Moves the count of a node.
+    /// Adds to a matcher's count for a node.
     pub(crate) fn shift(&mut self, matcher: usize, slot: usize, by: i32) {
         if let Some(Some(matcher)) = self.matchers.get_mut(matcher)
             && let Some(count) = matcher.pods.get_mut(slot)
@@ -126,7 +127,7 @@ impl Matchers {
         }
     }
 
-    /// Moves the counts of a node by what two cells of `node.pods` do not share.
+    /// Updates a node's counts from the difference between two cells of `node.pods`.
     pub(crate) fn exchange(&mut self, slot: usize, before: &[u64], after: &[u64]) {
         pod_changes(before, after, |entry, by| {
             let by = i32::try_from(by).unwrap_or(0);
@@ -139,17 +140,17 @@ impl Matchers {
         });
     }
 
-    /// Matching pods by slot; empty for a constraint by which no pod counts.
+    /// Returns the matching pods per slot, or an empty slice for a constraint that matches no pod.
     pub(crate) fn pods(&self, matcher: Option<usize>) -> &[i32] {
         matcher.and_then(|at| self.matchers.get(at)?.as_ref()).map_or(&[], |m| &m.pods)
     }
 
-    /// Groups that count by the matcher.
+    /// Returns the groups that use the matcher.
     pub(crate) fn groups(&self, matcher: usize) -> &[usize] {
         self.matchers.get(matcher).and_then(Option::as_ref).map_or(&[], |m| &m.groups)
     }
 
-    /// A matcher for a constraint of a group; `None` where no pod counts, as by an empty selector.
+    /// Returns a shared matcher for a group's constraint, or `None` if no pod can count, as with an empty selector.
     pub(crate) fn acquire(
         &mut self,
         mirror: &Mirror,
@@ -197,7 +198,7 @@ impl Matchers {
         Some(at)
     }
 
-    /// A constraint of the group does not count by the matcher any more.
+    /// Releases one of a group's references to a matcher.
     pub(crate) fn release(&mut self, matcher: Option<usize>, group: usize) {
         let Some(at) = matcher else { return };
         let Some(cell) = self.matchers.get_mut(at) else { return };

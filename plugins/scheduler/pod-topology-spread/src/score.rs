@@ -1,17 +1,17 @@
-//! How evenly a node would leave the pods.
+//! Scores nodes by how evenly the pods would be spread.
 //!
 //! Source: `pkg/scheduler/framework/plugins/podtopologyspread/scoring.go`.
 
-use crate::group::{Group, Sight};
+use crate::group::{ClusterView, Group};
 use orlop_sdk::scheduler::{NO_DOMAIN, each_bit, narrow, test_bit};
 
-/// Topologies with few domains are not to be drowned by those with many.
+/// Weights a topology by its number of domains, so that large and small topologies are comparable.
 #[expect(clippy::cast_precision_loss, reason = "as upstream")]
 fn weight(domains: usize) -> f64 {
     ((domains + 2) as f64).ln()
 }
 
-/// To the nearest, halves up; for numbers that are not negative.
+/// Rounds a non-negative number to the nearest integer, with halves rounded up.
 #[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "as upstream")]
 fn round(score: f64) -> i64 {
     let whole = score as i64;
@@ -19,19 +19,19 @@ fn round(score: f64) -> i64 {
 }
 
 impl Group {
-    /// 0 to 100 for each slot, where the `feasible` ones are left to choose from.
-    pub(crate) fn scores(&self, sight: Sight<'_>, feasible: &[u64]) -> Vec<u8> {
-        let slots = sight.mirror.slots();
+    /// Returns a score from 0 to 100 for each slot, normalized over the `feasible` nodes.
+    pub(crate) fn scores(&self, view: ClusterView<'_>, feasible: &[u64]) -> Vec<u8> {
+        let slots = view.mirror.slots();
         let mut scored = feasible.to_vec();
         scored.resize(slots.div_ceil(64), 0);
         if self.soft.strict {
             for constraint in &self.soft.all {
-                narrow(&mut scored, sight.topology.by_slot(constraint.key), |domain| *domain != NO_DOMAIN);
+                narrow(&mut scored, view.topology.by_slot(constraint.key), |domain| *domain != NO_DOMAIN);
             }
         }
         let mut sums = vec![0_f64; slots];
         for constraint in &self.soft.all {
-            let domains = sight.topology.by_slot(constraint.key);
+            let domains = view.topology.by_slot(constraint.key);
             let watered = f64::from(constraint.spec.max_skew.saturating_sub(1));
             let mut add = |slot: usize, part: f64| {
                 if let Some(sum) = sums.get_mut(slot) {
@@ -41,7 +41,7 @@ impl Group {
             if constraint.per_node {
                 let nodes = scored.iter().map(|word| word.count_ones() as usize).sum();
                 let weight = weight(nodes);
-                let pods = sight.matchers.pods(constraint.matcher);
+                let pods = view.matchers.pods(constraint.matcher);
                 each_bit(&scored, |slot| {
                     if domains.get(slot).is_some_and(|domain| *domain != NO_DOMAIN) {
                         let count = pods.get(slot).copied().unwrap_or(0);
@@ -49,7 +49,7 @@ impl Group {
                     }
                 });
             } else {
-                let mut seen = vec![false; sight.topology.domains(constraint.key)];
+                let mut seen = vec![false; view.topology.domains(constraint.key)];
                 let (mut size, mut lacking) = (0, 0);
                 each_bit(&scored, |slot| {
                     let domain = domains.get(slot).copied().unwrap_or(NO_DOMAIN);
@@ -59,7 +59,7 @@ impl Group {
                             size += 1;
                         }
                         Some(_) => {}
-                        // The lack of the label is a domain too.
+                        // The nodes without the label form one more domain.
                         None => lacking = 1,
                     }
                 });
@@ -78,7 +78,7 @@ impl Group {
     }
 }
 
-/// The least sum becomes 100.
+/// Normalizes the sums so that the lowest scores 100.
 fn normalized(sums: &[f64], scored: &[u64]) -> Vec<u8> {
     let (mut least, mut most) = (i64::MAX, 0);
     let rounded: Vec<i64> = sums.iter().map(|sum| round(*sum)).collect();

@@ -1,8 +1,8 @@
-//! The plugin: follows the cluster and answers from the counts.
+//! The plugin, which tracks the cluster and evaluates pods from per-domain counts.
 
 use crate::args::Defaults;
 use crate::constraint::Wanted;
-use crate::group::{Group, Sight};
+use crate::group::{ClusterView, Group};
 use crate::matchers::Matchers;
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Replaced, Stale, Synced, Topology, column,
@@ -29,8 +29,8 @@ impl PodTopologySpread {
         self.groups.get(*self.classes.get(&class)?)?.as_ref()
     }
 
-    const fn sight(&self) -> Sight<'_> {
-        Sight { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers }
+    const fn view(&self) -> ClusterView<'_> {
+        ClusterView { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers }
     }
 
     /// Counts everything, after a full sync.
@@ -40,11 +40,11 @@ impl PodTopologySpread {
             let slot = *slot as usize;
             self.matchers.exchange(slot, &[], self.mirror.list(column::PODS, slot));
         }
-        let sight = Sight { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
-        self.groups.iter_mut().flatten().for_each(|group| group.count(sight));
+        let view = ClusterView { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
+        self.groups.iter_mut().flatten().for_each(|group| group.count(view));
     }
 
-    /// Whether labels, taints or the very node of a row changed, not only its pods.
+    /// Whether a row's node, labels or taints changed, rather than only its pods.
     fn is_new(&self, replaced: &Replaced, position: usize, slot: usize) -> bool {
         let was_live = replaced.was_live.get(position).copied().unwrap_or(false);
         let labels = replaced.list(column::LABELS, position);
@@ -57,7 +57,7 @@ impl PodTopologySpread {
             || names.is_some_and(|name| Some(name) != now(column::NAME))
     }
 
-    /// Moves the counts by what the rows changed; answers the groups that may have noticed.
+    /// Updates the counts for the changed rows, and returns the affected groups.
     fn follow(&mut self, replaced: &Replaced) -> BTreeSet<usize> {
         let mut touched = BTreeSet::new();
         self.topology.update(&self.mirror, &[]);
@@ -66,14 +66,14 @@ impl PodTopologySpread {
             let after = self.mirror.list(column::PODS, slot);
             let before = replaced.list(column::PODS, position).unwrap_or(after);
             if self.is_new(replaced, position, slot) {
-                let sight =
-                    Sight { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
-                self.groups.iter_mut().flatten().for_each(|group| group.retract(sight, slot));
+                let view =
+                    ClusterView { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
+                self.groups.iter_mut().flatten().for_each(|group| group.retract(view, slot));
                 self.topology.update(&self.mirror, &[*row]);
                 self.matchers.exchange(slot, before, after);
-                let sight =
-                    Sight { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
-                self.groups.iter_mut().flatten().for_each(|group| group.admit(sight, slot));
+                let view =
+                    ClusterView { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
+                self.groups.iter_mut().flatten().for_each(|group| group.admit(view, slot));
                 touched.extend(0..self.groups.len());
                 continue;
             }
@@ -118,8 +118,8 @@ impl BatchPlugin for PodTopologySpread {
             self.matchers.clear();
         }
         let replaced = self.mirror.exchange(delta);
-        self.matchers.learn(pods);
-        self.matchers.reach(self.mirror.slots());
+        self.matchers.add_entries(pods);
+        self.matchers.grow(self.mirror.slots());
         if full {
             self.recount(&replaced.rows);
             return Synced { checksum: self.mirror.checksum(), stale: Stale::Everything };
@@ -147,8 +147,8 @@ impl BatchPlugin for PodTopologySpread {
         if prepared.skip_filter && prepared.skip_score {
             return Ok(prepared);
         }
-        let wish = format!("{wanted:?}");
-        let at = match self.by_wish.get(&wish) {
+        let test_constraints = format!("{wanted:?}");
+        let at = match self.by_wish.get(&test_constraints) {
             Some(at) => *at,
             None => {
                 let at = self.groups.iter().position(Option::is_none).unwrap_or(self.groups.len());
@@ -159,7 +159,7 @@ impl BatchPlugin for PodTopologySpread {
                 if let Some(cell) = self.groups.get_mut(at) {
                     *cell = Some(group);
                 }
-                self.by_wish.insert(wish, at);
+                self.by_wish.insert(test_constraints, at);
                 at
             }
         };
@@ -185,17 +185,17 @@ impl BatchPlugin for PodTopologySpread {
     fn filter(&mut self, class: u32, rows: &[u32]) -> Vec<u64> {
         let Some(at) = self.classes.get(&class) else { return Vec::new() };
         let Some(Some(group)) = self.groups.get_mut(*at) else { return Vec::new() };
-        let sight = Sight { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
+        let view = ClusterView { mirror: &self.mirror, topology: &self.topology, matchers: &self.matchers };
         if rows.is_empty() {
-            return group.filter(sight);
+            return group.filter(view);
         }
         Asked::new(rows, self.mirror.slots())
-            .mask(|slot| self.mirror.is_live(slot) && group.judge(&self.topology, slot).is_none())
+            .mask(|slot| self.mirror.is_live(slot) && group.violation(&self.topology, slot).is_none())
     }
 
     fn normalize(&mut self, class: u32, feasible: &[u64], _raw: &[i64]) -> Vec<u8> {
         match self.group_of(class) {
-            Some(group) => group.scores(self.sight(), feasible),
+            Some(group) => group.scores(self.view(), feasible),
             None => Vec::new(),
         }
     }
@@ -204,7 +204,7 @@ impl BatchPlugin for PodTopologySpread {
         let mut explanation = Explanation::default();
         let group = self.group_of(class);
         for slot in rows {
-            if let Some(reason) = group.and_then(|g| g.judge(&self.topology, *slot as usize)) {
+            if let Some(reason) = group.and_then(|g| g.violation(&self.topology, *slot as usize)) {
                 explanation.because(reason);
             }
             explanation.end_row();
@@ -213,7 +213,7 @@ impl BatchPlugin for PodTopologySpread {
     }
 
     fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
-        self.matchers.learn(delta.take_dictionary(dictionary::PODS));
+        self.matchers.add_entries(delta.take_dictionary(dictionary::PODS));
         let Some(group) = self.group_of(class) else { return Vec::new() };
         let pods = delta.list_columns.iter().find(|(number, _)| *number == column::PODS);
         let cell = |position: usize| {
@@ -233,7 +233,7 @@ impl BatchPlugin for PodTopologySpread {
                 }
             });
             let more = |matcher: usize| more.get(&matcher).copied().unwrap_or(0);
-            self.mirror.is_live(slot) && group.judge_with(&self.topology, slot, more).is_none()
+            self.mirror.is_live(slot) && group.violation_with(&self.topology, slot, more).is_none()
         })
     }
 }

@@ -1,4 +1,4 @@
-//! PrioritySort: pods of higher priority are tried first.
+//! PrioritySort: schedules pods with higher priority first.
 
 mod sort;
 

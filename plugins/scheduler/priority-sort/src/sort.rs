@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use orlop_sdk::scheduler::{BatchPlugin, Delta, Prepared, Synced};
 use orlop_sdk::serde_json::Value;

@@ -1,4 +1,4 @@
-//! SchedulingGates: a pod with scheduling gates is not tried.
+//! SchedulingGates: holds back pods that have scheduling gates.
 
 mod gates;
 

@@ -1,6 +1,6 @@
-//! TaintToleration: a node with a taint takes only pods that tolerate it.
+//! TaintToleration: rejects nodes whose taints a pod does not tolerate.
 //!
-//! Nodes share a few taint sets; each set is judged once per class, then a node costs one look-up.
+//! Nodes share a small number of taint sets. Each set is evaluated once per class, so a node costs one lookup.
 
 mod toleration;
 

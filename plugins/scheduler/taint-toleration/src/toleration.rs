@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Synced, Taint, column, tolerates,
@@ -6,7 +6,7 @@ use orlop_sdk::scheduler::{
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// What a class makes of one taint set.
+/// The result of one taint set for a class.
 #[derive(Clone, Copy, Debug, Default)]
 struct Verdict {
     fits: bool,
@@ -17,12 +17,12 @@ struct Verdict {
 #[derive(Debug)]
 struct Class {
     tolerations: Value,
-    /// By number of the taint set.
+    /// Indexed by taint set number.
     verdicts: Vec<Verdict>,
 }
 
 impl Class {
-    fn judge(&self, taints: &[Taint]) -> Verdict {
+    fn evaluate(&self, taints: &[Taint]) -> Verdict {
         let hard = |t: &&Taint| t.effect == "NoSchedule" || t.effect == "NoExecute";
         let soft = |t: &&Taint| t.effect == "PreferNoSchedule";
         let untolerated = |t: &&Taint| !tolerates(&self.tolerations, t);
@@ -35,12 +35,12 @@ impl Class {
 
     fn extend(&mut self, sets: &[Vec<Taint>]) {
         for set in sets.iter().skip(self.verdicts.len()) {
-            let verdict = self.judge(set);
+            let verdict = self.evaluate(set);
             self.verdicts.push(verdict);
         }
     }
 
-    /// It rejects nothing, and likes all nodes alike, while every taint in the cluster is tolerated.
+    /// Skips filtering and scoring while the class tolerates every taint in the cluster.
     fn prepared(&self) -> Prepared {
         let skip_filter = self.verdicts.iter().all(|v| v.fits);
         let skip_score = self.verdicts.iter().all(|v| v.intolerable == 0);

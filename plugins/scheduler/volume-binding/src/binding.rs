@@ -1,7 +1,7 @@
-//! The plugin: classes, nodes and books.
+//! The plugin, which tracks pod classes and reservations.
 
-use crate::booking::{Booking, Progress};
 use crate::class::{Needs, Step};
+use crate::reservation::{Progress, Reservation};
 use crate::storage::Storage;
 use orlop_sdk::scheduler::volumes::{RequestedClaim, requested_claims};
 use orlop_sdk::scheduler::{
@@ -26,13 +26,13 @@ impl Default for Args {
     }
 }
 
-/// The longest that the host waits.
-const LONGEST: Duration = Duration::from_secs(900);
+/// The longest wait that the host allows.
+const MAX_WAIT: Duration = Duration::from_secs(900);
 
 #[derive(Debug)]
 struct Class {
     claims: Vec<RequestedClaim>,
-    /// An error came up after the class was prepared; it will be prepared again.
+    /// Holds an error if one arose after the class was prepared. The class will then be prepared again.
     needs: Result<Needs, String>,
 }
 
@@ -41,7 +41,7 @@ impl Class {
         self.needs.as_ref().is_ok_and(|needs| needs.generation == storage.generation())
     }
 
-    /// Looks again where something changed.
+    /// Recomputes the class's needs if the storage has changed.
     fn refresh(&mut self, storage: &Storage) {
         if !self.is_current(storage) {
             self.needs = Needs::of(storage, &self.claims);
@@ -60,20 +60,20 @@ pub struct VolumeBinding {
     timeout: Duration,
     mirror: Mirror,
     storage: Storage,
-    /// Those that have claims.
+    /// The classes that have PVCs.
     classes: HashMap<u32, Class>,
-    /// By number of the pod.
-    bookings: HashMap<u64, Booking>,
+    /// The reservations, by pod ID.
+    reservations: HashMap<u64, Reservation>,
 }
 
 impl VolumeBinding {
-    fn book(&mut self, placement: &Placement) -> Result<(), String> {
+    fn make_reservation(&mut self, placement: &Placement) -> Result<(), String> {
         let claims = requested_claims(&placement.fields);
         if claims.is_empty() {
             return Ok(());
         }
         let node = Node::new(&self.mirror, placement.slot as usize);
-        // The pod's class was asked just now.
+        // The pod's class was just evaluated, so its state can usually be reused.
         let same = |class: &&Class| class.is_current(&self.storage) && class.claims == claims;
         let steps = match self.classes.values().find(same) {
             Some(class) => class.on(&node),
@@ -81,14 +81,15 @@ impl VolumeBinding {
         };
         let steps = steps.map_err(|reasons| reasons.join(", "))?;
         if !steps.is_empty() {
-            self.bookings.insert(placement.pod, Booking::new(steps, &placement.node, &mut self.storage));
+            self.reservations
+                .insert(placement.pod, Reservation::new(steps, &placement.node, &mut self.storage));
         }
         Ok(())
     }
 
     fn forget(&mut self, pod: u64) {
-        if let Some(booking) = self.bookings.remove(&pod) {
-            booking.release(&mut self.storage);
+        if let Some(reservation) = self.reservations.remove(&pod) {
+            reservation.release(&mut self.storage);
         }
     }
 }
@@ -97,11 +98,11 @@ impl BatchPlugin for VolumeBinding {
     fn new(args: &[u8]) -> Result<Self, String> {
         let args: Args = orlop_sdk::parse_config(args)?;
         Ok(Self {
-            timeout: Duration::from_secs(args.bind_timeout_seconds).min(LONGEST),
+            timeout: Duration::from_secs(args.bind_timeout_seconds).min(MAX_WAIT),
             mirror: Mirror::default(),
             storage: Storage::default(),
             classes: HashMap::new(),
-            bookings: HashMap::new(),
+            reservations: HashMap::new(),
         })
     }
 
@@ -164,7 +165,7 @@ impl BatchPlugin for VolumeBinding {
 
     fn reserve(&mut self, placement: Placement) -> Result<(), String> {
         self.forget(placement.pod);
-        self.book(&placement)
+        self.make_reservation(&placement)
     }
 
     fn unreserve(&mut self, placement: Placement) -> Vec<Decision> {
@@ -173,18 +174,18 @@ impl BatchPlugin for VolumeBinding {
     }
 
     fn pre_bind(&mut self, placement: Placement) -> (Verdict, Vec<Write>) {
-        // An instance that is younger than the reservation books it now.
-        if !self.bookings.contains_key(&placement.pod)
-            && let Err(message) = self.book(&placement)
+        // A plugin instance that started after the reservation makes it now.
+        if !self.reservations.contains_key(&placement.pod)
+            && let Err(message) = self.make_reservation(&placement)
         {
             return (Verdict::reject(message), Vec::new());
         }
-        let Some(booking) = self.bookings.get_mut(&placement.pod) else {
+        let Some(reservation) = self.reservations.get_mut(&placement.pod) else {
             return (Verdict::Allow, Vec::new());
         };
         let node = Node::new(&self.mirror, placement.slot as usize);
         let wait = || Verdict::wait(self.timeout, "binding volumes: context deadline exceeded");
-        match booking.go_on(&self.storage, &node, &placement.node) {
+        match reservation.advance(&self.storage, &node, &placement.node) {
             Ok(Progress::Write(writes)) => (wait(), writes),
             Ok(Progress::Wait) => (wait(), Vec::new()),
             Ok(Progress::Done) => {

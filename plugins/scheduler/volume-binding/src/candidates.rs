@@ -1,4 +1,4 @@
-//! The volumes that suit a claim, so ordered that those of one node are found without looking at all.
+//! The PVs that match a PVC, indexed so that those for one node are found without a full scan.
 //!
 //! Source: `FindMatchingVolume` of `k8s.io/component-helpers/storage/volume`.
 
@@ -13,14 +13,14 @@ type ByValue = HashMap<Box<str>, Vec<usize>>;
 #[derive(Debug, Default)]
 pub(crate) struct Candidates {
     names: Vec<String>,
-    /// Positions of those whose affinity asks for a value of one label: by key, then by value.
+    /// The positions of PVs whose affinity requires a value of one label, by key and then by value.
     by_label: Vec<(Box<str>, ByValue)>,
     /// Positions of all others, with the affinity that they have.
     others: Vec<(usize, Option<NodeSelector>)>,
 }
 
 impl Candidates {
-    /// Those for a claim. A volume that is set aside for the claim is the only one.
+    /// Collects the candidates for a PVC. A PV that is pre-bound to the PVC is the only candidate.
     pub(crate) fn of(storage: &Storage, key: &ClaimKey, claim: &Claim) -> Self {
         let mut own = None;
         let mut free: Vec<(&str, &Volume)> = Vec::new();
@@ -68,7 +68,7 @@ impl Candidates {
         }
     }
 
-    /// The smallest that a node with these labels can reach, and that is not `taken`.
+    /// Returns the smallest PV that a node with these labels can access and that is not `taken`.
     pub(crate) fn find<'a>(&self, label: impl Fn(&str) -> Option<&'a str>, taken: &[&str]) -> Option<&str> {
         let free = |position: &usize| self.names.get(*position).is_some_and(|n| !taken.contains(&n.as_str()));
         let listed = self.by_label.iter().filter_map(|(key, values)| {

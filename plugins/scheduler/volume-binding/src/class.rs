@@ -1,4 +1,4 @@
-//! What a class of pods needs, and what of it a node has.
+//! Determines the volumes that a pod class needs, and whether a node can provide them.
 //!
 //! Source: `FindPodVolumes` of `k8s.io/kubernetes/pkg/scheduler/framework/plugins/volumebinding`.
 
@@ -13,22 +13,22 @@ const BIND_CONFLICT: &str = "node(s) didn't find available persistent volumes to
 const NOT_ENOUGH_SPACE: &str = "node(s) did not have enough free storage";
 const VOLUME_MISSING: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
-/// What is to be done for a claim once the node is chosen.
+/// The action for a PVC once the node is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It gets a volume that there is.
+    /// Bind it to an existing PV.
     Bind { claim: ClaimKey, volume: String },
-    /// It gets a new one.
+    /// Provision a new PV.
     Provision { claim: ClaimKey },
 }
 
 /// How a claim can get a new volume.
 #[derive(Debug)]
 enum Provisioning {
-    /// Not at all.
+    /// Provisioning is not possible.
     Never,
-    /// Where the topologies allow it (none: everywhere), and one of the capacities, if any count, is
-    /// accessible.
+    /// On nodes that match one of the topologies (any node if there are none) and, if capacities are tracked, can
+    /// access one of them.
     Where { topologies: Vec<Topology>, capacities: Option<Vec<Selector>> },
 }
 
@@ -42,7 +42,7 @@ struct Wanted {
     provisioning: Provisioning,
 }
 
-/// What a class needs, as of a generation of the storage.
+/// The needs of a class, as of one generation of the storage.
 #[derive(Debug, Default)]
 pub(crate) struct Needs {
     pub(crate) generation: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
-    /// What the claims need. An error holds for every node.
+    /// Computes the needs of these PVCs. An error applies to every node.
     pub(crate) fn of(storage: &Storage, claims: &[RequestedClaim]) -> Result<Self, String> {
         for requested in claims {
             let name = &requested.name;
@@ -131,7 +131,7 @@ impl Needs {
         self.wanted.is_empty()
     }
 
-    /// What has to be done on a node, or why it cannot be.
+    /// Returns the steps for a node, or the reasons that it does not fit.
     pub(crate) fn on(&self, node: &Node<'_>) -> Result<Vec<Step>, Vec<&'static str>> {
         let label = |key: &str| node.label(key);
         let (mut reachable, mut found) = (true, true);

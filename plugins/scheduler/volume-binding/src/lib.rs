@@ -1,9 +1,9 @@
-//! VolumeBinding: a pod fits where its volumes are, or can be.
+//! VolumeBinding: rejects nodes on which a pod's volumes cannot be accessed, bound or provisioned.
 
 mod binding;
-mod booking;
 mod candidates;
 mod class;
+mod reservation;
 mod storage;
 
 pub use binding::VolumeBinding;

@@ -1,5 +1,6 @@
-//! What is known of claims, volumes, classes and capacities, and what is assumed of them.
+//! The cache of PVCs, PVs, StorageClasses and capacities, including assumed bindings.
 
+use orlop_sdk::apimachinery::json::pointer::text;
 use orlop_sdk::apimachinery::quantity::Quantity;
 use orlop_sdk::apimachinery::selector::{NodeSelector, Selector};
 use orlop_sdk::scheduler::ObjectChange;
@@ -10,18 +11,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// Names the node that a claim is to be provisioned for.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// Tells that a volume was bound by a controller and not by its author.
+/// Marks a PV that a controller bound, rather than a user.
 pub(crate) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// Namespace and name.
 pub(crate) type ClaimKey = (String, String);
 
-/// A PersistentVolumeClaim, as far as it is read.
+/// The fields of a PersistentVolumeClaim that this plugin reads.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     pub(crate) uid: Box<str>,
     pub(crate) revision: Box<str>,
-    /// Uid of the owner that controls it.
+    /// The UID of its controller.
     pub(crate) controller: Option<Box<str>>,
     pub(crate) class: Box<str>,
     /// The volume that it names.
@@ -34,25 +35,25 @@ pub(crate) struct Claim {
     pub(crate) request: i128,
     modes: u8,
     block: bool,
-    /// `spec.volumeAttributesClassName`, empty without.
+    /// `spec.volumeAttributesClassName`, or empty if unset.
     attributes: Box<str>,
-    /// `None` selects everything; a faulty one nothing.
+    /// `None` selects everything. An invalid selector selects nothing.
     selector: Option<Selector>,
 }
 
-/// A PersistentVolume, as far as it is read.
+/// The fields of a PersistentVolume that this plugin reads.
 #[derive(Clone, Debug)]
 pub(crate) struct Volume {
     pub(crate) uid: Box<str>,
     pub(crate) revision: Box<str>,
     class: Box<str>,
     pub(crate) capacity: i128,
-    /// `None` reaches every node; a faulty one none.
+    /// `None` matches every node. An invalid affinity matches none.
     pub(crate) affinity: Option<NodeSelector>,
     pub(crate) reference: Option<Reference>,
     modes: u8,
     block: bool,
-    /// `spec.volumeAttributesClassName`, empty without.
+    /// `spec.volumeAttributesClassName`, or empty if unset.
     attributes: Box<str>,
     available: bool,
     is_being_deleted: bool,
@@ -63,7 +64,7 @@ pub(crate) struct Volume {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reference {
     pub(crate) claim: ClaimKey,
-    /// Empty where only the author of the volume has bound it.
+    /// Empty if the PV is only pre-bound by a user.
     pub(crate) uid: Box<str>,
 }
 
@@ -82,20 +83,16 @@ pub(crate) type Topology = Vec<(String, Vec<String>)>;
 struct Capacity {
     class: String,
     limit: Option<i128>,
-    /// Nodes that have access; nothing where it is not available.
+    /// The nodes that have access. Selects nothing if the capacity is unavailable.
     topology: Selector,
 }
 
-/// What is booked of a volume until the API tells of it.
+/// An assumed binding of a PV, which is kept until the API confirms it.
 #[derive(Clone, Debug)]
 struct Assumed {
     reference: Reference,
-    /// The revision of the volume that it is assumed of; any later one tells more.
+    /// The `resourceVersion` that the assumption is based on. Any later version supersedes it.
     revision: Box<str>,
-}
-
-fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or("")
 }
 
 fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
@@ -185,12 +182,12 @@ impl Volume {
         }
     }
 
-    /// Whether a node with these labels can reach it.
+    /// Whether a node with these labels can access the PV.
     pub(crate) fn reaches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.affinity.as_ref().is_none_or(|affinity| affinity.matches("", label))
     }
 
-    /// Whether it is usable for a claim of this size, mode and class of attributes at all.
+    /// Whether the PV satisfies a PVC's size, volume mode and VolumeAttributesClass.
     pub(crate) fn suits(&self, claim: &Claim) -> bool {
         self.capacity >= claim.request
             && self.block == claim.block
@@ -198,7 +195,7 @@ impl Volume {
             && !self.is_being_deleted
     }
 
-    /// Whether a claim that it was not made for may take it.
+    /// Whether a PVC may bind this PV although it is not pre-bound to it.
     pub(crate) fn is_free_for(&self, claim: &Claim) -> bool {
         self.available
             && claim.modes & !self.modes == 0
@@ -221,29 +218,29 @@ impl Class {
     }
 }
 
-/// Everything of it.
+/// All cached storage objects and assumptions.
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
     claims: HashMap<ClaimKey, Claim>,
     volumes: BTreeMap<String, Volume>,
     by_class: HashMap<Box<str>, BTreeSet<String>>,
     classes: HashMap<String, Class>,
-    /// Drivers whose capacities count.
+    /// The drivers that publish storage capacity.
     drivers: BTreeSet<String>,
     capacities: BTreeMap<ClaimKey, Capacity>,
     assumed_volumes: HashMap<String, Assumed>,
-    /// Node and revision of the claim.
+    /// The assumed node of each PVC, and the `resourceVersion` that it is based on.
     assumed_claims: HashMap<ClaimKey, (Box<str>, Box<str>)>,
     generation: u64,
 }
 
 impl Storage {
-    /// Changes whenever anything does.
+    /// Returns a counter that changes with every update.
     pub(crate) const fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Takes in what changed; the numbers are positions in the manifest's `watches`.
+    /// Applies changes. Watch numbers are positions in the manifest's `watches`.
     pub(crate) fn apply(&mut self, full: bool, changes: Vec<ObjectChange>) {
         self.generation += 1;
         if full {
@@ -311,14 +308,15 @@ impl Storage {
         assumed.map(|(node, _)| node.clone()).or_else(|| claim.selected_node.clone())
     }
 
-    /// Whether a volume is set aside for a claim: `None` where it is for none.
+    /// Whether a PV is reserved for this PVC. Returns `None` if it is not reserved at all.
     pub(crate) fn is_for(&self, name: &str, volume: &Volume, key: &ClaimKey, uid: &str) -> Option<bool> {
         let assumed = self.assumed_volumes.get(name).filter(|a| a.revision == volume.revision);
         let reference = assumed.map(|a| &a.reference).or(volume.reference.as_ref())?;
         Some(reference.claim == *key && (reference.uid.is_empty() || *reference.uid == *uid))
     }
 
-    /// Where a driver publishes capacities: the nodes from which a volume of this size can be made.
+    /// If the driver publishes capacities, returns selectors for the nodes on which a volume of this size can be
+    /// provisioned.
     pub(crate) fn capacities(&self, provisioner: &str, class: &str, request: i128) -> Option<Vec<Selector>> {
         if !self.drivers.contains(provisioner) {
             return None;
@@ -327,7 +325,7 @@ impl Storage {
         Some(self.capacities.values().filter(suits).map(|c| c.topology.clone()).collect())
     }
 
-    /// Takes it that a volume is bound to a claim.
+    /// Assumes that a PV is bound to a PVC.
     pub(crate) fn assume_volume(&mut self, name: &str, claim: &ClaimKey) {
         let uid = self.claims.get(claim).map(|c| c.uid.clone()).unwrap_or_default();
         let Some(revision) = self.volumes.get(name).map(|v| v.revision.clone()) else { return };
@@ -336,14 +334,14 @@ impl Storage {
         self.assumed_volumes.insert(name.to_owned(), assumed);
     }
 
-    /// Takes it that a claim will be provisioned for a node.
+    /// Assumes that a PVC will be provisioned for a node.
     pub(crate) fn assume_claim(&mut self, key: &ClaimKey, node: &str) {
         let Some(revision) = self.claims.get(key).map(|c| c.revision.clone()) else { return };
         self.generation += 1;
         self.assumed_claims.insert(key.clone(), (node.into(), revision));
     }
 
-    /// Forgets what was assumed of a volume for a claim.
+    /// Drops the assumed binding of a PV to a PVC.
     pub(crate) fn restore_volume(&mut self, name: &str, claim: &ClaimKey) {
         if self.assumed_volumes.get(name).is_some_and(|a| a.reference.claim == *claim) {
             self.generation += 1;
@@ -351,7 +349,7 @@ impl Storage {
         }
     }
 
-    /// Forgets what was assumed of a claim.
+    /// Drops the assumed node of a PVC.
     pub(crate) fn restore_claim(&mut self, key: &ClaimKey) {
         self.generation += 1;
         self.assumed_claims.remove(key);

@@ -1,7 +1,8 @@
-//! Disks that a pod names itself.
+//! Detects conflicts between the inline disks of pods.
 //!
 //! Source: `isVolumeConflict` of `k8s.io/kubernetes/pkg/scheduler/framework/plugins/volumerestrictions`.
 
+use orlop_sdk::apimachinery::json::key;
 use orlop_sdk::serde_json::Value;
 
 /// One disk.
@@ -21,7 +22,7 @@ impl Disk {
     }
 
     fn read(volume: &Value) -> Vec<Self> {
-        let text = |of: &Value, key: &str| of.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
+        let text = |of: &Value, field: &str| key::text(of, field).to_owned();
         let reads = |of: &Value| of.get("readOnly").and_then(Value::as_bool) == Some(true);
         let source = |key: &str| volume.get(key).filter(|s| s.is_object());
         let mut disks = Vec::new();

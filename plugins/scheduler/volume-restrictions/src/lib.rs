@@ -1,4 +1,4 @@
-//! VolumeRestrictions: a volume that only one may use is not used twice.
+//! VolumeRestrictions: prevents two pods from using an exclusive volume.
 
 mod disk;
 mod restrictions;

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 const DISK: &str = "node(s) had no available disk";
 const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
 
-/// What a class uses that may be used once only.
+/// The exclusive volumes that a pod class uses.
 #[derive(Debug)]
 struct Class {
     disks: Vec<Disk>,
@@ -24,10 +24,10 @@ struct Class {
 #[derive(Debug, Default)]
 pub struct VolumeRestrictions {
     mirror: Mirror,
-    /// By claim: whether it is for one pod only.
+    /// Whether each PVC is ReadWriteOncePod.
     claims: HashMap<ClaimKey, bool>,
     uses: Uses,
-    /// Those that use something.
+    /// The classes that use exclusive volumes.
     classes: HashMap<u32, Class>,
 }
 
@@ -114,7 +114,7 @@ impl BatchPlugin for VolumeRestrictions {
         let Self { mirror, uses, classes, .. } = self;
         let Some(class) = classes.get(&class) else { return Vec::new() };
         let total = uses.of_claims(&class.claims);
-        // What each row uses as it is; the overlay has the row as it would be.
+        // Count each row's current uses, to compare them with the overlay's.
         let now: HashMap<u32, usize> = delta
             .rows
             .iter()

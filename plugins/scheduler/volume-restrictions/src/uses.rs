@@ -1,4 +1,4 @@
-//! Which claims placed pods use, and which disks.
+//! Tracks the PVCs and disks that placed pods use.
 
 use crate::disk::Disk;
 use orlop_sdk::scheduler::volumes::requested_claims;
@@ -16,19 +16,19 @@ struct Entry {
     disks: Vec<Disk>,
 }
 
-/// The claims of a pod, but for those of ephemeral volumes, which are of no other pod.
+/// Returns a pod's PVCs, except those of ephemeral volumes, which no other pod can use.
 pub(crate) fn claims_of(pod: &Value) -> Vec<ClaimKey> {
     let claims = requested_claims(pod).into_iter().filter(|claim| claim.pod.is_none());
     claims.map(|claim| (claim.namespace, claim.name)).collect()
 }
 
-/// Uses, kept as pods come and go.
+/// The uses, which are updated as pods are added and removed.
 #[derive(Debug, Default)]
 pub(crate) struct Uses {
     entries: Vec<Entry>,
-    /// By claim: how many volumes of placed pods use it.
+    /// The number of volumes of placed pods that use each PVC.
     claims: HashMap<ClaimKey, usize>,
-    /// The slots of pods that name disks themselves: few, and the only ones where disks can conflict.
+    /// The slots with pods that have inline disks. There are usually few, and only they can conflict.
     with_disks: Vec<u64>,
 }
 
@@ -44,7 +44,7 @@ impl Uses {
         }
     }
 
-    /// Takes in a delta; answers the claims whose first use came or whose last use went.
+    /// Applies a delta. Returns the PVCs that became used or unused.
     pub(crate) fn apply(&mut self, mirror: &mut Mirror, mut delta: Delta) -> BTreeSet<ClaimKey> {
         let new = delta.take_dictionary(dictionary::PODS);
         let mut changed = BTreeSet::new();
@@ -86,7 +86,7 @@ impl Uses {
                 self.claims.insert(claim.clone(), after);
             }
             if (before == 0) != (after == 0) && !changed.remove(claim) {
-                // What goes and comes back within a delta did not change.
+                // A use that is removed and added again within one delta is not a change.
                 changed.insert(claim.clone());
             }
         }
@@ -111,7 +111,7 @@ impl Uses {
         claims.iter().filter_map(|claim| self.claims.get(claim)).sum()
     }
 
-    /// The same for the pods of one slot.
+    /// Counts the uses of these PVCs by the pods of one slot.
     pub(crate) fn of_claims_at(&self, mirror: &Mirror, slot: usize, claims: &[ClaimKey]) -> usize {
         self.at(mirror, slot).flat_map(|entry| &entry.claims).filter(|claim| claims.contains(claim)).count()
     }

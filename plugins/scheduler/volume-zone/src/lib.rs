@@ -1,4 +1,4 @@
-//! VolumeZone: a pod fits where the zones of its volumes are.
+//! VolumeZone: rejects nodes outside the zones of a pod's volumes.
 
 mod zone;
 

@@ -1,4 +1,4 @@
-//! The logic, natively testable.
+//! The plugin's logic, which can be tested natively.
 
 use orlop_sdk::scheduler::volumes::{not_found, requested_claims, storage_class};
 use orlop_sdk::scheduler::{
@@ -12,7 +12,7 @@ const CLAIMS: u32 = 0;
 const VOLUMES: u32 = 1;
 const CLASSES: u32 = 2;
 
-/// Labels of zones and regions, and what they are called today.
+/// The zone and region labels, each with its current name.
 const LABELS: [(&str, &str); 4] = [
     ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
@@ -20,7 +20,7 @@ const LABELS: [(&str, &str); 4] = [
     ("topology.kubernetes.io/region", "topology.kubernetes.io/region"),
 ];
 
-/// A label of a volume: its names, and the values that a node may have.
+/// A topology label of a PV: its names, and the values that a node may have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Topology {
     key: &'static str,
@@ -28,7 +28,7 @@ struct Topology {
     values: Vec<String>,
 }
 
-/// The values of a label; `None` where it cannot be read.
+/// Parses the values of a label. Returns `None` if it is invalid.
 fn values_of(label: &str) -> Option<Vec<String>> {
     label.split("__").map(|v| Some(v.trim().to_owned()).filter(|v| !v.is_empty())).collect()
 }
@@ -40,7 +40,7 @@ fn topologies_of(volume: &Value) -> impl Iterator<Item = Topology> {
         .filter_map(move |(key, today)| Some(Topology { key, today, values: values_of(label(key)?)? }))
 }
 
-/// A PersistentVolumeClaim, as far as it is read.
+/// The fields of a PersistentVolumeClaim that this plugin reads.
 #[derive(Debug)]
 struct Claim {
     volume: String,
@@ -69,16 +69,16 @@ pub struct VolumeZone {
     claims: HashMap<(String, String), Claim>,
     /// By name.
     volumes: HashMap<String, Vec<Topology>>,
-    /// By name: the binding mode.
+    /// The binding mode of each StorageClass.
     classes: HashMap<String, Option<String>>,
     pods: HashMap<u32, Vec<Topology>>,
 }
 
 impl VolumeZone {
-    /// Where the volumes of a pod are, or why no node fits it.
+    /// Returns the topologies of a pod's volumes, or the reason that it fits no node.
     fn topologies(&self, pod: &Value) -> Result<Vec<Topology>, String> {
         let mut topologies = Vec::new();
-        // As upstream, without the claims of ephemeral volumes.
+        // As upstream, the PVCs of ephemeral volumes are skipped.
         for claim in requested_claims(pod).iter().filter(|claim| claim.pod.is_none()) {
             if claim.name.is_empty() {
                 return Err("PersistentVolumeClaim had no name".to_owned());
@@ -96,7 +96,7 @@ impl VolumeZone {
         Ok(topologies)
     }
 
-    /// A claim without a volume is for another plugin, if its class waits for the first consumer.
+    /// Checks that an unbound PVC's class is WaitForFirstConsumer, in which case VolumeBinding handles it.
     fn check_delayed(&self, class: &str) -> Result<(), String> {
         if class.is_empty() {
             return Err("PersistentVolumeClaim had no pv name and storageClass name".to_owned());
@@ -113,7 +113,7 @@ impl VolumeZone {
 
 fn fits(topologies: &[Topology], node: &Node<'_>) -> bool {
     if !LABELS.iter().any(|(key, _)| node.label(key).is_some()) {
-        // A cluster of one zone may have no such labels at all.
+        // A single-zone cluster may have no such labels at all.
         return true;
     }
     topologies.iter().all(|topology| {

@@ -1,10 +1,10 @@
-//! What is known to give a pod the rights of its host.
+//! The baseline checks, which prevent known privilege escalations.
 
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
 use crate::policy::Version;
 use serde_json::Value;
 
-/// What container runtimes give by themselves.
+/// The capabilities that container runtimes grant by default.
 const CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -21,7 +21,7 @@ const CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// Kernel settings that concern nobody but the pod, with the version that began to allow them.
+/// The safe sysctls, which affect only the pod, with the version that first allowed each.
 const SYSCTLS: [(&str, u32); 12] = [
     ("kernel.shm_rmid_forced", 0),
     ("net.ipv4.ip_local_port_range", 0),
@@ -83,12 +83,12 @@ pub(super) fn host_ports(pod: Pod<'_>, _: Version) -> Option<Violation> {
     Some(Violation::new("hostPort", format!("{} {uses} {what} {}", containers(&bad), found.join(", "))))
 }
 
-/// A probe of another host is made by the node, from where it is.
+/// The node runs probes, so a probe of another host would use the node's network access.
 pub(super) fn hosts_of_probes(pod: Pod<'_>, _: Version) -> Option<Violation> {
-    const ASKING: [&str; 5] =
+    const PROBE_PATHS: [&str; 5] =
         ["/livenessProbe", "/readinessProbe", "/startupProbe", "/lifecycle/postStart", "/lifecycle/preStop"];
     let hosts = |container: Container<'_>| {
-        let asked = ASKING
+        let asked = PROBE_PATHS
             .into_iter()
             .flat_map(|asking| ["httpGet", "tcpSocket"].map(|how| format!("{asking}/{how}/host")));
         let hosts = asked.filter_map(|path| container.get(&path)?.as_str().map(str::to_owned));
@@ -112,7 +112,7 @@ pub(super) fn privileged(pod: Pod<'_>, _: Version) -> Option<Violation> {
     (!bad.is_empty()).then(|| Violation::new("privileged", detail()))
 }
 
-/// Since v1.35 a pod with users of its own may see all of `/proc`.
+/// Since v1.35, a pod with its own user namespace may have an unmasked `/proc`.
 pub(super) fn proc_mount(pod: Pod<'_>, version: Version) -> Option<Violation> {
     if version.has(35) && pod.has_own_users() { None } else { any_proc_mount(pod) }
 }

@@ -1,4 +1,4 @@
-//! Profiles by which the kernel confines a pod: AppArmor, SELinux, seccomp.
+//! The checks for AppArmor, SELinux and seccomp profiles.
 
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
 use crate::policy::Version;
@@ -15,7 +15,7 @@ fn is_confined(kind: &str) -> bool {
     matches!(kind, "RuntimeDefault" | "Localhost")
 }
 
-/// Types of profiles that do not confine: the pod's own, and its containers' by name.
+/// The forbidden profile types that the pod and its containers set.
 struct Unconfined<'a> {
     pod: Option<&'a str>,
     containers: Vec<&'a str>,
@@ -96,7 +96,7 @@ pub(super) fn se_linux(pod: Pod<'_>, version: Version) -> Option<Violation> {
     Some(Violation::new("seLinuxOptions", detail))
 }
 
-/// Annotations, which said it before there was a field.
+/// Checks the legacy annotations that preceded the `seccompProfile` field.
 fn seccomp_annotations(pod: Pod<'_>) -> Option<Violation> {
     let names = set(pod.containers().map(Container::name));
     let counts = |key: &str| {
@@ -127,8 +127,8 @@ pub(super) fn seccomp_baseline(pod: Pod<'_>, version: Version) -> Option<Violati
 }
 
 pub(super) fn seccomp_restricted(pod: Pod<'_>, version: Version) -> Option<Violation> {
-    // Windows has none.
-    if version.has(25) && pod.is_of_windows() {
+    // Windows has no seccomp.
+    if version.has(25) && pod.is_windows() {
         return None;
     }
     if let Some(violation) = seccomp_baseline(pod, version) {

@@ -1,11 +1,11 @@
-//! What a well-behaved pod does not need.
+//! The restricted checks, which enforce pod hardening practices.
 
 use super::baseline::any_proc_mount;
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
 use crate::policy::Version;
 use serde_json::Value;
 
-/// Volumes that hold nothing of the host.
+/// The volume types that do not expose the host.
 const VOLUMES: [&str; 9] = [
     "configMap",
     "csi",
@@ -19,7 +19,7 @@ const VOLUMES: [&str; 9] = [
 ];
 
 pub(super) fn privilege_escalation(pod: Pod<'_>, version: Version) -> Option<Violation> {
-    if version.has(25) && pod.is_of_windows() {
+    if version.has(25) && pod.is_windows() {
         return None;
     }
     let bad =
@@ -29,7 +29,7 @@ pub(super) fn privilege_escalation(pod: Pod<'_>, version: Version) -> Option<Vio
 }
 
 pub(super) fn capabilities(pod: Pod<'_>, version: Version) -> Option<Violation> {
-    if version.has(25) && pod.is_of_windows() {
+    if version.has(25) && pod.is_windows() {
         return None;
     }
     let strange = |container: Container<'_>| {

@@ -10,15 +10,15 @@ fn baseline(spec: Value) -> Vec<String> {
     said(Level::Baseline, None, json!({ "spec": spec }))
 }
 
-/// A pod that the strictest level lets pass.
-fn careful() -> Value {
+/// Returns a pod that passes the `restricted` level.
+fn restricted_pod() -> Value {
     json!({"spec": {
         "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [{"name": "a", "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}}}]}})
 }
 
 #[test]
-fn a_plain_pod_is_of_the_baseline_and_not_restricted() {
+fn a_plain_pod_passes_baseline_but_not_restricted() {
     let plain = json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}});
     assert_eq!(said(Level::Baseline, None, plain.clone()), [""; 0]);
     assert_eq!(
@@ -30,11 +30,11 @@ fn a_plain_pod_is_of_the_baseline_and_not_restricted() {
             r#"seccompProfile: pod or containers "a", "b" must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost""#,
         ]
     );
-    assert_eq!(said(Level::Restricted, None, careful()), [""; 0]);
+    assert_eq!(said(Level::Restricted, None, restricted_pod()), [""; 0]);
 }
 
 #[test]
-fn the_baseline_keeps_pods_off_their_host() {
+fn baseline_forbids_host_access() {
     let with = |container: Value| {
         let mut container = container;
         container["name"] = json!("a");
@@ -100,11 +100,11 @@ fn the_baseline_keeps_pods_off_their_host() {
 }
 
 #[test]
-fn versions_have_their_own_checks() {
+fn checks_depend_on_the_version() {
     let sysctl = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}}});
     assert_eq!(said(Level::Baseline, Some(31), sysctl.clone()).len(), 1);
     assert_eq!(said(Level::Baseline, Some(32), sysctl).len(), 0);
-    let mut unmasked = careful();
+    let mut unmasked = restricted_pod();
     unmasked["spec"]["hostUsers"] = json!(false);
     unmasked["spec"]["containers"][0]["securityContext"]["procMount"] = json!("Unmasked");
     for (level, version, count) in [
@@ -115,7 +115,7 @@ fn versions_have_their_own_checks() {
     ] {
         assert_eq!(said(level, Some(version), unmasked.clone()).len(), count, "{level:?} {version}");
     }
-    let mut root = careful();
+    let mut root = restricted_pod();
     root["spec"]["containers"][0]["securityContext"]["runAsUser"] = json!(0);
     assert_eq!(said(Level::Restricted, Some(22), root.clone()), [""; 0]);
     assert_eq!(
@@ -133,8 +133,8 @@ fn versions_have_their_own_checks() {
 }
 
 #[test]
-fn restricted_pods_bring_no_strange_volumes() {
-    let mut pod = careful();
+fn restricted_limits_volume_types() {
+    let mut pod = restricted_pod();
     pod["spec"]["volumes"] = json!([{"name": "a", "emptyDir": {}}, {"name": "b", "hostPath": {"path": "/"}}, {"name": "c", "nfs": {}}]);
     assert_eq!(
         said(Level::Restricted, None, pod.clone()),

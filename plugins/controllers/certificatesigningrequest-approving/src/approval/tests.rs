@@ -1,4 +1,4 @@
-//! Who gets which certificate.
+//! Tests the approval policy.
 
 use super::*;
 use crate::Approver;
@@ -8,7 +8,7 @@ use orlop_sdk::controller::serve;
 use rcgen::{CertificateParams, DnType, KeyPair, SanType};
 use serde_json::Value;
 
-/// A request in PKCS#10 for a node of this name.
+/// Builds a PKCS#10 request with this subject and these alternative names.
 fn pkcs10(common_name: &str, organization: &str, names: Vec<SanType>) -> String {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -44,7 +44,7 @@ fn ask(csr: &Value, node: &Value, memo: &Value, seconds: i64) -> Value {
     serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
 }
 
-/// The answer once the node is known: type and message of the condition, empty where there is none.
+/// Returns the type and message of the condition that is set once the node is known, or empty strings if none is.
 fn decision(csr: &Value, node: &Value) -> (String, String) {
     let mut plan = ask(csr, &Value::Null, &Value::Null, 100);
     if !plan["memo"].is_null() {
@@ -77,7 +77,7 @@ fn address(address: &str) -> SanType {
 }
 
 #[test]
-fn clients_of_nodes_that_join_and_that_renew() {
+fn client_certificates_for_joining_and_renewing_nodes() {
     let request = pkcs10("system:node:n1", NODES, Vec::new());
     let joins = csr(CLIENT, "client auth", "system:bootstrap:abcdef", BOOTSTRAPPERS, &request);
     assert_eq!(decision(&joins, &Value::Null).0, "Approved");
@@ -85,14 +85,14 @@ fn clients_of_nodes_that_join_and_that_renew() {
     assert_eq!(kind, "Denied");
     assert_eq!(
         message,
-        "a node called n1 exists; choose another --node-name, or remove the old one by \"kubectl delete node n1\""
+        "a node called n1 exists; choose another --node-name, or remove the old node with \"kubectl delete node n1\""
     );
     let renews = csr(CLIENT, "client auth", "system:node:n1", NODES, &request);
     assert_eq!(decision(&renews, &json!({"metadata": {"name": "n1"}})).0, "Approved");
 }
 
 #[test]
-fn what_nobody_knows_is_left_to_people() {
+fn unrecognized_requests_are_left_pending() {
     let none = (String::new(), String::new());
     let good = pkcs10("system:node:n1", NODES, Vec::new());
     let by = |username: &str, group: &str| csr(CLIENT, "client auth", username, group, &good);
@@ -135,7 +135,7 @@ fn what_nobody_knows_is_left_to_people() {
 }
 
 #[test]
-fn servers_of_nodes_have_their_own_names() {
+fn serving_certificates_cover_only_the_nodes_own_names() {
     let node = json!({"status": {"addresses": [
         {"type": "InternalIP", "address": "10.0.0.7"}, {"type": "Hostname", "address": "N1.example"}]}});
     let ask_for = |names: Vec<SanType>| {
@@ -156,7 +156,7 @@ fn servers_of_nodes_have_their_own_names() {
     of_another["spec"]["username"] = json!("system:node:n2");
     assert_eq!(decision(&of_another, &node), none);
 
-    // A node that has not reported yet is waited for.
+    // The request waits if the node has not reported its addresses yet.
     let early = ask(&ask_for(all.clone()), &Value::Null, &Value::Null, 0);
     let early = ask(&ask_for(all.clone()), &Value::Null, &early["memo"], 0);
     assert_eq!(early["afterMilliseconds"], 100);
@@ -165,7 +165,7 @@ fn servers_of_nodes_have_their_own_names() {
     assert_eq!(late["afterMilliseconds"], 12_000);
     assert_eq!(
         late["writes"][0]["event"]["message"],
-        "not approved: it asks for 10.0.0.1, which is not an InternalIP of node n1; if it shall have this certificate: \
+        "not approved: it asks for 10.0.0.1, which is not an InternalIP of node n1; to issue this certificate anyway, run: \
          kubectl certificate approve csr-1"
     );
     assert!(ask(&ask_for(foreign), &node, &late["memo"], 60)["writes"].is_null(), "told once");

@@ -1,9 +1,9 @@
-//! New templates, old ones and their revisions.
+//! Tests rollouts and revisions.
 
 use super::{World, pod, revision, steps, unready, write};
 use orlop_sdk::serde_json::{Value, json};
 
-/// `old` is the revision before.
+/// `old` is the previous revision.
 fn rolling(strategy: Value, pods: Value) -> World {
     let mut world = World::new().with(pods);
     world.set["spec"]["updateStrategy"]["rollingUpdate"] = strategy;
@@ -12,14 +12,14 @@ fn rolling(strategy: Value, pods: Value) -> World {
 }
 
 #[test]
-fn so_many_nodes_as_allowed_lose_their_pod_at_once() {
+fn max_unavailable_limits_a_rolling_update() {
     let in_place = |most: Value, pods: Value| {
         steps(&rolling(json!({"maxUnavailable": most, "maxSurge": 0}), pods).plan())
     };
     let old = json!([pod("a-1", "old"), pod("b-1", "old"), pod("c-1", "old")]);
     assert_eq!(in_place(json!(1), old.clone()), ["-a-1"]);
     assert_eq!(in_place(json!("34%"), old.clone()), ["-a-1", "-b-1"]);
-    // What does not work anyway goes first, and counts.
+    // Unavailable pods are replaced first, and count toward the limit.
     let broken = json!([pod("a-1", "old"), pod("b-1", "old"), unready(pod("c-1", "old"))]);
     assert_eq!(in_place(json!(1), broken), ["-c-1"]);
     let begun = json!([unready(pod("a-2", "new")), pod("b-1", "old"), pod("c-1", "old")]);
@@ -55,7 +55,7 @@ fn only_rolling_updates_touch_old_pods() {
 }
 
 #[test]
-fn a_template_that_was_there_before_becomes_the_newest_revision() {
+fn a_previous_template_becomes_the_newest_revision() {
     let mut world = rolling(
         json!({"maxUnavailable": 1}),
         json!([pod("a-1", "new"), pod("b-1", "old"), pod("c-1", "old")]),
@@ -68,7 +68,7 @@ fn a_template_that_was_there_before_becomes_the_newest_revision() {
 }
 
 #[test]
-fn old_revisions_go_but_those_of_pods() {
+fn old_revisions_are_pruned_unless_in_use() {
     let pods = json!([pod("a-1", "new"), pod("b-1", "new"), pod("c-1", "old")]);
     let mut world = rolling(json!({"maxUnavailable": 1}), pods);
     world.inputs["pods"][0] = unready(pod("a-1", "new"));
@@ -86,7 +86,7 @@ fn old_revisions_go_but_those_of_pods() {
 }
 
 #[test]
-fn a_double_goes_and_its_pods_get_the_hash_of_the_other() {
+fn a_duplicate_revision_is_deleted_and_its_pods_are_relabeled() {
     let mut world = World::new().with(json!([pod("a-1", "double"), pod("b-1", "new"), pod("c-1", "new")]));
     world.inputs["revisions"].as_array_mut().unwrap().push(revision("double", 1, "i"));
     let plan = world.plan();

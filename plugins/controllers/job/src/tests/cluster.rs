@@ -1,4 +1,4 @@
-//! One Job and its pods, kept as an API server would.
+//! A simulated API server with one Job and its pods.
 
 use crate::Job;
 use orlop_sdk::controller::{now_text, parse_time, serve};
@@ -20,11 +20,11 @@ pub(super) struct Cluster {
     pub(super) pods: Vec<Value>,
     /// Reasons, in order.
     pub(super) events: Vec<String>,
-    /// When the last plan wanted to look again.
+    /// The requeue time of the last plan.
     pub(super) again: Option<i64>,
     /// Pods that are deleted stay until [`Cluster::stop`].
     pub(super) is_graceful: bool,
-    /// A plan ends after so many writes, as if the controller had.
+    /// Interrupts each plan after this many writes, as if the controller had stopped.
     pub(super) breaks_after: usize,
     memo: Value,
     now: i64,
@@ -58,13 +58,13 @@ impl Cluster {
         &self.job["status"]
     }
 
-    /// Those that run.
+    /// Returns the active pods.
     pub(super) fn living(&self) -> Vec<&Value> {
         let over = |p: &Value| matches!(p["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
         self.pods.iter().filter(|p| !over(p) && p["metadata"].get("deletionTimestamp").is_none()).collect()
     }
 
-    /// Types and reasons of the conditions that hold.
+    /// Returns the types and reasons of the true conditions.
     pub(super) fn conditions(&self) -> Vec<String> {
         let all = self.status()["conditions"].as_array().cloned().unwrap_or_default();
         let holds = all.iter().filter(|c| c["status"] == "True");
@@ -75,7 +75,7 @@ impl Cluster {
         self.now += seconds * 1000;
     }
 
-    /// A pod comes to its end.
+    /// Terminates a pod in the given phase.
     pub(super) fn end(&mut self, pod: usize, phase: &str) {
         self.exit(pod, phase, i64::from(phase == "Failed"));
     }
@@ -86,7 +86,7 @@ impl Cluster {
             json!({"phase": phase, "containerStatuses": [{"name": "c", "state": {"terminated": ended}}]});
     }
 
-    /// Somebody deletes a pod.
+    /// Deletes a pod, as a user would.
     pub(super) fn delete(&mut self, uid: &str) {
         let Some(at) = self.pods.iter().position(|p| p["metadata"]["uid"] == uid) else { return };
         self.pods[at]["metadata"]["deletionTimestamp"] = json!(now_text(self.now));
@@ -95,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// Pods that are being deleted are stopped, and gone where nothing holds them.
+    /// Stops the terminating pods, and removes those without finalizers.
     pub(super) fn stop(&mut self) {
         self.pods.retain(|p| {
             let held = p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
@@ -103,7 +103,7 @@ impl Cluster {
         });
     }
 
-    /// Asks until there is nothing left to write.
+    /// Reconciles until there are no more writes.
     pub(super) fn settle(&mut self) {
         for _ in 0..100 {
             if self.step() == 0 {
@@ -113,7 +113,7 @@ impl Cluster {
         panic!("never settles: {:#}", self.job);
     }
 
-    /// Asks once and does what the plan says; how many writes that were.
+    /// Reconciles once, applies the plan and returns the number of writes.
     pub(super) fn step(&mut self) -> usize {
         let is_owned = |p: &&Value| p["metadata"]["ownerReferences"][0]["uid"] == "job";
         let is_selected = |p: &&Value| p["metadata"]["labels"]["batch.kubernetes.io/controller-uid"] == "job";

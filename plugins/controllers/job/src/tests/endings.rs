@@ -1,4 +1,4 @@
-//! How Jobs come to their end, other than by enough successes.
+//! Tests the ways in which a Job finishes, other than by enough successes.
 
 use super::cluster::Cluster;
 use serde_json::json;
@@ -88,7 +88,7 @@ fn restarts_within_a_pod_count() {
 }
 
 #[test]
-fn a_job_that_is_deleted_lets_its_pods_go() {
+fn a_deleted_job_removes_its_pods_finalizers() {
     let mut c = Cluster::new(json!({"completions": 2, "parallelism": 2}));
     c.settle();
     c.job["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");

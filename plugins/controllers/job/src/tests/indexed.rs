@@ -1,4 +1,4 @@
-//! Jobs whose pods have indexes.
+//! Tests indexed Jobs.
 
 use super::cluster::Cluster;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ fn every_pod_knows_its_index() {
 }
 
 #[test]
-fn indexes_fail_each_for_itself() {
+fn indexes_fail_independently() {
     let mut c = indexed(
         json!({"completions": 2, "parallelism": 2, "backoffLimitPerIndex": 1, "backoffLimit": i32::MAX}),
     );
@@ -89,7 +89,7 @@ fn too_many_failed_indexes_end_the_job() {
 }
 
 #[test]
-fn a_policy_may_be_content_with_some_indexes() {
+fn a_success_policy_may_require_only_some_indexes() {
     let rules = json!([{"succeededIndexes": "0,2-3", "succeededCount": 2}]);
     let mut c = indexed(json!({"completions": 5, "parallelism": 5, "successPolicy": {"rules": rules}}));
     c.settle();

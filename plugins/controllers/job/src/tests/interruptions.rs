@@ -1,9 +1,9 @@
-//! Whenever the controller stops, no pod is lost and none is counted twice.
+//! Tests that no pod is lost or counted twice, wherever the controller is interrupted.
 
 use super::cluster::Cluster;
 use serde_json::json;
 
-/// Runs a Job to its end, where every plan ends after so many writes.
+/// Runs a Job to completion, interrupting every plan after `breaks_after` writes.
 fn run(spec: &serde_json::Value, breaks_after: usize) -> (i64, i64, usize) {
     let mut c = Cluster::new(spec.clone());
     c.breaks_after = breaks_after;
@@ -26,7 +26,7 @@ fn run(spec: &serde_json::Value, breaks_after: usize) -> (i64, i64, usize) {
 }
 
 #[test]
-fn counters_are_right_wherever_a_plan_ends() {
+fn counters_are_correct_wherever_a_plan_is_interrupted() {
     let plain = json!({"completions": 7, "parallelism": 3, "backoffLimit": 100});
     let mut indexed = plain.clone();
     indexed["completionMode"] = json!("Indexed");

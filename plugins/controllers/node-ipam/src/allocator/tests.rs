@@ -1,4 +1,4 @@
-//! Nodes that wait, nodes that have, and clusters that are full.
+//! Tests allocation to new and existing nodes, and exhaustion.
 
 use super::*;
 use orlop_sdk::controller::{Controller, serve};
@@ -17,7 +17,7 @@ fn ask(config: &Value, nodes: &[Value], memo: &Value) -> Value {
     serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
 }
 
-/// What each node gets; reasons of events in place of ranges.
+/// Returns the CIDRs that each node gets, or the reason of its event.
 fn given(plan: &Value) -> Vec<String> {
     let word = |write: &Value| {
         let event = &write["event"];
@@ -31,7 +31,7 @@ fn given(plan: &Value) -> Vec<String> {
 }
 
 #[test]
-fn all_that_wait_are_served_at_once_and_nobody_loses_what_it_has() {
+fn all_waiting_nodes_are_served_and_existing_cidrs_are_kept() {
     let mut by_list = node("old", "");
     by_list["spec"] = json!({"podCIDRs": ["10.244.2.0/24"]});
     let nodes = [node("c", ""), node("first", "10.244.0.0/24"), by_list, node("b", "")];
@@ -49,14 +49,16 @@ fn all_that_wait_are_served_at_once_and_nobody_loses_what_it_has() {
 }
 
 #[test]
-fn a_full_cluster_says_so() {
+fn exhaustion_is_reported() {
     let config = json!({"clusterCIDR": "10.9.0.0/22", "nodeCIDRMaskSize": 24, "serviceCIDR": "10.9.3.0/24"});
     let nodes = [node("a", "10.9.0.0/23"), node("b", ""), node("c", "")];
     let plan = ask(&config, &nodes, &Value::Null);
     assert_eq!(given(&plan), ["b [10.9.2.0/24]", "c CIDRNotAvailable"]);
     let message = plan["writes"][1]["event"]["message"].as_str().unwrap();
     assert!(
-        message.starts_with("Node c status is now: CIDRNotAvailable: all ranges of 10.9.0.0/22 are taken"),
+        message.starts_with(
+            "Node c status is now: CIDRNotAvailable: all pod CIDRs of 10.9.0.0/22 are allocated"
+        ),
         "{message}"
     );
     let full = ask(&config, &[node("a", "10.9.0.0/22"), node("b", "")], &Value::Null);
@@ -78,7 +80,7 @@ fn both_families() {
 }
 
 #[test]
-fn writes_that_fail_are_tried_again_ever_more_slowly_and_told() {
+fn failed_writes_are_retried_with_backoff_and_reported() {
     let nodes = [node("a", "")];
     let mut memo = Value::Null;
     let mut pauses = Vec::new();
@@ -93,7 +95,7 @@ fn writes_that_fail_are_tried_again_ever_more_slowly_and_told() {
 }
 
 #[test]
-fn configurations_that_cannot_be() {
+fn invalid_configurations_are_rejected() {
     for (config, why) in [
         (json!({"clusterCIDR": "10.0.0.0"}), "clusterCIDR"),
         (json!({"clusterCIDR": ""}), "clusterCIDR"),

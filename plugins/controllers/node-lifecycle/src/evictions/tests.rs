@@ -1,10 +1,10 @@
-//! Zones in which nodes are lost, over time.
+//! Tests zones with unhealthy nodes over time.
 
 use super::*;
 use crate::NodeLifecycle;
 use orlop_sdk::controller::{Controller, serve};
 
-/// So many nodes of a zone, of which the first `lost` are.
+/// Returns `count` nodes of a zone, of which the first `lost` are unhealthy.
 fn zone(name: &str, count: usize, lost: usize) -> Vec<Value> {
     let node = |i: usize| {
         let taint = json!({"key": UNREACHABLE, "effect": "NoSchedule", "timeAdded": now_text(i64::try_from(i).unwrap() * 1000)});
@@ -22,7 +22,7 @@ fn ask(nodes: &[Value], memo: &Value, seconds: i64) -> Value {
     serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
 }
 
-/// Carries out a plan; the names of the nodes that it wrote.
+/// Applies a plan and returns the names of the nodes that it wrote.
 fn apply(nodes: &mut [Value], plan: &Value) -> Vec<String> {
     let writes = plan["writes"].as_array().cloned().unwrap_or_default();
     let mut names = Vec::new();
@@ -35,7 +35,7 @@ fn apply(nodes: &mut [Value], plan: &Value) -> Vec<String> {
 }
 
 #[test]
-fn one_node_after_the_other_in_each_zone() {
+fn nodes_are_tainted_one_at_a_time_in_each_zone() {
     let mut nodes = [zone("a", 5, 2), zone("b", 3, 1), zone("c", 2, 0)].concat();
     let plan = ask(&nodes, &Value::Null, 100);
     assert_eq!(apply(&mut nodes, &plan), ["a0", "b0"]);
@@ -52,7 +52,7 @@ fn one_node_after_the_other_in_each_zone() {
 }
 
 #[test]
-fn a_taint_whose_write_failed_is_given_again_at_once() {
+fn a_failed_taint_write_is_retried_immediately() {
     let mut nodes = zone("a", 5, 2);
     let plan = ask(&nodes, &Value::Null, 100);
     let again = ask(&nodes, &plan["memo"], 101);
@@ -60,7 +60,7 @@ fn a_taint_whose_write_failed_is_given_again_at_once() {
 }
 
 #[test]
-fn most_of_a_zone_is_rather_a_broken_network() {
+fn a_mostly_unhealthy_zone_slows_evictions() {
     let mut small = [zone("a", 5, 3), zone("b", 3, 0)].concat();
     let plan = ask(&small, &Value::Null, 100);
     assert_eq!((apply(&mut small, &plan).len(), plan["afterMilliseconds"].as_i64()), (0, None));
@@ -77,7 +77,7 @@ fn most_of_a_zone_is_rather_a_broken_network() {
 }
 
 #[test]
-fn where_all_are_lost_nothing_goes() {
+fn nothing_is_evicted_if_all_nodes_are_unhealthy() {
     let mut nodes = [zone("a", 2, 2), zone("b", 1, 1)].concat();
     nodes[0]["spec"]["taints"] = json!([{"key": UNREACHABLE, "effect": "NoExecute"}, {"key": "mine", "effect": "NoExecute"},
         {"key": UNREACHABLE, "effect": "NoSchedule", "timeAdded": "1970-01-01T00:00:00Z"}]);
@@ -86,7 +86,7 @@ fn where_all_are_lost_nothing_goes() {
     assert_eq!(nodes[0]["spec"]["taints"][0]["key"], "mine");
     let still = ask(&nodes, &cut_off["memo"], 200);
     assert!(apply(&mut nodes, &still).is_empty());
-    // One comes back; the others have a moment to do the same.
+    // One node recovers, and the others get time to do the same.
     nodes[2]["spec"]["taints"] = Value::Null;
     let back = ask(&nodes, &cut_off["memo"], 300);
     assert_eq!((apply(&mut nodes, &back).len(), back["afterMilliseconds"].as_i64()), (0, Some(10_000)));

@@ -1,4 +1,4 @@
-//! Tables of a node's life.
+//! Table tests for node health.
 
 use super::*;
 use orlop_sdk::controller::{Controller, serve};
@@ -32,7 +32,7 @@ fn writes(plan: &Value) -> Vec<Value> {
 }
 
 #[test]
-fn silence_is_noticed_after_50_seconds_and_not_while_the_lease_moves() {
+fn missing_heartbeats_are_detected_after_50_seconds() {
     let n = node("True", Value::Null);
     let first = call(&n, Some("a"), json!([]), &Value::Null, 100);
     assert_eq!(first["writes"][0]["event"]["reason"], "RegisteredNode");
@@ -87,7 +87,7 @@ fn an_unknown_node_is_tainted_and_its_pods_are_not_ready() {
 }
 
 #[test]
-fn a_node_that_comes_back_loses_its_taints_but_not_those_of_others() {
+fn a_recovered_node_loses_only_the_lifecycle_taints() {
     let taints = json!([{"key": "mine", "effect": "NoExecute"},
         {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "timeAdded": "1970-01-01T00:00:00Z"},
         {"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}]);
@@ -100,7 +100,7 @@ fn a_node_that_comes_back_loses_its_taints_but_not_those_of_others() {
 }
 
 #[test]
-fn a_node_that_reports_that_it_is_not_ready_looks_after_its_pods_itself() {
+fn a_node_that_reports_not_ready_manages_its_own_pods() {
     let memo =
         json!({"life": {"lease": "b", "heartbeat": "1970-01-01T00:00:00Z"}, "seen": 199_000, "ready": true});
     let api_servers = json!([{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]);
@@ -115,7 +115,7 @@ fn a_node_that_reports_that_it_is_not_ready_looks_after_its_pods_itself() {
 }
 
 #[test]
-fn the_taint_that_makes_pods_go_follows_the_state() {
+fn the_no_execute_taint_follows_the_condition() {
     let taint = |key: &str, effect: &str| json!({"key": format!("node.kubernetes.io/{key}"), "effect": effect, "timeAdded": "1970-01-01T00:00:00Z"});
     let taints = json!([taint("not-ready", "NoSchedule"), taint("not-ready", "NoExecute")]);
     let plan = call(&node("Unknown", taints), Some("b"), json!([]), &json!({"seen": 0, "life": {}}), 0);

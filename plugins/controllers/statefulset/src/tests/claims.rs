@@ -1,4 +1,4 @@
-//! Claims of volumes.
+//! Tests the PVCs of a StatefulSet.
 
 use super::{World, owner, pod};
 use orlop_sdk::serde_json::{Value, json};
@@ -27,7 +27,7 @@ fn mounted(ordinal: i64) -> Value {
 const RETAIN: (&str, &str) = ("Retain", "Retain");
 
 #[test]
-fn claims_are_made_before_their_pods() {
+fn claims_are_created_before_their_pods() {
     let mut world = with_claims(RETAIN, &[], &[]);
     world.set["spec"]["template"]["spec"]["volumes"] =
         json!([{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}]);
@@ -48,7 +48,7 @@ fn claims_are_made_before_their_pods() {
         find("pods")["body"]["spec"]["volumes"],
         json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}}, {"name": "tmp", "emptyDir": {}}])
     );
-    // A pod whose claim is there does not wait for the claims of others.
+    // A pod whose PVC exists does not wait for the PVCs of other pods.
     let world = with_claims(RETAIN, &[], &[claim_of(1)]).parallel();
     assert_eq!(world.steps(), ["+db-1", "+data-db-0", "+data-db-2", "+db-0", "+db-2"]);
 }
@@ -58,14 +58,14 @@ fn claim_of(ordinal: i64) -> Value {
 }
 
 #[test]
-fn a_pending_pod_gets_the_claim_that_somebody_deleted() {
+fn a_deleted_claim_of_a_pending_pod_is_recreated() {
     let mut pending = mounted(0);
     pending["status"] = json!({"phase": "Pending"});
     assert_eq!(with_claims(RETAIN, &[pending], &[]).steps(), ["+data-db-0"]);
 }
 
 #[test]
-fn claims_belong_to_whoever_takes_them_along() {
+fn claim_owners_follow_the_retention_policy() {
     let pods: Vec<Value> = (0..4).map(mounted).collect();
     let owners = |retention, owners: &Value| {
         let claims: Vec<Value> = (0..4).map(|o| claim(o, owners.clone())).collect();
@@ -82,7 +82,7 @@ fn claims_belong_to_whoever_takes_them_along() {
     assert_eq!(owners(RETAIN, &owner()), [0, 1, 2, 3].map(|o| (name(o), Value::Null)));
     assert_eq!(owners(("Delete", "Retain"), &none), [0, 1, 2, 3].map(|o| (name(o), json!("set"))));
     assert_eq!(owners(("Delete", "Retain"), &owner()), []);
-    // The fourth one goes by scaling.
+    // The fourth pod is removed by the scale-down.
     assert_eq!(owners(("Retain", "Delete"), &none), [(name(3), json!("db-3"))]);
     assert_eq!(owners(("Delete", "Delete"), &owner()), [(name(3), json!("db-3"))]);
     let foreign = json!([{"apiVersion": "v1", "kind": "Other", "name": "x", "uid": "x", "controller": true}]);
@@ -90,7 +90,7 @@ fn claims_belong_to_whoever_takes_them_along() {
 }
 
 #[test]
-fn a_pod_waits_for_the_end_of_an_earlier_claim() {
+fn a_pod_waits_until_a_stale_claim_is_deleted() {
     let earlier =
         json!([{"apiVersion": "v1", "kind": "Pod", "name": "db-0", "uid": "earlier", "controller": true}]);
     let world = with_claims(("Retain", "Delete"), &[], &[claim(0, earlier)]);

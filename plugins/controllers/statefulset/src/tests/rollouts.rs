@@ -1,4 +1,4 @@
-//! New templates, old ones and their revisions.
+//! Tests rollouts and revisions.
 
 use super::{World, going, pod, revision, unready, write};
 use orlop_sdk::serde_json::{Value, json};
@@ -26,7 +26,7 @@ fn pods_are_replaced_from_the_last_to_the_partition() {
 }
 
 #[test]
-fn a_pod_below_the_partition_comes_back_as_it_was() {
+fn a_pod_below_the_partition_keeps_its_revision() {
     let made = |pods: &[Value]| {
         let plan = rolling(json!({"partition": 2}), pods).plan();
         assert_eq!(write(&plan, "statefulsets"), &Value::Null, "no rollout has ended");
@@ -40,7 +40,7 @@ fn a_pod_below_the_partition_comes_back_as_it_was() {
 }
 
 #[test]
-fn several_pods_may_be_missing_where_the_set_says_so() {
+fn max_unavailable_allows_several_missing_pods() {
     let steps = |most: Value, pods: &[Value]| {
         let mut world = rolling(json!({"partition": 0, "maxUnavailable": most}), pods);
         let ordered = world.steps();
@@ -55,14 +55,14 @@ fn several_pods_may_be_missing_where_the_set_says_so() {
     assert_eq!(steps(json!(2), &old), all(&["-db-2", "-db-1"]));
     assert_eq!(steps(json!("70%"), &old), all(&["-db-2", "-db-1"]));
     assert_eq!(steps(json!("1%"), &old), all(&["-db-2"]));
-    // A pod that does not work is no loss, and a parallel set does not wait for it.
+    // An unavailable pod can be replaced at no cost, and a parallel set does not wait for it.
     let (ordered, parallel) = steps(json!(1), &[unready(pod(0, "old")), pod(1, "old"), pod(2, "old")]);
     assert_eq!((ordered, parallel), (Vec::new(), vec!["-db-0".to_owned()]));
     assert_eq!(steps(json!(1), &[pod(0, "old"), pod(1, "old"), going(pod(2, "old"))]), all(&[]));
 }
 
 #[test]
-fn pods_of_old_revisions_stay_until_somebody_deletes_them() {
+fn on_delete_keeps_old_pods_until_they_are_deleted() {
     let mut world = rolling(json!(null), &[pod(0, "old"), pod(1, "old"), pod(2, "old")]);
     world.set["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
     assert_eq!(world.steps(), [""; 0]);
@@ -89,7 +89,7 @@ fn a_rollout_ends_when_all_pods_are_new_and_ready() {
 }
 
 #[test]
-fn a_template_that_was_there_before_restarts_nothing_that_has_it() {
+fn a_previous_template_does_not_restart_its_pods() {
     let mut world = rolling(json!({"partition": 0}), &[pod(0, "old"), pod(1, "old"), pod(2, "new")]);
     world.set["spec"]["template"]["spec"]["containers"][0]["image"] = json!("j");
     let plan = world.plan();
@@ -98,14 +98,14 @@ fn a_template_that_was_there_before_restarts_nothing_that_has_it() {
         (&json!("db-old"), &json!({"revision": 3}))
     );
     assert_eq!(world.steps(), ["-db-2"]);
-    // Fields that are null are no other template.
+    // Null fields do not make a template different.
     world.set["spec"]["template"]["metadata"]["creationTimestamp"] = Value::Null;
     world.inputs["pods"] = json!([pod(0, "old"), pod(1, "old"), pod(2, "old")]);
     assert_eq!(world.steps(), [""; 0]);
 }
 
 #[test]
-fn old_revisions_go_but_those_of_pods() {
+fn old_revisions_are_pruned_unless_in_use() {
     let mut world = rolling(json!({"partition": 3}), &[pod(0, "x"), pod(1, "old"), pod(2, "old")]);
     let more = ["x", "y", "z"].map(|name| revision(name, 1, name));
     world.inputs["revisions"].as_array_mut().unwrap().extend(more);

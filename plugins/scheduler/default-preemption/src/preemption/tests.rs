@@ -9,7 +9,7 @@ fn pod(priority: i64) -> Value {
     json!({"computed": {"priority": priority}})
 }
 
-/// Candidates; each pod is priority, start, whether a budget would be violated.
+/// Builds candidates. Each pod is (priority, start time, whether evicting it violates a PDB).
 fn pods(candidates: &[&[(i32, i64, bool)]]) -> CandidatePods {
     let mut pods = CandidatePods { offsets: vec![0], ..CandidatePods::default() };
     for candidate in candidates {
@@ -34,7 +34,7 @@ fn arguments_are_checked() {
 }
 
 #[test]
-fn who_may_evict_and_on_how_many_nodes() {
+fn eligibility_and_number_of_candidates() {
     let mut plain = plugin(json!({}));
     let never = json!({"spec": {"preemptionPolicy": "Never"}, "computed": {"priority": 9}});
     assert_eq!(plain.eligible(&never, 5, false).unwrap_err(), "not eligible due to preemptionPolicy=Never.");
@@ -51,14 +51,15 @@ fn who_may_evict_and_on_how_many_nodes() {
 }
 
 #[test]
-fn victims_are_less_important_and_ordered_for_their_reprieve() {
+fn victims_have_lower_priority_and_are_in_reprieve_order() {
     let mut plugin = plugin(json!({}));
     let candidates = pods(&[
         &[(5, 10, false), (10, 0, false), (3, 20, true), (5, 5, false), (-1, 0, false)],
         &[(10, 0, true)],
         &[(0, 1, false), (9, 1, true)],
     ]);
-    // The violating one first, then by priority, then who has run longest; nobody of the same priority.
+    // The PDB violator comes first, then by priority, then the longest running. Pods of equal priority are not
+    // victims.
     assert_eq!(plugin.victims(&pod(10), &candidates), [2, 3, 0, 4, 7, 6]);
     assert_eq!(plugin.victims(&pod(-1), &candidates), [0_u32; 0]);
 }
@@ -87,9 +88,9 @@ fn the_best_node_by_each_criterion_in_turn() {
 }
 
 #[test]
-fn fewer_victims_decide_where_sums_are_equal() {
+fn fewer_victims_win_if_sums_are_equal() {
     let mut plugin = plugin(json!({}));
-    // The lowest priority there is adds nothing to the sum.
+    // The lowest possible priority adds nothing to the sum.
     let two = [(0, 0, false), (i32::MIN, 0, false)];
     let one = [(0, 0, false)];
     assert_eq!(plugin.choose(&pod(10), &pods(&[&two, &one])), 1);

@@ -28,7 +28,7 @@ fn shared() -> Value {
     json!({"computed": {"resourceClaims": [{"namespace": "shop", "request": "r", "name": "c"}]}})
 }
 
-/// A pod whose claim is made from a template; `name` as in `computed.resourceClaims`.
+/// Returns a pod whose claim comes from a template. `name` is as in `computed.resourceClaims`.
 fn own(name: Option<Value>) -> Value {
     let mut item = json!({"namespace": "shop", "request": "r", "pod": {"name": "web-0", "uid": "u"}});
     if let Some(name) = name {
@@ -57,7 +57,7 @@ fn rejected(plugin: &mut DynamicResources, pod: &Value) -> Option<String> {
 }
 
 #[test]
-fn pods_wait_until_their_claims_are_made() {
+fn pods_wait_until_their_claims_are_created() {
     let with = |mut base: Value, key: &str, value: Value| {
         base["metadata"][key] = value;
         base
@@ -91,7 +91,7 @@ fn pods_wait_until_their_claims_are_made() {
 }
 
 #[test]
-fn pods_without_claims_cost_nothing() {
+fn pods_without_claims_are_skipped() {
     assert_eq!(plugin(&[]).prepare(1, &json!({})).unwrap(), Prepared::skip());
     assert_eq!(plugin(&[]).prepare(1, &own(Some(Value::Null))).unwrap(), Prepared::skip());
     let anywhere = plugin(&[("c", claim())]).prepare(1, &shared()).unwrap();
@@ -106,14 +106,14 @@ fn devices_are_not_allocated() {
     let message = "resource claim shop/c, request gpu: allocating devices is not supported";
     assert_eq!(rejected(&mut plugin, &shared()).as_deref(), Some(message));
     assert_eq!(plugin.reserve(placement(1, &shared())).unwrap_err(), message);
-    // What somebody else has allocated can be used.
+    // A claim that another component has allocated can be used.
     wants["status"]["allocation"] = json!({"devices": {"results": [{"request": "gpu"}]}});
     plugin.objects(false, vec![change("c", Some(wants))]);
     assert_eq!(rejected(&mut plugin, &shared()), None);
 }
 
 #[test]
-fn an_allocated_claim_binds_to_its_nodes_and_has_room_for_256() {
+fn an_allocated_claim_restricts_nodes_and_allows_256_pods() {
     let mut allocated = claim();
     let term = json!({"matchExpressions": [{"key": "gpu", "operator": "In", "values": ["yes"]}]});
     allocated["status"]["allocation"] = json!({"nodeSelector": {"nodeSelectorTerms": [term]}});

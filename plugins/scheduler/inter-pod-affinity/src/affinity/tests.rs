@@ -1,4 +1,4 @@
-//! Terms worked out by hand, and random clusters against a look at every pod.
+//! Tests with manually computed results, and random clusters compared with a brute-force implementation.
 
 mod random;
 
@@ -69,7 +69,7 @@ fn check(cluster: &mut Cluster, pod: &Value, fits: [bool; 4]) -> Bench<InterPodA
 }
 
 #[test]
-fn affinity_wants_the_pod_in_the_domain() {
+fn affinity_requires_a_matching_pod_in_the_domain() {
     let near_db = pod("web", &required("podAffinity", &[term("zone", "db")]));
     let mut bench = check(&mut with(&[(1, plain("db"))]), &near_db, [true, true, false, false]);
     assert_eq!(bench.reasons(2), [AFFINITY]);
@@ -123,7 +123,7 @@ fn anti_affinity_keeps_away_from_the_domain() {
 }
 
 #[test]
-fn anti_affinity_of_placed_pods_holds_against_others() {
+fn anti_affinity_of_placed_pods_applies_to_new_pods() {
     let alone = pod("web", &required("podAntiAffinity", &[term("zone", "db")]));
     let mut bench = check(&mut with(&[(0, alone.clone())]), &plain("db"), [false, false, true, true]);
     assert_eq!(bench.reasons(0), [EXISTING]);
@@ -250,7 +250,7 @@ fn for_hosts_only_the_row_itself_changes() {
 }
 
 #[test]
-fn an_overlay_adds_and_takes_pods() {
+fn an_overlay_adds_and_removes_pods() {
     let alone = pod("web", &required("podAntiAffinity", &[term("zone", "web")]));
     let mut cluster = with(&[(0, plain("web"))]);
     let mut bench = check(&mut cluster, &alone, [false, false, true, true]);
@@ -260,7 +260,7 @@ fn an_overlay_adds_and_takes_pods() {
 }
 
 #[test]
-fn classes_that_are_alike_share_a_group_and_leave_nothing_behind() {
+fn equivalent_classes_share_a_group_that_is_freed_on_release() {
     let alone = pod("web", &required("podAntiAffinity", &[term("zone", "web")]));
     let mut cluster = with(&[(0, alone.clone())]);
     let mut bench = check(&mut cluster, &alone, [false, false, true, true]);
@@ -270,7 +270,7 @@ fn classes_that_are_alike_share_a_group_and_leave_nothing_behind() {
     bench.plugin.release(1);
     bench.plugin.release(2);
     assert_eq!(bench.plugin.groups.iter().flatten().count(), 0);
-    assert!(bench.plugin.mattering.iter().all(Vec::is_empty));
+    assert!(bench.plugin.affected_groups.iter().all(Vec::is_empty));
     let bad = pod("web", &required("podAffinity", &[json!({"labelSelector": {"matchLabels": {"a b": ""}}})]));
     assert!(bench.plugin.prepare(3, &bad).is_err());
     assert!(InterPodAffinity::new(br#"{"hardPodAffinityWeight": 101}"#).is_err());

@@ -54,7 +54,7 @@ fn names_and_empty_terms() {
 }
 
 #[test]
-fn node_selector_and_affinity_both_count() {
+fn node_selector_and_affinity_both_apply() {
     let mut pod = required(&json!({"matchExpressions": [{"key": "gen", "operator": "Exists"}]}));
     pod["spec"]["nodeSelector"] = json!({"disk": "hdd"});
     let mut bench = bench_with(&json!({}), &pod);
@@ -83,7 +83,7 @@ fn conflicting_names_reject_the_pod() {
 }
 
 #[test]
-fn added_affinity_holds_for_every_pod() {
+fn added_affinity_applies_to_every_pod() {
     let args = json!({"addedAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [
         {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["2"]}]}
     ]}}});
@@ -93,19 +93,19 @@ fn added_affinity_holds_for_every_pod() {
 }
 
 #[test]
-fn nodes_that_no_term_names_are_out_before_anything_else() {
+fn unnamed_nodes_are_rejected_first() {
     let name = |n: &str| json!({"key": "metadata.name", "operator": "In", "values": [n]});
     let zone = |z: &str| json!({"key": "zone", "operator": "In", "values": [z]});
     let mut daemon = bench_with(&json!({}), &required(&json!({"matchFields": [name("b")]})));
     assert_eq!(daemon.fits(3), [false, true, false]);
     assert_eq!(daemon.reasons(0), [NOT_NAMED]);
-    // The node that is named is judged as ever.
+    // The named node is still checked against the other requirements.
     let both = json!({"matchFields": [name("b")], "matchExpressions": [zone("1")]});
     let mut elsewhere = bench_with(&json!({}), &required(&both));
     assert_eq!(elsewhere.fits(3), [false; 3]);
     assert_eq!(elsewhere.reasons(1), ["node(s) didn't match Pod's node affinity/selector"]);
     assert_eq!(elsewhere.reasons(2), [NOT_NAMED]);
-    // A term that names no node leaves all in question, even one that matches nothing.
+    // A term without a node name keeps all nodes eligible, even if it matches nothing.
     for other in [json!({"matchExpressions": [zone("1")]}), json!({})] {
         let terms = json!([{"matchFields": [name("b")]}, other]);
         let mut pod = required(&json!({}));
@@ -146,7 +146,7 @@ fn added_affinity_is_checked() {
 }
 
 #[test]
-fn changed_labels_are_followed() {
+fn label_changes_are_tracked() {
     let mut bench = bench_with(&json!({}), &json!({"spec": {"nodeSelector": {"zone": "1"}}}));
     let delta = Delta {
         slots: 3,

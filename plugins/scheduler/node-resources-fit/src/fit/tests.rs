@@ -1,4 +1,4 @@
-//! Fit and score, with figures worked out by hand.
+//! Tests filtering and scoring against manually computed values.
 
 use super::*;
 use orlop_sdk::scheduler::testing::{Bench, Nodes};
@@ -34,7 +34,7 @@ fn bench(pod: &Value) -> Bench<NodeResourcesFit> {
 }
 
 #[test]
-fn fits_where_there_is_room_and_says_why_not() {
+fn filters_by_free_capacity_and_explains_rejections() {
     let mut bench = bench(&pod(1000, GI, &[]));
     assert_eq!(bench.fits(3), [true, false, false]);
     assert_eq!(bench.reasons(1), ["Too many pods"]);
@@ -42,7 +42,7 @@ fn fits_where_there_is_room_and_says_why_not() {
 }
 
 #[test]
-fn rows_are_answered_as_the_whole() {
+fn selected_rows_match_the_full_result() {
     let mut bench = bench(&pod(600, GI, &[]));
     assert_eq!(bench.plugin.filter(1, &[])[0] & 0b111, 0b001);
     assert_eq!(bench.plugin.filter(1, &[2, 0]), [0b10]);
@@ -51,7 +51,7 @@ fn rows_are_answered_as_the_whole() {
 }
 
 #[test]
-fn what_no_eviction_can_free_is_unresolvable() {
+fn a_request_above_allocatable_is_unresolvable() {
     let mut bench = bench(&pod(1500, 9 * GI, &[]));
     let explanation = bench.plugin.explain(1, &[2]);
     let reasons: Vec<(&str, bool)> =
@@ -70,7 +70,7 @@ fn extended_resources() {
     let mut ignored: Bench<NodeResourcesFit> =
         Bench::new(&args, nodes(), &pod(0, 0, &[("example.com/gpu", 2)])).unwrap();
     assert_eq!(ignored.fits(3), [true, false, true]);
-    // Scores look at it all the same, and Kubernetes' own resources are never ignored.
+    // Scoring still considers it, and native resources are never ignored.
     let args = json!({"ignoredResources": ["example.com/gpu"],
         "scoringStrategy": {"type": "MostAllocated", "resources": [{"name": "example.com/gpu", "weight": 1}]}});
     let mut scored: Bench<NodeResourcesFit> =
@@ -83,7 +83,7 @@ fn extended_resources() {
 }
 
 #[test]
-fn a_pod_without_requests_still_needs_a_place() {
+fn a_pod_without_requests_counts_toward_the_pod_limit() {
     assert_eq!(bench(&pod(0, 0, &[])).fits(3), [true, false, true]);
 }
 
@@ -152,7 +152,7 @@ fn arguments_are_checked() {
 }
 
 #[test]
-fn an_overlay_is_judged_instead_of_the_row() {
+fn an_overlay_replaces_the_row() {
     let mut bench = bench(&pod(1000, GI, &[]));
     let rows = |pods: &[i64], cpu: &[i64]| {
         Nodes::rows(3, &[2, 1, 0])
@@ -170,7 +170,7 @@ fn an_overlay_is_judged_instead_of_the_row() {
 }
 
 #[test]
-fn the_usual_score_is_that_of_integers() {
+fn the_fast_path_matches_integer_arithmetic() {
     let mut x = 0x9E37_79B9_u64;
     let mut next = |max: i64| {
         x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -211,7 +211,7 @@ fn a_node_that_lacks_a_resource_is_scored_by_the_other() {
 }
 
 #[test]
-fn the_whole_is_filtered_like_its_rows_while_nodes_fill_up() {
+fn the_full_filter_matches_single_rows_while_nodes_fill_up() {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     let mut draw = |end: i64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

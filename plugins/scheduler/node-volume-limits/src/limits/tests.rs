@@ -24,8 +24,8 @@ fn csi_node(driver: &str, count: Option<u64>) -> Value {
     json!({"spec": {"drivers": [{"name": driver, "allocatable": allocatable}]}})
 }
 
-/// Claims a, b, c are bound to volumes of the driver, `u` waits for its class, `other` is of another
-/// driver. Node n0 has room for two volumes, n1 has no limit, n2 no CSINode.
+/// PVCs a, b and c are bound to volumes of the driver, `u` is unbound, and `other` belongs to another driver. Node n0
+/// allows two volumes, n1 has no limit, and n2 has no CSINode.
 fn plugin(pods: &[Value]) -> NodeVolumeLimits {
     let mut plugin = NodeVolumeLimits::new(b"{}").unwrap();
     let mut objects = vec![
@@ -87,7 +87,7 @@ fn volumes_of_a_driver_are_counted_once() {
 }
 
 #[test]
-fn disks_that_a_csi_driver_took_over() {
+fn migrated_in_tree_disks_are_counted() {
     let disk = |source: Value| json!({"spec": {"volumes": [{}, source]}});
     let aws = |id: &str| disk(json!({"awsElasticBlockStore": {"volumeID": id}}));
     let mut full = plugin(&[aws("aws://zone/vol-1")]);
@@ -132,7 +132,7 @@ fn attachments_count_too() {
 fn counts_follow_pods_and_objects() {
     let mut plugin = plugin(&[pod(&["a"]), pod(&["u"])]);
     assert_eq!(fits(&mut plugin, &pod(&["c"])), FULL);
-    // The claim that waited is bound to a volume that is there already.
+    // The unbound PVC becomes bound to a volume that is already attached.
     plugin.objects(false, vec![put(0, "u", json!({"spec": {"volumeName": "pv-a"}}))]);
     assert_eq!(fits(&mut plugin, &pod(&["c"])), ROOM);
     plugin.objects(
@@ -154,7 +154,7 @@ fn counts_follow_pods_and_objects() {
 }
 
 #[test]
-fn eviction_makes_room() {
+fn eviction_frees_attachments() {
     let mut plugin = plugin(&[pod(&["a"]), pod(&["b"])]);
     assert_eq!(fits(&mut plugin, &pod(&["c"])), FULL);
     let rows =
@@ -164,7 +164,7 @@ fn eviction_makes_room() {
 }
 
 #[test]
-fn pods_without_such_volumes_and_claims_with_faults() {
+fn pods_without_limited_volumes_and_invalid_claims() {
     let mut plugin = plugin(&[]);
     assert_eq!(plugin.prepare(1, &json!({})).unwrap(), Prepared::skip());
     plugin.objects(false, vec![put(0, "plain", json!({"spec": {}}))]);
@@ -175,9 +175,9 @@ fn pods_without_such_volumes_and_claims_with_faults() {
     assert_eq!(plugin.explain(1, &[0]).reasons, [Reason::unresolvable(message)]);
 }
 
-/// Counts that are remembered are those that would be made anew, whatever happens in between.
+/// Cached counts equal freshly computed ones after any sequence of changes.
 #[test]
-fn remembered_counts_are_true() {
+fn cached_counts_are_correct() {
     let mut seed = 11_u64;
     let mut draw = |end: u64| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

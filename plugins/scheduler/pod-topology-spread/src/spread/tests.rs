@@ -1,4 +1,4 @@
-//! Counts worked out by hand, and random clusters against a count from nothing.
+//! Tests with manually computed counts, and random clusters compared with a full recount.
 
 mod random;
 
@@ -17,7 +17,7 @@ fn foo() -> Value {
     placed(&json!({"foo": ""}))
 }
 
-/// Nodes a and b in zone 1, x and y in zone 2, with so many pods labelled `foo`.
+/// Nodes a and b in zone 1 and x and y in zone 2, with the given numbers of pods labeled `foo`.
 fn zones(pods: [usize; 4]) -> Cluster {
     let mut cluster = Cluster::default();
     for ((name, zone), pods) in [("a", "1"), ("b", "1"), ("x", "2"), ("y", "2")].into_iter().zip(pods) {
@@ -95,7 +95,7 @@ fn a_missing_label_is_unresolvable_and_takes_the_node_out_of_the_count() {
 }
 
 #[test]
-fn too_few_domains_make_the_least_zero() {
+fn too_few_domains_make_the_minimum_zero() {
     let of = |domains: i64| pod(&[hard("zone", 2, &json!({"minDomains": domains}))]);
     check(&mut zones([1, 1, 2, 0]), &of(2), &[true; 4]);
     check(&mut zones([1, 1, 2, 0]), &of(3), &[false; 4]);
@@ -103,7 +103,7 @@ fn too_few_domains_make_the_least_zero() {
 }
 
 #[test]
-fn only_pods_of_the_namespace_that_stay_are_counted() {
+fn only_non_terminating_pods_of_the_namespace_are_counted() {
     let mut cluster = zones([0; 4]);
     let mut elsewhere = foo();
     elsewhere["metadata"]["namespace"] = json!("other");
@@ -164,7 +164,7 @@ fn selectors_that_select_nothing_or_everything_count_nothing() {
 }
 
 #[test]
-fn an_overlay_moves_the_least_and_the_domain() {
+fn an_overlay_changes_the_minimum_and_the_domain() {
     let mut cluster = zones([2, 1, 0, 3]);
     let mut bench = check(&mut cluster, &pod(&[hard("zone", 1, &json!({}))]), &[true; 4]);
     let pods = |n: usize| vec![foo(); n];
@@ -174,7 +174,7 @@ fn an_overlay_moves_the_least_and_the_domain() {
 }
 
 #[test]
-fn pods_that_are_alike_share_a_group_and_leave_nothing_behind() {
+fn equivalent_pods_share_a_group_that_is_freed_on_release() {
     let mut cluster = zones([2, 1, 0, 3]);
     let spread = pod(&[hard("zone", 1, &json!({})), soft("node", 1)]);
     let mut bench = check(&mut cluster, &spread, &[true; 4]);
@@ -192,7 +192,7 @@ fn pods_that_are_alike_share_a_group_and_leave_nothing_behind() {
 }
 
 #[test]
-fn only_answers_that_may_have_changed_elsewhere_are_stale() {
+fn a_class_is_stale_only_if_other_rows_may_have_changed() {
     let mut cluster = zones([0, 0, 0, 0]);
     let mut zone = check(&mut cluster, &pod(&[hard("zone", 2, &json!({}))]), &[true; 4]);
     cluster.place(0, foo());
@@ -227,7 +227,7 @@ fn scores_prefer_the_emptier_domain() {
 }
 
 #[test]
-fn nodes_without_a_label_are_left_out_unless_the_constraints_are_the_systems() {
+fn unlabeled_nodes_are_scored_only_with_system_defaults() {
     let mut cluster = Cluster::default();
     for (name, zone) in [("a", Some("1")), ("b", Some("2")), ("c", None)] {
         let zone = zone.map(|zone| ("topology.kubernetes.io/zone", zone));

@@ -138,12 +138,12 @@ fn pv(name: &str, object: Value) -> ObjectChange {
 }
 
 #[test]
-fn pods_without_claims_cost_nothing() {
+fn pods_without_claims_are_skipped() {
     assert_eq!(Cluster::new(&[], vec![]).prepared, Prepared::skip());
 }
 
 #[test]
-fn claims_that_stop_a_pod_on_every_node() {
+fn claims_that_make_a_pod_unschedulable() {
     let lost = {
         let mut lost = bound_claim("c", "gone");
         lost["status"]["phase"] = "Lost".into();

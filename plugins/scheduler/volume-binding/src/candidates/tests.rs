@@ -1,10 +1,10 @@
-//! What is found by labels is what looking through all volumes finds.
+//! Tests that the label index finds the same PVs as a full scan.
 
 use super::*;
 use orlop_sdk::scheduler::ObjectChange;
 use orlop_sdk::serde_json::{Value, json};
 
-/// A small generator, so that each run is the same.
+/// A small deterministic random number generator.
 struct Draw(u64);
 
 impl Draw {
@@ -32,7 +32,7 @@ impl Draw {
 }
 
 #[test]
-fn finding_by_labels_is_looking_through_all() {
+fn the_label_index_matches_a_full_scan() {
     let mut draw = Draw(7);
     let mut found = 0;
     for _ in 0..200 {

@@ -73,7 +73,7 @@ fn disks_of_two_pods_on_a_node() {
 }
 
 #[test]
-fn a_claim_for_one_pod_is_taken_everywhere() {
+fn a_read_write_once_pod_claim_blocks_every_node() {
     let mut free = plugin(&[&[uses("shared")]]);
     free.prepare(1, &uses("c")).unwrap();
     assert_eq!(fits(&mut free, 2), [true, true]);
@@ -103,7 +103,7 @@ fn missing_claims_and_pods_without_any() {
 }
 
 #[test]
-fn a_class_is_stale_when_its_claim_is_taken_or_given_back() {
+fn a_class_is_stale_when_its_claim_is_taken_or_released() {
     let mut plugin = plugin(&[&[uses("shared")]]);
     plugin.prepare(1, &uses("c")).unwrap();
     plugin.prepare(2, &volume(json!({"awsElasticBlockStore": {"volumeID": "a"}}))).unwrap();

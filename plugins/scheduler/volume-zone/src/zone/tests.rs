@@ -59,10 +59,10 @@ fn zones_of_volumes_and_nodes() {
 }
 
 #[test]
-fn what_has_no_zone_is_not_asked_about() {
+fn volumes_without_a_zone_are_skipped() {
     let unlabelled = plugin(bound(json!({"app": "x"}))).prepare(1, &pod()).unwrap();
     assert!(unlabelled.skip_filter && unlabelled.reads_objects);
-    // A label that cannot be read does not count.
+    // An invalid label is ignored.
     assert!(plugin(bound(json!({ZONE: "a____b"}))).prepare(1, &pod()).unwrap().skip_filter);
     assert_eq!(plugin(vec![]).prepare(1, &json!({})).unwrap(), Prepared::skip());
 }

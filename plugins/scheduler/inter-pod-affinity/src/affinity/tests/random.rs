@@ -1,4 +1,4 @@
-//! Random clusters, changed step by step, against a look at every pod.
+//! Compares the plugin with a brute-force implementation on random clusters that change step by step.
 use super::*;
 use orlop_sdk::scheduler::{pack, test_bit};
 
@@ -30,14 +30,14 @@ fn means(term: &Value, pod: &Value) -> bool {
     term["labelSelector"]["matchLabels"]["app"] == pod["metadata"]["labels"]["app"]
 }
 
-/// A look at every pod, on behalf of one that waits.
-struct Look<'a> {
+/// Evaluates a pending pod by examining every placed pod.
+struct BruteForce<'a> {
     nodes: &'a Nodes,
     pods: Vec<Vec<Value>>,
     pod: &'a Value,
 }
 
-impl Look<'_> {
+impl BruteForce<'_> {
     fn near(&self, term: &Value, slot: usize, other: usize) -> bool {
         let key = term["topologyKey"].as_str().unwrap();
         let value = |at: usize| self.nodes[at].as_ref().and_then(|node| label(node, key));
@@ -171,7 +171,7 @@ fn change(random: &mut Random, cluster: &mut Cluster, nodes: &mut Nodes, kinds: 
 }
 
 #[test]
-fn agree_with_a_look_at_every_pod() {
+fn matches_the_brute_force_implementation() {
     let kinds = kinds();
     for seed in 0..20 {
         let mut random = Random(seed);
@@ -198,13 +198,13 @@ fn agree_with_a_look_at_every_pod() {
                 || (0..nodes.len()).map(|at| cluster.pods(u32::try_from(at).unwrap()).to_vec()).collect();
             let looked: Vec<Vec<Value>> = all();
             for ((class, pod), known) in (1_u32..).zip(&kinds).zip(&mut known) {
-                let told = format!("seed {seed}, step {step}, class {class}");
-                let mut look = Look { nodes: &nodes, pods: looked.clone(), pod };
+                let context = format!("seed {seed}, step {step}, class {class}");
+                let mut look = BruteForce { nodes: &nodes, pods: looked.clone(), pod };
                 let mask = plugin.filter(class, &[]);
                 let mut feasible = Vec::new();
                 for slot in 0..nodes.len() {
                     let fits = look.fits(slot);
-                    assert_eq!(test_bit(&mask, slot), fits, "{told}, slot {slot}");
+                    assert_eq!(test_bit(&mask, slot), fits, "{context}, slot {slot}");
                     feasible.push(fits);
                     let is_stale = match &stale {
                         Stale::Nothing => false,
@@ -212,12 +212,16 @@ fn agree_with_a_look_at_every_pod() {
                         Stale::Everything => true,
                     };
                     let told_of = is_stale || rows.contains(&u32::try_from(slot).unwrap());
-                    assert!(told_of || test_bit(known, slot) == fits, "{told}, slot {slot} is not stale");
+                    assert!(told_of || test_bit(known, slot) == fits, "{context}, slot {slot} is not stale");
                 }
                 *known = mask;
                 let scores = plugin.normalize(class, &pack(feasible.len(), |i| feasible[i]), &[]);
                 for (slot, score) in look.scores(&feasible).into_iter().enumerate() {
-                    assert_eq!(score.unwrap_or(scores[slot]), scores[slot], "{told}, score of slot {slot}");
+                    assert_eq!(
+                        score.unwrap_or(scores[slot]),
+                        scores[slot],
+                        "{context}, score of slot {slot}"
+                    );
                 }
                 let slot = random.below(nodes.len());
                 let mut pods = looked[slot].clone();
@@ -231,7 +235,7 @@ fn agree_with_a_look_at_every_pod() {
                 assert_eq!(
                     plugin.overlay(class, overlay)[0] & 1 == 1,
                     fits,
-                    "{told}, overlay of slot {slot}"
+                    "{context}, overlay of slot {slot}"
                 );
             }
         }

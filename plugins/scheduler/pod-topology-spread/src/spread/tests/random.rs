@@ -1,4 +1,4 @@
-//! Random clusters, changed step by step, against counting from nothing.
+//! Compares the plugin with a full recount on random clusters that change step by step.
 
 use super::*;
 use orlop_sdk::scheduler::test_bit;
@@ -12,7 +12,7 @@ impl Random {
     }
 }
 
-/// The cluster as the count from nothing sees it: labels of each node, and its pods' labels.
+/// The reference model: the labels of each node and of its pods.
 #[derive(Default)]
 struct Plain {
     nodes: Vec<Option<Vec<(String, String)>>>,
@@ -23,7 +23,7 @@ fn label<'a>(node: &'a [(String, String)], key: &str) -> Option<&'a str> {
 }
 
 /// Constraints as (key, max skew, min domains, hard).
-type Wish = Vec<(&'static str, i64, usize, bool)>;
+type TestConstraints = Vec<(&'static str, i64, usize, bool)>;
 
 fn counted(pods: &[Value]) -> i64 {
     i64::try_from(pods.iter().filter(|p| p["metadata"]["labels"].get("foo").is_some()).count()).unwrap()
@@ -31,10 +31,16 @@ fn counted(pods: &[Value]) -> i64 {
 
 impl Plain {
     /// Whether a node fits if it had these pods.
-    fn fits(&self, cluster: &Cluster, wish: &Wish, slot: usize, instead: &[Value]) -> bool {
+    fn fits(
+        &self,
+        cluster: &Cluster,
+        test_constraints: &TestConstraints,
+        slot: usize,
+        instead: &[Value],
+    ) -> bool {
         let Some(Some(node)) = self.nodes.get(slot) else { return false };
-        let keys: Vec<&str> = wish.iter().filter(|w| w.3).map(|w| w.0).collect();
-        wish.iter().filter(|w| w.3).all(|(key, max_skew, min_domains, _)| {
+        let keys: Vec<&str> = test_constraints.iter().filter(|w| w.3).map(|w| w.0).collect();
+        test_constraints.iter().filter(|w| w.3).all(|(key, max_skew, min_domains, _)| {
             let Some(own) = label(node, key) else { return false };
             let mut domains: HashMap<&str, i64> = HashMap::new();
             for (at, other) in self.nodes.iter().enumerate() {
@@ -49,8 +55,8 @@ impl Plain {
         })
     }
 
-    fn scores(&self, cluster: &Cluster, wish: &Wish, feasible: &[bool]) -> Vec<u8> {
-        let soft: Vec<_> = wish.iter().filter(|w| !w.3).collect();
+    fn scores(&self, cluster: &Cluster, test_constraints: &TestConstraints, feasible: &[bool]) -> Vec<u8> {
+        let soft: Vec<_> = test_constraints.iter().filter(|w| !w.3).collect();
         let whole = |node: &[(String, String)]| soft.iter().all(|w| label(node, w.0).is_some());
         let scored = |at: usize| self.nodes[at].as_ref().filter(|node| feasible[at] && whole(node));
         let pods = |at: usize| counted(cluster.pods(u32::try_from(at).unwrap()));
@@ -138,16 +144,16 @@ fn labels(random: &mut Random, name: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn agree_with_counting_from_nothing() {
+fn matches_a_full_recount() {
     for seed in 0..20 {
         let mut random = Random(seed);
         let (mut cluster, mut plain) = (Cluster::default(), Plain::default());
         (0..30).for_each(|_| change(&mut random, &mut cluster, &mut plain));
         let mut plugin = PodTopologySpread::new(b"{}").unwrap();
         plugin.sync(cluster.delta());
-        let wishes: Vec<Wish> = WISHES.iter().map(|w| w.to_vec()).collect();
-        let prepare = |plugin: &mut PodTopologySpread, class: usize, wish: &Wish| {
-            let constraints: Vec<Value> = wish
+        let wishes: Vec<TestConstraints> = WISHES.iter().map(|w| w.to_vec()).collect();
+        let prepare = |plugin: &mut PodTopologySpread, class: usize, test_constraints: &TestConstraints| {
+            let constraints: Vec<Value> = test_constraints
                 .iter()
                 .map(|(key, max_skew, min_domains, is_hard)| {
                     let action = if *is_hard { "DoNotSchedule" } else { "ScheduleAnyway" };
@@ -156,7 +162,10 @@ fn agree_with_counting_from_nothing() {
                 .collect();
             plugin.prepare(u32::try_from(class).unwrap(), &pod(&constraints)).unwrap();
         };
-        wishes.iter().enumerate().for_each(|(at, wish)| prepare(&mut plugin, at + 1, wish));
+        wishes
+            .iter()
+            .enumerate()
+            .for_each(|(at, test_constraints)| prepare(&mut plugin, at + 1, test_constraints));
         let mut known: Vec<Vec<u64>> = (1..=5).map(|class| plugin.filter(class, &[])).collect();
         for step in 0..60 {
             (0..=random.below(3)).for_each(|_| change(&mut random, &mut cluster, &mut plain));
@@ -169,13 +178,13 @@ fn agree_with_counting_from_nothing() {
             if random.below(10) == 0 {
                 prepare(&mut plugin, 1, &wishes[0]);
             }
-            for ((class, wish), known) in (1_u32..).zip(&wishes).zip(&mut known) {
+            for ((class, test_constraints), known) in (1_u32..).zip(&wishes).zip(&mut known) {
                 let told = format!("seed {seed}, step {step}, class {class}");
                 let mask = plugin.filter(class, &[]);
                 let mut feasible = Vec::new();
                 for slot in 0..plain.nodes.len() {
                     let own = cluster.pods(u32::try_from(slot).unwrap());
-                    let fits = plain.fits(&cluster, wish, slot, own);
+                    let fits = plain.fits(&cluster, test_constraints, slot, own);
                     assert_eq!(test_bit(&mask, slot), fits, "{told}, slot {slot}");
                     feasible.push(fits);
                     let is_stale = match &stale {
@@ -187,11 +196,11 @@ fn agree_with_counting_from_nothing() {
                     assert!(told_of || test_bit(known, slot) == fits, "{told}, slot {slot} is not stale");
                 }
                 *known = mask;
-                if wish.iter().any(|w| !w.3) {
+                if test_constraints.iter().any(|w| !w.3) {
                     let feasible_bits = orlop_sdk::scheduler::pack(feasible.len(), |i| feasible[i]);
                     let raw = plugin.score_raw(class, &[]);
                     let scores = plugin.normalize(class, &feasible_bits, &raw);
-                    assert_eq!(scores, plain.scores(&cluster, wish, &feasible), "{told}");
+                    assert_eq!(scores, plain.scores(&cluster, test_constraints, &feasible), "{told}");
                 }
                 let slot = random.below(plain.nodes.len());
                 let mut pods = cluster.pods(u32::try_from(slot).unwrap()).to_vec();
@@ -200,7 +209,7 @@ fn agree_with_counting_from_nothing() {
                 } else {
                     pods.push(foo());
                 }
-                let fits = plain.fits(&cluster, wish, slot, &pods);
+                let fits = plain.fits(&cluster, test_constraints, slot, &pods);
                 let overlay = cluster.overlay(&[(u32::try_from(slot).unwrap(), pods)]);
                 assert_eq!(
                     plugin.overlay(class, overlay)[0] & 1 == 1,

@@ -19,12 +19,12 @@ fn local() -> Cluster {
 }
 
 #[test]
-fn a_reserved_volume_is_nobody_elses() {
+fn a_reserved_volume_is_unavailable_to_others() {
     let mut cluster = local();
     assert_eq!(cluster.fits(), [true, true, false]);
     let first = cluster.placement(1, 0);
     cluster.plugin.reserve(first.clone()).unwrap();
-    // The claim's volume is chosen; another claim finds the other volume only.
+    // The PVC's volume is reserved, so another PVC finds only the other volume.
     assert_eq!(cluster.fits(), [true, false, false]);
     cluster.claims = vec!["d".into()];
     let other = cluster.plugin.prepare(2, &cluster.pod()).unwrap();
@@ -70,11 +70,11 @@ fn a_volume_is_written_and_awaited() {
     assert_eq!(cluster.fits(), [false, true, false], "the API now says what was assumed");
     cluster.change(in_shop(0, "c", bound_claim("c", "pv-1")));
     assert_eq!(cluster.plugin.pre_bind(placement), (Verdict::Allow, vec![]));
-    assert!(cluster.plugin.bookings.is_empty() && cluster.prepared.skip_placing);
+    assert!(cluster.plugin.reservations.is_empty() && cluster.prepared.skip_placing);
 }
 
 #[test]
-fn a_volume_that_was_made_for_the_claim_gets_its_uid() {
+fn a_prebound_volume_gets_the_claims_uid() {
     let mut cluster = local();
     let mut made = volume("wait", "1Gi", Some("n0"));
     made["spec"]["claimRef"] = json!({"namespace": "shop", "name": "c"});
@@ -88,7 +88,7 @@ fn a_volume_that_was_made_for_the_claim_gets_its_uid() {
 }
 
 #[test]
-fn what_is_undone_meanwhile_rejects_the_pod() {
+fn a_binding_that_is_undone_rejects_the_pod() {
     let reset = |change: ObjectChange| {
         let mut cluster = local();
         let placement = cluster.placement(1, 0);
@@ -159,7 +159,7 @@ fn a_claim_is_sent_to_its_node_and_awaited() {
 }
 
 #[test]
-fn a_fresh_instance_books_what_an_older_one_had_reserved() {
+fn a_new_instance_restores_an_earlier_reservation() {
     let mut cluster = local();
     let (verdict, writes) = cluster.plugin.pre_bind(cluster.placement(1, 0));
     assert_eq!((verdict, writes.len()), (waits(), 1));

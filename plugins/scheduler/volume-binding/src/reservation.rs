@@ -1,4 +1,4 @@
-//! From the reservation to bound claims.
+//! Reserves volumes for a pod and binds its PVCs.
 //!
 //! Source: `BindPodVolumes` of `k8s.io/kubernetes/pkg/scheduler/framework/plugins/volumebinding`.
 
@@ -8,21 +8,21 @@ use orlop_sdk::controller::Meta;
 use orlop_sdk::scheduler::{Node, Write};
 use orlop_sdk::serde_json::json;
 
-/// What was reserved for a pod.
+/// The volumes and PVCs that are reserved for a pod.
 #[derive(Debug)]
-pub(crate) struct Booking {
+pub(crate) struct Reservation {
     steps: Vec<Step>,
-    /// Once the writes were handed out: by step, the revision of the object that was written to; `None`
-    /// where it needed no write.
+    /// Set once the writes have been returned. For each step, the `resourceVersion` that the write was based on, or
+    /// `None` if it needed no write.
     written: Option<Vec<Option<String>>>,
 }
 
-/// How far a binding is.
+/// The state of a binding.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Progress {
-    /// These writes are due.
+    /// These writes must be applied.
     Write(Vec<Write>),
-    /// The API has not told of it yet.
+    /// The result has not been observed yet.
     Wait,
     /// All claims are bound.
     Done,
@@ -47,7 +47,7 @@ fn claim<'a>(storage: &'a Storage, key: &ClaimKey) -> Result<&'a Claim, String> 
     storage.claim(&key.0, &key.1).ok_or_else(missing)
 }
 
-/// Whether the volume refers to this very claim.
+/// Whether the PV references this PVC, including its UID.
 fn refers(volume: &Volume, key: &ClaimKey, claim: &Claim) -> bool {
     volume.reference.as_ref().is_some_and(|r| r.claim == *key && r.uid == claim.uid)
 }
@@ -61,7 +61,7 @@ fn bind(name: &str, volume: &Volume, key: &ClaimKey, claim: &Claim) -> Write {
         "uid": claim.uid,
         "resourceVersion": claim.revision,
     }}});
-    // A volume that its author made for the claim stays without it.
+    // A PV that the user pre-bound does not get the annotation.
     if volume.reference.is_none()
         && let Some(patch) = patch.as_object_mut()
     {
@@ -72,8 +72,8 @@ fn bind(name: &str, volume: &Volume, key: &ClaimKey, claim: &Claim) -> Write {
     Write::patch("v1", "persistentvolumes", &meta, patch).at_revision(&meta)
 }
 
-impl Booking {
-    /// Books the steps.
+impl Reservation {
+    /// Reserves the volumes and PVCs of the steps.
     pub(crate) fn new(steps: Vec<Step>, node: &str, storage: &mut Storage) -> Self {
         for step in &steps {
             match step {
@@ -84,7 +84,7 @@ impl Booking {
         Self { steps, written: None }
     }
 
-    /// Gives back what was booked.
+    /// Releases the reservation.
     pub(crate) fn release(&self, storage: &mut Storage) {
         for step in &self.steps {
             match step {
@@ -94,8 +94,8 @@ impl Booking {
         }
     }
 
-    /// The writes at first, then how far they have led.
-    pub(crate) fn go_on(
+    /// Returns the writes on the first call, and their progress on later calls.
+    pub(crate) fn advance(
         &mut self,
         storage: &Storage,
         node: &Node<'_>,
@@ -155,7 +155,7 @@ fn reaches(volume: &Volume, name: &str, node: &Node<'_>) -> Result<(), String> {
     Err(format!("pv {name:?} node affinity doesn't match node {node:?}: no matching NodeSelectorTerms"))
 }
 
-/// Whether a claim has the volume that was chosen for it. What the API told before `written` does not count.
+/// Whether a PVC is bound to its chosen PV. State from before `written` is ignored.
 fn bound(
     storage: &Storage,
     node: &Node<'_>,
@@ -175,7 +175,7 @@ fn bound(
     Ok(claim.bound)
 }
 
-/// Whether a claim has a volume that was made for it.
+/// Whether a PVC is bound to a newly provisioned PV.
 fn provisioned(
     storage: &Storage,
     node: &Node<'_>,
@@ -189,7 +189,7 @@ fn provisioned(
     }
     match claim.selected_node.as_deref() {
         Some(selected) if selected == chosen => {}
-        // A provisioner that fails takes the annotation away, so that the pod is tried again.
+        // A failed provisioner removes the annotation, so that the pod is rescheduled.
         _ => return Err(format!("provisioning failed for PVC {:?}", key.1)),
     }
     if !claim.volume.is_empty() {

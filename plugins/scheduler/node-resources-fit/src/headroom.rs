@@ -1,6 +1,7 @@
-//! The least room in every block of 64 slots, so that blocks where a pod fits everywhere are passed at once.
+//! Tracks the minimum free capacity in each block of 64 slots, so that the filter can skip blocks in which a pod fits
+//! every node.
 //!
-//! Worked out where it is asked for, of blocks that changed: a pod more on a node costs nothing here.
+//! Changed blocks are recomputed lazily, so adding a pod to a node costs nothing here.
 
 use orlop_sdk::scheduler::{Mirror, column, each_bit};
 
@@ -12,16 +13,16 @@ const COLUMNS: [(u32, u32); 4] = [
     (column::ALLOCATABLE_PODS, column::REQUESTED_PODS),
 ];
 
-/// By block of 64 slots.
+/// The minimum free capacity of each block of 64 slots.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct Headroom {
     /// The least free units among the nodes of a block, in the order of [`COLUMNS`].
     least: Vec<[i64; 4]>,
     changed: Vec<bool>,
 }
 
-impl Room {
-    /// Slots changed.
+impl Headroom {
+    /// Marks the blocks of changed slots as stale.
     pub(crate) fn touch(&mut self, mirror: &Mirror, rows: &[u32]) {
         self.least.resize(mirror.live().len(), [0; 4]);
         self.changed.resize(mirror.live().len(), true);
@@ -32,7 +33,7 @@ impl Room {
         }
     }
 
-    /// Brings the blocks up to date that changed.
+    /// Recomputes the stale blocks.
     pub(crate) fn settle(&mut self, mirror: &Mirror) {
         let blocks = self.least.iter_mut().zip(&mut self.changed).zip(mirror.live()).enumerate();
         for (block, ((least, changed), live)) in blocks.filter(|(_, ((_, changed), _))| **changed) {
@@ -49,7 +50,7 @@ impl Room {
         }
     }
 
-    /// The blocks in which some node may have less than `wanted` of the column that holds this resource.
+    /// Returns the blocks in which some node may have less than `wanted` free of the resource in this column.
     pub(crate) fn scarce(&self, allocatable: u32, wanted: i64) -> impl Iterator<Item = usize> {
         let at = COLUMNS.iter().position(|(column, _)| *column == allocatable);
         let blocks = self.least.iter().enumerate();

@@ -1,36 +1,36 @@
-//! LeastAllocated of CPU and memory with equal weights: what nearly every cluster runs.
+//! The fast path for LeastAllocated with equal weights for CPU and memory, which nearly every cluster uses.
 //!
-//! What a node has and gives is kept as floating numbers, so that it costs two divisions when it is asked
-//! about. Up to [`EXACT`] units the quotient is at most 100, and nearer to the exact one than that
-//! is to the next whole number; so it is rounded down to the same score as by integers.
+//! Allocatable and requested amounts are cached as floating-point numbers, so scoring a node costs two divisions. Up to
+//! [`EXACT`] units, the quotient is at most 100 and its error is smaller than the distance to the next integer. It
+//! therefore rounds down to the same score as integer arithmetic.
 
 use orlop_sdk::scheduler::lanes::{floor, not_negative, scores};
 use orlop_sdk::scheduler::{Mirror, column};
 
-/// 32 TiB of memory, 35 thousand million CPUs.
+/// 32 TiB of memory, or 35 billion CPUs.
 const EXACT: i64 = 1 << 45;
 
-/// A slot without a node: full.
-const NOBODY: (f64, f64) = (1.0, 2.0);
+/// The values of an empty slot, which make it look full.
+const EMPTY_SLOT: (f64, f64) = (1.0, 2.0);
 
-/// By slot, CPU and memory.
+/// The CPU and memory of each slot.
 #[derive(Debug, Default)]
-pub(crate) struct Usual {
+pub(crate) struct FastPath {
     allocatable: [Vec<f64>; 2],
     requested: [Vec<f64>; 2],
-    /// Nodes that must be scored by integers: they lack a resource, or have more of it than [`EXACT`].
+    /// The nodes that need integer arithmetic, because they lack a resource or have more than [`EXACT`] of one.
     odd: Vec<bool>,
     odd_ones: usize,
 }
 
-impl Usual {
-    /// Takes in the slots that changed.
+impl FastPath {
+    /// Updates the changed slots.
     #[expect(clippy::cast_precision_loss, reason = "not beyond `EXACT`")]
     pub(crate) fn follow(&mut self, mirror: &Mirror, rows: &[u32]) {
         let slots = mirror.slots();
         self.odd.resize(slots, false);
-        self.allocatable.iter_mut().for_each(|column| column.resize(slots, NOBODY.0));
-        self.requested.iter_mut().for_each(|column| column.resize(slots, NOBODY.1));
+        self.allocatable.iter_mut().for_each(|column| column.resize(slots, EMPTY_SLOT.0));
+        self.requested.iter_mut().for_each(|column| column.resize(slots, EMPTY_SLOT.1));
         let columns = [
             (mirror.s64(column::ALLOCATABLE_CPU), mirror.s64(column::NONZERO_CPU)),
             (mirror.s64(column::ALLOCATABLE_MEMORY), mirror.s64(column::NONZERO_MEMORY)),
@@ -42,14 +42,14 @@ impl Usual {
                 (cell(allocatable), cell(requested))
             });
             let live = mirror.is_live(at);
-            let usual = |(a, r): &(i64, i64)| (1..=EXACT).contains(a) && (0..=EXACT).contains(r);
-            let odd = live && !cells.iter().all(usual);
+            let fast_path = |(a, r): &(i64, i64)| (1..=EXACT).contains(a) && (0..=EXACT).contains(r);
+            let odd = live && !cells.iter().all(fast_path);
             if let Some(was) = self.odd.get_mut(at) {
                 self.odd_ones = self.odd_ones + usize::from(odd) - usize::from(*was);
                 *was = odd;
             }
             for (i, (a, r)) in cells.into_iter().enumerate() {
-                let (a, r) = if live && !odd { (a as f64, r as f64) } else { NOBODY };
+                let (a, r) = if live && !odd { (a as f64, r as f64) } else { EMPTY_SLOT };
                 if let (Some(has), Some(gives)) =
                     (self.allocatable[i].get_mut(at), self.requested[i].get_mut(at))
                 {
@@ -59,7 +59,7 @@ impl Usual {
         }
     }
 
-    /// The scores of all slots for a pod that wants so much; `None` where integers have to tell.
+    /// Returns the scores of all slots for these requests, or `None` if integer arithmetic is needed.
     #[expect(clippy::cast_precision_loss, reason = "not beyond `EXACT`")]
     pub(crate) fn scores(&self, cpu: i64, memory: i64) -> Option<Vec<u8>> {
         if self.odd_ones > 0 || !(0..=EXACT).contains(&cpu) || !(0..=EXACT).contains(&memory) {
