@@ -99,7 +99,7 @@ fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(driver: Driv
     c.wait_for(&["pod", "reads"], "{.status.phase}", "Succeeded")?;
     eventually("the reasons", || {
         let told = c.kubectl(&["get", "events"])?;
-        Ok((told.contains("\"/no/such/disk\" cannot be used") && told.contains("ask for ReadWriteOnce"))
+        Ok((told.contains("\"/no/such/disk\" cannot be used") && told.contains("request ReadWriteOnce"))
             .then_some(()))
     })?;
     c.kubectl(&["delete", "pods", "--all", "--timeout=60s"])?;
