@@ -1,4 +1,4 @@
-//! One node, started from the real binary and removed without a trace.
+//! A single-node cluster that runs the real binary, and is removed completely when it is dropped.
 
 use crate::containerd::Containerd;
 use crate::{ANY_DISK, NetNs, TIMEOUT, artifact, eventually, succeed, watched, within};
@@ -10,22 +10,22 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a cluster may take until its controllers work: the first one of all compiles the built-in plugins for the others.
+/// The timeout for the controllers to start. The first cluster compiles the built-in plugins for all later ones.
 const FIRST_START: Duration = Duration::from_secs(300);
 
-/// What runs the containers of a test.
+/// The container runtime of a test.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Driver {
-    /// The embedded one.
+    /// The embedded runtime.
     #[default]
     Runc,
-    /// containerd, on the node's own network.
+    /// containerd, with Orlop's pod network.
     Containerd,
     /// containerd with CNI plugins.
     ContainerdWithCni,
 }
 
-/// Makes two tests of each function that takes a [`Driver`].
+/// Defines two tests, one for each runtime, for each function that takes a [`Driver`].
 #[macro_export]
 macro_rules! on_both_drivers {
     ($($test:ident),* $(,)?) => {$(
@@ -43,22 +43,22 @@ macro_rules! on_both_drivers {
     )*};
 }
 
-/// What a test asks for beyond the default.
+/// Non-default settings of a test's cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The runtime.
     pub driver: Driver,
-    /// More arguments of `orlop server`.
+    /// Additional arguments for `orlop server`.
     pub args: Vec<String>,
-    /// Leave out the import of the busybox image.
+    /// Do not import the busybox image.
     pub without_image: bool,
-    /// Begin with the data folder in this archive of `tests/fixtures/data`.
+    /// Start with the data directory in this archive from `tests/fixtures/data`.
     pub data: Option<&'static str>,
 }
 
 /// A running one-node cluster.
 pub struct Cluster {
-    /// Where the runtime is not the embedded one.
+    /// Set unless the runtime is the embedded one.
     pub containerd: Option<Containerd>,
     netns: NetNs,
     dir: TempDir,
@@ -67,7 +67,7 @@ pub struct Cluster {
     time_to_serve: Duration,
 }
 
-/// What a command said.
+/// The result of a command.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// Whether it exited with 0.
@@ -79,10 +79,10 @@ pub struct Output {
 }
 
 impl Cluster {
-    /// Starts a cluster and waits until its node is Ready.
+    /// Starts a cluster, and waits until its node is Ready.
     ///
     /// # Errors
-    /// Where something is missing or does not start; the end of the server's log is part of it.
+    /// Fails, with the end of the server's log, if something is missing or does not start.
     pub fn start() -> Result<Self> {
         Self::start_with(Options::default())
     }
@@ -147,13 +147,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The folder of the cluster: `data`, `policies`, `manifests`, `orlop.log`.
+    /// The cluster's directory, which has `data`, `policies`, `manifests` and `orlop.log`.
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The namespace in which the node lives.
+    /// The node's network namespace.
     #[must_use]
     pub const fn netns(&self) -> &NetNs {
         &self.netns
@@ -177,8 +177,7 @@ impl Cluster {
         self.server.as_ref().map(Child::id)
     }
 
-    /// From exec of the server to its first ready answer; to some milliseconds, for it is asked
-    /// that often.
+    /// The time from starting the server to its first ready response, with a resolution of a few milliseconds.
     #[must_use]
     pub const fn time_to_serve(&self) -> Duration {
         self.time_to_serve
@@ -193,10 +192,10 @@ impl Cluster {
         self.wait_for_node()
     }
 
-    /// `kill -9`; containers run on.
+    /// Sends SIGKILL. Containers keep running.
     ///
     /// # Errors
-    /// Where there is no server.
+    /// Fails if the server is not running.
     pub fn kill(&mut self) -> Result<()> {
         let mut server = self.server.take().context("no server runs")?;
         server.kill()?;
@@ -204,10 +203,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM, and waits for the server to exit.
     ///
     /// # Errors
-    /// Where there is no server, or it does not end.
+    /// Fails if the server is not running, or does not exit.
     pub fn stop(&mut self) -> Result<()> {
         let mut server = self.server.take().context("no server runs")?;
         succeed(Command::new("kill").arg(server.id().to_string()))?;
@@ -223,22 +222,22 @@ impl Cluster {
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = self.netns.command(program);
         command.env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir()).stdin(Stdio::null());
-        command.env("GOGC", "off"); // a sixth of the time of kubectl, which ends before it needs much memory
+        command.env("GOGC", "off"); // kubectl exits before it needs much memory, and its garbage collector takes a sixth of its time.
         command
     }
 
-    /// Runs kubectl to its end, whatever that is.
+    /// Runs kubectl, regardless of its exit code.
     ///
     /// # Errors
-    /// Where kubectl cannot be run.
+    /// Fails if kubectl cannot be started.
     pub fn try_kubectl(&self, args: &[&str]) -> Result<Output> {
         capture(self.command("kubectl").args(args))
     }
 
-    /// Runs kubectl, which must succeed; returns its standard output.
+    /// Runs kubectl, and returns its standard output.
     ///
     /// # Errors
-    /// Where it fails; with what it said and the end of the server's log.
+    /// Fails, with its output and the end of the server's log, if it does not succeed.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         let out = self.try_kubectl(args)?;
         if !out.success {
@@ -259,10 +258,10 @@ impl Cluster {
         Ok(out.stdout)
     }
 
-    /// `kubectl apply -f -`, whatever its end.
+    /// Runs `kubectl apply -f -`, regardless of its exit code.
     ///
     /// # Errors
-    /// Where kubectl cannot be run.
+    /// Fails if kubectl cannot be started.
     pub fn try_apply(&self, manifest: &str) -> Result<Output> {
         let mut child = self
             .command("kubectl")
@@ -277,10 +276,10 @@ impl Cluster {
         Ok(output(&child.wait_with_output()?))
     }
 
-    /// One value by JSONPath; empty where there is none or the object is missing.
+    /// Returns one value by JSONPath, or an empty string if the value or the object is missing.
     ///
     /// # Errors
-    /// Where kubectl cannot be run.
+    /// Fails if kubectl cannot be started.
     pub fn jsonpath(&self, args: &[&str], path: &str) -> Result<String> {
         let path = format!("jsonpath={path}");
         let mut all = vec!["get"];
@@ -293,7 +292,7 @@ impl Cluster {
     /// Waits until `kubectl get ARGS -o jsonpath=PATH` prints `wanted`.
     ///
     /// # Errors
-    /// Where it never does; with what it printed last and the end of the server's log.
+    /// Times out, with the last output and the end of the server's log.
     pub fn wait_for(&self, args: &[&str], path: &str, wanted: &str) -> Result<()> {
         self.wait_within(TIMEOUT, args, path, wanted)
     }
@@ -309,10 +308,10 @@ impl Cluster {
         .with_context(|| format!("it was `{last}`\n{}", self.log_tail()))
     }
 
-    /// Runs `orlop ARGS --data-dir …`, which must succeed.
+    /// Runs `orlop ARGS --data-dir …`.
     ///
     /// # Errors
-    /// Where it fails; with what it said.
+    /// Fails, with its output, if it does not succeed.
     pub fn orlop(&self, args: &[&str]) -> Result<String> {
         let out = self.try_orlop(args)?;
         if !out.success {
@@ -321,18 +320,18 @@ impl Cluster {
         Ok(out.stdout)
     }
 
-    /// Runs `orlop ARGS --data-dir …`, whatever its end.
+    /// Runs `orlop ARGS --data-dir …`, regardless of its exit code.
     ///
     /// # Errors
-    /// Where it cannot be run.
+    /// Fails if it cannot be started.
     pub fn try_orlop(&self, args: &[&str]) -> Result<Output> {
         capture(self.command(binary()?).args(args).arg("--data-dir").arg(self.dir().join("data")))
     }
 
-    /// Runs `orlop plugin LINE` in the cluster's folder, and returns all that it said.
+    /// Runs `orlop plugin LINE` in the cluster's directory, and returns all its output.
     ///
     /// # Errors
-    /// Where it ends with another `code`, or does not say `wanted`.
+    /// Fails if the exit code is not `code`, or the output does not contain `wanted`.
     pub fn plugin(&self, line: &str, code: i32, wanted: &str) -> Result<String> {
         let out =
             self.command(binary()?).arg("plugin").args(line.split(' ')).current_dir(self.dir()).output()?;
@@ -438,10 +437,10 @@ pub(crate) fn plugin_cache() -> Result<PathBuf> {
     Ok(artifacts.parent().context("the image is in no folder")?.join("plugin-cache"))
 }
 
-/// Runs a command to its end and returns what it said.
+/// Runs a command to completion, and returns its output.
 ///
 /// # Errors
-/// Where it cannot be run.
+/// Fails if it cannot be started.
 pub fn capture(command: &mut Command) -> Result<Output> {
     let shown = format!("{command:?}");
     Ok(output(&command.output().with_context(|| format!("cannot run {shown}"))?))

@@ -1,4 +1,4 @@
-//! A containerd of a test's own, with all its folders in the test's.
+//! A private containerd for one test, with all its directories inside the test's.
 
 use crate::{NetNs, artifact, capture, eventually};
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use std::process::{Child, Command};
 
 const PAUSE: &str = "localhost/pause:1";
 
-/// Ends when it is dropped.
+/// Stopped when dropped.
 pub struct Containerd {
     dir: PathBuf,
     command: Command,
@@ -17,10 +17,10 @@ pub struct Containerd {
 }
 
 impl Containerd {
-    /// Starts one that has an image for sandboxes; `with_cni`, also Debian's plugin `bridge` on 10.88.0.0/24.
+    /// Starts containerd with a sandbox image. `with_cni` adds Debian's `bridge` plugin on 10.88.0.0/24.
     ///
     /// # Errors
-    /// Where it is not installed, or does not start.
+    /// Fails if containerd is not installed, or does not start.
     pub fn new(netns: &NetNs, dir: &Path, with_cni: bool) -> Result<Self> {
         fs::create_dir_all(dir.join("net.d"))?;
         let at = dir.display();
@@ -52,7 +52,7 @@ cni = {{ bin_dir = "{programs}", conf_dir = "{at}/net.d" }}
         Ok(this)
     }
 
-    /// Where it listens.
+    /// The path of its socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.dir.join("containerd.sock")
@@ -68,14 +68,14 @@ cni = {{ bin_dir = "{programs}", conf_dir = "{at}/net.d" }}
         listens.with_context(|| fs::read_to_string(self.dir.join("log")).unwrap_or_default())
     }
 
-    /// `kill -9`, and the socket goes; containers run on.
+    /// Sends SIGKILL and removes the socket. Containers keep running.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             let _ = (process.kill(), process.wait(), fs::remove_file(self.socket()));
         }
     }
 
-    /// The image of the tests with another command, as `docker save` writes one.
+    /// Imports the test image with a different command, in the format of `docker save`.
     fn import_pause(&self) -> Result<()> {
         let dir = self.dir.join("pause");
         fs::create_dir(&dir)?;

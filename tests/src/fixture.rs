@@ -5,11 +5,11 @@ use anyhow::Result;
 use wit_component::{StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-/// `init` that is content.
-pub const CONTENT: &str = "(i32.const 32)";
+/// An `init` that succeeds.
+pub const INIT_OK: &str = "(i32.const 32)";
 
-/// `init` that answers with the error `no!!`.
-pub const REFUSES: &str = "
+/// An `init` that returns the error `no!!`.
+pub const INIT_ERROR: &str = "
     (i32.store8 (i32.const 96) (i32.const 1))
     (i32.store (i32.const 100) (i32.const 128))
     (i32.store (i32.const 104) (i32.const 4))
@@ -29,13 +29,13 @@ pub const REJECT: &str = "
     (i32.store (i32.const 68) (i32.const 1))
     (i32.const 64)";
 
-/// `filter` that answers with an empty list.
+/// A `filter` that returns an empty list.
 pub const SHORT: &str = "
     (i32.store (i32.const 64) (i32.const 8192))
     (i32.store (i32.const 68) (i32.const 0))
     (i32.const 64)";
 
-/// `filter` that lets up to 64 nodes pass, but takes its time: some 100 million cycles.
+/// A `filter` that passes up to 64 nodes, but takes about 100 million cycles.
 pub const SLOW: &str = "
     (local $i i32) (local $x i64)
     (local.set $i (i32.const 20000000))
@@ -50,17 +50,17 @@ pub const SLOW: &str = "
 /// A body that traps.
 pub const TRAP: &str = "unreachable";
 
-/// A body that never ends.
+/// A body that loops forever.
 pub const SPIN: &str = "(loop $forever (br $forever)) unreachable";
 
-/// A body that takes memory as long as it gets some.
-pub const GREED: &str = "(loop $more (drop (memory.grow (i32.const 16))) (br $more)) unreachable";
+/// A body that allocates memory until that fails.
+pub const ALLOCATE: &str = "(loop $more (drop (memory.grow (i32.const 16))) (br $more)) unreachable";
 
-/// A body that calls itself without end.
+/// A body with infinite recursion.
 pub const RECURSE: &str = "(drop (call $recurse (i32.const 0))) unreachable";
 
-/// `filter` that answers with a list that lies beyond the memory.
-pub const BEYOND: &str = "
+/// A `filter` that returns a list outside its memory.
+pub const OUT_OF_BOUNDS: &str = "
     (i32.store (i32.const 64) (i32.const -64))
     (i32.store (i32.const 68) (i32.const 1))
     (i32.const 64)";
@@ -78,7 +78,7 @@ pub struct Guard {
     pub sync: &'static str,
     /// Body of `filter`.
     pub filter: &'static str,
-    /// Makes it another version that does the same.
+    /// Changes the module's digest without changing its behaviour.
     pub version: u32,
 }
 
@@ -87,7 +87,7 @@ impl Default for Guard {
         Self {
             world: "orlop:scheduler/scheduler@1.0.0",
             imports: "",
-            init: CONTENT,
+            init: INIT_OK,
             sync: "(i32.const 256)",
             filter: PASS,
             version: 1,
@@ -96,10 +96,10 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// The module.
+    /// Builds the module.
     ///
     /// # Errors
-    /// Where a body is no WebAssembly text.
+    /// Fails if a body is not valid WebAssembly text.
     pub fn build(&self) -> Result<Vec<u8>> {
         let Self { world, imports, init, sync, filter, version } = self;
         let text = format!(
@@ -149,11 +149,11 @@ impl Guard {
     }
 }
 
-/// A plugin `Writer` of the second major: before a pod is bound it asks for a ConfigMap.
-/// `permissions` are those of its manifest.
+/// A plugin `Writer` for version 2 of the world, which requests a ConfigMap before a pod is bound. `permissions` goes
+/// into its manifest.
 ///
 /// # Errors
-/// Where the WIT cannot be read.
+/// Fails if the WIT cannot be read.
 pub fn writer(permissions: &str) -> Result<Vec<u8>> {
     let write = r#"{"op": "create", "apiVersion": "v1", "resource": "configmaps", "namespace": "default",
         "body": {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "placed-"}}}"#;
@@ -166,10 +166,10 @@ pub fn writer(permissions: &str) -> Result<Vec<u8>> {
     placer("Writer", "pre-bind", permissions, &text, &[("pre-bind", "(i32.const 64)")])
 }
 
-/// A plugin `Pair` of the second major: of every two pods the first waits for the second.
+/// A plugin `Pair` for version 2 of the world, which makes the first of every two pods wait for the second.
 ///
 /// # Errors
-/// Where the WIT cannot be read.
+/// Fails if the WIT cannot be read.
 pub fn pair(version: u32) -> Result<Vec<u8>> {
     let text = format!(
         r#"(data (i32.const 144) "version {version}") (data (i32.const 768) "waiting")
@@ -192,7 +192,8 @@ fn numbers(numbers: &[usize]) -> String {
     bytes.map(|b| format!("\\{b:02x}")).collect()
 }
 
-/// A plugin with one hook between Reserve and PostBind: `text` has data and globals, `bodies` those of functions.
+/// A plugin with one hook between Reserve and PostBind. `text` has its data and globals, and `bodies` its function
+/// bodies.
 fn placer(name: &str, hook: &str, permissions: &str, text: &str, bodies: &[(&str, &str)]) -> Result<Vec<u8>> {
     let placement = "i64 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32";
     let mut functions = String::new();
@@ -255,7 +256,7 @@ fn placer(name: &str, hook: &str, permissions: &str, text: &str, bodies: &[(&str
     Ok(module)
 }
 
-/// Says in a section what the module's functions are, by a world of a folder.
+/// Embeds the types of a world, read from a WIT directory, in a custom section.
 fn embed(module: &mut Vec<u8>, directory: &str, world: &str) -> Result<()> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_path(repository().join(directory))?;

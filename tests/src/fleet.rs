@@ -1,4 +1,4 @@
-//! A cluster with nodes that nobody runs: pods are bound to them and no more.
+//! A cluster with fake nodes: pods are bound to them, but never run.
 
 use crate::fixture::Guard;
 use crate::profile::{until_logged, with_plugins, write};
@@ -13,21 +13,21 @@ use std::fs;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// See the module. Its one user's plugin is the object `guard`.
+/// The cluster and its clients. Its only custom plugin is the object `guard`.
 pub struct Fleet {
     /// The cluster.
     pub cluster: Cluster,
-    /// What futures run on.
+    /// The async runtime for the client.
     pub runtime: Runtime,
-    /// The administrator's.
+    /// A client with the administrator's credentials.
     pub client: Client,
 }
 
 impl Fleet {
-    /// Starts a cluster with so many nodes `fake-0` and so on.
+    /// Starts a cluster with the given number of nodes, named `fake-0` and so on.
     ///
     /// # Errors
-    /// Where it does not start.
+    /// Fails if it does not start.
     pub fn start(nodes: usize) -> Result<Self> {
         let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
         let runtime = Runtime::new()?;
@@ -69,10 +69,10 @@ impl Fleet {
         Api::default_namespaced(self.client.clone())
     }
 
-    /// A pod of the class `class`, that bears with nodes of which nothing is heard.
+    /// Creates a pod of the class `class` that tolerates unreachable nodes.
     ///
     /// # Errors
-    /// Where it is refused.
+    /// Fails if it is rejected.
     pub async fn create(&self, name: &str, class: &str) -> Result<()> {
         let pod: Pod = serde_json::from_value(json!({
             "metadata": { "name": name, "labels": { "class": class } },
@@ -109,10 +109,10 @@ impl Fleet {
         }
     }
 
-    /// Pods `<prefix>-0` and so on, each of a class of its own, are made and bound.
+    /// Creates the pods `<prefix>-0` and so on, each in its own class, and waits until they are bound.
     ///
     /// # Errors
-    /// Where it is not so in time.
+    /// Fails on a timeout.
     pub fn place(&self, prefix: &str, count: usize) -> Result<()> {
         self.runtime.block_on(async {
             for i in 0..count {
@@ -138,10 +138,10 @@ impl Fleet {
         Api::all_with(self.client.clone(), &resource)
     }
 
-    /// A build of the plugin becomes what the object asks for, as the rollout says.
+    /// Updates the Plugin object to this build, with the given rollout.
     ///
     /// # Errors
-    /// Where it is refused.
+    /// Fails if the update is rejected.
     pub fn roll_out(&self, guard: &Guard, rollout: Value) -> Result<()> {
         let file = self.cluster.dir().join(format!("guard-{}.wasm", guard.version));
         fs::write(&file, guard.build()?)?;
@@ -202,10 +202,10 @@ impl Fleet {
         until_logged(&self.cluster, &format!("{name}\""), || write(&self.cluster, &enabled))
     }
 
-    /// Every pod was told of as placed once and no more.
+    /// Checks that every pod was reported as placed exactly once.
     ///
     /// # Errors
-    /// Where one was not.
+    /// Fails if one was not.
     pub fn placed_once(&self) -> Result<()> {
         let events: Api<Event> = Api::default_namespaced(self.client.clone());
         let scheduled = ListParams::default().fields("reason=Scheduled");

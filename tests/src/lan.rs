@@ -1,4 +1,4 @@
-//! Hosts on one link: network namespaces joined by a switch, which is a namespace, too. A host can be unplugged.
+//! Hosts on one link: network namespaces connected by a switch, which is also a namespace. A host can be unplugged.
 
 use crate::netns::{free_subnet, ip};
 use anyhow::Result;
@@ -12,7 +12,7 @@ use std::process::Command;
 pub struct Lan {
     subnet: u8,
     hosts: u8,
-    // Holds the subnet for as long as we live, against other test processes.
+    // Reserves the subnet against other test processes.
     _lock: Flock<File>,
 }
 
@@ -39,7 +39,7 @@ impl Lan {
             ip(&["-n", &name, "link", "set", "lo", "up"])?;
             ip(&["-n", &name, "address", "add", &format!("{}/24", lan.address(host)), "dev", "eth0"])?;
             ip(&["-n", &name, "link", "set", "eth0", "up"])?;
-            // The world is behind a router that is not there.
+            // The default route points to a router that does not exist.
             ip(&[
                 "-n",
                 &name,
@@ -73,10 +73,10 @@ impl Lan {
         command
     }
 
-    /// Takes a host off the link, or puts it back.
+    /// Disconnects a host from the link, or reconnects it.
     ///
     /// # Errors
-    /// Where the kernel refuses.
+    /// Fails if the kernel rejects the change.
     pub fn plug(&self, host: u8, there: bool) -> Result<()> {
         let state = if there { "up" } else { "down" };
         ip(&["-n", &self.switch(), "link", "set", &format!("port{host}"), state])
@@ -91,7 +91,7 @@ impl Lan {
     }
 
     fn remove(&self) {
-        // What is not there need not be removed; what stays shows when the name is taken next.
+        // Errors are ignored. Anything that remains is detected when the name is next used.
         for host in 0..self.hosts {
             let _ = ip(&["netns", "delete", &self.name(host)]);
         }

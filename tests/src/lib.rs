@@ -1,6 +1,6 @@
-//! A real cluster for a test: the real binary, in a network namespace of its own.
+//! Real clusters for tests: the real binary, in its own network namespace.
 //!
-//! Run the tests by `cargo xtask test`, which builds what they need and says where it is.
+//! Run the tests with `cargo xtask test`, which builds their artifacts and passes the paths.
 #![forbid(unsafe_code)]
 
 pub mod api;
@@ -25,22 +25,22 @@ use anyhow::{Result, bail};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long [`eventually`] waits: long enough for the slowest machine, for it only passes in vain
-/// where a test fails anyhow.
+/// How long [`eventually`] waits. It is long enough for the slowest host, because only a failing test waits for all of
+/// it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// For every node. By default one takes no pods where less than a tenth of its disk is free, and the disk of a machine that
-/// builds often has less than that, with many gigabytes left.
+/// A flag for every node. By default, a node accepts no pods if less than 10 % of its disk is free, which is common on
+/// build hosts that still have many gigabytes left.
 pub const ANY_DISK: &str = "--eviction-hard=nodefs.available<64Mi";
 
-/// Whether the command line asks for the bench of this name, or for all.
+/// Whether the command line selects this benchmark, or all of them.
 #[must_use]
 pub fn is_wanted(bench: &str) -> bool {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     wanted.is_empty() || wanted.iter().any(|name| name == bench)
 }
 
-/// A process that ends with this value.
+/// A process that is killed when this value is dropped.
 pub struct Running(pub std::process::Child);
 
 impl Drop for Running {
@@ -50,10 +50,10 @@ impl Drop for Running {
     }
 }
 
-/// Runs a command that must succeed, and returns its standard output.
+/// Runs a command, and returns its standard output.
 ///
 /// # Errors
-/// Where it fails; with what it said.
+/// Fails, with its output, if it does not succeed.
 pub fn succeed(command: &mut std::process::Command) -> Result<String> {
     let out = capture(command)?;
     if !out.success {
@@ -62,18 +62,18 @@ pub fn succeed(command: &mut std::process::Command) -> Result<String> {
     Ok(out.stdout)
 }
 
-/// Waits until `probe` gives `Some`, at most [`TIMEOUT`].
+/// Waits until `probe` returns `Some`, for at most [`TIMEOUT`].
 ///
 /// # Errors
-/// Where it never did; or at once, with the error of `probe`.
+/// Fails on a timeout, or immediately if `probe` fails.
 pub fn eventually<T>(what: &str, probe: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     within(TIMEOUT, what, probe)
 }
 
-/// Waits until `probe` gives `Some`, at most `limit`.
+/// Waits until `probe` returns `Some`, for at most `limit`.
 ///
 /// # Errors
-/// Where it never did; or at once, with the error of `probe`.
+/// Fails on a timeout, or immediately if `probe` fails.
 pub fn within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let start = Instant::now();
     loop {
@@ -84,15 +84,15 @@ pub fn within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<
         if start.elapsed() > limit {
             bail!("waited {} s for {what}, in vain", limit.as_secs());
         }
-        // A probe that starts programs leaves the processors to what it waits for.
+        // A probe that starts processes must leave CPU time for whatever it is waiting for.
         std::thread::sleep(asked.elapsed().clamp(Duration::from_millis(10), Duration::from_millis(300)));
     }
 }
 
-/// A file that `cargo xtask test` made: named by an environment variable, else where it puts it.
+/// The path of an artifact that `cargo xtask test` built: from an environment variable, or else its default location.
 ///
 /// # Errors
-/// Where it is missing.
+/// Fails if it is missing.
 pub fn artifact(variable: &str, default: &str) -> Result<PathBuf> {
     let path = std::env::var_os(variable).map_or_else(
         || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../target").join(default),

@@ -1,4 +1,4 @@
-//! A cluster of several machines, started by the commands that users type.
+//! A multi-node cluster, started with the same commands that users run.
 
 use crate::cluster::{Output, capture, plugin_cache};
 use crate::lan::Lan;
@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// How long a machine may take until it does its part. The first one of all compiles the built-in plugins for the others.
+/// The timeout for a node to start. The first node compiles the built-in plugins for all later ones.
 const START: Duration = Duration::from_secs(300);
 
 /// One machine.
@@ -28,17 +28,17 @@ pub struct Machines {
     dir: TempDir,
     masters: u8,
     machines: Vec<Machine>,
-    /// More arguments for the first master, at each of its starts.
-    pub founding: Vec<String>,
-    /// More arguments for each master, at each of its starts.
+    /// Additional arguments for the first master, at every start.
+    pub bootstrap_args: Vec<String>,
+    /// Additional arguments for every master, at every start.
     pub serving: Vec<String>,
 }
 
 impl Machines {
-    /// Machines that nothing runs on yet.
+    /// Creates the hosts without starting anything.
     ///
     /// # Errors
-    /// Where the kernel refuses.
+    /// Fails if their network cannot be created.
     pub fn new(masters: u8, workers: u8) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("orlop-test-").tempdir()?;
         let mut machines = Vec::new();
@@ -57,18 +57,18 @@ impl Machines {
             dir,
             masters,
             machines,
-            founding: Vec::new(),
+            bootstrap_args: Vec::new(),
             serving: Vec::new(),
         })
     }
 
-    /// A cluster whose nodes are all Ready.
+    /// Starts a cluster, and waits until all nodes are Ready.
     ///
     /// # Errors
-    /// Where a machine does not start; the end of its log is part of it.
+    /// Fails, with the end of its log, if a node does not start.
     pub fn start(masters: u8, workers: u8) -> Result<Self> {
         let mut machines = Self::new(masters, workers)?;
-        machines.found()?;
+        machines.bootstrap()?;
         for master in 1..masters {
             machines.join_master(master)?;
         }
@@ -98,11 +98,11 @@ impl Machines {
         Ok(())
     }
 
-    /// Starts the first master, with what is in its data folder.
+    /// Starts the first master with its current data directory.
     ///
     /// # Errors
-    /// Where it does not serve.
-    pub fn found(&mut self) -> Result<()> {
+    /// Fails if it does not become ready.
+    pub fn bootstrap(&mut self) -> Result<()> {
         self.run_server(0, &[])?;
         self.import(0)
     }
@@ -128,10 +128,10 @@ impl Machines {
         self.import(at)
     }
 
-    /// Starts machines again, all at once, as they were started first; they know their cluster.
+    /// Restarts hosts in parallel, with their original arguments but without a token.
     ///
     /// # Errors
-    /// Where one does not start, and of a master where it does not serve.
+    /// Fails if one does not start, or a master does not become ready.
     pub fn restart(&mut self, machines: &[u8]) -> Result<()> {
         for at in machines {
             if *at < self.masters { self.spawn_server(*at, &[])? } else { self.spawn(*at, "agent", &[])? }
@@ -143,10 +143,10 @@ impl Machines {
         Ok(())
     }
 
-    /// `kill -9`; containers run on.
+    /// Sends SIGKILL. Containers keep running.
     ///
     /// # Errors
-    /// Where nothing runs there.
+    /// Fails if the node is not running.
     pub fn kill(&mut self, at: u8) -> Result<()> {
         let mut process = self.machine_mut(at)?.process.take().context("nothing runs there")?;
         process.kill()?;
@@ -154,10 +154,10 @@ impl Machines {
         Ok(())
     }
 
-    /// `kill -9`, and all containers with it, as when the power goes.
+    /// Kills the node and all its containers, as in a power failure.
     ///
     /// # Errors
-    /// Where nothing runs there, or something stays.
+    /// Fails if the node is not running, or a process survives.
     pub fn power_off(&mut self, at: u8) -> Result<()> {
         self.kill(at)?;
         let out = self.orlop(at, &["reset"])?;
@@ -191,7 +191,7 @@ impl Machines {
         self.dir.path().join(self.name(at)).join("data")
     }
 
-    /// Process id of a machine's program.
+    /// The process ID of a host's `orlop`.
     #[must_use]
     pub fn pid(&self, at: u8) -> Option<u32> {
         self.machines.get(usize::from(at))?.process.as_ref().map(Child::id)
@@ -209,10 +209,10 @@ impl Machines {
         Ok(out.stdout.trim().to_owned())
     }
 
-    /// Runs `orlop ARGS --data-dir …` on a machine, whatever its end.
+    /// Runs `orlop ARGS --data-dir …` on a host, regardless of its exit code.
     ///
     /// # Errors
-    /// Where it cannot be run.
+    /// Fails if it cannot be started.
     pub fn orlop(&self, at: u8, args: &[&str]) -> Result<Output> {
         capture(
             self.lan
@@ -247,7 +247,7 @@ impl Machines {
         std::thread::scope(|scope| scope.spawn(run).join()).ok().context("the thread panicked")?
     }
 
-    /// kubectl on a master's machine, speaking to that master.
+    /// A kubectl command that runs on a master and connects to that master.
     #[must_use]
     pub fn kubectl_command(&self, at: u8) -> Command {
         let mut command = self.lan.command(at, "kubectl");
@@ -256,18 +256,18 @@ impl Machines {
         command
     }
 
-    /// Runs kubectl through a master, whatever its end.
+    /// Runs kubectl through a master, regardless of its exit code.
     ///
     /// # Errors
-    /// Where kubectl cannot be run.
+    /// Fails if kubectl cannot be started.
     pub fn try_kubectl(&self, at: u8, args: &[&str]) -> Result<Output> {
         capture(self.kubectl_command(at).args(args))
     }
 
-    /// Runs kubectl through a master; it must succeed.
+    /// Runs kubectl through a master.
     ///
     /// # Errors
-    /// Where it fails; with what it said and the end of the master's log.
+    /// Fails, with its output and the end of the master's log, if it does not succeed.
     pub fn kubectl(&self, at: u8, args: &[&str]) -> Result<String> {
         let out = self.try_kubectl(at, args)?;
         if !out.success {
@@ -330,10 +330,10 @@ impl Machines {
         self.machines.get_mut(usize::from(at)).context("there is no such machine")
     }
 
-    /// Gives a machine the image of the tests.
+    /// Imports the test image on a host.
     ///
     /// # Errors
-    /// Where the command fails.
+    /// Fails if the command fails.
     pub fn import(&self, at: u8) -> Result<()> {
         let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
         let out = self.orlop(at, &["image", "import", &image.to_string_lossy()])?;
@@ -369,14 +369,14 @@ impl Machines {
         .with_context(|| self.log_tail(at))
     }
 
-    /// Starts a machine's program.
+    /// Starts `orlop` on a host.
     ///
     /// # Errors
-    /// Where it cannot be run.
+    /// Fails if it cannot be started.
     pub fn spawn(&mut self, at: u8, role: &str, args: &[&str]) -> Result<()> {
         let (address, data) = (self.lan.address(at), self.data(at));
         let mut command = self.lan.command(at, binary()?);
-        let founding = if at == 0 { self.founding.clone() } else { Vec::new() };
+        let bootstrap = if at == 0 { self.bootstrap_args.clone() } else { Vec::new() };
         let serving = if role == "server" { self.serving.clone() } else { Vec::new() };
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.directory.join("log"))?;
@@ -387,7 +387,7 @@ impl Machines {
             &machine.name,
             "--node-ip",
         ]);
-        command.arg(address.to_string()).args(args).args(founding).args(serving);
+        command.arg(address.to_string()).args(args).args(bootstrap).args(serving);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);
         Ok(())

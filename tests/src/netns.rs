@@ -1,4 +1,4 @@
-//! A host of its own: a network namespace joined to ours by a veth pair.
+//! A test host: a network namespace connected to ours by a veth pair.
 
 use anyhow::{Context, Result, bail};
 use nix::fcntl::{Flock, FlockArg};
@@ -10,15 +10,15 @@ use std::process::Command;
 pub struct NetNs {
     name: String,
     subnet: u8,
-    // Holds the subnet for as long as we live, against other test processes.
+    // Reserves the subnet against other test processes.
     _lock: Flock<File>,
 }
 
 impl NetNs {
-    /// Makes the namespace.
+    /// Creates the namespace.
     ///
     /// # Errors
-    /// Where the kernel refuses, or all subnets are taken.
+    /// Fails if the kernel rejects it, or all subnets are in use.
     pub fn new() -> Result<Self> {
         let (subnet, lock) = free_subnet()?;
         let ns = Self { name: format!("orlop-test-{subnet}"), subnet, _lock: lock };
@@ -60,7 +60,7 @@ impl NetNs {
     }
 
     fn remove(&self) {
-        // What is not there need not be removed; what stays shows when the name is taken next.
+        // Errors are ignored. Anything that remains is detected when the name is next used.
         let _ = ip(&["netns", "delete", &self.name]);
         let _ = ip(&["link", "delete", &self.link()]);
     }

@@ -1,4 +1,4 @@
-//! The scheduler's profile, which is a file.
+//! Edits the scheduler's profile file.
 
 use crate::{Cluster, eventually, repository};
 use anyhow::{Context, Result};
@@ -16,10 +16,10 @@ pub fn with_plugins(plugins: &str) -> Result<String> {
     Ok(format!("{before}{name}    plugins: {plugins}\n{after}"))
 }
 
-/// Replaces the cluster's `scheduler.yaml` as editors do.
+/// Replaces the cluster's `scheduler.yaml` atomically, as editors do.
 ///
 /// # Errors
-/// Where it cannot be written.
+/// Fails if it cannot be written.
 pub fn write(c: &Cluster, text: &str) -> Result<()> {
     let directory = c.dir().join("policies");
     fs::write(directory.join("scheduler.new"), text)?;
@@ -31,10 +31,10 @@ fn log_lines(c: &Cluster, text: &str) -> Result<usize> {
     Ok(fs::read_to_string(c.dir().join("orlop.log"))?.lines().filter(|l| l.contains(text)).count())
 }
 
-/// Does something, and waits for one more line of the log that says `text`.
+/// Runs `act`, and waits for a new log line that contains `text`.
 ///
 /// # Errors
-/// Where none comes; with the end of the log.
+/// Times out, with the end of the log.
 pub fn until_logged(c: &Cluster, text: &str, act: impl FnOnce() -> Result<()>) -> Result<()> {
     let before = log_lines(c, text)?;
     act()?;

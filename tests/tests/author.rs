@@ -1,4 +1,5 @@
-//! An author's way, on the real binary: new, build, test, bench, apply, record, replay, diff, history, rollback, logs.
+//! A plugin author's workflow on the real binary: new, build, test, bench, apply, record, replay, diff, history,
+//! rollback, logs.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Output, binary, capture, eventually, repository};
@@ -6,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// A shell with what an author has.
+/// An author's shell environment.
 struct Author<'c> {
     cluster: Option<&'c Cluster>,
     directory: PathBuf,
@@ -24,11 +25,11 @@ impl Author<'_> {
             .args(arguments)
             .current_dir(&self.directory)
             .env("ORLOP_SDK", root.join("plugins/sdk"))
-            // Of the tester, for cargo and its registry; what it needs is there, for we were built with it.
+            // The real home directory, whose cargo registry already has everything that the SDK needs.
             .env("HOME", std::env::var_os("HOME").unwrap_or_default())
             .env("CARGO_TARGET_DIR", root.join("target/author"))
             .env("CARGO_NET_OFFLINE", "true")
-            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // of the SDK, which is compiled once more here
+            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // The SDK is compiled again here, so keep that fast.
             .env("CARGO_TERM_COLOR", "never");
         Ok(command)
     }
@@ -39,7 +40,7 @@ impl Author<'_> {
         capture(&mut self.command(&all)?)
     }
 
-    /// Must succeed; returns what was printed.
+    /// Runs a command that must succeed, and returns its output.
     fn works(&self, arguments: &[&str]) -> Result<String> {
         let out = self.plugin(arguments)?;
         let log = self.cluster.map(Cluster::log_tail).unwrap_or_default();
@@ -53,7 +54,7 @@ impl Author<'_> {
         Ok(out.stdout)
     }
 
-    /// Must fail; returns all that was said.
+    /// Runs a command that must fail, and returns all its output.
     fn fails(&self, arguments: &[&str]) -> Result<String> {
         let out = self.plugin(arguments)?;
         ensure!(!out.success, "`orlop plugin {}` went well:\n{}", arguments.join(" "), out.stdout);
@@ -75,11 +76,11 @@ fn says(text: &str, wanted: &str) -> Result<()> {
 }
 
 #[test]
-fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> {
+fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let author = Author { cluster: None, directory: directory.path().to_owned() };
     let refused = author.fails(&["new", "a", "--kind", "scheduler", "--lang", "cobol"])?;
-    says(&refused, "no template for a scheduler plugin in `cobol`; there are: ")?;
+    says(&refused, "no template for a scheduler plugin in `cobol`; available templates: ")?;
     says(&refused, "rust (admission, cloud, controller, scheduler)")?;
     for kind in ["scheduler", "controller", "admission"] {
         let name = format!("my-{kind}");
@@ -110,7 +111,7 @@ fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> 
     author.works(&["new", "my-cloud", "--kind", "cloud"])?;
     author.works(&["build", "my-cloud"])?;
     says(&author.works(&["test", "my-cloud"])?, "1 passed, 0 failed")?;
-    says(&author.fails(&["bench", "my-cloud"])?, "a cloud plugin is not measured")?;
+    says(&author.fails(&["bench", "my-cloud"])?, "cloud plugins cannot be benchmarked")?;
     Ok(())
 }
 
@@ -143,7 +144,7 @@ fn enable(c: &Cluster, plugin: &str) -> Result<()> {
     fs::write(&file, text.replace(head, &enabled))?;
     eventually("the profile with the plugin", || {
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
-        let found = log.lines().any(|l| l.contains("scheduler profiles put to work") && l.contains(plugin));
+        let found = log.lines().any(|l| l.contains("scheduler profiles installed") && l.contains(plugin));
         Ok(found.then_some(()))
     })
 }
@@ -160,7 +161,7 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     author.works(&["test"])?;
     let module = "target/orlop/disk-tier.wasm";
 
-    // A wrong expectation is shown, with the right exit code.
+    // A wrong expectation is reported, with the right exit code.
     author.edit("tests/levels.expected.json", "\"high\": 80", "\"high\": 79")?;
     let shown = author.fails(&["test"])?;
     says(&shown, "\"high\": 79")?;
@@ -168,7 +169,7 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     says(&author.works(&["test", "--update"])?, "updated")?;
     author.works(&["test"])?;
 
-    // Figures are exact where they can be, and a worse one fails.
+    // Fuel and memory are exact, and a regression fails.
     author.works(&["bench", "--nodes", "400", "--save", "bench.json"])?;
     let again = author.works(&[
         "bench",
@@ -181,7 +182,7 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
         "--time-tolerance",
         "100000",
     ])?;
-    says(&again, "no figure is worse than before")?;
+    says(&again, "no regressions")?;
     let text = fs::read_to_string(author.directory.join("bench.json"))?;
     let mut saved: serde_json::Value = serde_json::from_str(&text)?;
     let against = ["bench", "--nodes", "400", "--against", "bench.json", "--time-tolerance", "100000"];
@@ -193,9 +194,9 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     says(&worse, "GONE     permit")?;
     saved["plugin"] = "Another".into();
     fs::write(author.directory.join("bench.json"), saved.to_string())?;
-    says(&author.fails(&against)?, "the saved figures are of the plugin Another, these of DiskTier")?;
+    says(&author.fails(&against)?, "the saved results are for the plugin Another, not DiskTier")?;
 
-    // In the cluster, recorded while it decides.
+    // Install it, and record its calls.
     says(&author.works(&["apply", module])?, "plugin.orlop.dev/disk-tier is active")?;
     enable(&c, "DiskTier")?;
     let node = c.kubectl(&["get", "nodes", "-o", "name"])?;
@@ -213,10 +214,10 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     let ended = eventually("the recording to end", || Ok(recording.0.try_wait()?))?;
     ensure!(ended.success(), "the recording failed: {ended}");
     let replayed = author.works(&["replay", "tape.jsonl.gz", module])?;
-    says(&replayed, "6 calls, 0 answered differently")?;
+    says(&replayed, "6 calls, 0 with a different response")?;
     ensure!(author.works(&["replay", "tape.jsonl.gz", module])? == replayed, "a replay is deterministic");
 
-    // The next version decides otherwise, and says so before it is let loose.
+    // The next version decides differently, and `diff` shows that before it is installed.
     fs::copy(author.directory.join(module), author.directory.join("old.wasm"))?;
     author.edit("src/lib.rs", "level >= *wanted", "level > *wanted")?;
     author.edit(
@@ -229,12 +230,12 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     says(&differs, "nodes that do not fit any more: 1")?;
     says(&author.works(&["diff", "old.wasm", module])?, "0 differ")?;
     says(&author.works(&["diff", "old.wasm", "old.wasm", "--recording", "tape.jsonl.gz"])?, "0 differ")?;
-    says(&author.fails(&["replay", "tape.jsonl.gz", module])?, "`orlop plugin diff` says more")?;
+    says(&author.fails(&["replay", "tape.jsonl.gz", module])?, "use `orlop plugin diff` for details")?;
 
     in_the_cluster(&c, &author, module)
 }
 
-/// A second revision, its log, and the way back.
+/// Installs a second revision, reads its log, and rolls back.
 fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> {
     author.works(&["apply", module])?;
     c.apply(&pod("another", 6))?;
@@ -248,7 +249,7 @@ fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> 
     says(&back, "revision 1 runs")?;
     let history = author.works(&["history", "disk-tier"])?;
     ensure!(active(&history) == Some(1), "the first is active again:\n{history}");
-    says(&author.works(&["rollback", "disk-tier"])?, "is switched off, because it has no earlier revision")?;
+    says(&author.works(&["rollback", "disk-tier"])?, "is disabled, because it has no earlier revision")?;
     says(&author.fails(&["rollback", "disk-tier", "--to", "7"])?, "has no revision 7")?;
     author.works(&["rollback", "disk-tier", "--undo"])?;
     eventually("the second revision again", || {
@@ -259,7 +260,7 @@ fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> 
     says(&author.works(&["list"])?, "disk-tier")?;
     let tape = author.directory.join("tape.jsonl.gz");
     fs::write(&tape, "no tape")?;
-    says(&author.fails(&["replay", &path(&tape)?, module])?, "is no recording")
+    says(&author.fails(&["replay", &path(&tape)?, module])?, "is not a recording")
 }
 
 fn path(path: &Path) -> Result<String> {

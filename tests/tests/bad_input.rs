@@ -1,4 +1,4 @@
-//! Clear words where something is wrong, and nothing half-done left behind.
+//! Bad input gets a clear error, and leaves no partial state.
 
 use anyhow::{Result, ensure};
 
@@ -12,7 +12,7 @@ fn orlop(args: &[&str]) -> Result<orlop_tests::Output> {
 }
 
 #[test]
-fn a_data_directory_in_use_foreign_or_of_another_version_is_refused() -> Result<()> {
+fn a_data_directory_that_is_in_use_foreign_or_incompatible_is_rejected() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Default::default() })?;
     let data = c.dir().join("data");
     let out = capture(
@@ -23,7 +23,7 @@ fn a_data_directory_in_use_foreign_or_of_another_version_is_refused() -> Result<
     let dir = tempfile::tempdir()?;
     fs::create_dir(dir.path().join("store"))?;
     fs::write(dir.path().join("store/notes.txt"), "mine")?;
-    // It gets as far as the pod network, which must not be this machine's.
+    // The server sets up the pod network before it fails, so it needs its own network namespace.
     let host = NetNs::new()?;
     let out = capture(host.command(binary()?).args(["server", "--data-dir"]).arg(dir.path()))?;
     ensure!(!out.success && !out.stderr.contains("panicked"), "{out:?}");
@@ -56,7 +56,7 @@ fn missing_programs_are_named() -> Result<()> {
 }
 
 #[test]
-fn commands_say_what_is_wrong() -> Result<()> {
+fn commands_report_bad_arguments() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let junk = dir.path().join("junk");
     fs::write(&junk, "junk")?;
@@ -80,7 +80,7 @@ fn commands_say_what_is_wrong() -> Result<()> {
 }
 
 #[test]
-fn requests_that_make_no_sense_get_a_status() -> Result<()> {
+fn malformed_requests_get_a_status() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Default::default() })?;
     let post = |body: &[u8], content_type: &str| -> Result<String> {
         let file = c.dir().join("body");

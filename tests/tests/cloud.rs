@@ -1,4 +1,4 @@
-//! Cloud plugins on the real binary, before stand-ins for their providers whose machines are network namespaces with real agents.
+//! Cloud plugins on the real binary, against mock providers whose instances are network namespaces with real agents.
 
 mod hetzner;
 mod hetzner_api;
@@ -29,7 +29,7 @@ fn says(machines: &Machines, line: &str, wanted: &str) -> Result<()> {
         .with_context(|| format!("it said:\n{last}\n{}", machines.log_tail(0)))
 }
 
-/// Waits until a field of an object is as wanted; where it never is, tells what happened meanwhile.
+/// Waits until a field of an object has the wanted value. On a timeout, reports the Events.
 fn becomes(machines: &Machines, object: &str, path: &str, wanted: &str) -> Result<()> {
     let (format, mut last) = (format!("jsonpath={path}"), String::new());
     let probe = || {
@@ -56,7 +56,7 @@ fn none_left(machines: &Machines, what: &str) -> Result<()> {
     })
 }
 
-/// The first NodeGroup brings the autoscaler, which then is told not to keep the test waiting.
+/// The first NodeGroup installs the autoscaler. This shortens its scan interval.
 fn hurry_autoscaler(machines: &Machines) -> Result<()> {
     becomes(machines, "plugin/cluster-autoscaler", "{.status.state}", "Active")?;
     let patch =

@@ -1,4 +1,4 @@
-//! What survives when things are killed: containers, sandboxes, the host itself.
+//! What survives when containers, sandboxes or Orlop itself are killed.
 
 mod released;
 
@@ -60,7 +60,7 @@ fn a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt() -> Result<()> 
     let (second, pid) = process(&c, "sleeper")?;
     ensure!(first != second, "a restart makes a new container");
 
-    // The supervisor is the pod's sandbox.
+    // The shim holds the pod's sandbox.
     kill9(parent(pid)?)?;
     eventually("a third container", || {
         let id = c.jsonpath(&["pod", "sleeper"], "{.status.containerStatuses[0].containerID}")?;
@@ -71,7 +71,7 @@ fn a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt() -> Result<()> 
     Ok(())
 }
 
-/// Names of the ConfigMaps that an operator written with kube-rs hears of, for as long as somebody listens.
+/// Runs a kube-rs operator, and returns the names of the ConfigMaps that it observes.
 fn operator(c: &Cluster) -> Result<mpsc::Receiver<String>> {
     use futures::StreamExt;
     use k8s_openapi::api::core::v1::ConfigMap;
@@ -96,7 +96,7 @@ fn operator(c: &Cluster) -> Result<mpsc::Receiver<String>> {
 }
 
 #[test]
-fn containers_do_not_notice_that_the_host_was_killed() -> Result<()> {
+fn containers_keep_running_when_orlop_is_killed() -> Result<()> {
     let mut c = Cluster::start()?;
     let heard = operator(&c)?;
     heard.recv_timeout(Duration::from_secs(60)).context("the operator hears of nothing")?;
@@ -110,14 +110,14 @@ fn containers_do_not_notice_that_the_host_was_killed() -> Result<()> {
     ready(&c)?;
     ensure!(process(&c, "sleeper")? == before, "adopted, not restarted");
     c.kubectl(&["create", "configmap", "later"])?;
-    // The revision that the operator knows is from before the restart.
+    // The operator's last revision is from before the restart.
     while heard.recv_timeout(Duration::from_secs(60)).context("the operator waits for ever")? != "later" {}
     let restarts = c.jsonpath(&["pod", "sleeper"], "{.status.containerStatuses[0].restartCount}")?;
     ensure!(restarts == "0", "{restarts}");
     ensure!(c.jsonpath(&["pod", "sleeper"], "{.status.podIP}")? == address);
     ensure!(c.kubectl(&["logs", "sleeper"])?.contains("begun"));
 
-    // What ended while nobody looked is known all the same.
+    // An exit while Orlop was down is still detected.
     c.kill()?;
     kill9(before.1)?;
     c.restart()?;
@@ -126,7 +126,7 @@ fn containers_do_not_notice_that_the_host_was_killed() -> Result<()> {
     ready(&c)?;
     c.kubectl(&["delete", "pod", "sleeper", "--timeout=60s"])?;
 
-    // And a polite stop leaves them alone too.
+    // A graceful stop also leaves containers running.
     c.apply(SLEEPER)?;
     ready(&c)?;
     let before = process(&c, "sleeper")?;

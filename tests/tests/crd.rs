@@ -1,4 +1,4 @@
-//! Types of one's own: what kubectl and the controllers do with a CustomResourceDefinition.
+//! CustomResourceDefinitions with kubectl and the controllers.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, eventually};
@@ -27,7 +27,7 @@ fn refused(c: &Cluster, manifest: &str, why: &str) -> Result<()> {
 }
 
 #[test]
-fn kubectl_works_on_a_custom_type_as_on_any_other() -> Result<()> {
+fn kubectl_works_on_custom_resources() -> Result<()> {
     let c = start()?;
     let again = c.apply(DEFINITION)?;
     ensure!(again.contains("unchanged"), "{again}");
@@ -76,7 +76,7 @@ fn kubectl_works_on_a_custom_type_as_on_any_other() -> Result<()> {
         "{resources}"
     );
 
-    // Part by part, each by whom it belongs to.
+    // Apply each list item with its own field manager.
     let part = |manager: &str, id: &str| -> Result<()> {
         let file = c.dir().join(format!("{manager}.yaml"));
         std::fs::write(&file, widget("a", &format!("size: 3, parts: [{{id: {id}, weight: 7}}]")))?;
@@ -85,7 +85,8 @@ fn kubectl_works_on_a_custom_type_as_on_any_other() -> Result<()> {
     };
     part("one", "p")?;
     part("two", "q")?;
-    // kubectl lets the first of them take over what it applied itself before, and that is not wanted now.
+    // kubectl would let the first manager take over the fields of its earlier client-side apply, which this test must
+    // avoid.
     let parts = c.jsonpath(&["wd", "a"], "{.spec.parts[*].id}")?;
     ensure!(parts == "p q", "{parts}");
 
@@ -104,7 +105,7 @@ fn kubectl_works_on_a_custom_type_as_on_any_other() -> Result<()> {
 }
 
 #[test]
-fn definitions_and_their_objects_survive_and_change_at_once() -> Result<()> {
+fn crds_survive_a_restart_and_changes_apply_immediately() -> Result<()> {
     let mut c = start()?;
     c.apply(&widget("a", "size: 2"))?;
     c.kill()?;
@@ -112,7 +113,7 @@ fn definitions_and_their_objects_survive_and_change_at_once() -> Result<()> {
     ensure!(c.jsonpath(&["widget", "a"], "{.spec.size} {.spec.color}")? == "2 red");
     refused(&c, &widget("b", "size: 11"), "spec.size: Invalid value: 11")?;
 
-    // A larger maximum and a field more, then without a server that remembers.
+    // Raise the maximum and add a field, then restart the server.
     let wider = DEFINITION.replace("maximum: 10", "maximum: 20").replace(
         "              replicas:\n",
         "              label: {type: string, default: none}\n              replicas:\n",
@@ -123,11 +124,11 @@ fn definitions_and_their_objects_survive_and_change_at_once() -> Result<()> {
     c.stop()?;
     c.restart()?;
     ensure!(c.jsonpath(&["widgets"], "{.items[*].spec.label}")? == "none new");
-    // And back: what is not declared any more is not shown any more.
+    // Revert it: a field that is no longer declared is no longer returned.
     ensure!(c.apply(&DEFINITION.replace("maximum: 10", "maximum: 20"))?.contains("configured"));
     ensure!(c.jsonpath(&["widget", "b"], "{.spec.size}{.spec.label}")? == "11");
 
-    // While it is being deleted, with an object that is held.
+    // Delete the CRD while a finalizer holds one of its objects.
     c.kubectl(&[
         "patch",
         "widget",
@@ -148,7 +149,7 @@ fn definitions_and_their_objects_survive_and_change_at_once() -> Result<()> {
     c.kubectl(&["patch", "widget", "a", "--type=merge", "-p", r#"{"metadata":{"finalizers":null}}"#])?;
     c.kubectl(&["wait", "--for=delete", "crd/widgets.example.com", "--timeout=60s"])?;
     let out = c.try_kubectl(&["get", "widgets"])?;
-    // kubectl may know the type from before.
+    // kubectl may have cached the type.
     let unknown =
         ["the server doesn't have a resource type", "the server could not find the requested resource"];
     ensure!(!out.success && unknown.iter().any(|u| out.stderr.contains(u)), "{out:?}");
@@ -160,7 +161,7 @@ fn definitions_and_their_objects_survive_and_change_at_once() -> Result<()> {
 }
 
 #[test]
-fn custom_objects_own_are_owned_and_go_with_their_namespace() -> Result<()> {
+fn custom_resources_are_garbage_collected() -> Result<()> {
     let c = start()?;
     let settings = |name: &str, owner: &str| -> Result<()> {
         let uid = c.jsonpath(&["widget", owner], "{.metadata.uid}")?;
@@ -221,13 +222,13 @@ fn custom_objects_own_are_owned_and_go_with_their_namespace() -> Result<()> {
     ])?;
     c.kubectl(&["wait", "--for=delete", "namespace/team", "--timeout=60s"])?;
 
-    // The whole type goes, and what its objects own.
+    // Deleting the CRD deletes its objects and their dependents.
     c.kubectl(&["delete", "crd", "widgets.example.com", "--timeout=60s"])?;
     gone("configmap", "of-d")
 }
 
 #[test]
-fn what_is_wrong_is_refused_and_said() -> Result<()> {
+fn invalid_crds_and_objects_are_rejected_with_a_reason() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     let rule = DEFINITION.replace(
         "            required: [size]\n",

@@ -1,4 +1,4 @@
-//! The dashboard, in Chromium. The scripts beside this file do what a user does; `SCREENSHOTS=FOLDER` keeps what they saw.
+//! The dashboard in Chromium. The scripts next to this file act as a user. `SCREENSHOTS=DIRECTORY` saves screenshots.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::fixture::{Guard, REJECT};
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folder of the pages, with their libraries and the browser's driver.
+/// The directory of the dashboard's sources, with their libraries and the browser driver.
 fn web() -> Result<PathBuf> {
     let web = repository().join("host/ops/dashboard/web");
     let install = "[ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund";
@@ -19,8 +19,8 @@ fn web() -> Result<PathBuf> {
 /// The address of the user's machine.
 const DESK: &str = "10.214.0.1";
 
-/// Runs a script in the cluster's folder, on a machine of its own: a browser drops its connections whenever a link comes
-/// or goes, as one does for each pod.
+/// Runs a script in the cluster's directory, in a separate network namespace. A browser drops its connections whenever
+/// a network interface is added or removed, which happens for every pod.
 fn browse(cluster: &Cluster, script: &str, issuer: &Path) -> Result<String> {
     let (master, pid) = (cluster.netns().address(), cluster.pid().context("no server runs")?);
     let plug = format!(
@@ -36,7 +36,7 @@ fn browse(cluster: &Cluster, script: &str, issuer: &Path) -> Result<String> {
 }
 
 #[test]
-fn the_pages_are_those_of_their_sources() -> Result<()> {
+fn the_built_pages_match_their_sources() -> Result<()> {
     succeed(Command::new("node").args(["build.mjs", "--check"]).current_dir(web()?)).map(drop)
 }
 
@@ -52,7 +52,7 @@ fn a_user_logs_in_creates_watches_enters_and_promotes() -> Result<()> {
 }
 
 #[test]
-fn a_user_has_his_rights_and_other_pages_have_none() -> Result<()> {
+fn a_user_has_only_their_own_permissions_and_other_pages_have_none() -> Result<()> {
     let (issuer, directory) = (rcgen::generate_simple_self_signed([DESK.to_owned()])?, tempfile::tempdir()?);
     fs::write(directory.path().join("issuer.crt"), issuer.cert.pem())?;
     fs::write(directory.path().join("issuer.key"), issuer.signing_key.serialize_pem())?;
@@ -68,7 +68,7 @@ fn a_user_has_his_rights_and_other_pages_have_none() -> Result<()> {
 }
 
 #[test]
-fn each_master_tells_why_and_knows_a_login() -> Result<()> {
+fn each_master_explains_decisions_and_accepts_a_login() -> Result<()> {
     let mut machines = Machines::start(2, 0)?;
     eventually("a pod to be let in", || {
         Ok(machines
@@ -105,7 +105,7 @@ fn each_master_tells_why_and_knows_a_login() -> Result<()> {
 }
 
 #[test]
-#[ignore = "it measures, and prints the figures of docs/operating/dashboard.md"]
+#[ignore = "it measures, and prints the figures of docs/reference/benchmarks.md"]
 fn the_first_view_of_5000_nodes_over_a_slow_line() -> Result<()> {
     let cluster = Cluster::start()?;
     println!("{}", browse(&cluster, "measure.mjs", cluster.dir())?);

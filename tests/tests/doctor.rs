@@ -1,4 +1,4 @@
-//! `orlop doctor`, on clusters that are made sick in the ways of the other tests.
+//! `orlop doctor` on clusters with injected faults.
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::process::Stdio;
 
-/// The status of the doctor on a machine, and its findings as lines: code and subject.
+/// Runs the doctor on a host, and returns its exit code and a line with the code and subject of each finding.
 fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
     let out =
         m.lan().command(at, binary()?).args(["doctor", "--json", "--data-dir"]).arg(m.data(at)).output()?;
@@ -17,7 +17,7 @@ fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
         let [code, subject, cause, remedy] =
             ["code", "subject", "cause", "remedy"].map(|key| finding[key].as_str().unwrap_or_default());
         ensure!(!cause.is_empty() && !remedy.is_empty(), "{finding}");
-        // That of the machine of the tests is as it is.
+        // The test host's own disk may really be low.
         if code != "disk-low" {
             lines += &format!("{code} {subject}: {cause}\n");
         }
@@ -25,7 +25,7 @@ fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
     Ok((out.status.code().unwrap_or(-1), lines))
 }
 
-/// Waits until the doctor finds all of `wanted`, and ends with 1.
+/// Waits until the doctor reports all of `wanted`, and exits with code 1.
 fn finds(m: &Machines, at: u8, wanted: &[&str]) -> Result<String> {
     let mut last = (0, String::new());
     let found = eventually(&wanted.join(", "), || {
@@ -48,7 +48,7 @@ fn sh(m: &Machines, at: u8, script: &str) -> Result<String> {
     succeed(m.lan().command(at, "sh").args(["-ec", script]).current_dir(m.data(at)))
 }
 
-/// Starts a node, which must fail, and the doctor must know why.
+/// Starts a node that must fail, and checks that the doctor reports the cause.
 fn fails(m: &Machines, at: u8, line: &str, code: &str) -> Result<()> {
     let name =
         if line.contains("--node-name") { String::new() } else { format!(" --node-name={}", m.name(at)) };
@@ -62,7 +62,7 @@ fn fails(m: &Machines, at: u8, line: &str, code: &str) -> Result<()> {
     Ok(())
 }
 
-/// A node whose port answers with a clock that is an hour behind: all machines of a test have one clock.
+/// A fake node whose clock is an hour behind. All real nodes of a test share one clock.
 fn node_of_the_past(m: &Machines, at: u8) -> Result<Running> {
     let date = sh(m, at, "date -uRd '-1 hour'")?.trim().replace("+0000", "GMT");
     fs::write(m.data(at).join("healthz"), format!("HTTP/1.0 200 OK\r\nDate: {date}\r\n\r\n"))?;
@@ -137,7 +137,7 @@ fn sick_objects(m: &Machines) -> Result<()> {
 }
 
 #[test]
-fn the_troubles_of_a_cluster_are_named() -> Result<()> {
+fn cluster_problems_are_reported() -> Result<()> {
     let mut m = Machines::start(3, 1)?;
     is_well(&m, 0)?;
     is_well(&m, 3)?;
@@ -195,8 +195,9 @@ fn the_troubles_of_a_cluster_are_named() -> Result<()> {
     m.apply(0, &format!("apiVersion: admissionregistration.k8s.io/v1\nkind: ValidatingWebhookConfiguration\nmetadata: {{name: gone}}\nwebhooks: [{hook}]"))?;
     finds(&m, 0, &["writes-refused the API", "no.body.test"])?;
 
-    // A full store, a dead worker, a dead master, and no majority, with and without an API.
-    // Filled first: writes that end at the quota leave the store so near to it that a compaction may end the alarm.
+    // A full store, a dead worker, a dead master and a lost quorum, with and without an API server. Fill the store
+    // first: writes that stop at the quota would leave it so close to the limit that a compaction could clear the
+    // alarm.
     sh(&m, 2, "head -c 1000000 /dev/urandom >../filling")?;
     for key in 0..20 {
         let filling = m.data(2).with_file_name("filling");
@@ -219,7 +220,7 @@ fn the_troubles_of_a_cluster_are_named() -> Result<()> {
 }
 
 #[test]
-fn the_reason_is_named_for_which_a_node_does_not_start() -> Result<()> {
+fn the_cause_of_a_failed_start_is_reported() -> Result<()> {
     let mut m = Machines::new(1, 1)?;
     let resources = format!(
         "[{{resources: [secrets], providers: [{{aesgcm: {{keys: [{{name: one, secret: {}}}]}}}}]}}]",
@@ -233,7 +234,7 @@ fn the_reason_is_named_for_which_a_node_does_not_start() -> Result<()> {
         ),
     )?;
     m.serving = vec![format!("--encryption-provider-config={}", keys.display())];
-    m.found()?;
+    m.bootstrap()?;
     m.kubectl(0, &["create", "secret", "generic", "word"])?;
     let (url, token) = (m.url(0), m.token(&[])?);
     fails(&m, 1, "agent", "join-token")?;
@@ -281,7 +282,7 @@ fn the_reason_is_named_for_which_a_node_does_not_start() -> Result<()> {
     sh(&m, 0, "mv store ../kept-store; mkdir store")?;
     fails(&m, 0, "server", "store-missing")?;
     sh(&m, 0, "rmdir store; mv ../kept-store store; : >cluster.json")?;
-    // Only the record that was rebuilt from the store can know.
+    // Only the record that was rebuilt from the store can detect this conflict.
     fails(&m, 0, "server --service-cidr=10.9.0.0/16", "flags-conflict")?;
     let full = r#"mount -t tmpfs -o size=8m full "$1"; mkdir "$1/pki"; "$0" doctor --data-dir "$1" || echo "status $?""#;
     let said = succeed(

@@ -1,4 +1,4 @@
-//! The plugins of `examples/plugins`: each is built, passes its golden tests, and does in a cluster what it says.
+//! Each plugin in `examples/plugins` builds, passes its golden tests, and works in a cluster.
 
 mod admission;
 mod scheduling;
@@ -28,15 +28,15 @@ fn works(arguments: &[&str]) -> Result<String> {
     Ok(out.stdout)
 }
 
-/// Builds an example and answers where its module lies. Everything is shared with the other plugins of the
-/// tree, so this is a matter of seconds.
+/// Builds an example, and returns the path of its module. It shares its dependencies with the built-in plugins, so this
+/// takes seconds.
 fn built(name: &str) -> Result<PathBuf> {
     let directory = format!("examples/plugins/{name}");
     works(&["build", &directory])?;
     Ok(repository().canonicalize()?.join(directory).join(format!("target/orlop/{name}.wasm")))
 }
 
-/// Builds an example, gives it what its `rbac.yaml` says, and applies it.
+/// Builds an example, and applies its `rbac.yaml` and its module.
 fn apply(c: &Cluster, name: &str, config: Option<&str>) -> Result<()> {
     let module = built(name)?;
     let rbac = repository().join("examples/plugins").join(name).join("rbac.yaml");

@@ -1,4 +1,4 @@
-//! What people do to a cluster in its second year: keys, backups, a supervisor.
+//! Day-two operations: keys, backups and the supervisor.
 
 mod backups;
 mod bucket;
@@ -41,7 +41,7 @@ fn orlop(machines: &Machines, at: u8, line: &str) -> Result<String> {
         .map_err(|error| error.context(format!("orlop {line}\n{}", machines.log_tail(at))))
 }
 
-/// kubectl with a kubeconfig that somebody has taken with him.
+/// Runs kubectl with a copied kubeconfig.
 fn kubectl_with(machines: &Machines, kubeconfig: &Path, line: &str) -> Result<Output> {
     capture(machines.kubectl_command(0).env("KUBECONFIG", kubeconfig).args(words(line)))
 }

@@ -8,7 +8,7 @@ mod store;
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, capture, eventually};
 
-/// One pod on each node, which answers with its name, and a Service in front.
+/// One pod on each node, which responds with its name, behind a Service.
 const WEB: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -54,7 +54,7 @@ fn pods_and_services_are_reached_from_everywhere() -> Result<()> {
     };
     let (names, ips) = (lines(&get("{.items[*].metadata.name}")?), lines(&get("{.items[*].status.podIP}")?));
     ensure!(names.len() == 3 && ips.len() == 3, "{names:?} {ips:?}");
-    // Each pod reaches each pod, and sees the address that the API tells.
+    // Each pod reaches every pod, which sees the source address that the API reports.
     for from in &names {
         for (to, ip) in names.iter().zip(&ips) {
             let ask = format!("printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 {ip} 80 | tail -n 1");
@@ -85,7 +85,7 @@ fn pods_and_services_are_reached_from_everywhere() -> Result<()> {
             Ok(of.iter().all(|name| out.contains(name)).then_some(()))
         })?;
     }
-    // These masters have no policy files. Their plugins are looked after all the same.
+    // These masters have no policy files, but their built-in plugins are still restored.
     machines.kubectl(0, &["delete", "plugin", "priority"])?;
     eventually("a built-in plugin to be there again", || {
         Ok(machines.try_kubectl(0, &["get", "plugin", "priority"])?.success.then_some(()))

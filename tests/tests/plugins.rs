@@ -1,4 +1,4 @@
-//! Plugins and profiles are exchanged under load; bad ones are refused or contained.
+//! Plugins and profiles are replaced under load, and bad plugins are rejected or contained.
 
 mod admission;
 mod applied;
@@ -13,13 +13,13 @@ mod staying;
 mod trial;
 
 use anyhow::{Context, Result, ensure};
-use fixture::{BEYOND, GREED, Guard, RECURSE, REFUSES, SHORT, SPIN, TRAP};
+use fixture::{ALLOCATE, Guard, INIT_ERROR, OUT_OF_BOUNDS, RECURSE, SHORT, SPIN, TRAP};
 use orlop_tests::profile::{until_logged, with_plugins as profile, write as write_profile};
 use orlop_tests::{Cluster, Output, binary, capture, eventually, fixture};
 use std::collections::BTreeMap;
 use std::fs;
 
-/// `name` with so many replicas that do nothing.
+/// A Deployment with the given number of idle replicas.
 fn deployment(name: &str, replicas: u32) -> String {
     format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}}}\nspec:\n  replicas: {replicas}\n  \
@@ -29,7 +29,7 @@ fn deployment(name: &str, replicas: u32) -> String {
     )
 }
 
-/// A pod that no node has the processors for.
+/// A pod that requests more CPU than any node has.
 fn huge(name: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  containers:\n  - name: c\n    \
@@ -51,7 +51,7 @@ fn all_ready(c: &Cluster, name: &str, replicas: u32) -> Result<()> {
 
 #[test]
 fn a_changed_profile_takes_effect_under_load_and_nothing_is_lost() -> Result<()> {
-    const IN_FORCE: &str = "scheduler profiles put to work";
+    const IN_FORCE: &str = "scheduler profiles installed";
     let c = Cluster::start()?;
     let pid = c.pid();
     let as_shipped = fs::read_to_string(c.dir().join("policies/scheduler.yaml"))?;
@@ -76,12 +76,13 @@ fn a_changed_profile_takes_effect_under_load_and_nothing_is_lost() -> Result<()>
         (&profile("{filter: {enabled: [{name: Nonesuch}]}}")?, "plugin \\\"Nonesuch\\\" does not exist"),
         (&as_shipped.replace("LeastAllocated", "BestGuess"), "BestGuess"),
     ] {
-        until_logged(&c, "refused, the previous one stays", || write_profile(&c, bad))?;
+        until_logged(&c, "rejected; keeping the previous one", || write_profile(&c, bad))?;
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
-        let said = log.lines().rfind(|l| l.contains("refused, the previous one stays")).unwrap_or_default();
+        let said =
+            log.lines().rfind(|l| l.contains("rejected; keeping the previous one")).unwrap_or_default();
         ensure!(said.contains(why), "`{why}` is not in `{said}`");
     }
-    // The one before rules on: it has room for small pods, and none for huge ones.
+    // The previous profile still applies: small pods fit, and huge ones do not.
     c.apply(&huge("after"))?;
     unschedulable(&c, "after")?;
     replicas += 2;
@@ -121,7 +122,7 @@ impl Yard {
         self.cluster.jsonpath(&["plugin", "guard"], &format!("{{.status.{field}}}"))
     }
 
-    /// A crowd of `replicas` comes up.
+    /// Checks that a Deployment of `replicas` is scheduled.
     fn schedules(&self, replicas: u32) -> Result<()> {
         scale(&self.cluster, "crowd", replicas)?;
         all_ready(&self.cluster, "crowd", replicas)
@@ -142,7 +143,7 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
     c.apply(&deployment("crowd", replicas))?;
     all_ready(c, "crowd", replicas)?;
 
-    // Refused: what ran before runs on.
+    // Rejected modules: the previous revision keeps running.
     let cut = good.get(..good.len() / 2).unwrap_or_default().to_vec();
     let importing = "(import \"other:clocks/wall-clock@0.2.0\" \"now\" (func (result i32)))";
     let load = |init| Guard { init, ..Guard::default() }.build();
@@ -159,11 +160,11 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
             Guard { world: "orlop:admission/admission@1.0.0", ..Guard::default() }.build()?,
             "orlop:scheduler/scheduler@1.0",
         ),
-        ("wants a clock", Guard { imports: importing, ..Guard::default() }.build()?, "it imports"),
-        ("says no", load(REFUSES)?, "init failed: no!!"),
+        ("wants a clock", Guard { imports: importing, ..Guard::default() }.build()?, "the plugin imports"),
+        ("says no", load(INIT_ERROR)?, "init failed: no!!"),
         ("traps at once", load(TRAP)?, "trap"),
         ("loops at once", load(SPIN)?, "deadline"),
-        ("eats memory at once", load(GREED)?, "memory"),
+        ("eats memory at once", load(ALLOCATE)?, "memory"),
     ] {
         replicas += 1;
         scale(c, "crowd", replicas)?;
@@ -178,14 +179,15 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
         all_ready(c, "crowd", replicas).context(what)?;
     }
 
-    // Contained: what passes the start and fails at work is rolled back, and the pods that waited run.
+    // Contained failures: a module that starts but fails at runtime is rolled back, and the pending pods are
+    // scheduled.
     for (what, filter, why) in [
         ("traps", TRAP, "trap"),
         ("loops", SPIN, "deadline"),
-        ("eats memory", GREED, "memory"),
+        ("eats memory", ALLOCATE, "memory"),
         ("calls itself without end", RECURSE, "call stack exhausted"),
-        ("points beyond its memory", BEYOND, "invalid result"),
-        ("gives an answer of a wrong length", SHORT, "0 words of a bit set where 1 are due"),
+        ("points beyond its memory", OUT_OF_BOUNDS, "invalid result"),
+        ("gives an answer of a wrong length", SHORT, "0 words of a bit set, expected 1"),
     ] {
         let bad = Guard { filter, ..Guard::default() }.build()?;
         until_logged(c, "Guard\"", || {
@@ -203,16 +205,16 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
     let events = c.kubectl(&["get", "events", "--field-selector=involvedObject.name=guard"])?;
     ensure!(events.contains("PluginRefused") && events.contains("PluginRolledBack"), "{events}");
 
-    // A good file ends the story.
+    // A valid module recovers the plugin.
     let out = yard.apply(&good)?;
     ensure!(out.success && yard.status("state")? == "Active", "{out:?}");
     yard.schedules(replicas + 1)
 }
 
 #[test]
-fn a_bad_object_is_answered_in_its_status() -> Result<()> {
+fn an_invalid_module_is_reported_in_the_status() -> Result<()> {
     let c = Cluster::start_with(orlop_tests::Options { without_image: true, ..Default::default() })?;
-    // "junk" in base64, past every check that the command line would make.
+    // "junk" in base64, which bypasses the command line's checks.
     c.apply("apiVersion: orlop.dev/v1\nkind: Plugin\nmetadata: {name: junk}\nspec: {source: {inline: anVuaw==}}\n")?;
     c.wait_for(&["plugin", "junk"], "{.status.state}", "Refused")?;
     let shown = c.kubectl(&["get", "plugin", "junk"])?;

@@ -1,4 +1,4 @@
-//! What a node promises a pod: its files, its environment, its probes, its limits, its end.
+//! A node's guarantees to a pod: its files, environment, probes, limits and termination.
 
 mod access;
 mod failures;
@@ -20,7 +20,7 @@ fn pod(name: &str, spec: &str) -> String {
     )
 }
 
-/// A pod of one container that runs a script and stays; `container` are more fields of that.
+/// A pod with one container that runs a script and then sleeps. `container` adds fields to the container.
 fn sleeper(name: &str, spec: &str, container: &str, script: &str) -> String {
     let command = format!("command: [sh, -c, '{script}; exec sleep 3600']");
     pod(
@@ -243,7 +243,7 @@ fn exec_and_logs_stream(driver: Driver) -> Result<()> {
     Ok(())
 }
 
-/// Forwards a port as kubectl does: over SPDY, which newer ones put into a WebSocket.
+/// Forwards a port as kubectl does: over SPDY, which newer versions tunnel through a WebSocket.
 #[test]
 fn a_port_is_forwarded() -> Result<()> {
     use std::io::{BufRead, BufReader};
@@ -263,7 +263,7 @@ fn a_port_is_forwarded() -> Result<()> {
     );
     let file = c.dir().join("web.yaml");
     std::fs::write(&file, web)?;
-    // How a client validates differs between versions, and is not what this is about.
+    // Client-side validation differs between kubectl versions, and is not under test.
     c.kubectl(&["create", "--validate=false", "-f", &file.to_string_lossy()])?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/web", "--timeout=60s"])?;
     let mut kubectl = c
@@ -303,7 +303,7 @@ fn a_port_is_forwarded() -> Result<()> {
 
 fn a_static_pod_is_mirrored(driver: Driver) -> Result<()> {
     let c = Cluster::on(driver, &[])?;
-    // One that cannot be used costs nobody else anything.
+    // An invalid manifest does not affect the others.
     let bad = "apiVersion: v1\nkind: Pod\nmetadata: {name: bad, annotations: see wiki}\n";
     std::fs::write(c.dir().join("manifests/bad.yaml"), bad)?;
     let file = c.dir().join("manifests/static.YAML");

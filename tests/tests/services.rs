@@ -111,7 +111,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
     let expected = format!("search {searches}\nnameserver 10.96.0.10\noptions ndots:5\n");
     ensure!(resolver == expected, "{resolver}");
 
-    // A firewall that is loaded anew takes all rules with it, and costs nobody its network for long.
+    // A firewall reload flushes all rules, and they are restored quickly.
     for table in ["filter", "nat"] {
         let flushed = capture(c.command("iptables").args(["-t", table, "-F"]))?;
         ensure!(flushed.success, "{}", flushed.stderr);
@@ -119,7 +119,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
     eventually("an answer for a pod after all rules were flushed", || netns_fetch("visitor"))?;
     eventually("the node port after all rules were flushed", || fetch(&c, &format!("{node}:30123")))?;
 
-    // Where a user says where a Service without a selector leads.
+    // A Service without a selector, with user-defined endpoints.
     let server = c.jsonpath(&["pod", &pods[0]], "{.status.podIP}")?;
     c.apply(&format!(
         "apiVersion: v1\nkind: Service\nmetadata: {{name: written}}\nspec: {{ports: [{{port: 80}}]}}\n---\n\
@@ -134,7 +134,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
 
     c.kubectl(&["scale", "deployment", "echo", "--replicas=1"])?;
     c.wait_for(&["deployment", "echo"], "{.status.replicas}", "1")?;
-    // A pod that is ending is listed, but is no replica any more.
+    // A terminating pod is listed, but no longer counts as a replica.
     let left = eventually("one pod to be left", || {
         let names = c.jsonpath(&["pods", "-l", "app=echo"], "{.items[*].metadata.name}")?;
         Ok((names.split(' ').count() == 1).then_some(names))

@@ -1,4 +1,4 @@
-//! Traffic from outside, by curl: Ingresses, Gateways, load balancers, the masters' address, both families.
+//! External traffic with curl: Ingresses, Gateways, load balancers, the virtual IP, and dual stack.
 
 mod gateway;
 mod ingress;
@@ -9,7 +9,7 @@ use orlop_tests::{Cluster, Options, Running, capture, eventually};
 use serde_json::{Value, json};
 use std::process::Command;
 
-/// Runs a command until it says `wanted`, and returns all that it said.
+/// Runs a command until its output contains `wanted`, and returns that output.
 fn says(command: &mut Command, wanted: &str) -> Result<String> {
     let mut said = String::new();
     let found = eventually(&format!("{command:?} to say `{wanted}`"), || {
@@ -20,7 +20,7 @@ fn says(command: &mut Command, wanted: &str) -> Result<String> {
     found.with_context(|| format!("it says: {said}")).map(|()| said)
 }
 
-/// A script that makes `FILE.crt` and `FILE.key`.
+/// A script that creates `FILE.crt` and `FILE.key`.
 fn certificate(file: &str, host: &str) -> String {
     format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={file} \
@@ -28,7 +28,7 @@ fn certificate(file: &str, host: &str) -> String {
     )
 }
 
-/// One node, and the Services `one`, `two` and `grpc`, which lead to `backend.js`.
+/// One node, with the Services `one`, `two` and `grpc`, which `backend.js` serves.
 struct Site {
     _backend: Running,
     c: Cluster,
@@ -73,7 +73,7 @@ impl Site {
             .with_context(|| self.c.log_tail())
     }
 
-    /// All names lead to the node.
+    /// Runs curl with all host names resolved to the node.
     fn curl(&self, line: &str, wanted: &str) -> Result<String> {
         self.shell(&format!("curl -isS --max-time 50 --connect-to ::127.0.0.1: {line}"), wanted)
     }

@@ -1,4 +1,4 @@
-//! The tutorials, each run as a reader would: its blocks in one shell, its promises against what is seen.
+//! Runs each tutorial as a reader would: its commands in one shell, with their output compared to the documented one.
 
 mod markdown;
 
@@ -33,7 +33,8 @@ fn names(directory: &Path) -> Result<BTreeSet<String>> {
     fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-/// What a reader may not leave behind. What the cluster makes by itself is not counted, for it may come late.
+/// The objects that a tutorial must not leave behind. Objects that the cluster creates itself are excluded, because
+/// they can appear late.
 fn state(c: &Cluster) -> Result<BTreeSet<String>> {
     let objects = "pluginpolicies,namespaces,customresourcedefinitions,clusterroles,clusterrolebindings,pods,deployments,configmaps,services";
     let names = c.kubectl(&["get", objects, "-o", "name"])?;
@@ -85,20 +86,20 @@ fn works(tutorial: &str) -> Result<()> {
             .current_dir(&place)
             .env("PATH", path)
             .env("TMPDIR", &place)
-            // Of the tester, for cargo and its registry; what it needs is there, for we were built with it.
+            // The real home directory, whose cargo registry already has everything that the SDK needs.
             .env("HOME", std::env::var_os("HOME").unwrap_or_default())
             .env("KUBECACHEDIR", c.dir().join("kubectl"))
-            // What one author compiled, the others need not.
+            // The tutorials share their compiled dependencies.
             .env("CARGO_TARGET_DIR", root.join("target/author"))
             .env("CARGO_NET_OFFLINE", "true")
-            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // of the SDK, which is compiled once more here
+            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // The SDK is compiled again here, so keep that fast.
             .env("CARGO_TERM_COLOR", "never"),
     )?;
     let seen = &output.stdout;
     ensure!(output.success, "the tutorial fails:\n{seen}\n{}", c.log_tail());
 
     compare(&blocks, seen)?;
-    // The end is as the beginning.
+    // The tutorial must have cleaned up.
     let after = state(&c)?;
     let other: Vec<&String> = after.symmetric_difference(&before).collect();
     ensure!(other.is_empty(), "objects are left behind, or missing: {other:?}");
@@ -135,7 +136,7 @@ fn across_namespaces() -> Result<()> {
 #[test]
 fn a_request() -> Result<()> {
     let (blocks, mut m) = (read("follow-a-request")?, Machines::new(1, 2)?);
-    m.found()?;
+    m.bootstrap()?;
     m.join_worker(1, &m.token(&[])?)?;
     m.wait_ready(1)?;
     m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
@@ -183,7 +184,7 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
     Ok(())
 }
 
-/// The Markdown files of a folder and of those below it.
+/// Collects the Markdown files in a directory, recursively.
 fn pages(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -200,7 +201,7 @@ fn pages(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
 }
 
 #[test]
-fn links_lead_somewhere() -> Result<()> {
+fn links_resolve() -> Result<()> {
     let mut all = vec![repository().join("README.md")];
     pages(&repository().join("docs"), &mut all)?;
     pages(&repository().join("examples"), &mut all)?;

@@ -1,4 +1,4 @@
-//! What people do all day with kubectl: apply, look, scale, roll out, roll back, delete.
+//! Everyday kubectl tasks: apply, get, scale, roll out, roll back and delete.
 
 mod jobs;
 mod quotas;
@@ -15,7 +15,7 @@ fn example() -> String {
 }
 
 #[test]
-fn a_deployment_lives_a_whole_life() -> Result<()> {
+fn deployment_lifecycle() -> Result<()> {
     let c = Cluster::start()?;
     let out = c.kubectl(&["apply", "-f", &example()])?;
     ensure!(out.contains("deployment.apps/web created") && out.contains("service/web created"), "{out}");
@@ -68,7 +68,7 @@ fn a_deployment_lives_a_whole_life() -> Result<()> {
 }
 
 #[test]
-fn a_namespace_takes_all_it_holds_with_it() -> Result<()> {
+fn deleting_a_namespace_deletes_its_contents() -> Result<()> {
     let c = Cluster::start()?;
     c.kubectl(&["create", "namespace", "team"])?;
     eventually("the ServiceAccount", || {
@@ -81,7 +81,7 @@ fn a_namespace_takes_all_it_holds_with_it() -> Result<()> {
     )?;
     c.kubectl(&["-n", "team", "apply", "-f", &example()])?;
     c.kubectl(&["-n", "team", "rollout", "status", "deployment/web", "--timeout=60s"])?;
-    // What a pod gets by admission counts for its class, and it can be ended like any other.
+    // Resources that admission adds count towards the pod's QoS class, and the pod can be deleted like any other.
     c.kubectl(&[
         "-n",
         "team",
@@ -109,7 +109,7 @@ fn a_namespace_takes_all_it_holds_with_it() -> Result<()> {
 }
 
 #[test]
-fn a_pod_that_fits_nowhere_says_why() -> Result<()> {
+fn an_unschedulable_pod_reports_the_reason() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: huge}\nspec:\n  containers:\n  - name: c\n    \
@@ -125,7 +125,7 @@ fn a_pod_that_fits_nowhere_says_why() -> Result<()> {
     let out = c.kubectl(&["describe", "pod", "huge"])?;
     ensure!(out.contains("Pending") && out.contains("FailedScheduling"), "{out}");
 
-    // Makes room by asking for less: a new pod of the same name is placed.
+    // A new pod with the same name and smaller requests is scheduled.
     c.kubectl(&["delete", "pod", "huge"])?;
     c.kubectl(&["cordon", "node-1"])?;
     c.apply(
@@ -139,7 +139,7 @@ fn a_pod_that_fits_nowhere_says_why() -> Result<()> {
 }
 
 #[test]
-fn the_schema_explains_and_refuses() -> Result<()> {
+fn the_schema_explains_fields_and_rejects_unknown_ones() -> Result<()> {
     let c = Cluster::start_with(orlop_tests::Options { without_image: true, ..Default::default() })?;
     let out = c.kubectl(&["explain", "deployment.spec.strategy.rollingUpdate"])?;
     ensure!(out.contains("maxSurge") && out.contains("maxUnavailable"), "{out}");

@@ -1,4 +1,4 @@
-//! A cluster at Hetzner, from its first token to its last server.
+//! A cluster on Hetzner Cloud, from its first token to the deletion of its last server.
 
 use crate::cloud::hetzner_api::{Hardware, NETWORK, Project, TOKEN};
 use crate::cloud::{becomes, https, hurry_autoscaler, is_refused, kubectl, none_left, says, words};
@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
 
-/// The machine that is the provider: its API, its router and its load balancer. 1 and 2 are there to be rented.
+/// The host that simulates the provider's API, router and load balancer. Hosts 1 and 2 are the instances.
 const PROVIDER: u8 = 3;
 
 const GROUP: &str = r#"
@@ -32,7 +32,7 @@ spec:
       exec $ORLOP agent --server {{server}} --token {{token}} --node-name {{name}} $FLAGS >$LOG 2>&1
 "#;
 
-/// Each of its pods needs a rented machine of its own.
+/// Each of its pods needs its own instance.
 const WEB: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -75,7 +75,7 @@ metadata: {name: data}
 spec: {storageClassName: hetzner, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ";
 
-/// Ends before the machines do.
+/// Must be dropped before the hosts.
 struct Provider(Arc<Mutex<Project>>);
 
 impl Drop for Provider {
@@ -85,7 +85,7 @@ impl Drop for Provider {
 }
 
 impl Provider {
-    /// Returns it with the host and the certificate of its API.
+    /// Returns the provider, with the address and certificate of its API.
     fn start(machines: &Machines) -> Result<(Self, https::Server)> {
         let (lan, address) = (machines.lan(), machines.address(PROVIDER));
         let [a, b, c, _] = address.octets();
@@ -137,7 +137,7 @@ impl Provider {
         Ok((Self(project), api))
     }
 
-    /// Waits until the first resource of a kind has so many of something.
+    /// Waits until a list field of the first resource of a kind has `count` items.
     fn has(&self, kind: &str, field: &str, count: usize) -> Result<()> {
         let first = || self.0.lock().all(kind).pop().unwrap_or_default();
         let probe = || Ok((first()[field].as_array().map_or(0, Vec::len) == count).then_some(()));
@@ -151,10 +151,10 @@ impl Provider {
 }
 
 #[test]
-fn pods_bring_servers_with_routes_balancers_and_volumes_and_take_them_away() -> Result<()> {
+fn pending_pods_create_servers_routes_load_balancers_and_volumes() -> Result<()> {
     let mut machines = Machines::new(1, 3)?;
-    machines.founding = vec!["--network=none".to_owned()];
-    machines.found()?;
+    machines.bootstrap_args = vec!["--network=none".to_owned()];
+    machines.bootstrap()?;
     let (provider, api) = Provider::start(&machines)?;
     adoption(&machines, &provider, &api)?;
     growth(&machines, &provider)?;
@@ -172,7 +172,7 @@ fn pods_bring_servers_with_routes_balancers_and_volumes_and_take_them_away() -> 
     Ok(())
 }
 
-/// Nodes that were there before.
+/// Existing nodes are matched with their instances.
 fn adoption(machines: &Machines, provider: &Provider, api: &https::Server) -> Result<()> {
     let (master, off) = {
         let mut project = provider.0.lock();
@@ -211,11 +211,11 @@ fn adoption(machines: &Machines, provider: &Provider, api: &https::Server) -> Re
     becomes(machines, "node/master-1", facts, &format!("hcloud://{master} fsn1 hetzner"))?;
     says(machines, "get node off -o jsonpath={.spec.taints}", "node.cloudprovider.kubernetes.io/shutdown")?;
 
-    // Any new node has the provider asked again, which saves the test half a minute.
+    // A new node triggers a query of the provider, which saves the test half a minute.
     provider.0.lock().forget_server(off);
     machines.apply(0, &node("new", json!({})).to_string())?;
     none_left(machines, "nodes --field-selector metadata.name=off")?;
-    // That of another project is not gone for being unknown here.
+    // A node of another project must not be deleted because this project does not know it.
     kubectl(machines, "delete node elsewhere new").map(drop)
 }
 
@@ -234,9 +234,11 @@ fn growth(machines: &Machines, provider: &Provider) -> Result<()> {
         machines.apply(0, &json!({ "apiVersion": "orlop.dev/v1", "kind": "Instance", "metadata": { "name": name }, "spec": spec }).to_string())
     };
     ["large", "master-1", "other-1"].into_iter().try_for_each(instance)?;
-    for why in
-        ["this type of server is sold out", "there is a Node of this name", "which this cluster has not made"]
-    {
+    for why in [
+        "this type of server is sold out",
+        "a Node with this name already exists",
+        "that this cluster did not create",
+    ] {
         says(machines, "get instances", why)?;
     }
     kubectl(machines, "delete instances --all --timeout=60s")?;
@@ -250,7 +252,7 @@ fn growth(machines: &Machines, provider: &Provider) -> Result<()> {
         machines,
         "nodegroup/workers",
         "{.status.ready} {.status.message}",
-        "2 pods wait, and maxSize is reached",
+        "2 pods are pending, but maxSize is reached",
     )?;
     says(machines, "get events", "pod triggered scale-up of the NodeGroup workers")?;
     ensure!(provider.rented().len() == 2, "{:?}", provider.rented());
@@ -266,7 +268,7 @@ fn fetch(machines: &Machines, url: &str) -> Result<()> {
 }
 
 fn balancing(machines: &Machines, provider: &Provider) -> Result<()> {
-    // Three nodes, and the one that is not the cluster's.
+    // Three nodes, and one route that does not belong to the cluster.
     provider.has("networks", "routes", 4)?;
     for pod in kubectl(machines, "get pods -o jsonpath={..podIP}")?.split(' ') {
         fetch(machines, &format!("http://{pod}:8080"))?;
@@ -284,12 +286,12 @@ fn balancing(machines: &Machines, provider: &Provider) -> Result<()> {
     let closed = "{apiVersion: v1, kind: Service, metadata: {name: closed}, spec: {type: LoadBalancer, ports: [{port: 80}], \
                   loadBalancerSourceRanges: [192.0.2.0/24]}}";
     machines.apply(0, &format!("---\n{closed}"))?;
-    says(machines, "describe service closed", "leave out loadBalancerSourceRanges")?;
+    says(machines, "describe service closed", "remove loadBalancerSourceRanges")?;
     ensure!(provider.0.lock().all("load_balancers").len() == 1, "it would have been open to all");
     kubectl(machines, "delete service closed --timeout=60s").map(drop)
 }
 
-/// What one node has written, the other reads.
+/// One node reads what the other has written.
 fn volumes(machines: &Machines, provider: &Provider) -> Result<()> {
     provider.0.lock().fails_to_attach = true;
     machines.apply(0, CLAIM)?;
@@ -311,7 +313,7 @@ fn volumes(machines: &Machines, provider: &Provider) -> Result<()> {
         ensure!(read == written, "{read}");
         kubectl(machines, "delete pod writer")?;
     }
-    says(machines, "get events", "an action of the volume failed: the storage is busy")?;
+    says(machines, "get events", "an action on the volume failed: the storage is busy")?;
     becomes(machines, "pvc/data", "{.status.capacity.storage}", "10Gi")?;
     kubectl(machines, "delete pvc data --timeout=60s")?;
     none_left(machines, "pv")?;
@@ -319,7 +321,7 @@ fn volumes(machines: &Machines, provider: &Provider) -> Result<()> {
     Ok(())
 }
 
-/// A disk that has something else on it is not formatted, and one can be had as a device.
+/// A disk with existing data is not formatted, and a disk can be used as a block device.
 fn devices(machines: &Machines, provider: &Provider) -> Result<()> {
     let class = json!({ "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "at-once" },
         "provisioner": "hetzner.cloud.orlop.dev" });
@@ -352,7 +354,7 @@ fn devices(machines: &Machines, provider: &Provider) -> Result<()> {
         )?;
     }
     becomes(machines, "pod/raw", "{.status.phase}", "Succeeded")?;
-    says(machines, "describe pod used", r#"has "swap" on it, not ext4; it is left as it is"#)?;
+    says(machines, "describe pod used", r#"contains "swap", not ext4; it is left unchanged"#)?;
     kubectl(machines, "delete pod,pvc used raw --timeout=60s")?;
     none_left(machines, "pv")
 }
@@ -365,7 +367,7 @@ fn shrinking(machines: &Machines, provider: &Provider) -> Result<()> {
     provider.has("load_balancers", "targets", 2)?;
     fetch(machines, &format!("http://{}", machines.address(PROVIDER)))?;
 
-    // A group that is deleted takes its machines with it, but not against a budget.
+    // Deleting a group deletes its instances, but respects PodDisruptionBudgets.
     kubectl(machines, "create poddisruptionbudget web --selector app=web --min-available 1")?;
     kubectl(machines, "delete nodegroup workers")?;
     says(machines, "get instances", "disruption budget")?;

@@ -1,8 +1,8 @@
-//! A stand-in for a project of Hetzner Cloud, after the description of its API: the fields of requests, pages, errors, and actions
+//! A mock of a Hetzner Cloud project that follows the published API: request fields, pagination, errors, and actions
 //! that take time and lock their resource.
 //!
-//! What it makes is real: a server runs its user data in a network namespace, a route is one of the link's router, a volume is a
-//! loop device, and a load balancer passes connections on.
+//! Its resources are real: a server runs its user data in a network namespace, a route is added to the link's router, a
+//! volume is a loop device, and a load balancer forwards connections.
 
 use crate::cloud::https::{Answer, Request};
 use anyhow::{Context, Result, ensure};
@@ -20,7 +20,7 @@ pub(crate) const NETWORK: u64 = 7;
 /// How long an action takes.
 const ACTION: Duration = Duration::from_millis(100);
 
-/// The fields of each body, with `!` after those that it must have.
+/// The fields of each request body. `!` marks the required ones.
 const FIELDS: [(&str, &str); 12] = [
     (
         "servers",
@@ -39,12 +39,12 @@ const FIELDS: [(&str, &str); 12] = [
     ("detach", ""),
 ];
 
-/// A machine that a server can be.
+/// A host that can become a server.
 pub(crate) struct Hardware {
     pub(crate) address: Ipv4Addr,
-    /// `sh -c` there; takes the script.
+    /// `sh -c` on that host; the script is appended.
     pub(crate) shell: Command,
-    /// Ends what the machine has left running.
+    /// Stops whatever the host has left running.
     pub(crate) reset: Command,
 }
 
@@ -55,16 +55,16 @@ pub(crate) struct Project {
     last_id: u64,
     free: Vec<Hardware>,
     booted: BTreeMap<u64, (Option<Running>, Hardware)>,
-    /// Network namespace and address of the router, which has the load balancers, too.
+    /// The network namespace and address of the router, which also runs the load balancers.
     router: (PathBuf, Ipv4Addr),
     directory: PathBuf,
-    /// The next server is made, and nobody is told.
+    /// The next server is created, but the response is lost.
     pub(crate) loses_an_answer: bool,
-    /// The next attachment begins, and fails.
+    /// The next attachment starts, and then fails.
     pub(crate) fails_to_attach: bool,
     /// The last action of each resource.
     latest: BTreeMap<(String, u64), Value>,
-    /// What a client that follows the documentation would not have done.
+    /// Requests that violate the documented API.
     pub(crate) faults: Vec<String>,
 }
 
@@ -112,7 +112,7 @@ impl Project {
         self.last_id
     }
 
-    /// A server that somebody has made by hand.
+    /// Adds a server that was created outside the cluster.
     pub(crate) fn add_server(&mut self, name: &str, address: Ipv4Addr, status: &str) -> u64 {
         let server = json!({ "name": name, "status": status, "labels": {}, "server_type": { "name": "cx32" },
             "location": { "name": "fsn1" }, "private_net": [{ "network": NETWORK, "ip": address }] });
@@ -123,7 +123,7 @@ impl Project {
         self.resources.remove(&("servers".to_owned(), id));
     }
 
-    /// Where the load balancer would send a connection to this port.
+    /// The backend to which the load balancer would forward a connection to this port.
     pub(crate) fn backend(&self, port: u16) -> Option<String> {
         let balancer = self.all("load_balancers").pop()?;
         let service = balancer["services"].as_array()?.iter().find(|it| it["listen_port"] == port)?;
@@ -296,7 +296,7 @@ impl Project {
                 }
                 release(resource);
                 self.resources.remove(key);
-                // The provider takes a deleted server out of its load balancers.
+                // The provider removes a deleted server from its load balancers.
                 for targets in
                     self.resources.values_mut().filter_map(|it| it.get_mut("targets")?.as_array_mut())
                 {
@@ -333,7 +333,7 @@ impl Project {
         Ok(())
     }
 
-    /// Ends all that it has started.
+    /// Stops everything that the mock has started.
     pub(crate) fn close(&mut self) {
         self.booted.clear();
         self.actions.clear();

@@ -1,4 +1,4 @@
-//! What the stand-ins are served by: HTTPS with a certificate of their own making, one request to a connection.
+//! The HTTPS server of the mocks, with a self-signed certificate and one request for each connection.
 
 use anyhow::{Context, Result};
 use orlop_tests::Machines;
@@ -26,7 +26,7 @@ impl Request {
     }
 }
 
-/// Status and body; `None` ends the connection without a word.
+/// The status and body. `None` closes the connection without a response.
 pub(crate) type Answer = Option<(u16, Value)>;
 
 pub(crate) struct Server {

@@ -1,4 +1,4 @@
-//! A plain machine, which a stand-in for its management controller switches by Redfish.
+//! A bare-metal host that is powered on and off through a mock Redfish BMC.
 
 use crate::cloud::https::{self, Answer, Request};
 use crate::cloud::{becomes, hurry_autoscaler, kubectl, none_left, revisions, says};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 const SYSTEM: &str = "/redfish/v1/Systems/437XR1138R2";
 const RESET: &str = "/redfish/v1/Systems/437XR1138R2/Actions/ComputerSystem.Reset";
 
-/// The controller. The power takes one look at it to change.
+/// The BMC. A change of the power state completes after one poll.
 struct Controller {
     power: &'static str,
     boot: Command,
@@ -33,7 +33,7 @@ impl Controller {
     fn handle(&mut self, request: &Request) -> Answer {
         let expected = base64::engine::general_purpose::STANDARD.encode("operator:open-sesame");
         if request.header("authorization") != format!("Basic {expected}") {
-            // As talkative servers do.
+            // Some servers echo the credentials in errors.
             return error(401, &format!("{} is not valid", request.header("authorization")));
         }
         match (request.method.as_str(), request.path.as_str()) {
@@ -76,7 +76,7 @@ spec:
   containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '1000']}]
 ";
 
-/// Ends the agent before the machines end.
+/// Stops the agent before the hosts are removed.
 struct Rack(Arc<Mutex<Controller>>);
 
 impl Drop for Rack {
@@ -86,7 +86,7 @@ impl Drop for Rack {
 }
 
 #[test]
-fn a_plain_machine_is_on_while_it_is_needed() -> Result<()> {
+fn a_bare_metal_host_is_powered_on_while_it_is_needed() -> Result<()> {
     let mut machines = Machines::start(1, 1)?;
     machines.power_off(1)?;
     machines.import(1)?;
@@ -134,7 +134,7 @@ fn a_plain_machine_is_on_while_it_is_needed() -> Result<()> {
         0,
         "---\n{apiVersion: orlop.dev/v1, kind: Instance, metadata: {name: more}, spec: {cloud: redfish}}",
     )?;
-    says(&machines, "get instance more", "no machine is left")?;
+    says(&machines, "get instance more", "no machine is available")?;
     kubectl(&machines, "delete instance/more pod/work --timeout=60s")?;
     none_left(&machines, "instances")?;
     none_left(&machines, "nodes -l orlop.dev/cloud")?;

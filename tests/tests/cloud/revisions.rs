@@ -1,4 +1,4 @@
-//! A cloud plugin is replaced, refused and rolled back like any other.
+//! A cloud plugin is replaced, rejected and rolled back like any other.
 
 use crate::cloud::{becomes, kubectl, says, words};
 use anyhow::{Result, ensure};
@@ -7,7 +7,7 @@ use serde_json::json;
 use wit_component::{StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-/// Runs `orlop plugin LINE`, which must end as said, with these words.
+/// Runs `orlop plugin LINE`, and checks its exit status and output.
 fn plugin(machines: &Machines, line: &str, succeeds: bool, wanted: &str) -> Result<()> {
     let mut command = machines.lan().command(0, binary()?);
     command.env("KUBECONFIG", machines.data(0).join("admin.kubeconfig")).current_dir(machines.dir());
@@ -17,7 +17,7 @@ fn plugin(machines: &Machines, line: &str, succeeds: bool, wanted: &str) -> Resu
     Ok(())
 }
 
-/// A module with this manifest that imports the way out, and traps in every operation.
+/// A module with this manifest that imports `https`, and traps in every operation.
 fn trapping(manifest: &serde_json::Value) -> Result<Vec<u8>> {
     let mut module = wat::parse_str(format!(
         r#"(module
@@ -37,19 +37,19 @@ fn trapping(manifest: &serde_json::Value) -> Result<Vec<u8>> {
     Ok(module)
 }
 
-/// Of the plugin `redfish`, whose first revision is the built-in one, with an endpoint below `url`.
+/// Tests revisions of the plugin `redfish`, whose first revision is built in and has an endpoint below `url`.
 pub(crate) fn of(machines: &Machines, url: &str) -> Result<()> {
     let dir = machines.dir();
     std::fs::copy(
         artifact("ORLOP_PLUGINS", "orlop/plugins")?.join("cloud-redfish.wasm"),
         dir.join("own.wasm"),
     )?;
-    plugin(machines, "apply own.wasm --shadow", false, "it has no shadow")?;
+    plugin(machines, "apply own.wasm --shadow", false, "not supported for cloud plugins")?;
     plugin(machines, "apply own.wasm --endpoint http://127.0.0.1", false, "must begin with https://")?;
     plugin(machines, &format!("apply own.wasm --endpoint {url}/other"), true, "")?;
     says(machines, "describe plugin redfish", "is not among spec.endpoints of the Plugin")?;
 
-    // The endpoints come back with their revision.
+    // A rollback also restores the endpoints.
     plugin(machines, "rollback redfish", true, "")?;
     machines.apply(
         0,
@@ -70,7 +70,7 @@ pub(crate) fn of(machines: &Machines, url: &str) -> Result<()> {
     )?;
     says(machines, "get plugin redfish -o jsonpath={.status.message}", "neither shadow nor canary")?;
 
-    // No other kind has the way out.
+    // No other kind of plugin can import `https`.
     manifest = json!({ "manifestVersion": 1, "name": "c", "kind": "controller", "world": "orlop:controller/controller@1.0.0",
         "controller": { "name": "c" } });
     std::fs::write(dir.join("controller.wasm"), trapping(&manifest)?)?;

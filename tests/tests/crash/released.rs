@@ -1,11 +1,11 @@
-//! Data folders that earlier versions wrote open whole.
+//! Data directories from earlier releases open without loss.
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, Options};
 
 #[test]
-fn the_data_directory_of_4e9cf5e_opens_whole() -> Result<()> {
-    // Its images are in the folder, too: nothing is imported.
+fn the_data_directory_of_4e9cf5e_opens_without_loss() -> Result<()> {
+    // The directory also contains the images, so nothing is imported.
     let options = Options { data: Some("4e9cf5e.tar.gz"), without_image: true, ..Options::default() };
     let c = Cluster::start_with(options)?;
     for (object, path, value) in [
@@ -15,7 +15,7 @@ fn the_data_directory_of_4e9cf5e_opens_whole() -> Result<()> {
     ] {
         ensure!(c.jsonpath(&["-n", "kept", object], path)? == value, "{object} {path}");
     }
-    // The machine was started anew as far as the containers know: each begins again, in the pod that there was.
+    // To the containers this looks like a reboot: each restarts in its existing pod.
     c.wait_for(&["-n", "kept", "pod/keeper"], "{.status.containerStatuses[0].restartCount}", "1")?;
     c.kubectl(&["-n", "kept", "wait", "--for=condition=Ready", "pod/keeper", "--timeout=60s"])?;
     let seen = "cat /secret/word /settings/colour /scratch/note";
@@ -24,7 +24,7 @@ fn the_data_directory_of_4e9cf5e_opens_whole() -> Result<()> {
     let old = c.kubectl(&["-n", "kept", "logs", "keeper", "--previous"])?;
     ensure!(old == "began\n", "{old}");
     c.kubectl(&["rollout", "status", "deployment/web", "--timeout=60s"])?;
-    // Both go as pods of this version do.
+    // Both are deleted like pods of this version.
     c.kubectl(&["delete", "namespace", "kept", "--timeout=60s"])?;
     c.kubectl(&["delete", "deployment", "web", "--cascade=foreground", "--timeout=60s"])?;
     let images = c.orlop(&["image", "list"])?;

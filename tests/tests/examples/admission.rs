@@ -11,7 +11,7 @@ fn deployment(name: &str, labels: &str) -> String {
 }
 
 #[test]
-fn workloads_say_whose_they_are_and_images_come_from_the_registry() -> Result<()> {
+fn labels_are_required_and_images_get_the_default_registry() -> Result<()> {
     let c = cluster()?;
     c.apply(&deployment("before", ""))?;
     apply(&c, "require-labels", Some(r#"{"labels": {"team": [], "tier": ["front", "back"]}}"#))?;
@@ -19,7 +19,7 @@ fn workloads_say_whose_they_are_and_images_come_from_the_registry() -> Result<()
     let why = "label team is missing; label tier is `middle`, not one of front, back";
     ensure!(!refused.success && refused.stderr.contains(why), "{refused:?}");
     c.apply(&deployment("web", "tier: front, team: sales"))?;
-    // What was there before is asked for its labels when it is changed next.
+    // An existing object needs the labels at its next update.
     let refused = c.try_kubectl(&["annotate", "deployment", "before", "a=b"])?;
     ensure!(!refused.success && refused.stderr.contains("label team is missing"), "{refused:?}");
     c.kubectl(&["delete", "deployment", "before"])?;

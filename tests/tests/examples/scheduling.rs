@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Puts plugins into the default profile, each with a weight and arguments (JSON), and waits for it to be in force.
+/// Adds plugins to the default profile, each with a weight and JSON arguments, and waits until that takes effect.
 fn profile(c: &Cluster, plugins: &[(&str, &str)]) -> Result<()> {
     const NAME: &str = "  - schedulerName: default-scheduler\n    pluginConfig:\n";
     let text = fs::read_to_string(repository().join("policies/scheduler.yaml"))?;
@@ -20,13 +20,13 @@ fn profile(c: &Cluster, plugins: &[(&str, &str)]) -> Result<()> {
     fs::rename(directory.join("scheduler.new"), directory.join("scheduler.yaml"))?;
     eventually("the profile with the plugins", || {
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
-        let last = log.lines().rfind(|l| l.contains("scheduler profiles put to work")).unwrap_or_default();
+        let last = log.lines().rfind(|l| l.contains("scheduler profiles installed")).unwrap_or_default();
         Ok(plugins.iter().all(|(name, _)| last.contains(name)).then_some(()))
     })
     .with_context(|| c.log_tail())
 }
 
-/// A machine that is only on paper: pods are placed there, and never run.
+/// Creates a fake node, on which pods are placed but never run.
 fn paper_node(c: &Cluster, name: &str, kind: &str) -> Result<()> {
     c.apply(&format!(
         "apiVersion: v1\nkind: Node\nmetadata: {{name: {name}, labels: {{node.kubernetes.io/instance-type: {kind}}}}}\n"
@@ -57,7 +57,7 @@ fn placed(c: &Cluster, pod: &str) -> Result<String> {
     .with_context(|| c.log_tail())
 }
 
-/// Waits until the pod's condition says why it is not placed.
+/// Waits until the pod's condition gives this reason for being unschedulable.
 fn waits(c: &Cluster, pod: &str, why: &str) -> Result<()> {
     let path = "{.status.conditions[?(@.type=='PodScheduled')].message}";
     let mut last = String::new();
@@ -88,7 +88,7 @@ fn pods_follow_the_prices() -> Result<()> {
         pod(&c, name, "")?;
         ensure!(placed(&c, name)? == "small-1", "{name} is on {}", node_of(&c, name)?);
     }
-    // The list changes, and from then on the decisions; only the pod can tell when the list has come through.
+    // Decisions follow the new price list. Only a pod's placement shows when the list has reached the plugin.
     prices(&c, "0.4", "0.1")?;
     let mut number = 0;
     eventually("pods to go to the nodes that have become cheap", || {
@@ -129,7 +129,7 @@ fn there_are_no_more_pods_than_licences() -> Result<()> {
     }
     pod(&c, "unlicensed", "annotations: {licence: games}")?;
     waits(&c, "unlicensed", "the cluster has no licence games")?;
-    // One that goes lets one in, and not two.
+    // Deleting one pod admits exactly one other.
     let gone = first.first().context("two pods")?;
     c.kubectl(&["delete", "pod", gone, "--now"])?;
     eventually("a third pod to be placed", || {
@@ -153,14 +153,13 @@ fn a_gang_starts_together_or_not_at_all() -> Result<()> {
     member("two")?;
     pod(&c, "alone", "")?;
     placed(&c, "alone")?;
-    // Both go back when the time is up: by it, or because of the one whose time was up first.
+    // Both return to the queue at the timeout: their own, or that of the first to time out.
     for name in ["one", "two"] {
         let path = "{.status.conditions[?(@.type=='PodScheduled')].message}";
         eventually(&format!("pod {name} to be sent back"), || {
             ensure!(node_of(&c, name)?.is_empty(), "{name} was bound alone");
             let told = c.jsonpath(&["pod", name], path)?;
-            Ok((told.contains("at plugin Gang") || told.contains("its gang train did not get together"))
-                .then_some(()))
+            Ok((told.contains("at plugin Gang") || told.contains("gang train is incomplete")).then_some(()))
         })
         .with_context(|| c.log_tail())?;
     }

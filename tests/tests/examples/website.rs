@@ -8,7 +8,7 @@ fn website(page: &str, replicas: u32) -> String {
     )
 }
 
-/// What visitors of the Website get, by the address in its status.
+/// Fetches the Website's page from the address in its status.
 fn visit(c: &Cluster) -> Result<String> {
     let address = c.jsonpath(&["website", "home"], "{.status.address}")?;
     let seen = capture(c.command("curl").args(["-s", "--max-time", "2", &format!("http://{address}/")]))?;
@@ -40,7 +40,7 @@ fn a_website_becomes_a_page_that_is_served() -> Result<()> {
     let events = c.kubectl(&["describe", "website", "home"])?;
     ensure!(events.contains("created Deployment home"), "{events}");
 
-    // A new page, and what somebody broke.
+    // Change the page, and break a child object.
     c.apply(&website("good bye", 2))?;
     shows(&c, "good bye")?;
     c.wait_for(&["website", "home"], "{.status.readyReplicas}", "2")?;
@@ -50,7 +50,7 @@ fn a_website_becomes_a_page_that_is_served() -> Result<()> {
     c.kubectl(&["scale", "deployment", "home", "--replicas=0"])?;
     c.wait_for(&["deployment", "home"], "{.spec.replicas}", "2")?;
 
-    // All of it goes with the Website.
+    // Deleting the Website deletes all its children.
     c.kubectl(&["delete", "website", "home"])?;
     eventually("the children to go", || {
         let left = c.kubectl(&["get", "deployment,service,configmap,pod", "-o", "name"])?;

@@ -1,4 +1,4 @@
-//! A master is lost with its disk, and comes back from a bucket.
+//! A master and its disk are lost, and it is restored from a bucket.
 
 use crate::life::bucket::Bucket;
 use crate::life::{kubectl_with, orlop, passed, refused, sleeper, words};
@@ -11,7 +11,7 @@ const WORKER: u8 = 1;
 const ENCRYPTION: &str = "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{resources: [secrets], \
                           providers: [{aesgcm: {keys: [{name: one, secret: MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=}]}}]}]}";
 
-/// `orlop backup LINE` on the master's machine, in the test's folder.
+/// `orlop backup LINE` on the master, in the test's directory.
 fn command(machines: &Machines, bucket: &Bucket, line: &str) -> Result<Command> {
     let mut command = machines.lan().command(0, binary()?);
     bucket
@@ -24,7 +24,7 @@ fn command(machines: &Machines, bucket: &Bucket, line: &str) -> Result<Command> 
 }
 
 #[test]
-fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
+fn a_cluster_is_restored_from_a_bucket() -> Result<()> {
     let mut machines = Machines::new(1, 1)?;
     let dir = machines.dir().to_owned();
     for (file, text) in [
@@ -39,7 +39,7 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
     machines.serving = flags(&dir.join("encryption").to_string_lossy());
     machines.serving.extend(["--backup-keep=2", "--backup-schedule=@every 4s"].map(str::to_owned));
     machines.serving.push(format!("--backup-to={}", dir.join("scheduled").display()));
-    machines.found()?;
+    machines.bootstrap()?;
     machines.join_worker(WORKER, &machines.token(&[])?)?;
     let bucket = Bucket::start(&machines, WORKER)?;
     let backup = |machines: &Machines, line: &str| -> Result<Output> {
@@ -48,7 +48,7 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
     machines.wait_ready(WORKER)?;
     sleeper(&machines, WORKER)?;
     machines.kubectl(0, &words("create secret generic kept --from-literal=word=hello"))?;
-    // What comes back must be the keys of today.
+    // The restored keys must be the current ones.
     orlop(&machines, 0, "certs rotate ca")?;
     let copied = dir.join("copied");
     fs::copy(machines.data(0).join("admin.kubeconfig"), &copied)?;
@@ -64,7 +64,7 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
     machines.wait_for(0, &words("configmap -n kube-system orlop-backup"), "{.data.error}", "")?;
 
     refused(backup(&machines, "create s3://shelf/lab --key short")?, "head -c 32")?;
-    refused(backup(&machines, "create s3://missing --key key")?, "make the bucket first")?;
+    refused(backup(&machines, "create s3://missing --key key")?, "create the bucket first")?;
     let denied =
         capture(command(&machines, &bucket, "list s3://shelf/lab")?.env("AWS_SECRET_ACCESS_KEY", "wrong"))?;
     ensure!(!denied.stderr.contains("X-Amz"), "{}", denied.stderr);
@@ -78,7 +78,7 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
     fs::write(dir.join("cut.tar.zst.enc"), bytes.split_last().context("it is empty")?.1)?;
     refused(backup(&machines, "verify cut.tar.zst.enc --key key")?, "damaged")?;
     refused(backup(&machines, "verify s3://shelf/lab")?, "--key")?;
-    refused(backup(&machines, "verify s3://shelf/lab --key other")?, "not that of this backup")?;
+    refused(backup(&machines, "verify s3://shelf/lab --key other")?, "does not match this backup")?;
     refused(backup(&machines, "restore s3://shelf/lab --key key")?, "stop it first")?;
 
     machines.power_off(0)?;
@@ -103,6 +103,13 @@ fn a_backup_of_format_1_stays_usable() -> Result<()> {
     let directory = repository().join("tests/fixtures/backup");
     let said =
         succeed(Command::new(binary()?).current_dir(directory).args(words("backup verify . --key key")))?;
-    ensure!(said.contains("is whole"), "{said}");
+    ensure!(said.contains("is intact"), "{said}");
     Ok(())
+}
+
+#[test]
+fn a_backup_in_the_age_format_stays_usable() -> Result<()> {
+    let directory = repository().join("tests/fixtures/backup");
+    succeed(Command::new(binary()?).current_dir(directory).args(words("backup verify age --key key")))
+        .map(drop)
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 const ID: &str = "backups";
 const SECRET: &str = "not-to-be-shown-anywhere";
 
-/// Debian's is older than the command.
+/// Debian's rclone is too old to have `serve s3`.
 fn rclone() -> Result<PathBuf> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("rclone");
     let serves = |program: &PathBuf| {

@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const WORKER: u8 = 2;
-/// Joins when all keys are others.
+/// The node that joins after all keys have been rotated.
 const LATE: u8 = 3;
 
 fn listing(machines: &Machines) -> Result<Value> {
     Ok(serde_json::from_str(&orlop(machines, 0, "certs --json")?)?)
 }
 
-/// Of all shared keys and all certificates of machines.
+/// The IDs of all shared keys and all node certificates.
 fn ids(listing: &Value) -> Vec<String> {
     let all = |key: &str| listing[key].as_array().into_iter().flatten();
     let own =
@@ -29,7 +29,8 @@ fn ids(listing: &Value) -> Vec<String> {
     all("shared").chain(own).map(|it| it["id"].to_string()).collect()
 }
 
-/// Writes on a new connection each time, until `done`; fails with the first write that does. Returns how many.
+/// Writes on a new connection each time until `done` is set, and returns the number of writes. Fails if any write
+/// fails.
 fn write_until(machines: &Machines, kubeconfig: &Path, done: &AtomicBool) -> Result<u32> {
     machines.on(WORKER, async || {
         let file = kube::config::Kubeconfig::read_from(kubeconfig)?;
@@ -47,7 +48,7 @@ fn write_until(machines: &Machines, kubeconfig: &Path, done: &AtomicBool) -> Res
     })
 }
 
-/// The status that curl gets with a token, where it trusts `ca` alone.
+/// The HTTP status that curl gets with a token, trusting only `ca`.
 fn status(machines: &Machines, ca: &Path, token: &str) -> Result<String> {
     let mut curl = machines.lan().command(WORKER, "curl");
     curl.args(words("-sS -o /dev/null -w %{http_code} --cacert")).arg(ca);
@@ -61,7 +62,7 @@ fn status(machines: &Machines, ca: &Path, token: &str) -> Result<String> {
 #[test]
 fn all_keys_are_replaced_and_a_leaked_certificate_is_locked_out() -> Result<()> {
     let mut machines = Machines::new(2, 2)?;
-    machines.found()?;
+    machines.bootstrap()?;
     machines.join_master(1)?;
     let first_token = machines.token(&[])?;
     machines.join_worker(WORKER, &first_token)?;
@@ -115,7 +116,7 @@ fn all_keys_are_replaced_and_a_leaked_certificate_is_locked_out() -> Result<()> 
 
     revoke(&machines, &copied)?;
 
-    // With the flags of its first day.
+    // Restart with the original flags.
     for at in 0..=WORKER {
         machines.kill(at)?;
     }

@@ -30,7 +30,7 @@ impl Site {
         fs::read_to_string(self.machines.dir().join(file)).unwrap_or_default()
     }
 
-    /// `orlop LINE`, with somebody typing.
+    /// Runs `orlop LINE` with `typed` as its input.
     fn orlop(&self, line: &str, typed: &str) -> Result<Output> {
         let input = self.machines.dir().join("typed");
         fs::write(&input, typed)?;
@@ -62,7 +62,7 @@ impl Site {
         Ok(format!("{line} {more}"))
     }
 
-    /// What a browser ends on.
+    /// Returns the page on which a browser ends up.
     fn browse(&self, line: &str) -> Result<String> {
         succeed(&mut self.command("curl", &format!("-sSL --cacert trusted -b cookies -c cookies {line}")))
     }
@@ -78,7 +78,7 @@ impl Site {
 }
 
 #[test]
-fn a_supervisor_lets_people_in_and_nothing_waits_for_it() -> Result<()> {
+fn a_supervisor_issues_logins_and_the_cluster_works_without_it() -> Result<()> {
     let mut machines = Machines::new(1, 2)?;
     let (dir, address) = (machines.dir().to_owned(), machines.address(BESIDE));
     fs::write(dir.join("policy"), AUDIT)?;
@@ -88,7 +88,7 @@ fn a_supervisor_lets_people_in_and_nothing_waits_for_it() -> Result<()> {
         .zip(["policy", "audit.log"])
         .map(|(flag, file)| format!("--audit-{flag}={}", dir.join(file).display()))
         .collect();
-    machines.found()?;
+    machines.bootstrap()?;
     let mut site = Site { machines, url: format!("https://{address}:8443") };
     succeed(&mut site.command(
         "openssl",
@@ -124,7 +124,7 @@ fn a_supervisor_lets_people_in_and_nothing_waits_for_it() -> Result<()> {
     site.audited("by-ada")?;
     eventually("a backup", || Ok(site.browse(&site.url)?.contains(".tar.zst").then_some(())))?;
 
-    // Machines join and people work while it is off, and it misses nothing.
+    // Nodes join and users work while the supervisor is down, and it later fetches all their audit events.
     drop(supervisor);
     orlop(&site.machines, 0, "certs retire ca")?;
     ensure!(
@@ -187,7 +187,7 @@ fn by_issuer(site: &Site) -> Result<()> {
         ensure!(site.browse(&begin)?.contains("access denied"), "{claim}\n{}", site.read("log"));
     }
     is(eve)?;
-    // A browser that did not begin this login.
+    // A browser that did not start this login.
     ensure!(
         succeed(&mut site.command("curl", &format!("-sSL --cacert trusted {begin}")))?
             .contains("log in again")
@@ -206,7 +206,7 @@ fn by_issuer(site: &Site) -> Result<()> {
     );
     ensure!(site.browse(&format!("-d x {}/kubeconfig", site.url))?.contains("client-key-data"));
 
-    // No browser of this machine is to be opened.
+    // An empty PATH keeps the command from opening a real browser.
     let mut login = site.command("env", "PATH=");
     login.arg(binary()?).args(words(&site.login("--oidc --output eve")?));
     let mut login = Running(login.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?);

@@ -1,9 +1,9 @@
-//! What goes wrong when a machine joins is said on that machine, and nothing is half joined.
+//! A failed join is reported on the joining host, and leaves no partial state.
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, Output};
 
-/// Runs a machine's command that must fail, with its data folder.
+/// Runs a command that must fail on a host, with its data directory.
 fn refused(machines: &Machines, at: u8, role: &str, name: &str, args: &[&str]) -> Result<String> {
     let address = machines.address(at).to_string();
     let all = [&[role, "--runtime=runc", "--node-name", name, "--node-ip", &address], args].concat();
@@ -15,9 +15,9 @@ fn refused(machines: &Machines, at: u8, role: &str, name: &str, args: &[&str]) -
 }
 
 #[test]
-fn whoever_may_not_join_is_told_why() -> Result<()> {
+fn a_rejected_join_reports_the_reason() -> Result<()> {
     let mut machines = Machines::new(1, 1)?;
-    machines.found()?;
+    machines.bootstrap()?;
     let (url, worker) = (machines.url(0), machines.token(&[])?);
     let called = |name: &str, role: &str, args: &[&str], words: &str| -> Result<()> {
         let said = refused(&machines, 1, role, name, args)?;
@@ -43,12 +43,12 @@ fn whoever_may_not_join_is_told_why() -> Result<()> {
         &["--join", &url, "--token", &machines.token(&["--master"])?, "--service-cidr", "10.9.0.0/16"],
         "10.96.0.0/16",
     )?;
-    // A start that was interrupted must not begin a cluster of its own.
+    // An interrupted join must not create a new cluster.
     let joining = machines.data(1).join("joining.json");
     std::fs::write(&joining, "{}")?;
     says("server", &[], "has not finished joining")?;
     std::fs::remove_file(&joining)?;
-    // After all that it joins as it should.
+    // After these failures, a valid join still works.
     machines.join_worker(1, &worker)?;
     machines.wait_ready(1)
 }

@@ -1,9 +1,9 @@
-//! Machines that go, and what stays.
+//! Loss of masters and workers.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually};
 
-/// The master that leads, by number.
+/// The number of the leading master.
 fn leader(machines: &Machines, ask: u8, masters: u8) -> Result<u8> {
     eventually("a leader", || {
         let listed = machines.orlop(ask, &["master", "list"])?.stdout;
@@ -30,7 +30,7 @@ fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
             machines.kubectl(master, &["get", "configmap", "kept", &name])?;
         }
     }
-    // Without a majority nothing is written, and what runs goes on.
+    // Without a quorum, writes fail but pods keep running.
     machines.kill(1)?;
     machines.kill(2)?;
     let refused = machines.try_kubectl(0, &["create", "configmap", "lost", "--request-timeout=20s"])?;
@@ -38,7 +38,7 @@ fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
     machines.restart(&[1, 2])?;
     machines.kubectl(0, &["create", "configmap", "found"])?;
 
-    // A master that is removed stays away, and the others go on.
+    // A removed master does not return, and the others keep working.
     let removed = machines.orlop(0, &["master", "remove", "master-3"])?;
     ensure!(removed.success, "{}", removed.stderr);
     let listed = machines.orlop(0, &["master", "list"])?.stdout;
@@ -48,7 +48,7 @@ fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
 }
 
 #[test]
-fn a_worker_goes_on_without_masters_and_changes_over() -> Result<()> {
+fn a_worker_survives_without_masters_and_fails_over() -> Result<()> {
     let mut machines = Machines::start(2, 1)?;
     let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"nodeName": "worker-1",
         "terminationGracePeriodSeconds": 1, "containers": [{"name": "c", "image": "busybox", "imagePullPolicy": "Never",
@@ -59,7 +59,7 @@ fn a_worker_goes_on_without_masters_and_changes_over() -> Result<()> {
         .kubectl(0, &["get", "pod", "p", "-o", "jsonpath={.status.containerStatuses[0].containerID}"])?;
     machines.kill(0)?;
     machines.kill(1)?;
-    // The agent itself starts again while nobody answers it.
+    // The agent restarts while no master is reachable.
     machines.kill(2)?;
     machines.restart(&[2])?;
     let pid = machines.pid(2).context("the agent does not run")?;
@@ -79,7 +79,7 @@ fn a_worker_goes_on_without_masters_and_changes_over() -> Result<()> {
 fn a_cluster_of_the_first_release_grows() -> Result<()> {
     let mut machines = Machines::new(3, 0)?;
     machines.unpack(0, "4e9cf5e.tar.gz")?;
-    machines.found()?;
+    machines.bootstrap()?;
     let all = ["get", "configmaps,secrets,services,deployments", "--all-namespaces", "-o", "name"];
     let before = machines.kubectl(0, &all)?;
     ensure!(before.lines().count() > 5, "{before}");

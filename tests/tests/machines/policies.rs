@@ -15,7 +15,8 @@ spec:
     ports: [{port: 80}]
 ";
 
-/// Each of `names` runs on a node of its own, serves port 80 at the address beside it, and reaches all.
+/// Each of `names` runs on its own node, serves port 80 at the matching address in `ips`, and initially reaches all
+/// others.
 pub(crate) fn keep_strangers_out(machines: &Machines, names: &[String], ips: &[String]) -> Result<()> {
     let reaches = |from: &str, ip: &str| {
         let ask = format!("nc -w 1 {ip} 80 < /dev/null");

@@ -1,4 +1,4 @@
-//! The store of real masters: etcd's API, encryption, snapshots, and an etcd in its place.
+//! The store of real masters: the etcd API, encryption, snapshots and an external etcd.
 
 use anyhow::{Result, ensure};
 use orlop_etcd::{Cluster, EtcdStore};
@@ -14,7 +14,7 @@ fn store(machines: &Machines, at: u8, line: &str) -> Result<String> {
     Ok(out.stdout)
 }
 
-/// Runs `orlop LINE`, which must fail and say something.
+/// Runs `orlop LINE`, which must fail with this message.
 fn refused(machines: &Machines, at: u8, line: &str, said: &str) -> Result<()> {
     let out = machines.orlop(at, &line.split(' ').collect::<Vec<_>>())?;
     ensure!(!out.success && out.stderr.contains(said), "orlop {line}: {}{}", out.stdout, out.stderr);
@@ -38,7 +38,7 @@ fn encrypt_with(machines: &Machines, names: &[&str]) -> Result<()> {
     Ok(fs::write(machines.dir().join("keys.yaml"), text)?)
 }
 
-/// Clients of etcd's API go on while each master in turn is killed, and no promise to them is broken.
+/// Clients of the etcd API keep working while each master is killed in turn, and their history stays linearizable.
 fn record(machines: &mut Machines) -> Result<()> {
     let read = |name: &str| fs::read_to_string(machines.data(0).join("pki").join(name));
     let tls = orlop_pki::mutual(
@@ -84,12 +84,12 @@ fn record(machines: &mut Machines) -> Result<()> {
 }
 
 #[test]
-fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()> {
+fn masters_serve_etcd_encrypt_secrets_and_restore_snapshots() -> Result<()> {
     let mut machines = Machines::new(3, 0)?;
     encrypt_with(&machines, &["old"])?;
     machines.serving =
         vec![format!("--encryption-provider-config={}", machines.dir().join("keys.yaml").display())];
-    machines.found()?;
+    machines.bootstrap()?;
     machines.join_master(1)?;
     machines.join_master(2)?;
     record(&mut machines)?;
@@ -164,7 +164,7 @@ fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()>
 #[test]
 fn a_cluster_moves_to_an_etcd_and_back() -> Result<()> {
     let mut machines = Machines::new(2, 1)?;
-    machines.found()?;
+    machines.bootstrap()?;
     machines.join_worker(2, &machines.token(&[])?)?;
     // A worker that remembers revisions of another store must not wait for them.
     let runs_a_pod = |machines: &Machines, at, name: &str| {

@@ -1,5 +1,4 @@
-//! Admission plugins that mean no good, on the real binary: each is rolled back, and whoever shut the door can be put out
-//! of it.
+//! Hostile admission plugins on the real binary: each is rolled back, and one that denies everything can be removed.
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
@@ -23,7 +22,7 @@ fn status(c: &Cluster, field: &str) -> Result<String> {
     c.jsonpath(&["plugin", "door"], &format!("{{.status.{field}}}"))
 }
 
-/// Somebody makes a pod, which nobody runs.
+/// Creates a pod that is never run.
 fn pod(c: &Cluster, name: &str) -> Result<Output> {
     c.try_apply(&format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  schedulerName: nobody\n  \
@@ -70,9 +69,9 @@ fn misbehaving_admission_plugins_are_rolled_back() -> Result<()> {
     Ok(())
 }
 
-/// Somebody makes pod after pod of one body; what the admission plugins make of it follows what they are shown.
+/// Creates many pods from one body. The admitted pods must follow changes to the plugins' inputs.
 #[test]
-fn pods_of_one_body_get_what_holds_when_they_are_made() -> Result<()> {
+fn identical_pods_follow_the_current_admission_state() -> Result<()> {
     let c = quiet()?;
     let file = c.dir().join("web.json");
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "generateName": "web-" },
@@ -101,7 +100,7 @@ fn pods_of_one_body_get_what_holds_when_they_are_made() -> Result<()> {
 }
 
 #[test]
-fn whoever_refuses_everything_can_be_put_out() -> Result<()> {
+fn a_plugin_that_denies_everything_can_be_removed() -> Result<()> {
     let c = quiet()?;
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Door"))?;
     manifest["admission"]["rules"] =
@@ -109,25 +108,25 @@ fn whoever_refuses_everything_can_be_put_out() -> Result<()> {
     let module = |body| admission::build(&manifest.to_string(), "", "(i32.const 32)", body);
     let enters = |name: &str| c.try_kubectl(&["create", "configmap", name]);
     for (round, body, words) in [
-        ("refuses", admission::DENY, "an admission plugin refused it"),
+        ("refuses", admission::DENY, "denied by an admission plugin"),
         ("fails", "unreachable", "failed calling admission plugin \"Door\""),
     ] {
         let out = apply(&c, &module(body))?;
-        // Requests of the control plane may have shown already what it is worth.
+        // The control plane's own requests may already have caused its suspension.
         let is_found_out = body == "unreachable" && out.stderr.contains("Suspended");
         ensure!(out.success || is_found_out, "{round}: {out:?}");
         let refused = enters(&format!("{round}-before"))?;
         ensure!(!refused.success && refused.stderr.contains(words), "{round}: {refused:?}");
         let kept = c.try_kubectl(&["delete", "configmap", "kube-root-ca.crt"])?;
         ensure!(!kept.success && kept.stderr.contains(words), "{round}: {kept:?}");
-        // It is not asked about itself.
+        // It is not called for its own Plugin object.
         c.kubectl(&["annotate", "plugin", "door", &format!("example.com/round={round}")])?;
         c.kubectl(&["delete", "plugin", "door"])?;
         eventually("the door to be open again", || {
             Ok(enters(&format!("{round}-after"))?.success.then_some(()))
         })
         .with_context(|| format!("{round}: {}", c.log_tail()))?;
-        // The control plane has come to itself, too.
+        // The control plane has also recovered.
         c.kubectl(&["create", "namespace", round])?;
         eventually("the account of a namespace", || {
             Ok(c.try_kubectl(&["get", "serviceaccount", "default", "-n", round])?.success.then_some(()))

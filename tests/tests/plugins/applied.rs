@@ -1,4 +1,4 @@
-//! What `orlop plugin apply` makes of a Plugin object, and what `kubectl` makes of that.
+//! The Plugin object that `orlop plugin apply` writes, and how kubectl handles it.
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::{admission, section};
@@ -12,7 +12,7 @@ fn module(change: impl FnOnce(&mut Value)) -> Result<Vec<u8>> {
     manifest["configSchema"] = json!({ "type": "object" });
     change(&mut manifest);
     let mut module = admission::build(&manifest.to_string(), "", "(i32.const 32)", admission::ALLOW);
-    // As large as one from Rust, and no smaller when packed.
+    // As large as a Rust plugin, and incompressible.
     let mut state = 7_u64;
     let noise = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -41,7 +41,7 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     let door = module(|_| ())?;
 
-    // A configuration is replaced as a whole, and stays where none is given.
+    // A configuration is replaced as a whole, and is kept if none is given.
     apply(&c, &door, &["--config", r#"{"old": {"a": 1}, "both": {"a": 1}}"#])?;
     let config = json!({ "both": { "b": 1 } });
     apply(&c, &door, &["--config", &config.to_string()])?;
@@ -58,13 +58,13 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
     ensure!(spec(&c, "config")? == config, "{}", spec(&c, "config")?);
     ensure!(spec(&c, "rollout")? == json!({ "shadow": {}, "paused": true }), "{}", spec(&c, "rollout")?);
 
-    // The description is for a terminal.
+    // The output of `describe` must stay readable in a terminal.
     let described = c.kubectl(&["describe", "plugin", "door"])?;
     let longest = described.lines().map(str::len).max().unwrap_or_default();
     ensure!(described.len() < 10_000 && longest < 400, "{} bytes, a line of {longest}", described.len());
     ensure!(described.contains("Active Digest:") && described.contains("PluginActivated"), "{described}");
 
-    // The object holds all that it needs, larger than other objects' annotations may be.
+    // The object is self-contained, although its annotation exceeds the usual size limit.
     let digest = c.jsonpath(&["plugin", "door"], "{.status.activeDigest}")?;
     let copy = c.dir().join("door.yaml");
     fs::write(&copy, c.kubectl(&["get", "plugin", "door", "-o", "yaml"])?)?;
@@ -90,7 +90,7 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
 }
 
 #[test]
-fn names_that_stand_for_nothing_are_warned_of() -> Result<()> {
+fn unknown_names_produce_a_warning() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     let misspelt = module(|manifest| manifest["admission"]["projection"] = json!(["metadata.lables"]))?;
     let out = apply(&c, &misspelt, &[])?;

@@ -1,4 +1,4 @@
-//! Plugins that were built for the first version of each interface, in a cluster of today.
+//! Plugins that were built for the first version of each interface still work.
 
 use anyhow::{Result, ensure};
 use flate2::read::GzDecoder;
@@ -6,7 +6,7 @@ use orlop_tests::{Cluster, Options, binary, capture, eventually, repository};
 use std::fs;
 use std::io;
 
-/// Puts a frozen plugin in the place of the built-in one.
+/// Replaces a built-in plugin with a frozen one.
 fn install(c: &Cluster, name: &str) -> Result<()> {
     let frozen = repository().join(format!("tests/fixtures/frozen/{name}.wasm.gz"));
     let file = c.dir().join(format!("{name}.wasm"));
@@ -17,9 +17,9 @@ fn install(c: &Cluster, name: &str) -> Result<()> {
 }
 
 #[test]
-fn they_decide_as_they_did() -> Result<()> {
+fn frozen_plugins_decide_as_before() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
-    // What is not built in is shown nothing that it was not granted.
+    // A custom plugin receives only what it was granted.
     let grants =
         r#"{"spec":{"grants":[{"apiGroups":[""],"resources":["namespaces"],"verbs":["list","watch"]}]}}"#;
     c.wait_for(&["plugin", "namespace-lifecycle"], "{.status.state}", "Active")?;

@@ -1,4 +1,4 @@
-//! Plugins that mean no good, on the real binary: what they do is found, they are rolled back, and nobody else notices.
+//! Hostile plugins on the real binary: they are detected and rolled back, and nothing else is affected.
 
 use super::fixture::{Guard, PASS};
 use super::scheduling::Fleet;
@@ -20,25 +20,25 @@ const LATE: &str = "
     (i32.store (i32.const 68) (i32.const 1))
     (i32.const 64)";
 
-/// `filter` that lets nodes pass when it is asked about all of them, and none when it is asked about some.
+/// A `filter` that passes nodes when it is called for all of them, and none when it is called for some.
 const CONTRADICTS: &str = "
     (i64.store (i32.const 8192) (select (i64.const 0) (i64.const -1) (local.get 2)))
     (i32.store (i32.const 64) (i32.const 8192))
     (i32.store (i32.const 68) (i32.const 1))
     (i32.const 64)";
 
-/// `filter` that takes back with every answer what it said with the one before, about nodes that are not there, too.
+/// A `filter` that inverts its result on every call, including for nodes that do not exist.
 const WAVERS: &str = "
     (i64.store (i32.const 8192) (i64.xor (i64.load (i32.const 8192)) (i64.const -1)))
     (i32.store (i32.const 64) (i32.const 8192))
     (i32.store (i32.const 68) (i32.const 1))
     (i32.const 64)";
 
-/// `sync` whose checksum is not that of what it was told.
+/// A `sync` that returns a wrong checksum.
 const CORRUPT: &str = "(i64.store (i32.const 96) (i64.const 12345)) (i32.const 96)";
 
 #[test]
-fn late_answers_and_corrupt_mirrors_are_failures_and_lies_cost_no_pod() -> Result<()> {
+fn timeouts_and_corrupt_mirrors_are_failures_and_inconsistent_results_lose_no_pod() -> Result<()> {
     let fleet = Fleet::start(2)?;
     fleet.install("Guard", &Guard::default().build()?)?;
     fleet.place("before", 2)?;
@@ -49,7 +49,7 @@ fn late_answers_and_corrupt_mirrors_are_failures_and_lies_cost_no_pod() -> Resul
     ] {
         fleet.roll_out(&Guard { version, ..guard }, json!(null))?;
         fleet.until("activeRevision", &version.to_string())?;
-        // Pods that come while it decides, and those that come when it does not any more.
+        // Create pods both while it is active and after it has been rolled back.
         fleet.place(&format!("bad-{version}"), 4)?;
         eventually(&format!("the plugin to be rolled back for `{why}`"), || {
             Ok((fleet.status("state")? == "RolledBack" && fleet.status("message")?.contains(why))
@@ -59,7 +59,7 @@ fn late_answers_and_corrupt_mirrors_are_failures_and_lies_cost_no_pod() -> Resul
         ensure!(fleet.status("activeRevision")? == "1");
     }
 
-    // Nobody can tell that these lie. Pods may have to wait; none is lost, none is placed twice.
+    // The host cannot detect these wrong results. Pods may have to wait, but none is lost or placed twice.
     for (version, filter) in [(4, CONTRADICTS), (5, WAVERS)] {
         fleet.roll_out(&Guard { filter, version, ..Guard::default() }, json!(null))?;
         fleet.until("activeRevision", &version.to_string())?;
@@ -81,7 +81,7 @@ struct Office {
 }
 
 impl Office {
-    /// A cluster with a controller `clerk` at work.
+    /// Starts a cluster with a running controller named `clerk`.
     fn open(module: &[u8]) -> Result<Self> {
         let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
         let file = cluster.dir().join("good.wasm");
@@ -108,7 +108,7 @@ impl Office {
         capture(self.cluster.command(binary()?).args(["plugin", "apply", "--name", "clerk"]).arg(&file))
     }
 
-    /// The controllers of others go on.
+    /// Checks that the other controllers keep working.
     fn others_work(&self, namespace: &str) -> Result<()> {
         self.cluster.kubectl(&["create", "namespace", namespace])?;
         eventually("the account and the certificate of a namespace", || {
@@ -123,13 +123,13 @@ impl Office {
 }
 
 #[test]
-fn hostile_controllers_are_rolled_back_and_hold_up_nobody() -> Result<()> {
+fn hostile_controllers_are_rolled_back_without_blocking_others() -> Result<()> {
     let office = Office::open(&clerk(ONE, ""))?;
     let digest = office.status("activeDigest")?;
 
-    // What it must not import does not even start.
+    // A module with a forbidden import is rejected before it starts.
     let refused = office.apply(&importing())?;
-    ensure!(!refused.success && refused.stderr.contains("it imports"), "{refused:?}");
+    ensure!(!refused.success && refused.stderr.contains("the plugin imports"), "{refused:?}");
     ensure!(office.status("activeDigest")? == digest);
 
     let create = json!({ "op": "create", "apiVersion": "v1", "resource": "configmaps", "namespace": "default",
@@ -150,7 +150,7 @@ fn hostile_controllers_are_rolled_back_and_hold_up_nobody() -> Result<()> {
     ];
     let answers = answers.map(|(what, answer, words)| (what, clerk(answer, ""), words));
     for (what, module, words) in bodies.chain(answers) {
-        // It may be rolled back before the command sees it active: there are ConfigMaps to look at.
+        // ConfigMaps already exist, so it may be rolled back before the command sees it active.
         let _ = office.apply(&module)?;
         office.others_work(&what.replace(' ', "-"))?;
         eventually("the plugin to be rolled back", || {
@@ -169,7 +169,7 @@ fn hostile_controllers_are_rolled_back_and_hold_up_nobody() -> Result<()> {
 }
 
 #[test]
-fn a_plan_without_end_ends_with_its_plugin() -> Result<()> {
+fn an_endless_plan_stops_when_its_plugin_is_removed() -> Result<()> {
     const LAST: usize = 60_000;
     let office = Office::open(&clerk(ONE, ""))?;
     let c = &office.cluster;

@@ -1,4 +1,4 @@
-//! A module that is too large for its PluginRevision, on the real binary: a rollback and a restart need no source.
+//! A module that is too large for its PluginRevision: rollbacks and restarts do not need its source.
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::{admission, section};
@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-/// More than gzip can make small enough.
+/// Incompressible bytes that make the module too large.
 const NOISE: usize = 1 << 20;
 
 fn large(body: &str) -> Vec<u8> {
@@ -21,7 +21,7 @@ fn large(body: &str) -> Vec<u8> {
     module
 }
 
-/// `orlop plugin apply --at`, as the plugin `door`, from a file that is gone afterwards.
+/// Runs `orlop plugin apply --at` for the plugin `door`, and deletes the file afterwards.
 fn apply(c: &Cluster, name: &str, module: &[u8]) -> Result<String> {
     let file = c.dir().join(name);
     fs::write(&file, module)?;
@@ -38,13 +38,13 @@ fn kept(c: &Cluster, digest: &str) -> Result<PathBuf> {
     Ok(c.dir().join("data/plugin-modules").join(format!("{hex}.wasm")))
 }
 
-/// Whether somebody may make a pod, which nobody runs.
+/// Whether a pod can be created. It is never run.
 fn enters(c: &Cluster, name: &str) -> Result<bool> {
     let out = c.try_apply(&format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  schedulerName: nobody\n  \
          containers: [{{name: c, image: none}}]\n"
     ))?;
-    ensure!(out.success || out.stderr.contains("an admission plugin refused it"), "{name}: {out:?}");
+    ensure!(out.success || out.stderr.contains("denied by an admission plugin"), "{name}: {out:?}");
     Ok(out.success)
 }
 
@@ -67,11 +67,11 @@ fn a_large_module_is_rolled_back_and_restarted_without_its_source() -> Result<()
     }
     ensure!(!enters(&c, "before")?);
 
-    // The files are gone. It has a say in the first request that is let in.
+    // The source files are gone, but the plugin still checks the first accepted request.
     c.kill()?;
     c.restart()?;
     ensure!(!enters(&c, "still")?);
-    // Nothing is on standby now.
+    // No revision is on standby now.
     pin(&c, 1, &open)?;
     ensure!(enters(&c, "open")?);
     c.stop()?;
@@ -81,7 +81,7 @@ fn a_large_module_is_rolled_back_and_restarted_without_its_source() -> Result<()
     pin(&c, 2, &shut)?;
     ensure!(!enters(&c, "closed")?);
 
-    // What no revision is of goes from the disk.
+    // Modules that no revision uses are deleted from the disk.
     c.kubectl(&["delete", "plugin", "door"])?;
     eventually("the modules to be removed", || {
         Ok((!kept(&c, &open)?.exists() && !kept(&c, &shut)?.exists()).then_some(()))

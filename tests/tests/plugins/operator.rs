@@ -1,4 +1,4 @@
-//! What an operator does who has a kubeconfig and none of the server's files.
+//! Tasks of an operator who has a kubeconfig, but no access to the server's files.
 
 use crate::plugins::admission::quiet;
 use crate::plugins::{huge, profile, unschedulable, write_profile};
@@ -64,7 +64,7 @@ fn profiles_are_objects() -> Result<()> {
     )?;
     c.plugin("disable NodeResourcesFit --profile wide", 0, "disabled in wide")?;
 
-    // What is refused leaves the spec before in force, over a restart too.
+    // After a rejected spec, the previous one stays in effect, also after a restart.
     set(&c, "SchedulerProfile", "wide", &json!({"plugins": {"scor": {}}}), "Refused")?;
     event(&c, "Refused", "`scor`")?;
     c.stop()?;
@@ -76,7 +76,7 @@ fn profiles_are_objects() -> Result<()> {
 
     write_profile(&c, &profile("{multiPoint: {disabled: [{name: Guard}]}}")?)?;
     c.wait_for(&["schedulerprofile", "default-scheduler"], REASON, "PartlyInForce")?;
-    c.plugin("enable guard", 1, "scheduler.yaml decides")?;
+    c.plugin("enable guard", 1, "scheduler.yaml takes precedence")?;
     write_profile(&c, "profiles: [")?;
     event(&c, "FileRefused", "malformed")?;
     c.kubectl(&["delete", "schedulerprofile", "wide"])?;
@@ -84,7 +84,7 @@ fn profiles_are_objects() -> Result<()> {
 }
 
 #[test]
-fn the_policy_is_an_object_where_the_file_lets_it() -> Result<()> {
+fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
     let mut c = quiet()?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
     set(&c, "PluginPolicy", "default", &json!({"userPlugins": false}), "InForce")?;
@@ -97,7 +97,7 @@ fn the_policy_is_an_object_where_the_file_lets_it() -> Result<()> {
     set(&c, "PluginPolicy", "default", &json!({"userPlugins": true}), "InForce")?;
     c.wait_for(&["plugin", "door"], "{.status.state}", "Active")?;
 
-    // A file of 0.1.0 says nothing of precedence, and binds as it did.
+    // A file from 0.1.0 has no `precedence`, and still overrides the object.
     fs::write(
         c.dir().join("policies/plugins.yaml"),
         "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nuserPlugins: false\n",
@@ -132,7 +132,7 @@ fn selectors_choose_what_is_checked_and_audited() -> Result<()> {
 }
 
 #[test]
-fn a_plugin_in_trouble_says_what_to_do() -> Result<()> {
+fn a_failing_plugin_reports_a_remedy() -> Result<()> {
     let c = quiet()?;
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Door"))?;
     manifest["admission"]["context"] = json!([{"name": "all", "apiVersion": "v1", "resource": "configmaps"}]);
@@ -163,7 +163,7 @@ fn signed_plugins_are_pushed_found_and_applied() -> Result<()> {
     let config = json!({"version": "0.1", "http": {"addr": "127.0.0.1:5000"}, "storage": {"inmemory": {}}});
     fs::write(c.dir().join("registry.yml"), config.to_string())?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
-    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1", 2, "does not answer")?;
+    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1", 2, "is unavailable")?;
     let _registry =
         Running(c.command("docker-registry").arg("serve").arg(c.dir().join("registry.yml")).spawn()?);
     eventually("the registry", || {
@@ -176,7 +176,11 @@ fn signed_plugins_are_pushed_found_and_applied() -> Result<()> {
     set(&c, "PluginPolicy", "default", &json!({ "signatures": signatures }), "InForce")?;
 
     c.plugin("push door.wasm door:1", 2, "host of the registry")?;
-    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1 --key door.wasm", 2, "no private ed25519 key")?;
+    c.plugin(
+        "push door.wasm 127.0.0.1:5000/team/door:1 --key door.wasm",
+        2,
+        "not an unencrypted ed25519 private key",
+    )?;
     let bare = c.plugin("push door.wasm 127.0.0.1:5000/teammate/door:1", 0, "@sha256:")?;
     c.plugin("push door.wasm 127.0.0.1:5000/team/door:1 --key key.pem", 0, "@sha256:")?;
     c.plugin("search 127.0.0.1:5000", 0, "teammate/door:1")?;

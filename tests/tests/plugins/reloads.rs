@@ -1,15 +1,15 @@
-//! Reloads without end lose neither memory nor a decision.
+//! Repeated reloads leak no memory and lose no decision.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::eventually;
 use orlop_tests::reloads::{Exchange, fleet, run, settle, weights};
 
-/// Reloads, where `ORLOP_RELOADS` says nothing else.
+/// The number of reloads, unless `ORLOP_RELOADS` is set.
 const RELOADS: usize = 200;
-/// Builds that are new for every so many reloads.
+/// One in this many reloads uses a new build.
 const NEW_EVERY: usize = 10;
-/// By how much the server may grow once it is warm, in KiB: tables of the store and memories of changes fill up to their
-/// bounds, and Events of pods are kept for an hour.
+/// The allowed growth of the warmed-up server, in KiB. The store's memtables and the watch history fill up to their
+/// limits, and pod Events are kept for an hour.
 const GROWTH: u64 = 48 << 10;
 
 #[test]
@@ -34,7 +34,7 @@ fn reloads_lose_neither_pods_nor_memory() -> Result<()> {
     }
     ensure!(c.pid() == pid && c.try_kubectl(&["get", "--raw", "/readyz"])?.success, "the same process");
 
-    // Nothing of what ran before is left.
+    // No instance of an earlier revision remains.
     eventually("the instances of other revisions to be gone", || Ok((weights(c)? == before).then_some(())))
         .with_context(|| format!("before {before:?}, now {:?}", weights(c)))?;
     let news =

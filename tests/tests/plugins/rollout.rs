@@ -1,4 +1,4 @@
-//! The life of a plugin, as kubectl sees it: revisions, shadow, canary, rollback, signatures, registries.
+//! A plugin's lifecycle through kubectl: revisions, shadow, canary, rollback, signatures and registries.
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// The built-in plugin that these tests replace by itself, with other configurations.
+/// The built-in plugin that these tests replace with differently configured copies of itself.
 const NAME: &str = "default-toleration-seconds";
 
 /// An earlier build of it.
@@ -18,7 +18,7 @@ fn module() -> Result<PathBuf> {
     Ok(fs::canonicalize(repository().join(format!("tests/fixtures/frozen/{NAME}.wasm.gz")))?)
 }
 
-/// Runs a command that must succeed, and returns what it said.
+/// Runs a command that must succeed, and returns its output.
 fn run(command: &mut Command) -> Result<String> {
     let out = capture(command)?;
     ensure!(out.success, "{command:?}: {out:?}");
@@ -35,7 +35,7 @@ fn patch(c: &Cluster, name: &str, spec: &Value) -> Result<()> {
     c.kubectl(&["patch", "plugin", name, "--type=merge", "-p", &patch]).map(drop)
 }
 
-/// Makes a pod that is never run, and returns how long it tolerates a node that is not ready.
+/// Creates a pod that is never run, and returns how long it tolerates a node that is not ready.
 fn tolerated(c: &Cluster, name: &str) -> Result<String> {
     let pod = format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  nodeSelector: {{none: such}}\n  \
@@ -59,12 +59,12 @@ fn status(c: &Cluster, name: &str, field: &str, wanted: &str) -> Result<()> {
 }
 
 #[test]
-fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -> Result<()> {
+fn a_new_configuration_is_shadowed_promoted_and_rolled_back() -> Result<()> {
     let mut c = cluster()?;
     status(&c, NAME, "activeRevision", "1")?;
     ensure!(tolerated(&c, "before")? == "300");
 
-    // In shadow the old one decides, and what the new one would say is there to be read.
+    // In shadow mode the old revision decides, and the status shows the new one's decisions.
     patch(&c, NAME, &file_with(60, json!({ "shadow": { "minimumRequests": 1_000_000 } }))?)?;
     status(&c, NAME, "state", "Shadow")?;
     for i in 0..5 {
@@ -83,7 +83,7 @@ fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -
         ensure!(metrics.contains(line), "{line} is not in the metrics");
     }
 
-    // Switched on; the one before is on standby.
+    // After promotion, the previous revision is on standby.
     patch(&c, NAME, &json!({ "rollout": { "shadow": { "minimumRequests": 5 } } }))?;
     status(&c, NAME, "state", "Active")?;
     status(&c, NAME, "activeRevision", "2")?;
@@ -91,7 +91,7 @@ fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -
     status(&c, NAME, "standbyRevision", "1")?;
     c.wait_for(&["pluginrevision", &format!("{NAME}-1")], "{.status.stage}", "Standby")?;
 
-    // Rolled back at once, and so it stays over a restart.
+    // The rollback is immediate, and survives a restart.
     patch(&c, NAME, &json!({ "revision": 1 }))?;
     status(&c, NAME, "activeRevision", "1")?;
     ensure!(tolerated(&c, "back")? == "300");
@@ -103,7 +103,7 @@ fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -
     status(&c, NAME, "activeRevision", "2")?;
     ensure!(tolerated(&c, "again")? == "60");
 
-    // A budget for differences ends a candidate by itself.
+    // Exceeding the budget for differences ends a candidate automatically.
     let rollout = json!({ "shadow": { "minimumRequests": 10, "maximumDifferences": 0.1 } });
     patch(&c, NAME, &file_with(61, rollout)?)?;
     status(&c, NAME, "state", "Shadow")?;
@@ -112,12 +112,12 @@ fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -
     ensure!(tolerated(&c, "other-3")? == "60");
     let described = c.kubectl(&["describe", "plugin", NAME])?;
     for words in
-        ["TooManyDifferences", "2 of 2 inputs were decided otherwise", "PluginShadow", "PluginActivated"]
+        ["TooManyDifferences", "2 of 2 inputs had different results", "PluginShadow", "PluginActivated"]
     {
         ensure!(described.contains(words), "{words} is not in {described}");
     }
 
-    // A canary decides about its share: all of it.
+    // A canary decides for its percentage, which here is 100.
     patch(
         &c,
         NAME,
@@ -127,7 +127,7 @@ fn a_new_configuration_is_watched_in_shadow_then_switched_on_and_rolled_back() -
     ensure!(tolerated(&c, "canary-1")? == "62" && tolerated(&c, "canary-2")? == "62");
     status(&c, NAME, "state", "Active")?;
 
-    // What the schema forbids is named.
+    // A schema violation is reported.
     patch(&c, NAME, &json!({ "config": { "notReadyTolerationSeconds": -1 } }))?;
     status(&c, NAME, "state", "Refused")?;
     let message = c.jsonpath(&["plugin", NAME], "{.status.message}")?;
@@ -229,7 +229,7 @@ impl<'a> Registry<'a> {
 }
 
 #[test]
-fn modules_come_from_registries_and_are_signed_where_the_policy_says_so() -> Result<()> {
+fn modules_are_pulled_from_registries_and_verified_by_policy() -> Result<()> {
     let c = cluster()?;
     let registry = Registry::start(&c)?;
     let module = module()?;
@@ -249,7 +249,7 @@ fn modules_come_from_registries_and_are_signed_where_the_policy_says_so() -> Res
     status(&c, NAME, reason, "FetchFailed")?;
     ensure!(tolerated(&c, "meanwhile")? == "300", "what ran runs on");
 
-    // From now on only what the key has signed.
+    // From now on, only modules signed with the key are allowed.
     let key = SigningKey::from_bytes(&[42; 32]);
     let public = STANDARD.encode(key.verifying_key().as_bytes());
     let file = c.dir().join("policies/plugins.yaml");
@@ -294,7 +294,7 @@ fn modules_come_from_registries_and_are_signed_where_the_policy_says_so() -> Res
 }
 
 #[test]
-fn a_users_controller_does_what_it_was_given_and_no_more() -> Result<()> {
+fn a_custom_controller_is_limited_to_its_grants() -> Result<()> {
     const PUBLISHER: &str = "root-ca-certificate-publisher";
     let c = cluster()?;
     status(&c, PUBLISHER, "state", "Active")?;
@@ -303,14 +303,14 @@ fn a_users_controller_does_what_it_was_given_and_no_more() -> Result<()> {
     let rule = |resources: &[&str], verbs: &[&str]| json!({ "apiGroups": [""], "resources": resources, "verbs": verbs });
     let shown = rule(&["namespaces", "configmaps"], &["list", "watch"]);
 
-    // Nothing is shown that was not given.
+    // It receives nothing that was not granted.
     patch(&c, PUBLISHER, &json!({ "source": source }))?;
     status(&c, PUBLISHER, "conditions[?(@.type=='Ready')].reason", "Forbidden")?;
     let message = c.jsonpath(&["plugin", PUBLISHER], "{.status.message}")?;
     let user = format!("system:plugin:{PUBLISHER}");
     ensure!(message.contains(&format!("which {user} may not list")), "{message}");
 
-    // Nothing is written that was not given, by the plugin's own name.
+    // It writes nothing that was not granted, and writes as its own user.
     patch(&c, PUBLISHER, &json!({ "grants": [shown] }))?;
     status(&c, PUBLISHER, "state", "Active")?;
     c.kubectl(&["create", "namespace", "given"])?;
@@ -323,7 +323,7 @@ fn a_users_controller_does_what_it_was_given_and_no_more() -> Result<()> {
     let absent = c.try_kubectl(&["get", "configmap", "-n", "given", "kube-root-ca.crt"])?;
     ensure!(!absent.success, "{absent:?}");
 
-    // What is given, by the object or by a role, is done.
+    // Writes that the object or a role grants succeed.
     patch(&c, PUBLISHER, &json!({ "grants": [shown, rule(&["configmaps"], &["create", "patch"])] }))?;
     eventually("the certificate", || {
         let found = c.try_kubectl(&["get", "configmap", "-n", "given", "kube-root-ca.crt"])?;

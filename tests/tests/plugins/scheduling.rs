@@ -29,7 +29,7 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
         "filter {",
         "shadow-0",
         "node node-1 fits",
-        "node node-1 does not fit, and 2 more nodes otherwise",
+        "node node-1 does not fit, and 2 more nodes differ",
         "choice default/shadow-0",
         "bound to node fake-",
         "no node fits",
@@ -57,7 +57,7 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
     )?;
     fleet.until("state", "RolledBack")?;
     let message = fleet.status("message")?;
-    ensure!(message.contains("inputs were decided otherwise, more than 10.00 %"), "{message}");
+    ensure!(message.contains("inputs had different results, more than 10.00 %"), "{message}");
     ensure!(fleet.status("activeRevision")? == "1");
     fleet.place("after", 2)?;
 
@@ -145,7 +145,7 @@ fn a_users_scheduler_plugin_writes_what_it_was_given_and_no_more() -> Result<()>
     let source =
         json!({ "source": { "inline": null, "file": file }, "digest": null, "grants": grants["grants"] });
     fleet.patch("writer", &source)?;
-    says("its manifest does not ask for")?;
+    says("its manifest does not request")?;
     ensure!(written()? == 0);
 
     // Both.

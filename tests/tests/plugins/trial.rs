@@ -1,4 +1,4 @@
-//! A scheduler plugin that did not run before, from shadow to switched off; and budgets for its answers' time.
+//! The rollout of a new scheduler plugin from shadow mode to disabled, and latency budgets.
 
 use super::fixture::{Guard, PASS, REJECT, SLOW, TRAP};
 use super::scheduling::Fleet;
@@ -8,7 +8,7 @@ use orlop_tests::eventually;
 use serde_json::{Value, json};
 use std::fs;
 
-/// The object's source and rollout are these, and it is switched on.
+/// Sets the object's source and rollout, and enables it.
 fn try_out(fleet: &Fleet, guard: &Guard, rollout: &Value) -> Result<()> {
     let file = fleet.cluster.dir().join(format!("guard-{}.wasm", guard.version));
     fs::write(&file, guard.build()?)?;
@@ -19,12 +19,12 @@ fn try_out(fleet: &Fleet, guard: &Guard, rollout: &Value) -> Result<()> {
     until_opened(fleet, "Guard", || fleet.patch("guard", &spec))
 }
 
-/// Does something after which the scheduler opens a plugin anew: from then on that decides.
+/// Runs an action that makes the scheduler reload a plugin, and waits until it has.
 fn until_opened(fleet: &Fleet, plugin: &str, act: impl FnOnce() -> Result<()>) -> Result<()> {
     until_logged(&fleet.cluster, &format!("opened=\"{plugin}\""), act)
 }
 
-/// `orlop plugin` does so.
+/// The same, for an `orlop plugin` command.
 fn until_switched(fleet: &Fleet, plugin: &str, args: &[&str]) -> Result<()> {
     until_opened(fleet, plugin, || {
         let said = fleet.plugin(args)?;
@@ -33,14 +33,14 @@ fn until_switched(fleet: &Fleet, plugin: &str, args: &[&str]) -> Result<()> {
     })
 }
 
-/// A pod is made, which no node is let pass for.
+/// Creates a pod, and checks that the plugin rejects all nodes for it.
 fn kept_out(fleet: &Fleet, name: &str) -> Result<()> {
     fleet.runtime.block_on(fleet.create(name, name))?;
     unschedulable(&fleet.cluster, name).with_context(|| fleet.cluster.log_tail())
 }
 
 #[test]
-fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
+fn a_new_plugin_starts_in_shadow_and_is_promoted_and_disabled() -> Result<()> {
     let mut fleet = Fleet::start(2)?;
     let strict = Guard { filter: REJECT, ..Guard::default() };
     let file = fleet.cluster.dir().join("strict.wasm");
@@ -50,7 +50,7 @@ fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
     let enabled = profile("{multiPoint: {enabled: [{name: Guard}]}}")?;
     until_logged(&fleet.cluster, "Guard\"", || write_profile(&fleet.cluster, &enabled))?;
 
-    // It would let no node pass, and what it says counts for nothing.
+    // It rejects every node, but in shadow mode that has no effect.
     fleet.place("shadow", 5)?;
     eventually("its differences", || {
         let inputs = fleet.status("shadow.differencesAt.filter.inputs")?.parse::<u32>().unwrap_or(0);
@@ -65,7 +65,7 @@ fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
     for words in [
         "PluginShadow",
         "node node-1 fits",
-        "node node-1 does not fit, and 2 more nodes otherwise",
+        "node node-1 does not fit, and 2 more nodes differ",
         "choice default/shadow-0",
         "bound to node fake-",
         "no node fits",
@@ -73,19 +73,19 @@ fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
         ensure!(described.contains(words), "{words} is not in {described}");
     }
 
-    // Switched on, off and on again: its first revision has none before it.
+    // Promote, disable and enable it. Its first revision has no predecessor.
     until_switched(&fleet, "Guard", &["promote", "guard"])?;
     kept_out(&fleet, "held")?;
     let said = fleet.plugin(&["rollback", "guard"])?;
-    ensure!(said.contains("is switched off, because it has no earlier revision"), "{said}");
+    ensure!(said.contains("is disabled, because it has no earlier revision"), "{said}");
     fleet.runtime.block_on(fleet.bound("held"))?;
     ensure!(fleet.status("state")? == "Disabled" && fleet.status("plugin")? == "Guard");
     until_switched(&fleet, "Guard", &["rollback", "guard", "--undo"])?;
     kept_out(&fleet, "held-again")?;
     let said = fleet.plugin(&["rollback", "guard"])?;
-    ensure!(said.contains("is switched off"), "{said}");
+    ensure!(said.contains("is disabled"), "{said}");
 
-    // As a canary it decides about its share, here all of them, until it is taken back.
+    // As a canary it decides for its percentage, here 100, until it is rolled back.
     let version = |version, filter| Guard { version, filter, ..Guard::default() };
     try_out(
         &fleet,
@@ -97,14 +97,14 @@ fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
     fleet.plugin(&["rollback", "guard"])?;
     fleet.runtime.block_on(fleet.bound("canary"))?;
 
-    // One that fails is given up, and is as if it had never been; so it stays over a restart.
+    // A failing candidate is abandoned without any effect, also after a restart.
     let rollout = json!({ "canary": null, "shadow": { "minimumRequests": 1_000 }, "maximumFailures": 0 });
     try_out(&fleet, &version(3, TRAP), &rollout)?;
     fleet.until("state", "Shadow")?;
     fleet.place("trap", 3)?;
     fleet.until("state", "RolledBack")?;
     let message = fleet.status("message")?;
-    ensure!(message.contains("trap") && message.contains("nothing runs in its place"), "{message}");
+    ensure!(message.contains("trap") && message.contains("no revision is active"), "{message}");
     fleet.place("rest", 2)?;
     fleet.placed_once()?;
     fleet.cluster.stop()?;
@@ -121,7 +121,7 @@ fn a_new_plugin_begins_in_shadow_is_switched_on_and_off_again() -> Result<()> {
 }
 
 #[test]
-fn a_built_in_plugin_that_was_off_comes_back_by_way_of_shadow() -> Result<()> {
+fn a_disabled_built_in_plugin_returns_through_shadow_mode() -> Result<()> {
     const FIT: &str = "node-resources-fit";
     let fleet = Fleet::start(2)?;
     let c = &fleet.cluster;
@@ -136,7 +136,7 @@ fn a_built_in_plugin_that_was_off_comes_back_by_way_of_shadow() -> Result<()> {
     eventually("the pod to be bound", || Ok((!node("too-large")?.is_empty()).then_some(())))
         .with_context(|| c.log_tail())?;
 
-    // It mirrors the nodes as ever, and says what it thinks of them; nobody listens.
+    // It mirrors and evaluates the nodes as usual, but its results are not used.
     until_opened(&fleet, "NodeResourcesFit", || {
         fleet.patch(FIT, &json!({ "enabled": null, "rollout": { "shadow": {}, "paused": true } }))
     })?;
@@ -156,25 +156,25 @@ fn a_built_in_plugin_that_was_off_comes_back_by_way_of_shadow() -> Result<()> {
 }
 
 #[test]
-fn a_revision_that_takes_too_long_is_given_up() -> Result<()> {
+fn a_revision_that_exceeds_its_latency_budget_is_abandoned() -> Result<()> {
     let fleet = Fleet::start(1)?;
     fleet.install("Guard", &Guard::default().build()?)?;
-    // More answers than a verdict about times needs.
+    // More calls than a latency verdict needs.
     const ENOUGH: usize = 25;
-    // What is slow takes tens of milliseconds; its deadline is ten seconds.
+    // A slow call takes tens of milliseconds, and its deadline is ten seconds.
     for (version, stage, rollout, words) in [
         (
             2,
             "Shadow",
             json!({ "shadow": { "minimumRequests": 1_000_000 }, "latencyBudget": { "ratio": 20.0 } }),
-            "20 times as long is allowed",
+            "the limit is 20 times as long",
         ),
         (
             3,
             "Canary",
             json!({ "shadow": null, "canary": { "percent": 100, "minimumRequests": 1_000_000 },
                 "latencyBudget": { "ratio": null, "milliseconds": 10.0 } }),
-            "10 ms are allowed",
+            "above the limit of 10 ms",
         ),
     ] {
         try_out(&fleet, &Guard { version, filter: SLOW, ..Guard::default() }, &rollout)?;
@@ -187,7 +187,7 @@ fn a_revision_that_takes_too_long_is_given_up() -> Result<()> {
         ensure!(fleet.status("activeRevision")? == "1" && fleet.status("failures")? == "0");
     }
 
-    // One with as many answers and a budget that it keeps decides in the end.
+    // A revision that meets its budget for as many calls becomes active.
     let rollout = json!({ "canary": { "percent": 100, "minimumRequests": ENOUGH },
         "latencyBudget": { "milliseconds": 5_000.0 } });
     try_out(&fleet, &Guard { version: 4, filter: PASS, ..Guard::default() }, &rollout)?;

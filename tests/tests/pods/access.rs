@@ -1,4 +1,4 @@
-//! Who gets an answer from the node's own port and from the API server's, seen from another host.
+//! Authentication and authorization on the node's port and the API server's, from another host.
 
 use crate::pods::{logs_of, pod};
 use anyhow::{Result, ensure};
@@ -8,7 +8,7 @@ use std::process::Command;
 struct Caller<'a>(&'a Cluster);
 
 impl Caller<'_> {
-    /// The code and the text.
+    /// Returns the status code and the body.
     fn ask(&self, port: u16, path: &str, credentials: &[&str]) -> Result<(u16, String)> {
         let url = format!("https://{}:{port}{path}", self.0.netns().address());
         let out = capture(
@@ -21,7 +21,7 @@ impl Caller<'_> {
         Ok((code.parse().unwrap_or_default(), text.to_owned()))
     }
 
-    /// `Authorization` of a new service account.
+    /// Returns the `Authorization` header for a new ServiceAccount.
     fn account(&self, name: &str) -> Result<String> {
         self.0.kubectl(&["create", "serviceaccount", name])?;
         Ok(format!("Authorization: Bearer {}", self.0.kubectl(&["create", "token", name])?.trim()))
@@ -29,7 +29,7 @@ impl Caller<'_> {
 }
 
 #[test]
-fn the_node_answers_nobody_without_a_name_and_a_right() -> Result<()> {
+fn the_node_requires_authentication_and_authorization() -> Result<()> {
     let c = Cluster::start()?;
     let caller = Caller(&c);
     c.apply(&pod(
@@ -82,7 +82,7 @@ fn the_node_answers_nobody_without_a_name_and_a_right() -> Result<()> {
         ("/pods", &operator, 200),
         ("/healthz", &operator, 200),
     ] {
-        // A certificate that nobody knows does not spoil the token beside it.
+        // An untrusted certificate does not invalidate the token that is sent with it.
         let credentials = [&stranger[..], &["-H", who]].concat();
         for credentials in [&credentials[..], &["-H", who]] {
             let (code, text) = caller.ask(10250, path, credentials)?;
@@ -101,7 +101,7 @@ fn the_node_answers_nobody_without_a_name_and_a_right() -> Result<()> {
     let (code, text) = caller.ask(6443, path, &credentials)?;
     ensure!(code == 403 && text.contains("system:serviceaccount:default:plain"), "{code} {text}");
 
-    // The API server itself is let in.
+    // The API server itself is authorized.
     let said = c.kubectl(&["exec", "web", "--", "echo", "hi"])?;
     ensure!(said == "hi\n", "{said}");
     let summary = c.kubectl(&["get", "--raw", "/api/v1/nodes/node-1/proxy/stats/summary"])?;

@@ -1,4 +1,4 @@
-//! What does not go well: commands that do not exist, init containers that fail, a full node, logs that grow.
+//! Failure cases: missing commands, failing init containers, a full node and growing logs.
 
 use super::pod;
 use anyhow::{Context, Result, ensure};
@@ -23,7 +23,7 @@ initContainers: [{{name: i, {image}, command: ['false']}}]
 containers: [{{name: c, {image}, command: [echo, main]}}]"
         ),
     ))?;
-    // Longer than what is rotated, and more once the test says so.
+    // Writes more than the rotation size, and more again when the test signals it.
     let script = "seq 1 5000; while [ ! -e /tmp/go ]; do sleep 0.1; done; seq 5001 6000; printf end";
     c.apply(&pod(
         "talker",
@@ -49,7 +49,7 @@ containers: [{{name: c, {image}, command: [echo, main]}}]"
     a_log_is_whole_though_rotated(&c)
 }
 
-/// A pod that the API has forgotten still ends when the next one comes.
+/// A pod that was deleted from the API is still stopped when the next pod arrives.
 fn a_full_node_has_room_again(c: &Cluster, image: &str) -> Result<()> {
     let cpu = c.jsonpath(&["node", "node-1"], "{.status.allocatable.cpu}")?;
     let greedy = |name: &str| {
@@ -97,14 +97,14 @@ fn a_log_is_whole_though_rotated(c: &Cluster) -> Result<()> {
     };
     let checked = checked();
     if checked.is_err() {
-        // It may have ended by itself.
+        // It may already have exited.
         let _ = follower.kill();
         follower.wait()?;
     }
     checked
 }
 
-/// Log files below a folder that were rotated away.
+/// The rotated log files below a directory.
 fn rotated(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![directory.join("node/logs")];
@@ -122,7 +122,7 @@ fn rotated(directory: &Path) -> Result<Vec<PathBuf>> {
 }
 
 #[test]
-fn a_pod_without_its_nfs_server_is_told_so_and_can_go() -> Result<()> {
+fn a_pod_without_its_nfs_server_reports_it_and_can_be_deleted() -> Result<()> {
     let c = Cluster::start()?;
     let volume = "volumes: [{name: v, nfs: {server: 127.0.0.1, path: /data}}]";
     c.apply(&super::sleeper("p", volume, "volumeMounts: [{name: v, mountPath: /v}]", "true"))?;

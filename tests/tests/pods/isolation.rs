@@ -1,5 +1,4 @@
-//! What keeps pods apart: what a node refuses to run, whose files are whose, how much memory volumes take, and
-//! that nothing of a pod stays.
+//! Pod isolation: rejected settings, file ownership, memory limits of volumes, and cleanup.
 
 use crate::pods::pod;
 use anyhow::{Result, ensure};
@@ -9,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 const IMAGE: &str = "image: busybox, imagePullPolicy: Never";
 
-/// Runs a script to its end and returns what it wrote. `spec` and `container` are more fields of these.
+/// Runs a script to completion, and returns its output. `spec` and `container` add fields to the pod and its container.
 fn output(c: &Cluster, name: &str, spec: &str, container: &str, script: &str) -> Result<String> {
     let container = format!("- {{name: c, {IMAGE}, command: [sh, -c, '{script}'], {container}}}");
     c.apply(&pod(name, &format!("restartPolicy: Never\n{spec}\ncontainers:\n{container}")))?;
@@ -22,7 +21,7 @@ fn says(what: &str, got: &str, wanted: &str) -> Result<()> {
     Ok(())
 }
 
-/// Folders of a pod's cgroup, in whatever hierarchy.
+/// The directories of a pod's cgroup, in all hierarchies.
 fn cgroups_of(uid: &str) -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
     let hierarchies = std::fs::read_dir(root).into_iter().flatten().flatten().map(|e| e.path());
@@ -58,7 +57,7 @@ fn processes_are_bounded(c: &Cluster) -> Result<()> {
 
 fn what_cannot_be_given_is_refused(c: &Cluster) -> Result<()> {
     let containers = format!("containers: [{{name: c, {IMAGE}, command: [sleep, \"1000\"]}}]");
-    // The value that it has, lest a failure of this test change the machine.
+    // Use the current value, so that a failure of this test cannot change the host.
     let value = std::fs::read_to_string("/proc/sys/vm/swappiness")?;
     let sysctl =
         |name: &str| format!("securityContext: {{sysctls: [{{name: {name}, value: \"{}\"}}]}}", value.trim());
@@ -147,7 +146,7 @@ fn memory_is_bounded(c: &Cluster) -> Result<()> {
     says("a pod as a whole", &output(c, "whole", &whole, &at("/cache", ""), &size("/cache"))?, "49152")
 }
 
-/// Another limit, and a container for debugging.
+/// Resizes a running pod, and adds an ephemeral container.
 fn what_runs_is_changed(c: &Cluster) -> Result<()> {
     let limits = "resources: {limits: {memory: 64Mi}}";
     let container = format!("- {{name: c, {IMAGE}, command: [sleep, \"1000\"], {limits}}}");
@@ -186,7 +185,7 @@ fn nothing_stays(c: &mut Cluster) -> Result<()> {
     })?;
     let left = run("left", "sleep, \"1000\"")?;
     if c.containerd.is_some() {
-        // It would go on with a start that the reset cannot see yet.
+        // Wait for the pod, or the reset could miss a start that is still in progress.
         super::runs(c, "left")?;
     }
     c.kill()?;

@@ -1,4 +1,4 @@
-//! Static pods that come by HTTP.
+//! Static pods from HTTP sources.
 
 use super::{of_node, runs, sh, sleeper, told};
 use anyhow::{Result, ensure};
@@ -13,7 +13,7 @@ fn pushed_and_fetched_pods_outlive_their_sources() -> Result<()> {
     told(&c, "cannot use --manifest-url")?;
     let (site, file) = (c.dir().join("pods.yaml"), c.dir().join("push.yaml").display().to_string());
     fs::write(&site, [sleeper("a", "", "", "true"), sleeper("b", "", "", "true")].join("---\n"))?;
-    // The pod that is pushed serves the others.
+    // The posted pod serves the manifests of the others.
     let spec = format!("hostNetwork: true\nvolumes: [{{name: v, hostPath: {{path: {}}}}}]", site.display());
     let web = sleeper(
         "web",
@@ -32,7 +32,7 @@ fn pushed_and_fetched_pods_outlive_their_sources() -> Result<()> {
     }
     runs(&c, "web-node-1")?;
     ensure!(of_node(&c, "manifests")?.contains("httpd"));
-    // Each start asks at once.
+    // The node fetches the URL immediately at every start.
     c.kill().and_then(|()| c.restart())?;
     runs(&c, "a-node-1").and_then(|()| runs(&c, "b-node-1"))?;
     sh(&c, "a-node-1", "touch /same")?;

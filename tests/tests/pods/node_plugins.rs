@@ -1,4 +1,4 @@
-//! A storage driver that binds a folder, and a plugin whose devices are `/dev/zero`, both at one socket of the test's.
+//! A CSI driver that bind-mounts a directory, and a device plugin whose devices are `/dev/zero`, both on one socket.
 
 use super::{runs, sh, sleeper, told};
 use anyhow::{Result, ensure};
@@ -37,7 +37,7 @@ fn answer(call: &Call, info: [&str; 4], dir: &Path) -> Result<Reply> {
     Ok(match call.method.as_str() {
         "GetInfo" => Reply::one(&texts(info)),
         "NodeGetInfo" => Reply::one(&texts(["id-1", "", "", ""])),
-        // One call of type 1: it stages.
+        // One RPC capability, of type 1: STAGE_UNSTAGE_VOLUME.
         "NodeGetCapabilities" => Reply::one(&Capabilities { each: vec![0x0a, 2, 8, 1] }),
         "NodePublishVolume" => {
             let Publish { target, secrets, context } = call.request()?;
@@ -98,7 +98,7 @@ spec: {storageClassName: '', accessModes: [ReadWriteOnce], resources: {requests:
 ";
 
 #[test]
-fn a_volume_is_staged_until_its_last_pod_has_let_go() -> Result<()> {
+fn a_volume_stays_staged_until_its_last_pod_is_gone() -> Result<()> {
     let mut c = Cluster::start()?;
     c.apply(STORAGE)?;
     for name in ["a", "b"] {

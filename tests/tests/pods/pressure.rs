@@ -1,4 +1,4 @@
-//! Pods that the node ends: for what they take, or because the machine goes down.
+//! Pods that the node terminates: by eviction, or at a shutdown.
 
 use super::{of_node, pod, runs, sh, sleeper, told};
 use anyhow::{Context, Result, ensure};
@@ -52,7 +52,7 @@ fn who_fills_the_disk_goes(driver: Driver) -> Result<()> {
 }
 
 #[test]
-fn critical_pods_end_last_with_the_machine() -> Result<()> {
+fn critical_pods_stop_last_at_a_shutdown() -> Result<()> {
     let mut c = Cluster::on(
         Driver::Runc,
         &["--shutdown-grace-period=40s", "--shutdown-grace-period-critical-pods=20s"],

@@ -132,7 +132,7 @@ fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
     files_are_where_the_kubelet_has_them(&c)
 }
 
-/// Also what a container mounts in an `emptyDir`.
+/// This includes mounts that a container creates in an `emptyDir`.
 fn files_are_where_the_kubelet_has_them(c: &Cluster) -> Result<()> {
     let container = "securityContext: {privileged: true}, volumeMounts: [{name: v, mountPath: /v, mountPropagation: Bidirectional}]";
     let script = "mkdir /v/m; mount -t tmpfs x /v/m; touch /v/m/f; echo mounted";

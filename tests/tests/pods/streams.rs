@@ -1,4 +1,4 @@
-//! Ways into a pod beside its network: the API server's proxies, and standard input.
+//! Access to a pod through the API server: proxies and standard input.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
@@ -49,11 +49,11 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
         let base = format!("/api/v1/namespaces/default/{place}/proxy");
         let page = c.kubectl(&["get", "--raw", &base])?;
         ensure!(page == format!("<a href=\"{base}/below/\">below</a>\n"), "{place}: {page}");
-        // The server sends the client on to the folder, and this is where it lands.
+        // The server redirects to the directory, and the client follows.
         let below = c.kubectl(&["get", "--raw", &format!("{base}/below")])?;
         ensure!(below == "reached\n", "{place}: {below}");
     }
-    // curl tells how long the body is, without which this server leaves it unread.
+    // curl sends a Content-Length, without which this server does not read the body.
     let admin = |kind: &str| c.dir().join(format!("data/pki/admin.{kind}"));
     let path = "/api/v1/namespaces/default/services/web:http/proxy/cgi-bin/echo?a=b%20c";
     let echo = capture(
@@ -77,10 +77,10 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
     let run = |name: &str, flags: &[&str], input: &str| -> Result<orlop_tests::Output> {
         let file = c.dir().join(name);
         std::fs::write(&file, input)?;
-        // It must come back by itself.
+        // The command must return by itself.
         let mut command = c.command("timeout");
         command.args(["120", "kubectl", "run", name, "--image=busybox", "--image-pull-policy=Never"]);
-        // containerd 1.6 drops what it has not read of a container that ends, from its own log too.
+        // containerd 1.6 drops the unread output of a container that exits, also from its log.
         let cat: &[&str] = if driver == Driver::Runc { &["cat"] } else { &["sh", "-c", "cat; sleep 5"] };
         command.args(["--restart=Never"]).args(flags).arg("--").args(cat).stdin(File::open(file)?);
         orlop_tests::capture(&mut command)

@@ -1,4 +1,4 @@
-//! What a cluster looks after by itself: tokens in Secrets, what may not be deleted yet, pods on tainted nodes.
+//! Background maintenance: token Secrets, protection finalizers, and pods on tainted nodes.
 
 use crate::pods::pod;
 use anyhow::{Result, ensure};
@@ -33,7 +33,7 @@ fn is_gone(c: &Cluster, args: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn a_secret_has_a_token_as_long_as_its_account_lives() -> Result<()> {
+fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
     let c = Cluster::start()?;
     c.kubectl(&["create", "serviceaccount", "bot"])?;
     c.apply(TOKEN)?;
@@ -56,7 +56,7 @@ fn a_secret_has_a_token_as_long_as_its_account_lives() -> Result<()> {
     let said = ask()?.stdout;
     ensure!(said.contains("User \\\"system:serviceaccount:default:bot\\\" cannot list resource"), "{said}");
 
-    // One that was generated long ago, as far as anybody can tell, and that nobody uses.
+    // A token that appears to have been generated long ago, and is unused.
     c.apply(&TOKEN.replace("bot-token", "old-token"))?;
     let generated = r#"{"secrets":[{"name":"old-token"}]}"#;
     c.kubectl(&["patch", "serviceaccount", "bot", "--type=merge", "-p", generated])?;
@@ -79,7 +79,7 @@ fn a_secret_has_a_token_as_long_as_its_account_lives() -> Result<()> {
 }
 
 #[test]
-fn what_is_in_use_is_deleted_later() -> Result<()> {
+fn deletion_of_objects_in_use_is_deferred() -> Result<()> {
     let c = Cluster::start()?;
     c.wait_for(&["node", "node-1"], "{.metadata.annotations.node\\.alpha\\.kubernetes\\.io/ttl}", "0")?;
     let file = c.dir().join("claim.yaml");
@@ -109,7 +109,7 @@ volumes: [{name: disk, persistentVolumeClaim: {claimName: disk}}]",
     ))?;
     c.kubectl(&["delete", "persistentvolumeclaim", "disk", "--wait=false"])?;
 
-    // Meanwhile, ranges: the one that `default/kubernetes` has its address of, and one that nobody uses.
+    // Meanwhile, test two ServiceCIDRs: the one that contains `default/kubernetes`, and an unused one.
     let ready = "{.status.conditions[?(@.type=='Ready')].status}";
     c.apply(RANGE)?;
     for name in ["more", "kubernetes"] {
@@ -125,7 +125,7 @@ volumes: [{name: disk, persistentVolumeClaim: {claimName: disk}}]",
 }
 
 #[test]
-fn a_taint_that_is_taken_back_in_time_evicts_nobody() -> Result<()> {
+fn a_taint_that_is_removed_in_time_evicts_no_pod() -> Result<()> {
     let c = Cluster::start()?;
     let run = |name: &str, tolerations: &str| {
         let spec = format!(

@@ -34,7 +34,7 @@ spec:
     readinessProbe: {exec: {command: ['false']}}
 ";
 
-/// What `nslookup` found, in order; empty where there is no answer.
+/// The addresses that `nslookup` printed, in order; empty if there is no answer.
 fn answers(said: &str) -> String {
     // The server comes first.
     let answers = said.split_once("\n\n").map_or("", |(_, answers)| answers);
@@ -48,7 +48,7 @@ fn answers(said: &str) -> String {
     found.join(", ")
 }
 
-/// Waits until a pod finds something.
+/// Waits until a lookup from a pod returns `expected`.
 fn finds(c: &Cluster, question: &str, expected: &str) -> Result<()> {
     let (mut last, command) = (String::new(), format!("nslookup {question} 2>&1"));
     let found = eventually(&format!("{question} to be {expected}"), || {
@@ -58,7 +58,7 @@ fn finds(c: &Cluster, question: &str, expected: &str) -> Result<()> {
     found.with_context(|| format!("it was {last}\n{}", c.log_tail()))
 }
 
-/// A name server of the outside world, where every name has one address. It ends with the test's process.
+/// Starts an upstream DNS server that resolves every name to one address. It runs until the test process exits.
 fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
     let socket = UdpSocket::bind((at, 0))?;
     let address = socket.local_addr()?;
@@ -68,7 +68,7 @@ fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
             let Some(question) = message.get(12..length) else { continue };
             let Some(end) = question.iter().position(|byte| *byte == 0) else { continue };
             let asks_v4 = question.get(end + 2) == Some(&1);
-            // An answer with one question, and one address where that was asked for.
+            // A response with one question, and one address if the query was for an A record.
             let header = [&message[..2], &[0x81, 0x80, 0, 1, 0, u8::from(asks_v4), 0, 0, 0, 0]].concat();
             let address: &[u8] = &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, 80];
             let question = question.get(..end + 5).unwrap_or_default();
@@ -80,7 +80,7 @@ fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
 }
 
 #[test]
-fn pods_find_services_pods_and_the_world() -> Result<()> {
+fn pods_resolve_services_pods_and_external_names() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(SHOP)?;
     c.wait_for(&["pod", "db-0"], "{.status.phase}", "Running")?;
@@ -95,14 +95,14 @@ fn pods_find_services_pods_and_the_world() -> Result<()> {
     finds(&c, "web", &web)?;
     finds(&c, "web.default.svc.cluster.local", &web)?;
     finds(&c, "alias.default.svc.cluster.local", &web)?;
-    // It is not ready, and published all the same.
+    // The pod is not ready, but its address is published anyway.
     finds(&c, "db-0.db.default.svc.cluster.local", &pod)?;
     finds(&c, &format!("{}.default.pod.cluster.local", pod.replace('.', "-")), &pod)?;
     finds(&c, &format!("-type=ptr {}.in-addr.arpa", backwards(&pod)), "db-0.db.default.svc.cluster.local")?;
     let port = "0 100 80 web.default.svc.cluster.local";
     finds(&c, "-type=srv _http._tcp.web.default.svc.cluster.local", port)?;
 
-    // Others are asked as the ConfigMap says.
+    // Other names are forwarded as the ConfigMap specifies.
     let outside = outside(c.netns().gateway())?;
     c.apply(&format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: kube-dns, namespace: kube-system}}\n\
@@ -110,7 +110,7 @@ fn pods_find_services_pods_and_the_world() -> Result<()> {
     ))?;
     finds(&c, "www.example.org", "192.0.2.80")?;
 
-    // A Service may become an alias, and an alias a Service.
+    // A Service can change to ExternalName and back.
     let become_one =
         |spec: &str| c.kubectl(&["patch", "service", "alias", "-p", &format!("{{\"spec\":{spec}}}")]);
     become_one(r#"{"type":"ClusterIP","externalName":"","ports":[{"port":80}]}"#)?;
@@ -120,7 +120,7 @@ fn pods_find_services_pods_and_the_world() -> Result<()> {
     become_one(r#"{"type":"ExternalName","externalName":"www.example.org"}"#)?;
     finds(&c, "alias.default.svc.cluster.local", "192.0.2.80")?;
 
-    // Whoever brings a DNS of his own gets the questions; here nobody answers them.
+    // With a selector, the Service sends queries to the user's own DNS server. Here there is none.
     let selector = r#"{"spec":{"selector":{"k8s-app":"kube-dns"}}}"#;
     c.kubectl(&["-n", "kube-system", "patch", "service", "kube-dns", "-p", selector])?;
     finds(&c, "web.default.svc.cluster.local", "")?;
@@ -153,7 +153,7 @@ fn names_outlive_the_masters() -> Result<()> {
     })?;
     machines.kill(0)?;
     finds(&machines, 1)?;
-    // As after a new start of the machine: nothing leads to Services, for no master says where they are.
+    // As after a reboot: there are no Service rules, because no master is reachable.
     machines.kill(1)?;
     let flushed = capture(machines.lan().command(1, "iptables").args(["-t", "nat", "-F"]))?;
     ensure!(flushed.success, "{}", flushed.stderr);

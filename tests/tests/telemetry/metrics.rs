@@ -1,4 +1,4 @@
-//! A real Prometheus with the files of `examples/prometheus`, and the history of the program itself.
+//! A real Prometheus with the files in `examples/prometheus`, and the built-in history.
 
 use crate::telemetry::pod;
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,7 @@ use std::process::Command;
 const CLAIM: &str = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
   spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}\n";
 
-/// What known dashboards ask, each of which must find something.
+/// Queries from well-known dashboards. Each must return data.
 const ASKED: [&str; 22] = [
     r#"count(up == 1) == 3"#,
     r#"apiserver_request_total{verb="POST",resource="pods",scope="resource",code="201"} == 3"#,
@@ -91,7 +91,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The values of a figure that are there, with their times.
+/// The non-null samples of a metric, with their timestamps.
 fn history(c: &Cluster, name: &str) -> Result<Vec<(u64, f64)>> {
     let all: Value =
         serde_json::from_str(&c.kubectl(&["get", "--raw", &format!("/metrics/history?name={name}")])?)?;
@@ -101,7 +101,7 @@ fn history(c: &Cluster, name: &str) -> Result<Vec<(u64, f64)>> {
 }
 
 #[test]
-fn prometheus_finds_what_dashboards_and_alerts_ask_for_and_the_history_outlives_the_master() -> Result<()> {
+fn dashboard_and_alert_queries_return_data_and_the_history_survives_a_restart() -> Result<()> {
     let mut c = Cluster::on(Driver::Runc, &["--store-quota=1Gi"])?;
     let running = prometheus(&c)?;
     let volume = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}],";
@@ -125,7 +125,7 @@ fn prometheus_finds_what_dashboards_and_alerts_ask_for_and_the_history_outlives_
     let names = words
         .filter(|word| word.contains('_') && !word.ends_with('('))
         .map(|word| word.trim_end_matches(|c: char| !c.is_alphanumeric()));
-    // No plugin has failed here; the tests of plugins see that one.
+    // No plugin has failed here; the plugin tests cover that metric.
     names.filter(|name| *name != "orlop_plugin_failures_total").try_for_each(|name| finds(&c, name))?;
     drop(running);
 

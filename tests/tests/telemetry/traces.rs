@@ -11,7 +11,7 @@ use std::process::Command;
 const DECODER: &str = "opentelemetry-proto==1.45.2";
 const PARENT: &str = "00f067aa0ba902b7";
 
-/// The folder that has the decoder. It is fetched once.
+/// The directory of the decoder, which is downloaded once.
 fn decoder() -> Result<PathBuf> {
     let directory = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name(DECODER);
     if !directory.exists() {
@@ -38,7 +38,7 @@ fn span(c: &Cluster, trace: &str, name: &str) -> Result<Value> {
     found.with_context(|| format!("{:?}\n{}", fs::read_to_string(c.dir().join("spans")), c.log_tail()))
 }
 
-/// Creates a pod with a `traceparent` of these flags. Returns the status of the answer.
+/// Creates a pod with a `traceparent` that has these flags, and returns the status code.
 fn create(c: &Cluster, token: &str, (trace, flags): (&str, &str), pod: &str) -> Result<String> {
     let mut curl = c.command("curl");
     curl.args([
@@ -62,7 +62,7 @@ fn create(c: &Cluster, token: &str, (trace, flags): (&str, &str), pod: &str) -> 
 }
 
 #[test]
-fn a_request_and_the_way_of_its_pod_are_traced() -> Result<()> {
+fn requests_and_pod_startup_are_traced() -> Result<()> {
     let decoder = decoder()?;
     let mut c =
         Cluster::on(Driver::Runc, &["--tracing-endpoint=http://127.0.0.1:4318", "--tracing-requests=0"])?;
@@ -127,7 +127,7 @@ fn a_request_and_the_way_of_its_pod_are_traced() -> Result<()> {
 }
 
 #[test]
-fn flags_that_cannot_work_are_refused() -> Result<()> {
+fn invalid_tracing_flags_are_rejected() -> Result<()> {
     let directory = tempfile::tempdir()?;
     for (flags, said) in [
         ("--tracing-endpoint=collector:4317", "gRPC is not supported"),

@@ -26,7 +26,7 @@ fn install(s: &Site) -> Result<()> {
 }
 
 #[test]
-fn routes_match_filter_and_say_why_not() -> Result<()> {
+fn routes_match_filter_and_report_errors() -> Result<()> {
     let s = Site::start()?;
     install(&s)?;
     let apply = |kind, namespace, spec: Value| {

@@ -43,7 +43,7 @@ fn requests_of_all_kinds_pass() -> Result<()> {
     }
     s.c.wait_for(&["ingress", "a"], "{..ip}", &s.c.netns().address().to_string())?;
 
-    // An upload takes longer than the timeout, and goes on.
+    // An upload that takes longer than the timeout is not interrupted.
     s.curl(
         "a.test -T - < <(for i in 1 2 3 4; do head -c 25000000 /dev/zero; sleep 1; done)",
         r#""bytes":100000000"#,

@@ -1,4 +1,4 @@
-//! Addresses that move between machines. The last machine of each link is a client, and no node.
+//! Addresses that fail over between nodes. The last host on each link is a client, not a node.
 
 use crate::traffic::says;
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,7 @@ fn on(m: &Machines, at: u8, script: &str) -> Command {
     command
 }
 
-/// A pod on each node, which says where it is and who asks.
+/// A pod on each node, which responds with its node and the client's address.
 const WEB: &str = r#"
 apiVersion: apps/v1
 kind: DaemonSet
@@ -46,10 +46,11 @@ fn both_families_reach_pods_through_an_address_that_moves() -> Result<()> {
     for at in 0..3 {
         succeed(&mut on(&m, at, &format!("ip address add fd00:1::1{at}/64 dev eth0 nodad")))?;
     }
-    m.founding = ["--cluster-cidr=10.244.0.0/16,fd00:244::/56", "--service-cidr=10.96.0.0/16,fd00:96::/112"]
-        .map(str::to_owned)
-        .into();
-    m.found()?;
+    m.bootstrap_args =
+        ["--cluster-cidr=10.244.0.0/16,fd00:244::/56", "--service-cidr=10.96.0.0/16,fd00:96::/112"]
+            .map(str::to_owned)
+            .into();
+    m.bootstrap()?;
     m.spawn(1, "agent", &["--server", &m.url(0), "--token", &m.token(&[])?, "--proxy-mode=nftables"])?;
     m.import(1)?;
     m.apply(0, WEB)?;
@@ -96,7 +97,7 @@ fn both_families_reach_pods_through_an_address_that_moves() -> Result<()> {
         m.apply(0, &format!("kind: NetworkPolicy\napiVersion: networking.k8s.io/v1\nmetadata: {{name: p}}\nspec: {{podSelector: {{}}, ingress: {rules}}}"))?;
         say(0, &across, wanted)?;
     }
-    say(0, "kubectl get events", "No node is cut off")?;
+    say(0, "kubectl get events", "Traffic between a pod and its own node")?;
 
     // Without the master, too.
     for (gone, other) in [(1, "master-1"), (0, "worker-1")] {
@@ -109,11 +110,11 @@ fn both_families_reach_pods_through_an_address_that_moves() -> Result<()> {
 }
 
 #[test]
-fn the_address_of_the_masters_outlives_its_holder() -> Result<()> {
+fn the_virtual_ip_fails_over() -> Result<()> {
     let mut m = Machines::new(3, 1)?;
     let address = m.address(100);
-    m.founding = vec![format!("--virtual-ip={address}")];
-    m.found()?;
+    m.bootstrap_args = vec![format!("--virtual-ip={address}")];
+    m.bootstrap()?;
     m.join_master(1)?;
     m.join_master(2)?;
     m.wait_ready(2)?;

@@ -1,4 +1,4 @@
-//! Blocks of Markdown, and promises.
+//! Markdown code blocks, links, and expected output.
 
 /// A fenced block: its language and its lines.
 pub(crate) struct Block {
@@ -7,7 +7,7 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    /// Whether its lines follow one another in a text, however they are indented.
+    /// Whether the block's lines appear consecutively in a text, ignoring indentation.
     pub(crate) fn is_in(&self, text: &str) -> bool {
         let wanted: Vec<&str> = self.lines.iter().map(|line| line.trim()).collect();
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
@@ -31,7 +31,7 @@ pub(crate) fn blocks(markdown: &str) -> Vec<Block> {
     blocks
 }
 
-/// Whether a line is as promised; `…` stands for anything, and any white space for any other.
+/// Whether a line matches the expected one. `…` matches any text, and all whitespace is equivalent.
 pub(crate) fn fits(promise: &str, line: &str) -> bool {
     let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (promise, line) = (squeeze(promise), squeeze(line));
@@ -67,7 +67,7 @@ fn links_are_found() {
 }
 
 #[test]
-fn promises_are_compared() {
+fn expected_lines_are_matched() {
     assert!(fits("a   … c", "a b c"));
     assert!(fits("… ok", "test x ... ok"));
     assert!(fits("end…", "end of it"));

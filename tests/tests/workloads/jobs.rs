@@ -5,7 +5,7 @@ use orlop_tests::{Cluster, eventually};
 
 const CONTAINER: &str = "name: c, image: busybox, imagePullPolicy: Never";
 
-/// Fails once: of pods that share a folder, one alone can make another in it.
+/// Fails once: of the pods that share a directory, only the first can create a subdirectory in it.
 fn flaky(directory: &str) -> String {
     format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: flaky}}\nspec:\n  completions: 3\n  parallelism: 2\n  template:\n    \
@@ -15,7 +15,7 @@ fn flaky(directory: &str) -> String {
 }
 
 #[test]
-fn a_job_that_sometimes_fails_completes_and_takes_its_pods_with_it() -> Result<()> {
+fn a_flaky_job_completes_and_deleting_it_deletes_its_pods() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(&flaky(&c.dir().to_string_lossy()))?;
     c.apply(&format!(
@@ -40,7 +40,7 @@ fn a_job_that_sometimes_fails_completes_and_takes_its_pods_with_it() -> Result<(
         Ok((!left.contains("short")).then_some(()))
     })?;
 
-    // Pods that run, and that nobody has counted, go as well.
+    // Running pods that have not been counted are also deleted.
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: endless}}\nspec:\n  template:\n    spec: {{restartPolicy: Never, \
          terminationGracePeriodSeconds: 0, containers: [{{{CONTAINER}, command: [sleep, '3600']}}]}}\n"
@@ -56,7 +56,7 @@ fn a_job_that_sometimes_fails_completes_and_takes_its_pods_with_it() -> Result<(
 }
 
 #[test]
-fn indexes_are_tried_again_each_for_itself() -> Result<()> {
+fn each_index_is_retried_separately() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: indexed}}\nspec:\n  completions: 3\n  parallelism: 3\n  \
@@ -65,7 +65,7 @@ fn indexes_are_tried_again_each_for_itself() -> Result<()> {
          \"metadata.annotations['batch.kubernetes.io/job-index-failure-count']\"}}}}\n        command:\n        - sh\n        - -c\n        \
          - hostname; case $JOB_COMPLETION_INDEX in 0) ;; 1) [ $FAILURES = 1 ];; *) exit 3;; esac\n"
     ).replace("- name: c, image: busybox, imagePullPolicy: Never", "- name: c\n        image: busybox\n        imagePullPolicy: Never"))?;
-    // A pod of its own whose first step fails: it is over, and its container never had a turn.
+    // A standalone pod whose init container fails: it is Failed, and its main container never runs.
     c.apply(&format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: stuck}}\nspec:\n  restartPolicy: Never\n  initContainers:\n  - {{name: one, \
          image: busybox, imagePullPolicy: Never, command: ['true']}}\n  - {{name: two, image: busybox, imagePullPolicy: Never, \
@@ -90,7 +90,7 @@ fn indexes_are_tried_again_each_for_itself() -> Result<()> {
 }
 
 #[test]
-fn a_cron_job_makes_jobs_and_so_does_its_user() -> Result<()> {
+fn jobs_are_created_from_a_cron_job_by_schedule_and_manually() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: CronJob\nmetadata: {{name: tick}}\nspec:\n  schedule: '@every 2s'\n  timeZone: Europe/Berlin\n  \

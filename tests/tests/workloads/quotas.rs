@@ -1,11 +1,11 @@
-//! Quotas, as whoever hits one sees them.
+//! ResourceQuotas, from the point of view of a user who exceeds one.
 
 use super::example;
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, eventually};
 
 #[test]
-fn a_deployment_gets_no_more_than_its_namespace_may_take() -> Result<()> {
+fn a_deployment_cannot_exceed_its_namespace_quota() -> Result<()> {
     let c = Cluster::start()?;
     c.kubectl(&["create", "namespace", "team"])?;
     eventually("the ServiceAccount", || {
@@ -25,7 +25,7 @@ fn a_deployment_gets_no_more_than_its_namespace_may_take() -> Result<()> {
     let table = c.kubectl(&["-n", "team", "get", "quota"])?;
     ensure!(table.contains("count/deployments.apps: 1/1, pods: 2/2"), "{table}");
 
-    // Another limit is in force at once.
+    // A changed limit takes effect immediately.
     c.kubectl(&[
         "-n",
         "team",

@@ -45,7 +45,7 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     let before = c.jsonpath(&pods, "{.items[*].metadata.uid}")?;
     c.kubectl(&["drain", "node-1", "--ignore-daemonsets", "--timeout=30s"])?;
     ensure!(c.jsonpath(&pods, "{.items[*].metadata.uid}")? == before, "the drain took the pod");
-    // A new one comes although the node takes no others.
+    // A replacement pod is created although the node is cordoned.
     c.kubectl(&["delete", "pods", "-l", "app=log", "--timeout=30s"])?;
     rolled_out()?;
     let node = c.jsonpath(&pods, "{.items[*].spec.nodeName}")?;
@@ -71,7 +71,7 @@ fn a_statefulset_keeps_its_order_and_its_names() -> Result<()> {
     let pods = ["pods", "-l", "app=db"];
     let names = || c.jsonpath(&pods, "{.items[*].metadata.name}");
     ensure!(names()? == "db-0 db-1 db-2", "{}", names()?);
-    // Each serves for a second before the next one is made.
+    // Each pod is ready for a second before the next one is created.
     let made = c.jsonpath(&pods, "{.items[*].metadata.creationTimestamp}")?;
     let times: Vec<&str> = made.split(' ').collect();
     ensure!(times.is_sorted_by(|a, b| a < b), "{made}");

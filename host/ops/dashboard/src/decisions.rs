@@ -1,6 +1,7 @@
-//! Why is this pod there, or nowhere? The master that scheduled it knows, and the one that schedules says how it is now.
+//! Explains scheduling decisions. The master that scheduled a pod has the recorded decision, and the master that runs
+//! the scheduler now can replay it.
 
-use crate::{Asking, Options, status, unavailable};
+use crate::{Options, UserRequest, status, unavailable};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -15,26 +16,30 @@ use std::time::Duration;
 static PODS: Gvr = Gvr::new("", "v1", "pods");
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
 static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
-/// Nodes in one answer about now.
+/// The number of nodes in one page of a replay.
 const PAGE: usize = 25;
-/// How long another master may take.
+/// The timeout for a request to another master.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of a node's name.
+/// The maximum length of a node name, in bytes.
 const MAX_NAME: usize = 253;
 
-/// `?namespace&pod` gives `recorded`; with `&now[&node][&offset]` also `now` or `error`. With `&here` no other master is asked.
-pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Value, Status> {
-    let (namespace, name, node) = (asking.text("namespace"), asking.text("pod"), asking.text("node"));
+/// `?namespace&pod` returns `recorded`. `&now[&node][&offset]` adds `now` or `error`. With `&here`, other masters are
+/// not queried.
+pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+    let (namespace, name, node) =
+        (user_request.text("namespace"), user_request.text("pod"), user_request.text("node"));
     let is_name = |text: &str| {
         text.len() <= MAX_NAME && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
     };
     if name.is_empty() || ![namespace, name, node].into_iter().all(is_name) {
-        return Err(Status::bad_request("namespace, pod and node take letters, digits, `-` and `.`"));
+        return Err(Status::bad_request(
+            "namespace, pod and node can contain only letters, digits, `-` and `.`",
+        ));
     }
-    let pod = asking.client().get(ResourceRef::new(&PODS, namespace, name)).await.map_err(status)?;
-    let sees_nodes = asking.may_list(&NODES, "").await;
+    let pod = user_request.client().get(ResourceRef::new(&PODS, namespace, name)).await.map_err(status)?;
+    let sees_nodes = user_request.may_list(&NODES, "").await;
     let (wants_now, offset) =
-        (sees_nodes && asking.request.query.contains_key("now"), asking.number("offset")?);
+        (sees_nodes && user_request.request.query.contains_key("now"), user_request.number("offset")?);
 
     let is_here = options.decisions.is_here();
     let mut recorded = options.decisions.of(pod.uid());
@@ -44,18 +49,18 @@ pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Val
             Question { uid: pod.uid().to_owned(), containing: node.to_owned(), offset, limit: PAGE };
         match options.decisions.ask(question).await {
             Ok(verdicts) => answer["now"] = verdicts.to_json(),
-            Err(why) => answer["error"] = why.into(),
+            Err(why) => answer["error"] = why.to_string().into(),
         }
     }
     let is_whole = |answer: &Value, recorded: &[Value]| {
         answer["schedules"] == true && (wants_now || !recorded.is_empty())
     };
-    if !is_whole(&answer, &recorded) && !asking.request.query.contains_key("here") {
+    if !is_whole(&answer, &recorded) && !user_request.request.query.contains_key("here") {
         let now = if wants_now { format!("&now&node={node}&offset={offset}") } else { String::new() };
         let path = format!("/dashboard/api/decisions?here&namespace={namespace}&pod={name}{now}");
-        // This master is among them, and answers as the others do.
+        // The list includes this master, which responds like the others.
         let mut others: FuturesUnordered<_> =
-            masters(asking).await.into_iter().map(|master| ask(options, master, &path)).collect();
+            masters(user_request).await.into_iter().map(|master| ask(options, master, &path)).collect();
         while let Some(theirs) = others.next().await {
             let Ok(mut theirs) = theirs else { continue };
             for decision in theirs["recorded"].as_array().into_iter().flatten() {
@@ -85,8 +90,8 @@ pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Val
     Ok(answer)
 }
 
-async fn masters(asking: &Asking<'_>) -> Vec<ServerAddress> {
-    let found = asking.own_client().get(ResourceRef::new(&ENDPOINTS, "default", "kubernetes")).await;
+async fn masters(user_request: &UserRequest<'_>) -> Vec<ServerAddress> {
+    let found = user_request.own_client().get(ResourceRef::new(&ENDPOINTS, "default", "kubernetes")).await;
     let endpoints = found.map(|object| object.to_value()).unwrap_or_default();
     let subset = &endpoints["subsets"][0];
     let port = subset["ports"][0]["port"].as_u64().and_then(|port| u16::try_from(port).ok());
@@ -100,7 +105,7 @@ async fn ask(options: &Options, master: ServerAddress, path: &str) -> Result<Val
     let _closes = cancel.clone().drop_guard();
     let client = HttpsClient::new(HttpsConfig {
         servers: vec![master],
-        // Only masters have a certificate for this name, whoever wrote the endpoints.
+        // Only masters have a certificate for this name, so a forged endpoint cannot respond.
         server_name: ServerName::try_from("kubernetes.default.svc").ok(),
         patience: Duration::from_secs(1),
         tracker: options.tasks.clone(),

@@ -1,4 +1,4 @@
-//! The files of `dist/`, and what a browser may do with them.
+//! Serves the files in `dist/`, with their security headers.
 
 use crate::Issuer;
 use base64::Engine;
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PAGE: &[u8] = include_bytes!("../dist/index.html.gz");
-/// Name, type, and the content in gzip.
+/// The name, content type and gzipped content of each file.
 const FILES: [(&str, &str, &[u8]); 4] = [
     ("", "text/html; charset=utf-8", PAGE),
     ("editor.js", SCRIPT, include_bytes!("../dist/editor.js.gz")),
@@ -22,7 +22,7 @@ const FILES: [(&str, &str, &[u8]); 4] = [
 static TAGS: LazyLock<[String; 4]> =
     LazyLock::new(|| FILES.map(|(_, _, packed)| format!("W/\"{}\"", &digest(packed)[..22])));
 
-/// Of the one script in the page.
+/// The digest of the page's only script.
 static SCRIPT_DIGEST: LazyLock<String> = LazyLock::new(|| script_digest(PAGE));
 
 fn digest(bytes: &[u8]) -> String {
@@ -39,7 +39,8 @@ fn script_digest(page: &[u8]) -> String {
     digest(script.unwrap_or_default().0.as_bytes())
 }
 
-/// Not `script-src 'self'`: pods answer on this origin, too. Editor and terminal make style sheets, which can load nothing.
+/// The content security policy. It avoids `script-src 'self'`, because proxied pods share this origin. The editor and
+/// the terminal create inline styles, which cannot load anything.
 fn policy(issuers: &[Issuer]) -> String {
     let origin = |issuer: &Issuer| {
         let uri: Uri = issuer.url.parse().ok()?;
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_sent_once_and_as_the_client_takes_it() {
+    fn files_are_cached_and_follow_accept_encoding() {
         let get = |pairs: &[(header::HeaderName, &str)]| {
             let asked = pairs.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect();
             answer("", &asked, &Vec::new).unwrap()

@@ -1,8 +1,8 @@
-//! The pages of the cluster, for a browser.
+//! The web dashboard.
 //!
-//! The pages are in `web/`, and what `cargo xtask dashboard` makes of them in `dist/`. They speak to the API as their
-//! user. What would take them too many requests, or is in no object, is answered here, to users who may read what it is
-//! made of.
+//! Its sources are in `web/`, and `cargo xtask dashboard` builds them into `dist/`. The pages call the API as their
+//! user. This crate serves the data that would take too many requests or is not in any object, to users who can read
+//! the underlying resources.
 #![forbid(unsafe_code)]
 
 mod decisions;
@@ -26,10 +26,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Who the dashboard is where it reads for several users at once.
+/// The user that the dashboard acts as when it reads on behalf of several users.
 const USER: &str = "system:dashboard";
 
-/// An issuer of OpenID Connect at which users log in.
+/// An OpenID Connect issuer at which users can log in.
 #[derive(Clone, Debug, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Issuer {
@@ -39,28 +39,28 @@ pub struct Issuer {
     pub client_id: String,
 }
 
-/// What a dashboard is made of.
+/// The dashboard's dependencies and settings.
 pub struct Options {
-    /// The book of this master's scheduler.
+    /// The decisions that this master's scheduler recorded.
     pub decisions: Decisions,
-    /// The issuers that count now.
+    /// Returns the currently configured issuers.
     pub issuers: Box<dyn Fn() -> Vec<Issuer> + Send + Sync>,
-    /// With which other masters are asked about their decisions.
+    /// The credentials for querying other masters about their decisions.
     pub kubeconfig: PathBuf,
-    /// The program that has the command `plugin replay`.
+    /// The binary that runs `plugin replay`.
     pub program: PathBuf,
     /// The modules of built-in plugins, by name.
     pub builtins: &'static [(&'static str, &'static [u8])],
-    /// Folder of the modules that were fetched.
+    /// The directory of fetched modules.
     pub modules: PathBuf,
-    /// What runs is tracked here.
+    /// Tracks the background tasks.
     pub tasks: TaskTracker,
-    /// Ends it all.
+    /// Stops the background tasks.
     pub cancel: CancellationToken,
 }
 
 struct Dashboard {
-    /// It owns the dashboard.
+    /// Weak, because the API server owns the dashboard.
     api: Weak<ApiServer>,
     options: Options,
     tallies: overview::Tallies,
@@ -68,7 +68,7 @@ struct Dashboard {
     replays: Semaphore,
 }
 
-/// Lets `api` serve the dashboard. Nothing is read or counted before somebody looks.
+/// Registers the dashboard with `api`. It reads and counts nothing until its first request.
 pub fn serve(api: &Arc<ApiServer>, options: Options) {
     options.decisions.keep();
     api.set_pages(Arc::new(Dashboard {
@@ -80,14 +80,14 @@ pub fn serve(api: &Arc<ApiServer>, options: Options) {
     }));
 }
 
-/// A request, and the API as its user sees it.
-struct Asking<'a> {
+/// A request, with an API client that acts as its user.
+struct UserRequest<'a> {
     api: Arc<ApiServer>,
     request: PageRequest<'a>,
 }
 
-impl Asking<'_> {
-    /// Empty where it is not given.
+impl UserRequest<'_> {
+    /// Returns a query parameter, or an empty string if it is absent.
     fn text(&self, name: &str) -> &str {
         self.request.query.get(name).map_or("", String::as_str)
     }
@@ -95,7 +95,9 @@ impl Asking<'_> {
     fn number(&self, name: &str) -> Result<usize, Status> {
         match self.text(name) {
             "" => Ok(0),
-            text => text.parse().map_err(|_| Status::bad_request(format!("{name}: {text:?} is no number"))),
+            text => {
+                text.parse().map_err(|_| Status::bad_request(format!("{name}: {text:?} is not a number")))
+            }
         }
     }
 
@@ -136,21 +138,21 @@ impl Pages for Dashboard {
     }
 
     async fn answer(&self, request: PageRequest<'_>) -> Result<Value, Status> {
-        let api = self.api.upgrade().ok_or_else(|| unavailable("the server ends"))?;
-        let asking = Asking { api, request };
-        match (&asking.request.method, asking.request.name) {
-            (&Method::GET, "user") => {
-                Ok(json!({"name": asking.request.user.name, "groups": asking.request.user.groups}))
-            }
-            (&Method::GET, "overview") => Ok(self.tallies.answer(&asking, &self.options).await),
+        let api = self.api.upgrade().ok_or_else(|| unavailable("the server is shutting down"))?;
+        let user_request = UserRequest { api, request };
+        match (&user_request.request.method, user_request.request.name) {
+            (&Method::GET, "user") => Ok(
+                json!({"name": user_request.request.user.name, "groups": user_request.request.user.groups}),
+            ),
+            (&Method::GET, "overview") => Ok(self.tallies.answer(&user_request, &self.options).await),
             (&Method::GET, "search") => {
                 let _turn = self.searches.acquire().await;
-                search::answer(&asking).await
+                search::answer(&user_request).await
             }
-            (&Method::GET, "decisions") => decisions::answer(&asking, &self.options).await,
+            (&Method::GET, "decisions") => decisions::answer(&user_request, &self.options).await,
             (&Method::POST, "replay") => {
                 let _turn = self.replays.acquire().await;
-                replay::answer(&asking, &self.options).await
+                replay::answer(&user_request, &self.options).await
             }
             _ => Err(Status::failure(Reason::NotFound, "the dashboard has no such path")),
         }

@@ -1,9 +1,9 @@
-//! Is it well? Objects are counted by their states, event by event, for as long as somebody looks.
+//! The overview: counts of objects by state, which are updated from watch events while the page is in use.
 
-mod judge;
+mod health;
 
-use crate::{Asking, Options};
-use judge::{Judged, KINDS, Kind};
+use crate::{Options, UserRequest};
+use health::{Judged, KINDS, Kind};
 use orlop_client::{Cache, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After so long without a look nothing is counted any more.
+/// Counting stops after this long without a request.
 const IDLE: Duration = Duration::from_mins(10);
-/// How long an answer waits for the first count; what takes longer is in a later one.
+/// How long a request waits for the initial count. A later request returns a slower count.
 const TIMEOUT: Duration = Duration::from_millis(100);
-/// Objects in trouble that are named, of each kind.
-const NAMED: usize = 5;
+/// The maximum number of unhealthy objects to list for each kind.
+const MAX_LISTED: usize = 5;
 
-/// Of one kind in one namespace.
+/// The counts for one kind in one namespace.
 #[derive(Default)]
 struct Tally {
     states: BTreeMap<&'static str, u64>,
-    /// What is wrong, by name.
-    troubles: BTreeMap<String, String>,
+    /// The problem of each unhealthy object, by name.
+    problems: BTreeMap<String, String>,
 }
 
 /// By namespace.
@@ -36,27 +36,27 @@ impl Counts {
         let tally = self.0.entry(namespace.to_owned()).or_default();
         if let Some(old) = old {
             tally.states.entry(old.state).and_modify(|count| *count = count.saturating_sub(1));
-            tally.troubles.remove(name);
+            tally.problems.remove(name);
         }
         match new {
             Some(new) => {
                 *tally.states.entry(new.state).or_default() += 1;
-                tally.troubles.extend(new.trouble.map(|trouble| (name.to_owned(), trouble)));
+                tally.problems.extend(new.problem.map(|problem| (name.to_owned(), problem)));
             }
             None if tally.states.values().all(|count| *count == 0) => drop(self.0.remove(namespace)),
             None => {}
         }
     }
 
-    /// Of one namespace; the empty one stands for all.
+    /// Returns the counts for one namespace, or for all if `namespace` is empty.
     fn shown(&self, namespace: &str) -> Value {
         let (mut states, mut troubled, mut named) = (BTreeMap::<&str, u64>::new(), 0, Vec::new());
         for (of, tally) in self.0.iter().filter(|(of, _)| namespace.is_empty() || *of == namespace) {
             for (state, count) in tally.states.iter().filter(|(_, count)| **count > 0) {
                 *states.entry(state).or_default() += count;
             }
-            troubled += tally.troubles.len();
-            let first = tally.troubles.iter().take(NAMED - named.len());
+            troubled += tally.problems.len();
+            let first = tally.problems.iter().take(MAX_LISTED - named.len());
             named.extend(first.map(|(name, why)| json!({"namespace": of, "name": name, "why": why})));
         }
         json!({"states": states, "troubled": troubled, "troubles": named})
@@ -69,18 +69,18 @@ struct Counter {
     counts: Arc<Mutex<Counts>>,
 }
 
-/// The counters that run, by resource, and when each was last looked at.
+/// The running counters by resource, each with the time of its last request.
 #[derive(Default)]
 pub(crate) struct Tallies(Arc<Mutex<BTreeMap<&'static str, (Counter, Instant)>>>);
 
 impl Tallies {
-    /// By resource: the counts of those that the user may list, or null while they are being counted.
-    pub(crate) async fn answer(&self, asking: &Asking<'_>, options: &Options) -> Value {
+    /// Returns the counts of each resource that the user can list, or null for one that is still being counted.
+    pub(crate) async fn answer(&self, user_request: &UserRequest<'_>, options: &Options) -> Value {
         let mut shown = Vec::new();
         for kind in &KINDS {
-            let namespace = if kind.namespaced { asking.text("namespace") } else { "" };
-            if asking.may_list(&kind.gvr, namespace).await {
-                shown.push((kind, namespace, self.counter(kind, asking, options)));
+            let namespace = if kind.namespaced { user_request.text("namespace") } else { "" };
+            if user_request.may_list(&kind.gvr, namespace).await {
+                shown.push((kind, namespace, self.counter(kind, user_request, options)));
             }
         }
         let (until, mut answer) = (Instant::now() + TIMEOUT, Map::new());
@@ -92,7 +92,7 @@ impl Tallies {
         answer.into()
     }
 
-    fn counter(&self, kind: &'static Kind, asking: &Asking<'_>, options: &Options) -> Counter {
+    fn counter(&self, kind: &'static Kind, user_request: &UserRequest<'_>, options: &Options) -> Counter {
         let (resource, mut running) = (&*kind.gvr.resource, self.0.lock());
         if let Some((counter, seen)) = running.get_mut(resource) {
             *seen = Instant::now();
@@ -102,12 +102,12 @@ impl Tallies {
         let written = counts.clone();
         let count = move |delta: &Delta| {
             let Some(object) = delta.latest() else { return };
-            let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(kind.judge));
+            let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(kind.health));
             if old != new {
                 written.lock().change((object.namespace(), object.name()), old, new);
             }
         };
-        let informer = Informer::new(asking.own_client(), kind.gvr.clone(), ListOptions::default());
+        let informer = Informer::new(user_request.own_client(), kind.gvr.clone(), ListOptions::default());
         let (cache, run) = informer.with_handler(Box::new(count)).start(options.cancel.clone());
         let all = self.0.clone();
         let idle = async move {
@@ -119,7 +119,7 @@ impl Tallies {
                 }
             }
         };
-        // The first count of a large cluster takes a thread for a while: none that serves requests.
+        // The initial count of a large cluster blocks a thread, so keep it off the threads that serve requests.
         let runtime = tokio::runtime::Handle::current();
         options.tasks.spawn_blocking(move || {
             runtime.block_on(async {
@@ -138,20 +138,20 @@ mod tests {
 
     #[test]
     fn counts_follow_changes_and_keep_to_their_namespace() {
-        let well = || Some(Judged { state: "Running", trouble: None });
-        let ill = || Some(Judged { state: "Failing", trouble: Some("it crashes".to_owned()) });
+        let healthy = || Some(Judged { state: "Running", problem: None });
+        let ill = || Some(Judged { state: "Failing", problem: Some("it crashes".to_owned()) });
         let mut counts = Counts::default();
         (0..7).for_each(|i| counts.change(("a", &format!("p{i}")), None, ill()));
-        counts.change(("b", "q"), None, well());
-        counts.change(("a", "p0"), ill(), well());
+        counts.change(("b", "q"), None, healthy());
+        counts.change(("a", "p0"), ill(), healthy());
         let all = counts.shown("");
         assert_eq!((&all["states"], &all["troubled"]), (&json!({"Failing": 6, "Running": 2}), &json!(6)));
         assert_eq!(
             (all["troubles"].as_array().unwrap().len(), &all["troubles"][0]["name"]),
-            (NAMED, &json!("p1"))
+            (MAX_LISTED, &json!("p1"))
         );
         assert_eq!(counts.shown("b"), json!({"states": {"Running": 1}, "troubled": 0, "troubles": []}));
-        counts.change(("b", "q"), well(), None);
+        counts.change(("b", "q"), healthy(), None);
         assert!(!counts.0.contains_key("b"));
     }
 }

@@ -1,7 +1,7 @@
-//! Asks a revision of a plugin what a recording asked, as `orlop plugin replay` does, and by that very command: a module
-//! that takes too long or too much ends a process of its own.
+//! Replays a recording against a plugin revision by running `orlop plugin replay`. A module that uses too much time or
+//! memory then affects only that process.
 
-use crate::{Asking, Options, status};
+use crate::{Options, UserRequest, status};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::MultiGzDecoder;
@@ -15,16 +15,17 @@ use std::process::Stdio;
 use std::time::Duration;
 
 static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
-/// Bytes of a recording, unpacked.
-const MOST: u64 = 64 << 20;
-/// Characters of the report.
+/// The maximum size of an uncompressed recording, in bytes.
+const MAX_RECORDING_BYTES: u64 = 64 << 20;
+/// The maximum length of the report, in characters.
 const MAX_SHOWN: usize = 200_000;
-/// Less than a request may take.
+/// Shorter than the timeout of an API request.
 const TIMEOUT: Duration = Duration::from_secs(50);
 
 /// `?revision=NAME`, with a recording in gzip as the body.
-pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Value, Status> {
-    let revision = asking.client().get(ResourceRef::new(&REVISIONS, "", asking.text("revision"))).await;
+pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+    let revision =
+        user_request.client().get(ResourceRef::new(&REVISIONS, "", user_request.text("revision"))).await;
     let revision = revision.map_err(status)?.to_value();
     let recording = Attributes {
         verb: "create",
@@ -35,24 +36,29 @@ pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Val
         name: revision["spec"]["plugin"].as_str().unwrap_or_default(),
         ..Attributes::default()
     };
-    if !asking.may(recording).await {
+    if !user_request.may(recording).await {
         return Err(Status::failure(
             Reason::Forbidden,
-            "a replay takes the right to create plugins/recording",
+            "a replay requires the permission to create plugins/recording",
         ));
     }
     if revision["status"]["stage"] == "Refused" {
-        return Err(Status::bad_request("the revision was refused, and does not run on a master"));
+        return Err(Status::bad_request("the revision was rejected, so it cannot run on a master"));
     }
     let (packed, builtins, modules) =
-        (asking.request.body.clone(), options.builtins, options.modules.clone());
+        (user_request.request.body.clone(), options.builtins, options.modules.clone());
     let prepare = move || {
         let module = module(&revision["spec"], builtins, &modules).ok_or_else(|| {
-            Status::failure(Reason::NotFound, "this master does not have the module of the revision any more")
+            Status::failure(Reason::NotFound, "this master no longer has the revision's module")
         })?;
-        let size = io::copy(&mut MultiGzDecoder::new(&*packed).take(MOST + 1), &mut io::sink());
-        if size.map_err(|e| Status::bad_request(format!("the recording is not in gzip: {e}")))? > MOST {
-            return Err(Status::bad_request("the recording is too large; `orlop plugin replay` takes any"));
+        let size =
+            io::copy(&mut MultiGzDecoder::new(&*packed).take(MAX_RECORDING_BYTES + 1), &mut io::sink());
+        if size.map_err(|e| Status::bad_request(format!("the recording is not valid gzip: {e}")))?
+            > MAX_RECORDING_BYTES
+        {
+            return Err(Status::bad_request(
+                "the recording is too large for the dashboard; use `orlop plugin replay`",
+            ));
         }
         let directory = tempfile::tempdir().map_err(internal)?;
         std::fs::write(directory.path().join("module"), module).map_err(internal)?;
@@ -64,7 +70,7 @@ pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Val
     command.args(["plugin", "replay", "recording", "module"]).current_dir(directory.path());
     command.env_clear().stdin(Stdio::null()).kill_on_drop(true);
     let ended = tokio::time::timeout(TIMEOUT, command.output()).await;
-    let out = ended.map_err(|_| Status::bad_request("the replay takes too long; record fewer calls"))?;
+    let out = ended.map_err(|_| Status::bad_request("the replay timed out; record fewer calls"))?;
     let out = out.map_err(internal)?;
     let text = |bytes| String::from_utf8_lossy(bytes).chars().take(MAX_SHOWN).collect::<String>();
     match out.status.code() {
@@ -77,7 +83,7 @@ fn internal(error: impl ToString) -> Status {
     Status::internal(error.to_string())
 }
 
-/// The module of a revision: in it, in the program, or on the disk.
+/// Returns a revision's module, which is inline, built in or on disk.
 fn module(spec: &Value, builtins: &[(&str, &[u8])], directory: &std::path::Path) -> Option<Vec<u8>> {
     if let Some(text) = spec["module"].as_str().filter(|text| !text.is_empty()) {
         return STANDARD.decode(text).ok();

@@ -1,17 +1,17 @@
 //! Finds objects of all kinds by name, namespace, kind and labels, among those that the user may list.
 
-use crate::{Asking, status};
+use crate::{UserRequest, status};
 use orlop_apimachinery::{Object, Status};
 use orlop_client::{ApiResource, ListOptions};
 use serde_json::{Value, json};
 
 const MAX_TEXT: usize = 256;
 const OF_ONE_KIND: usize = 8;
-const MOST: usize = 60;
-/// Objects that are looked at before other requests have their turn.
-const PIECE: usize = 2048;
+const MAX_RECORDING_BYTES: usize = 60;
+/// The number of objects to examine before yielding to other requests.
+const CHUNK: usize = 2048;
 
-/// How well an object matches, the lower the better; each word must match something.
+/// Ranks a match; lower is better. Every word must match.
 fn rank(words: &[&str], resource: &str, object: &Object) -> Option<u8> {
     let of = |word: &&str| match word.split_once('=') {
         Some((key, value)) => object.label(key).is_some_and(|has| has.starts_with(value)).then_some(2),
@@ -25,7 +25,7 @@ fn rank(words: &[&str], resource: &str, object: &Object) -> Option<u8> {
     words.iter().map(of).try_fold(u8::MAX, |best, rank| Some(best.min(rank?)))
 }
 
-/// Events are named after what they are about, and what is measured is no object.
+/// Skips Events, which are named after other objects, and metrics, which are not stored objects.
 fn is_searched(resource: &ApiResource) -> bool {
     resource.preferred
         && !resource.aggregated
@@ -33,19 +33,21 @@ fn is_searched(resource: &ApiResource) -> bool {
         && resource.gvr.resource != "events"
 }
 
-pub(crate) async fn answer(asking: &Asking<'_>) -> Result<Value, Status> {
-    let text = asking.text("q");
+pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+    let text = user_request.text("q");
     let words: Vec<&str> = text.split_whitespace().take(8).collect();
     if words.is_empty() || text.len() > MAX_TEXT {
-        return Err(Status::bad_request(format!("q: a search takes from 1 to {MAX_TEXT} characters")));
+        return Err(Status::bad_request(format!("q: the search text must have 1 to {MAX_TEXT} characters")));
     }
-    let client = asking.client();
+    let client = user_request.client();
     let (mut found, mut total) = (Vec::new(), 0);
     for resource in client.resources().await.map_err(status)?.into_iter().filter(is_searched) {
-        let (gvr, chosen) = (&resource.gvr, asking.text("namespace"));
-        let namespace = match asking.may_list(gvr, "").await {
+        let (gvr, chosen) = (&resource.gvr, user_request.text("namespace"));
+        let namespace = match user_request.may_list(gvr, "").await {
             true => "",
-            false if resource.namespaced && !chosen.is_empty() && asking.may_list(gvr, chosen).await => {
+            false
+                if resource.namespaced && !chosen.is_empty() && user_request.may_list(gvr, chosen).await =>
+            {
                 chosen
             }
             false => continue,
@@ -55,10 +57,10 @@ pub(crate) async fn answer(asking: &Asking<'_>) -> Result<Value, Status> {
             resource_version: Some(0),
             ..ListOptions::default()
         };
-        // A type that went meanwhile, or whose conversion fails, does not spoil the rest.
+        // A type that was just deleted, or whose conversion fails, must not fail the whole search.
         let Ok(list) = client.list(gvr, &options).await else { continue };
         let mut best: Vec<(u8, &Object)> = Vec::new();
-        for piece in list.items.chunks(PIECE) {
+        for piece in list.items.chunks(CHUNK) {
             let before = best.len();
             best.extend(piece.iter().filter_map(|o| Some((rank(&words, &gvr.resource, o)?, &**o))));
             total += best.len() - before;
@@ -71,12 +73,12 @@ pub(crate) async fn answer(asking: &Asking<'_>) -> Result<Value, Status> {
                 "group": gvr.group, "resource": gvr.resource, "kind": resource.gvk.kind,
                 "namespace": object.namespace(), "name": object.name(),
             });
-            // What people made comes before what was made of it.
+            // Objects that users created rank before those that controllers created.
             ((rank, object.controller_ref().is_some()), shown)
         }));
     }
     found.sort_by_key(|(rank, _)| *rank);
-    let items: Vec<Value> = found.into_iter().take(MOST).map(|(_, shown)| shown).collect();
+    let items: Vec<Value> = found.into_iter().take(MAX_RECORDING_BYTES).map(|(_, shown)| shown).collect();
     Ok(json!({"items": items, "total": total}))
 }
 

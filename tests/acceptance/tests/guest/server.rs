@@ -226,7 +226,7 @@ fn firewall(s: &mut Server) -> Result<()> {
     ensure!(check.contains("inet filter input, inet filter forward"), "{check}");
     // The rules of the manual.
     let check = s.guest.run(
-        "sed -n '/^```nft/,/^```/{/```/!p}' /usr/share/doc/orlop/docs/getting-started/install.md >>/etc/nftables.conf
+        "sed -n '/^```nft/,/^```/{/```/!p}' /usr/share/doc/orlop/docs/operating/firewalls.md >>/etc/nftables.conf
          systemctl reload nftables
          orlop check",
     )?;

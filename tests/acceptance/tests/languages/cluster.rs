@@ -57,7 +57,7 @@ fn enable(c: &Cluster, plugin: &str, config: &str) -> Result<()> {
     fs::rename(directory.join("scheduler.new"), directory.join("scheduler.yaml"))?;
     eventually("the profile with the plugin", || {
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
-        let last = log.lines().rfind(|l| l.contains("scheduler profiles put to work")).unwrap_or_default();
+        let last = log.lines().rfind(|l| l.contains("scheduler profiles installed")).unwrap_or_default();
         Ok(last.contains(plugin).then_some(()))
     })
     .with_context(|| c.log_tail())
@@ -144,7 +144,7 @@ fn a_controller_in_javascript_deletes_pods_in_time() -> Result<()> {
     .with_context(|| c.log_tail())?;
     eventually("the events", || {
         let events = c.kubectl(&["get", "events", "-o", "wide"])?;
-        Ok((events.contains("deleted after 2 s") && events.contains("`soon` is no number of seconds"))
+        Ok((events.contains("deleted after 2 s") && events.contains("`soon` is not a number of seconds"))
             .then_some(()))
     })
     .with_context(|| c.log_tail())
@@ -157,7 +157,7 @@ fn an_admission_check_in_python_wants_versions_of_images() -> Result<()> {
     let c = cluster()?;
     // With its interpreter it is too large for an object of the API.
     let refused = capture(c.command(binary()?).args(["plugin", "apply"]).arg(&module))?;
-    ensure!(!refused.success && refused.stderr.contains("name that path by --at"), "{refused:?}");
+    ensure!(!refused.success && refused.stderr.contains("pass its path with --at"), "{refused:?}");
     let path = module.display().to_string();
     let wanted = ["plugin", "apply", "--name", "python-image-policy", "--at", path.as_str()];
     let applied = capture(c.command(binary()?).args(wanted).arg(&module))?;

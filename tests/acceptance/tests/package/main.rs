@@ -39,12 +39,12 @@ fn both_packages_run_a_cluster_and_ask_before_they_delete_it() -> Result<()> {
     let said = run(&format!(
         "prefix=/usr; orlop image import busybox.tar\n{JOB}\ndpkg --purge orlop 2>&1; ! traces"
     ))?;
-    ensure!(said.contains("data stays in /var/lib/orlop") && !root.path("etc/orlop").exists(), "{said}");
+    ensure!(said.contains("data is kept in /var/lib/orlop") && !root.path("etc/orlop").exists(), "{said}");
 
     // Objects and images have stayed for the other package.
     let remove = "/usr/local/share/orlop/install.sh --remove";
     let said = run(&format!("prefix=/usr/local; orlop-*/install.sh\n{JOB}\necho n | {remove}; ! traces"))?;
-    ensure!(said.contains("web unchanged") && said.contains("data stays"), "{said}");
+    ensure!(said.contains("web unchanged") && said.contains("data is kept"), "{said}");
     ensure!(run("find /usr/local -type f")?.is_empty());
 
     for (install, remove) in [("orlop-*/install.sh", remove), ("dpkg -i orlop_*.deb", purge)] {

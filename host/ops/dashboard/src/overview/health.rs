@@ -1,33 +1,33 @@
-//! The state of an object in one word, and what is wrong with it.
+//! Summarizes an object's state in one word, with its problem if it has one.
 
 use orlop_apimachinery::{Gvr, Object};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// Characters of a message that are kept.
-const LONGEST: usize = 240;
+/// Messages are truncated to this many characters.
+const MAX_MESSAGE_CHARS: usize = 240;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Judged {
     pub(super) state: &'static str,
-    pub(super) trouble: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 pub(super) struct Kind {
     pub(super) gvr: Gvr,
     pub(super) namespaced: bool,
-    pub(super) judge: fn(&Object) -> Judged,
+    pub(super) health: fn(&Object) -> Judged,
 }
 
 pub(super) static KINDS: [Kind; 8] = [
-    Kind { gvr: Gvr::new("", "v1", "nodes"), namespaced: false, judge: node },
-    Kind { gvr: Gvr::new("apps", "v1", "deployments"), namespaced: true, judge: replicated },
-    Kind { gvr: Gvr::new("apps", "v1", "statefulsets"), namespaced: true, judge: replicated },
-    Kind { gvr: Gvr::new("apps", "v1", "daemonsets"), namespaced: true, judge: daemon_set },
-    Kind { gvr: Gvr::new("", "v1", "services"), namespaced: true, judge: service },
-    Kind { gvr: Gvr::new("", "v1", "persistentvolumeclaims"), namespaced: true, judge: claim },
-    Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, judge: plugin },
-    Kind { gvr: Gvr::new("", "v1", "pods"), namespaced: true, judge: pod },
+    Kind { gvr: Gvr::new("", "v1", "nodes"), namespaced: false, health: node },
+    Kind { gvr: Gvr::new("apps", "v1", "deployments"), namespaced: true, health: replicated },
+    Kind { gvr: Gvr::new("apps", "v1", "statefulsets"), namespaced: true, health: replicated },
+    Kind { gvr: Gvr::new("apps", "v1", "daemonsets"), namespaced: true, health: daemon_set },
+    Kind { gvr: Gvr::new("", "v1", "services"), namespaced: true, health: service },
+    Kind { gvr: Gvr::new("", "v1", "persistentvolumeclaims"), namespaced: true, health: claim },
+    Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, health: plugin },
+    Kind { gvr: Gvr::new("", "v1", "pods"), namespaced: true, health: pod },
 ];
 
 #[derive(Default, Deserialize)]
@@ -38,7 +38,7 @@ struct Spec {
     unschedulable: bool,
 }
 
-/// What any of these kinds says.
+/// The status fields of all supported kinds.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Status {
@@ -96,12 +96,15 @@ fn part<T: DeserializeOwned + Default>(object: &Object, name: &str) -> T {
     object.part(name).and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-const fn well(state: &'static str) -> Judged {
-    Judged { state, trouble: None }
+const fn healthy(state: &'static str) -> Judged {
+    Judged { state, problem: None }
 }
 
 fn ill(state: &'static str, why: &str) -> Judged {
-    Judged { state, trouble: Some(if why.is_empty() { state } else { why }.chars().take(LONGEST).collect()) }
+    Judged {
+        state,
+        problem: Some(if why.is_empty() { state } else { why }.chars().take(MAX_MESSAGE_CHARS).collect()),
+    }
 }
 
 fn node(object: &Object) -> Judged {
@@ -112,8 +115,8 @@ fn node(object: &Object) -> Judged {
     let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
     match pressures.into_iter().find(|pressure| status.is(pressure)) {
         Some(pressure) => ill("Under pressure", pressure),
-        None if part::<Spec>(object, "spec").unschedulable => well("Cordoned"),
-        None => well("Ready"),
+        None if part::<Spec>(object, "spec").unschedulable => healthy("Cordoned"),
+        None => healthy("Ready"),
     }
 }
 
@@ -127,11 +130,11 @@ fn pod(object: &Object) -> Judged {
     let unplaced =
         status.condition("PodScheduled").filter(|c| c.status == "False" && c.reason != "SchedulingGated");
     match &*status.phase {
-        "Succeeded" => well("Completed"),
-        // Whoever owns it has made another, or is in trouble himself.
-        "Failed" => well("Failed"),
-        _ if object.is_being_deleted() => well("Terminating"),
-        _ if status.is("Ready") => well("Running"),
+        "Succeeded" => healthy("Completed"),
+        // Its owner has either replaced it, or is reported as unhealthy itself.
+        "Failed" => healthy("Failed"),
+        _ if object.is_being_deleted() => healthy("Terminating"),
+        _ if status.is("Ready") => healthy("Running"),
         phase => match (
             unplaced,
             status.init_container_statuses.iter().chain(&status.container_statuses).find_map(stuck),
@@ -139,14 +142,14 @@ fn pod(object: &Object) -> Judged {
             (Some(condition), _) => ill("Unschedulable", &condition.message),
             (None, Some(why)) => ill("Failing", &why),
             (None, None) if phase == "Running" => ill("Not ready", ""),
-            (None, None) => well("Pending"),
+            (None, None) => healthy("Pending"),
         },
     }
 }
 
 fn ready(ready: u64, wanted: u64) -> Judged {
     match ready {
-        _ if ready >= wanted => well("Ready"),
+        _ if ready >= wanted => healthy("Ready"),
         0 => ill("Unavailable", &format!("0 of {wanted} ready")),
         _ => ill("Partly ready", &format!("{ready} of {wanted} ready")),
     }
@@ -170,15 +173,15 @@ fn service(object: &Object) -> Judged {
     if is_balanced && part::<Status>(object, "status").load_balancer.ingress.is_empty() {
         return ill("No address", "its load balancer has no address");
     }
-    well("Ready")
+    healthy("Ready")
 }
 
 fn claim(object: &Object) -> Judged {
     match &*part::<Status>(object, "status").phase {
-        "Bound" => well("Bound"),
-        "Lost" => ill("Lost", "its volume is gone"),
-        // It may wait for its first pod, which tells where that is a trouble.
-        _ => well("Pending"),
+        "Bound" => healthy("Bound"),
+        "Lost" => ill("Lost", "its volume no longer exists"),
+        // The PVC may be waiting for its first pod. If there is a problem, that pod reports it.
+        _ => healthy("Pending"),
     }
 }
 
@@ -187,7 +190,7 @@ fn plugin(object: &Object) -> Judged {
     let named = |states: &[&'static str]| states.iter().copied().find(|state| *state == status.state);
     match named(&["Refused", "RolledBack", "Suspended"]) {
         Some(state) => ill(state, &status.message),
-        None => well(named(&["Active", "Shadow", "Canary", "Disabled"]).unwrap_or("Loading")),
+        None => healthy(named(&["Active", "Shadow", "Canary", "Disabled"]).unwrap_or("Loading")),
     }
 }
 
@@ -197,12 +200,15 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_is_on_its_way_is_no_trouble() {
+    fn objects_that_are_starting_are_not_problems() {
         let waiting = |reason| json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
         let unplaced = |reason| json!([{"type": "PodScheduled", "status": "False", "reason": reason, "message": "full"}]);
         for (status, wanted) in [
-            (json!({"phase": "Pending", "containerStatuses": waiting("ContainerCreating")}), well("Pending")),
-            (json!({"phase": "Pending", "conditions": unplaced("SchedulingGated")}), well("Pending")),
+            (
+                json!({"phase": "Pending", "containerStatuses": waiting("ContainerCreating")}),
+                healthy("Pending"),
+            ),
+            (json!({"phase": "Pending", "conditions": unplaced("SchedulingGated")}), healthy("Pending")),
             (
                 json!({"phase": "Pending", "conditions": unplaced("Unschedulable")}),
                 ill("Unschedulable", "full"),
@@ -210,10 +216,10 @@ mod tests {
             (json!({"initContainerStatuses": waiting("ErrImagePull")}), ill("Failing", "c: ErrImagePull")),
             (
                 json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}),
-                well("Running"),
+                healthy("Running"),
             ),
             (json!({"phase": "Running"}), ill("Not ready", "")),
-            (json!({"phase": 7}), well("Pending")),
+            (json!({"phase": 7}), healthy("Pending")),
         ] {
             let object = Object::from_value(&json!({"metadata": {"name": "p"}, "status": status})).unwrap();
             assert_eq!(pod(&object), wanted, "{status}");
