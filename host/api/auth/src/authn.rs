@@ -1,4 +1,4 @@
-//! Who is asking: client certificate, bearer token, nobody.
+//! Authentication by client certificate or bearer token, and anonymous requests.
 
 mod bootstrap;
 mod configuration;
@@ -51,14 +51,14 @@ impl Authenticated {
     }
 }
 
-/// What the certificate of a connection says.
+/// The identity in a connection's client certificate.
 pub struct Certificate {
     pub shown: ClientIdentity,
-    /// Until when its owner may speak for others, in seconds since 1970.
-    speaks_until: Option<u64>,
+    /// Until when the client can act as an authenticating proxy, in seconds since the Unix epoch.
+    proxy_until: Option<u64>,
 }
 
-/// Tells users from their credentials.
+/// Identifies users by their credentials.
 pub struct Authenticator {
     pub clients: Arc<Clients>,
     proxies: FrontProxies,
@@ -83,26 +83,26 @@ impl Authenticator {
         Self { clients, proxies, tokens, statics, cache, remote, anonymous, used: secrets::Used::default() }
     }
 
-    /// What others must know of those who speak for clients.
+    /// The authenticating proxy settings to publish for aggregated API servers.
     pub fn front_proxies(&self) -> Value {
         self.proxies.published()
     }
 
-    /// What the certificates say that a client has shown in its handshake.
+    /// Verifies the certificate chain that a client presented in its handshake.
     pub fn certificate(&self, shown: &[CertificateDer<'_>]) -> Certificate {
-        let speaks_until = self.proxies.knows(shown);
-        Certificate { shown: self.clients.identify(shown, UnixTime::now()), speaks_until }
+        let proxy_until = self.proxies.knows(shown);
+        Certificate { shown: self.clients.identify(shown, UnixTime::now()), proxy_until }
     }
 
-    /// The user of a request for `path` on a connection with this certificate. `None`: credentials were shown
-    /// of which none is valid (401).
+    /// Returns the user of a request for `path` on a connection with this certificate. `None` means that credentials
+    /// were presented and none is valid (401).
     pub async fn authenticate(
         &self,
         certificate: &Certificate,
         headers: &http::HeaderMap,
         path: &str,
     ) -> Option<Arc<UserInfo>> {
-        let speaks = certificate.speaks_until.is_some_and(|until| UnixTime::now().as_secs() <= until);
+        let speaks = certificate.proxy_until.is_some_and(|until| UnixTime::now().as_secs() <= until);
         if let Some(user) = speaks.then(|| self.proxies.user(headers)).flatten() {
             return Some(Arc::new(user));
         }
@@ -133,9 +133,9 @@ impl Authenticator {
         }
     }
 
-    /// The same of a token that the cluster itself knows.
+    /// Authenticates a token that the cluster itself issued or stores.
     fn own_token(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
-        // A token without audiences of its own is for this server alone.
+        // A token without its own audiences is valid only for this server.
         let for_this_server = |user| Authenticated::new(user, audiences, self.tokens.audiences());
         if let Some(user) = self.statics.user(token) {
             return for_this_server(user);
@@ -158,7 +158,7 @@ impl Authenticator {
         bootstrap::user(&entry.object().to_value(), id, shown, Timestamp::now()).map(Arc::new)
     }
 
-    /// Whether account, pod and secret of a token are still those that it was issued for.
+    /// Whether the ServiceAccount, pod and Secret that a token is bound to still exist with the same UIDs.
     fn still_bound(&self, claims: &Claims) -> bool {
         let bound = &claims.kubernetes;
         let namespace = &bound.namespace;
@@ -177,7 +177,7 @@ impl Authenticator {
     }
 }
 
-/// Whether only a finalizer, or a node that does not respond, keeps the object from being gone.
+/// Whether the object exists only because of a finalizer or an unresponsive node.
 fn is_deletion_overdue(object: &Object) -> bool {
     let is_overdue = |at: Timestamp| Timestamp::now().duration_since(at) > DELETION_LEEWAY;
     object.meta().deletion_timestamp.as_ref().is_some_and(|at| at.parse().map_or(true, is_overdue))

@@ -1,4 +1,4 @@
-//! May he? The authorizers and the words of a refusal.
+//! The authorizer chain, and the message for a denied request.
 
 mod node;
 mod peers;
@@ -23,7 +23,8 @@ use std::sync::Arc;
 
 pub use orlop_client::authorization::{Attributes, Authorizer, Decision};
 
-/// Masters may do everything, nodes what nodes must, all others what the policies or RBAC allow.
+/// Allows everything for `system:masters`, what nodes need for nodes, and what the policy file or RBAC allows for
+/// everyone else.
 pub struct ChainAuthorizer {
     policies: Arc<Policies>,
     rbac: Arc<Rbac>,
@@ -67,7 +68,7 @@ impl Authorizer for ChainAuthorizer {
     }
 }
 
-/// 403 in RBAC's words.
+/// A 403 with upstream's message.
 pub fn forbidden(user: &UserInfo, a: &Attributes<'_>, reason: &str) -> Status {
     let who = format!("User {:?} cannot {}", user.name, a.verb);
     if a.resource.is_empty() {

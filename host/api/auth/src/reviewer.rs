@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Answers that are remembered.
-const MOST: usize = 32 << 10;
+const MAX_CACHED: usize = 32 << 10;
 
 /// Where a server is asked, and what it said.
 pub(crate) struct Reviewer<T> {
@@ -25,12 +25,12 @@ pub(crate) struct Reviewer<T> {
 }
 
 /// A question as it is sent.
-pub(crate) struct Question {
+pub(crate) struct ReviewRequest {
     text: Bytes,
     key: [u8; 32],
 }
 
-impl From<&Value> for Question {
+impl From<&Value> for ReviewRequest {
     fn from(review: &Value) -> Self {
         let text = review.to_string();
         Self { key: Sha256::digest(&text).into(), text: text.into() }
@@ -55,7 +55,7 @@ impl<T: Clone> Reviewer<T> {
     }
 
     /// What came of the same question, where that still counts.
-    pub(crate) fn known(&self, question: &Question) -> Option<T> {
+    pub(crate) fn known(&self, question: &ReviewRequest) -> Option<T> {
         let answers = self.answers.lock();
         answers
             .get(&question.key)
@@ -64,13 +64,13 @@ impl<T: Clone> Reviewer<T> {
     }
 
     /// Remembers what came of a question.
-    pub(crate) fn keep(&self, question: &Question, answer: T, ttl: Duration) {
+    pub(crate) fn keep(&self, question: &ReviewRequest, answer: T, ttl: Duration) {
         let now = Instant::now();
         let mut answers = self.answers.lock();
-        if answers.len() >= MOST {
+        if answers.len() >= MAX_CACHED {
             answers.retain(|_, (until, _)| *until > now);
         }
-        if answers.len() < MOST {
+        if answers.len() < MAX_CACHED {
             answers.insert(question.key, (now + ttl, answer));
         }
     }
@@ -79,7 +79,7 @@ impl<T: Clone> Reviewer<T> {
     ///
     /// # Errors
     /// Why there is no answer.
-    pub(crate) async fn ask<A: DeserializeOwned>(&self, question: &Question) -> Result<A, String> {
+    pub(crate) async fn ask<A: DeserializeOwned>(&self, question: &ReviewRequest) -> Result<A, String> {
         let answer = self.client.raw(Method::POST, "", question.text.clone()).await;
         let answer = answer.map_err(|e| ErrorChain(&e).to_string())?;
         serde_json::from_slice(&answer).map_err(|e| format!("the answer cannot be read: {e}"))

@@ -1,12 +1,11 @@
 //! The watch cache: one copy of every object, fed by one watch on the store.
 //!
-//! Each storage prefix has a cacher: an ordered map of entries, a ring of recent changes, and the
-//! watchers. The pump applies the store's batches in revision order; a cacher's lock is held while
-//! its map, its ring and its watchers move together, so that a watch registered under the lock
-//! misses nothing and sees nothing twice.
+//! Each storage prefix has a cacher, which holds an ordered map of entries, a ring of recent changes, and the watchers.
+//! The pump applies the store's batches in revision order. It holds a cacher's lock while it updates the map, the ring
+//! and the watchers together, so a watch that is registered under the lock neither misses nor repeats an event.
 //!
-//! Invariants: [`WatchCache::revision`] is published after every cacher has applied it; a watcher
-//! that cannot keep up is closed, never waited for.
+//! Invariants: [`WatchCache::revision`] is published after every cacher has applied it. A watcher that cannot keep up
+//! is closed, never waited for.
 
 mod cacher;
 mod drafts;
@@ -45,15 +44,15 @@ pub use unreadable::UnreadableObjects;
 pub use watcher::{Delivery, EventType, Filter, Scope, Subscription};
 
 /// How long a reader waits for the cache to reach a revision.
-const FRESH: Duration = Duration::from_secs(3);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// All cachers.
 pub struct WatchCache {
     cachers: Vec<Arc<Cacher>>,
     by_prefix: HashMap<&'static str, usize>,
-    /// Of types that are defined at run time, by prefix.
+    /// The cachers of CRDs, by prefix.
     custom: RwLock<BTreeMap<String, Custom>>,
-    /// What is served.
+    /// The served resources.
     pub resources: Resources,
     definitions: Option<Arc<Cacher>>,
     revision: watch::Sender<u64>,
@@ -61,7 +60,7 @@ pub struct WatchCache {
     store: Arc<dyn Store>,
     is_policy: fn(&Resource) -> bool,
     unreadable_policy: RwLock<Option<Status>>,
-    /// Set when a CRD becomes readable again: its objects were not cached meanwhile.
+    /// Set when a CRD becomes readable again, because its objects were not cached in the meantime.
     is_incomplete: AtomicBool,
     /// See [`Self::take_lost_revision`].
     lost_revision: AtomicU64,
@@ -70,7 +69,7 @@ pub struct WatchCache {
 /// An entry and its key.
 type Keyed = (Box<str>, Arc<Entry>);
 
-/// The cacher of a type that is defined at run time.
+/// The cacher of a CRD.
 struct Custom {
     definition: String,
     cacher: Arc<Cacher>,
@@ -115,7 +114,7 @@ impl WatchCache {
         cache
     }
 
-    /// The cacher of a stored row.
+    /// Returns the cacher of a stored resource.
     pub fn cacher(&self, row: &Resource) -> Option<Arc<Cacher>> {
         self.by_storage(row.storage()?)
     }
@@ -125,7 +124,7 @@ impl WatchCache {
         self.cacher(row).ok_or_else(status::no_such_path)
     }
 
-    /// The object as the store has it now, past the cache.
+    /// Reads the current object from the store, bypassing the cache.
     pub async fn read_from_store(
         &self,
         row: &Resource,
@@ -149,7 +148,7 @@ impl WatchCache {
         }
     }
 
-    /// All changes of one type, from now on.
+    /// Subscribes to all future changes of one type.
     pub fn changes(&self, row: &Row) -> Option<Subscription> {
         let everything =
             Filter { scope: Scope::All, labels: Selector::everything(), fields: FieldFilter::default() };
@@ -169,8 +168,7 @@ impl WatchCache {
         self.cachers.iter().cloned().chain(custom.values().map(|c| c.cacher.clone())).collect()
     }
 
-    /// Serves what a definition says from `revision` on. Instances are written only after it, so a new
-    /// cacher misses none.
+    /// Serves a CRD's resources from `revision` on. Its objects can only be written later, so a new cacher misses none.
     fn define(&self, name: &str, definition: Option<&Entry>, revision: u64) {
         let definition =
             definition.map(|d| self.resources.read(name, &d.object().to_value())).unwrap_or_default();
@@ -199,18 +197,18 @@ impl WatchCache {
         }
         drop(custom);
         self.resources.publish(name, definition);
-        // Watchers begin again, and see the type as it is now.
+        // Watchers must reconnect, so that they use the new definition.
         if let Some((_, cacher)) = old.filter(|_| !same) {
             cacher.close();
         }
     }
 
-    /// Everything up to here has been applied.
+    /// The latest revision that has been applied.
     pub fn revision(&self) -> u64 {
         *self.revision.borrow()
     }
 
-    /// Waits until `revision` has been applied; `false` after three seconds. Cancel-safe.
+    /// Waits until `revision` has been applied. Returns `false` after three seconds. Cancel-safe.
     pub async fn wait_for(&self, revision: u64) -> bool {
         if self.revision() >= revision {
             return true;
@@ -218,7 +216,7 @@ impl WatchCache {
         let mut seen = self.revision.subscribe();
         self.store.request_progress();
         let wait = seen.wait_for(|r| *r >= revision);
-        matches!(tokio::time::timeout(FRESH, wait).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(WAIT_TIMEOUT, wait).await, Ok(Ok(_)))
     }
 
     /// Waits for everything that was acknowledged before the call. Cancel-safe.
@@ -237,19 +235,19 @@ impl WatchCache {
         self.load_definitions(&all.kvs, all.revision);
         let mut unreadable: HashMap<*const Cacher, UnreadableByKey> = HashMap::new();
         let mut loads: HashMap<*const Cacher, Vec<Keyed>> = HashMap::new();
-        // Each value goes as its entry comes: there is no room for all of them twice.
+        // Each value is dropped as its entry is created, to avoid holding all objects twice.
         for kv in all.kvs {
             let Some((cacher, key)) = self.locate(&kv.key) else { continue };
             match Entry::decode(&kv.value, kv.mod_revision) {
                 Ok(entry) => {
                     let (loaded, entry) = (loads.entry(Arc::as_ptr(&cacher)).or_default(), Arc::new(entry));
-                    if loaded.len() >= cacher::MANY {
+                    if loaded.len() >= cacher::COMPRESSION_THRESHOLD {
                         cacher.pack(std::slice::from_ref(&entry));
                     }
                     loaded.push((key.into(), entry));
                 }
                 Err(error) => {
-                    tracing::error!(key = %String::from_utf8_lossy(&kv.key), %error, "stored object cannot be read");
+                    tracing::error!(key = %String::from_utf8_lossy(&kv.key), %error, "cannot read a stored object");
                     let found = Unreadable::new(kv.mod_revision, error);
                     self.suspend_admission(&cacher, key, &found);
                     unreadable.entry(Arc::as_ptr(&cacher)).or_default().insert(key.into(), found);
@@ -266,7 +264,7 @@ impl WatchCache {
         all.revision
     }
 
-    /// Defines the types of which there are definitions, and forgets all others.
+    /// Defines the types of the stored CRDs, and removes all other custom types.
     fn load_definitions(&self, kvs: &[orlop_store::KeyValue], revision: u64) {
         let mut there = BTreeSet::new();
         for kv in kvs {
@@ -288,24 +286,24 @@ impl WatchCache {
         self.definitions.as_ref().is_some_and(|d| Arc::ptr_eq(d, cacher))
     }
 
-    /// Applies the store's events until `cancel`; loads anew where the watch is lost.
+    /// Applies the store's events until `cancel`. Reloads the cache if the watch cannot resume.
     pub async fn pump(self: Arc<Self>, mut from: u64, cancel: CancellationToken) {
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.needs_reload() => {
-                    tracing::info!("objects that were unreadable can be read now, reloading the cache");
+                    tracing::info!("previously unreadable objects are now readable; reloading the watch cache");
                     self.reload(&mut from).await;
                 }
                 ended = self.pump_once(&mut from) => {
                     if cancel.is_cancelled() { return; }
                     match ended {
-                        Ok(()) => tracing::warn!("the store's watch ended, watching again"),
+                        Ok(()) => tracing::warn!("the store's watch ended; restarting it"),
                         Err(StoreError::Compacted { .. }) => {
-                            tracing::warn!("the store's watch was overtaken by compaction, loading anew");
+                            tracing::warn!("the store's watch fell behind a compaction; reloading the watch cache");
                             self.reload(&mut from).await;
                         }
-                        Err(error) => tracing::warn!(%error, "the store's watch failed, watching again"),
+                        Err(error) => tracing::warn!(%error, "the store's watch failed; restarting it"),
                     }
                 }
             }
@@ -319,7 +317,7 @@ impl WatchCache {
     async fn reload(&self, from: &mut u64) {
         match self.store.range_with_unreadable(all_objects()).await {
             Ok(all) => *from = self.replace(all),
-            Err(error) => tracing::warn!(%error, "the store cannot be read"),
+            Err(error) => tracing::warn!(%error, "cannot read the store"),
         }
     }
 
@@ -353,7 +351,7 @@ impl WatchCache {
                 continue;
             };
             let is_definition = self.defines(&cacher);
-            // What follows a definition in this batch may be of the type that it defines.
+            // Later events in this batch may belong to the type that a CRD defines.
             let mut run = vec![(name, event)];
             at += 1;
             while let Some(event) = events.get(at).filter(|_| !is_definition) {
@@ -377,7 +375,7 @@ impl WatchCache {
             let entry = match self.decode(event) {
                 Ok(entry) => entry,
                 Err(error) => {
-                    tracing::error!(resource = %cacher.row().gvr, key, %error, "stored object cannot be read");
+                    tracing::error!(resource = %cacher.row().gvr, key, %error, "cannot read a stored object");
                     let found = Unreadable::new(revision, error);
                     self.suspend_admission(cacher, key, &found);
                     cacher.apply(changes.drain(..));
@@ -387,7 +385,7 @@ impl WatchCache {
                 }
             };
             if is_definition {
-                // The type is served before anybody hears of it.
+                // Serve the type before any watcher sees the CRD.
                 self.define(key, entry.as_deref(), revision);
             }
             changes.push((key, revision, entry));
@@ -401,10 +399,10 @@ impl WatchCache {
         cacher.apply(changes.into_iter());
     }
 
-    /// The cacher of a key, and the key's rest (`namespace/name` or `name`).
+    /// Returns the cacher of a store key, and the rest of the key (`namespace/name` or `name`).
     fn locate<'k>(&self, key: &'k [u8]) -> Option<(Arc<Cacher>, &'k str)> {
         let key = std::str::from_utf8(key).ok()?.strip_prefix(storage::ROOT)?;
-        // The longest prefix wins: `services/specs` lies beside `services/endpoints`.
+        // Use the longest prefix, because both `services/specs` and `services/endpoints` exist.
         let mut end = 0;
         let mut found = None;
         for _ in 0..3 {
@@ -419,7 +417,7 @@ impl WatchCache {
         found
     }
 
-    /// Announces what is about to be written, until the answer is dropped.
+    /// Registers an object that is about to be written, until the returned guard is dropped.
     pub fn announce(&self, key: Bytes, draft: Draft) -> Announced<'_> {
         self.drafts.announce(key, draft)
     }

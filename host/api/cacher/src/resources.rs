@@ -1,7 +1,7 @@
-//! The types that one server serves: those that are built in, and those of its CustomResourceDefinitions.
+//! The resources that a server serves: the built-in types, and those of its CRDs.
 //!
-//! The watch cache sees a definition, in revision order, and publishes its rows here before anybody hears of it. Rows are
-//! shared handles: what is under way keeps the row with which it began.
+//! The watch cache sees each CRD in revision order, and publishes its resources here before any watcher sees it. Rows
+//! are shared handles, so a request in progress keeps the row that it started with.
 
 use arc_swap::ArcSwap;
 use orlop_apimachinery::Gvr;
@@ -13,37 +13,37 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Of what a definition's rows are made.
+/// A digest of the CRD fields from which its rows are built.
 type Basis = [u8; 32];
 
-/// The table of a server.
+/// A server's resource table.
 #[derive(Default)]
 pub struct Resources {
     published: Mutex<BTreeMap<String, Definition>>,
     now: ArcSwap<Defined>,
 }
 
-/// What a definition brought.
+/// The resources of one CRD.
 #[derive(Clone, Default)]
 pub struct Definition {
     basis: Basis,
-    /// Those that clients may use.
+    /// The served versions.
     rows: Arc<[Row]>,
-    /// The one in whose form objects are stored.
+    /// The storage version.
     pub storage: Option<Row>,
 }
 
-/// All that is defined at the moment.
+/// All current CRDs.
 #[derive(Default)]
 struct Defined {
     rows: Vec<Row>,
     by_resource: HashMap<Gvr, Row>,
-    /// Differs where the rows do, on whatever server.
+    /// A digest of the rows, which is the same on every server.
     digest: String,
 }
 
 impl Resources {
-    /// What a definition brings: the very rows that it brought before, where it says the same.
+    /// Builds the resources of a CRD. If the relevant fields are unchanged, it reuses the previous rows.
     pub fn read(&self, name: &str, definition: &Value) -> Definition {
         let basis = Sha256::digest(apiextensions::basis(definition)).into();
         if let Some(known) = self.published.lock().get(name).filter(|known| known.basis == basis) {
@@ -58,7 +58,7 @@ impl Resources {
         Definition { basis, rows: served.collect(), storage }
     }
 
-    /// Serves what a definition brings, and no longer what it brought before.
+    /// Replaces the served resources of a CRD.
     pub fn publish(&self, name: &str, definition: Definition) {
         let mut published = self.published.lock();
         if definition.storage.is_none() {
@@ -81,12 +81,12 @@ impl Resources {
         self.now.store(Arc::new(next));
     }
 
-    /// The rows that a definition brought, the preferred version first.
+    /// The rows of a CRD, with the preferred version first.
     pub fn of(&self, definition: &str) -> Arc<[Row]> {
         self.published.lock().get(definition).map(|known| known.rows.clone()).unwrap_or_default()
     }
 
-    /// The row in whose form the objects of a definition are stored, whoever is served it.
+    /// The row of a CRD's storage version, whether or not it is served.
     pub fn stored(&self, definition: &str) -> Option<Row> {
         self.published.lock().get(definition)?.storage.clone()
     }
@@ -114,13 +114,13 @@ impl Resources {
         now.by_resource.get(&gvr).cloned()
     }
 
-    /// Differs where the defined types do.
+    /// A digest that changes whenever the custom types do.
     pub fn digest(&self) -> String {
         self.now.load().digest.clone()
     }
 }
 
-/// The webhook that makes objects of `row`, if one does.
+/// The conversion webhook for objects of `row`, if there is one.
 pub fn conversion_webhook(row: &Resource) -> Option<&Arc<Conversion>> {
     row.custom.as_ref().filter(|_| row.converts)?.conversion.as_ref()
 }

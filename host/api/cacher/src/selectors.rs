@@ -9,7 +9,7 @@ use orlop_registry::{Resource, Row, SelectableField};
 /// Requirements of one selector. Each is evaluated for every object of a list and every event of a watch.
 const MAX_REQUIREMENTS: usize = 100;
 
-/// What a requirement looks at.
+/// The field that a requirement tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
     Name,
@@ -22,7 +22,7 @@ enum Field {
 #[derive(Clone, Debug, Default)]
 pub struct FieldFilter {
     requirements: Vec<(Field, Box<str>, bool)>,
-    /// A watcher need not be told of changes that are not at these paths. It selects nothing.
+    /// A hint that the watcher needs only changes at these paths. It does not affect which objects match.
     pub changed: Option<std::sync::Arc<str>>,
 }
 
@@ -54,7 +54,7 @@ impl FieldFilter {
         Ok(Self { requirements, changed: None })
     }
 
-    /// Selects the objects that have this value in a field; `None` where the type declares no such field.
+    /// Selects the objects that have this value in a field. Returns `None` if the type does not declare the field.
     pub fn equal(row: &Resource, field: &str, value: &str) -> Option<Self> {
         Some(Self {
             requirements: vec![(Field::Declared(declared(row, row, field)?), value.into(), false)],
@@ -110,14 +110,15 @@ impl FieldFilter {
         })
     }
 
-    /// Those requirements that hold in whatever version.
+    /// The requirements that are the same in every API version.
     fn of_every_version(&self) -> Self {
         let holds = |(field, _, _): &&(Field, Box<str>, bool)| !matches!(field, Field::Declared(_));
         Self { requirements: self.requirements.iter().filter(holds).cloned().collect(), changed: None }
     }
 }
 
-/// Selectors of objects that a webhook has to convert first: in another version, labels and fields may be others.
+/// Selectors that can be applied only after a webhook has converted the object, because labels and fields can differ
+/// between versions.
 pub struct Late {
     row: Row,
     labels: Selector,
@@ -125,7 +126,8 @@ pub struct Late {
 }
 
 impl Late {
-    /// `None` where the stored objects tell who is selected. Else `filter` is left with what they do tell.
+    /// Returns `None` if the stored objects are sufficient for selection. Otherwise `filter` keeps only the
+    /// requirements that apply to them.
     ///
     /// # Errors
     /// See [`FieldFilter::parse`].
@@ -142,7 +144,7 @@ impl Late {
         Ok(Some(Self { row: row.clone(), labels, fields }))
     }
 
-    /// Whether an object in the row's own form is selected.
+    /// Whether an object in the row's own version matches.
     pub fn selects(&self, object: &Object) -> bool {
         let declared = self.row.strategy.selectable_fields();
         let values = std::cell::OnceCell::new();
@@ -154,7 +156,7 @@ impl Late {
     }
 }
 
-/// Where the stored form declares a field of `row`.
+/// The position of a field of `row` among the selectable fields of the storage version.
 fn declared(row: &Resource, stored: &Resource, name: &str) -> Option<usize> {
     row.strategy.selectable_fields().iter().find(|f| f.name == name)?;
     let name = row.strategy.stored_field(name);

@@ -1,11 +1,11 @@
-//! How failures of the parts below become `Status`, in one place.
+//! Converts the errors of lower layers to `Status`.
 
 use crate::storage::StorageError;
 use orlop_apimachinery::status::{Cause, Details};
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_store::StoreError;
 
-/// The store's refusals, as clients see them.
+/// Converts a store error for clients.
 pub fn from_store(error: &StoreError) -> Status {
     match error {
         StoreError::Compacted { .. } => expired(),
@@ -31,17 +31,17 @@ pub fn from_storage(error: &StorageError) -> Status {
     Status::internal(error.to_string())
 }
 
-/// 410: a resourceVersion that is no longer known.
+/// 410: a resourceVersion that has been compacted.
 pub fn expired() -> Status {
     Status::expired("The resourceVersion for the provided list is too old.")
 }
 
-/// 410: a watch from a resourceVersion that is no longer known.
+/// 410: a watch from a resourceVersion that has been compacted.
 pub fn too_old(requested: u64, oldest: u64) -> Status {
     Status::expired(format!("too old resource version: {requested} ({oldest})"))
 }
 
-/// 410: a continue token whose revision is gone.
+/// 410: a continue token whose revision has been compacted.
 pub fn continue_expired() -> Status {
     Status::expired(
         "The provided continue parameter is too old to display a consistent list result. You can start a new list \
@@ -51,7 +51,7 @@ pub fn continue_expired() -> Status {
     )
 }
 
-/// 504: a resourceVersion that is not there yet.
+/// 504: a resourceVersion that the server has not reached.
 pub fn too_large_revision(requested: u64, current: u64) -> Status {
     let mut status = Status::failure(
         Reason::Timeout,
@@ -74,7 +74,7 @@ pub fn too_many_requests() -> Status {
     with_retry(Status::failure(Reason::TooManyRequests, "Too many requests, please try again later."), 1)
 }
 
-/// 404 for a path that nobody serves.
+/// 404 for an unknown path.
 pub fn no_such_path() -> Status {
     let mut status = Status::failure(Reason::NotFound, "the server could not find the requested resource");
     status.details = Some(Box::default());
@@ -91,7 +91,7 @@ pub fn method_not_allowed() -> Status {
     status
 }
 
-/// 406 for a Table of what has none.
+/// 406 for a Table of a resource that has no table form.
 pub fn no_table(gvr: &Gvr) -> Status {
     let dot = if gvr.group.is_empty() { "" } else { "." };
     let message = format!(
@@ -128,7 +128,7 @@ fn with_retry(mut status: Status, seconds: i32) -> Status {
     status
 }
 
-/// A successful `Status`, as DELETE answers.
+/// The successful `Status` that a DELETE returns.
 pub fn success(details: Option<Details>) -> Status {
     Status { status: "Success".to_owned(), details: details.map(Box::new), code: 200, ..Status::default() }
 }

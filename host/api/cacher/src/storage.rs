@@ -1,8 +1,8 @@
-//! How objects lie in the store: keys, the envelope, and the splice that adds a resourceVersion.
+//! The storage format of objects: keys, the envelope, and the splice that adds a resourceVersion.
 //!
 //! A stored value is `o r l 0x01`, a little-endian u32, and the object's canonical JSON without
-//! `metadata.resourceVersion`. The number is the offset in the JSON at which the resourceVersion
-//! belongs, so that a read only joins bytes. The format is versioned by the fourth byte.
+//! `metadata.resourceVersion`. The number is the offset in the JSON at which the resourceVersion belongs, so a read
+//! only concatenates bytes. The fourth byte is the format version.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use orlop_apimachinery::{Object, ObjectError, raw};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 const MAGIC: [u8; 4] = [b'o', b'r', b'l', 1];
 const HEADER: usize = 8;
-/// Begins a value that the store could not decrypt.
+/// The prefix of a value that the store could not decrypt.
 const ENCRYPTED: &[u8] = b"orl:enc:";
 
 /// Prefix of every key that holds an object.
@@ -71,7 +71,7 @@ pub fn encode(object: &Value) -> Result<Bytes, StorageError> {
     seal(out)
 }
 
-/// The same from canonical JSON.
+/// Like [`encode`], from canonical JSON.
 pub fn encode_json(json: &[u8]) -> Result<Bytes, StorageError> {
     let mut out = envelope(HEADER + json.len());
     out.extend_from_slice(json);
@@ -85,7 +85,7 @@ fn envelope(room: usize) -> Vec<u8> {
     out
 }
 
-/// Notes where the resourceVersion belongs.
+/// Writes the splice offset into the envelope.
 fn seal(mut out: Vec<u8>) -> Result<Bytes, StorageError> {
     let at = splice_offset(out.get(HEADER..).unwrap_or_default()).ok_or(StorageError::NoMetadata)?;
     let at = u32::try_from(at).map_err(|_| StorageError::NoMetadata)?;
@@ -128,7 +128,7 @@ pub fn cluster_info_key() -> Bytes {
     key("configmaps", "kube-public", "cluster-info")
 }
 
-/// The object in a value of the store, for a master that needs it before its API server starts.
+/// Decodes a stored value, for a master that needs the object before its API server starts.
 #[must_use]
 pub fn stored_object(value: &Bytes) -> Option<Value> {
     serde_json::from_slice(&open(value).ok()?.0).ok()
@@ -139,7 +139,7 @@ pub fn splice(json: &[u8], at: u32, revision: u64) -> Bytes {
     const NAME: &[u8] = b",\"resourceVersion\":\"";
     let (head, tail) = json.split_at(at as usize);
     let revision = revision.to_string();
-    // Exactly as much as it takes: what has room to grow costs an allocation more to share.
+    // Allocate the exact size, because sharing a buffer with spare capacity costs another allocation.
     let mut out = BytesMut::with_capacity(json.len() + NAME.len() + revision.len() + 1);
     out.put_slice(head);
     out.put_slice(NAME);
@@ -149,7 +149,7 @@ pub fn splice(json: &[u8], at: u32, revision: u64) -> Bytes {
     out.freeze()
 }
 
-/// The same object with another resourceVersion: what a DELETED event shows.
+/// Returns the object with a different resourceVersion, for a DELETED event.
 pub fn with_revision(object: &Object, at: u32, revision: u64) -> Result<Object, StorageError> {
     let bytes = object.bytes();
     let old = object.meta().resource_version.to_string();
@@ -165,8 +165,8 @@ pub fn with_revision(object: &Object, at: u32, revision: u64) -> Result<Object, 
     Object::from_json(splice(&json, at, revision)).map_err(StorageError::Object)
 }
 
-/// Where in canonical JSON `,"resourceVersion":"…"` belongs: behind the last member of `metadata`
-/// that sorts before it. `None` where there is no such place.
+/// The offset in canonical JSON for `,"resourceVersion":"…"`: after the last member of `metadata` that sorts before it.
+/// Returns `None` if there is no such member.
 fn splice_offset(json: &[u8]) -> Option<usize> {
     let mut fields = raw::members(json);
     let (_, metadata) = fields.find(|(key, _)| *key == b"metadata")?;
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_bytes_are_refused() {
+    fn unknown_formats_are_rejected() {
         assert!(matches!(open(&Bytes::from_static(b"{}")), Err(StorageError::Format)));
         assert!(matches!(open(&Bytes::from_static(b"orl\x02\0\0\0\0{}")), Err(StorageError::Format)));
         assert!(matches!(encode(&json!({"kind":"x"})), Err(StorageError::NoMetadata)));

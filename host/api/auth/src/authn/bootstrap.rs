@@ -1,4 +1,4 @@
-//! Bootstrap tokens: `ID.SECRET`, kept as Secrets, with which machines join.
+//! Bootstrap tokens, with which hosts join. They have the form `ID.SECRET`, and are stored as Secrets.
 //!
 //! Source: `plugin/pkg/auth/authenticator/token/bootstrap`.
 
@@ -11,7 +11,7 @@ pub(super) const NAMESPACE: &str = "kube-system";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";
 
-/// Id and secret of a token of this kind.
+/// Splits a bootstrap token into its ID and secret.
 pub(super) fn parts(token: &str) -> Option<(&str, &str)> {
     let plain = |part: &str, length: usize| {
         part.len() == length && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
@@ -19,7 +19,7 @@ pub(super) fn parts(token: &str) -> Option<(&str, &str)> {
     token.split_once('.').filter(|(id, secret)| plain(id, 6) && plain(secret, 16))
 }
 
-/// Whom the token stands for, as its Secret says; `None` where the Secret does not let it in.
+/// Returns the token's user according to its Secret, or `None` if the Secret does not authenticate it.
 pub(super) fn user(secret: &Value, id: &str, shown: &str, now: jiff::Timestamp) -> Option<UserInfo> {
     use base64::Engine;
     let data = |key: &str| {
@@ -31,7 +31,7 @@ pub(super) fn user(secret: &Value, id: &str, shown: &str, now: jiff::Timestamp) 
         || secret.pointer("/metadata/deletionTimestamp").is_some()
         || !is("token-id", id)
         || !is("usage-bootstrap-authentication", "true")
-        // Equal digests take the same time as different ones.
+        // Comparing digests does not leak the secret through timing.
         || Sha256::digest(data("token-secret")?) != Sha256::digest(shown)
     {
         return None;
@@ -43,7 +43,7 @@ pub(super) fn user(secret: &Value, id: &str, shown: &str, now: jiff::Timestamp) 
     }
     let extra = data("auth-extra-groups").unwrap_or_default();
     let extra: Vec<&str> = extra.split(',').map(str::trim).filter(|group| !group.is_empty()).collect();
-    // A token never stands for groups of other kinds.
+    // A bootstrap token can have only bootstrap groups.
     let known = |group: &&str| group.strip_prefix(GROUP).is_some_and(|rest| rest.starts_with(':'));
     if !extra.iter().all(known) {
         return None;
@@ -57,7 +57,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_token_is_worth_what_its_secret_says() {
+    fn a_token_is_validated_against_its_secret() {
         // "abcdef", "0123456789abcdef", "true", "2030-01-01T00:00:00Z", "system:bootstrappers:x"
         let secret = json!({"type": TYPE, "data": {
             "token-id": "YWJjZGVm", "token-secret": "MDEyMzQ1Njc4OWFiY2RlZg==",

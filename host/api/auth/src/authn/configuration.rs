@@ -1,4 +1,4 @@
-//! Whose word about users counts beside the cluster's own: flags, and `apiserver.config.k8s.io/v1 AuthenticationConfiguration`.
+//! The configuration of external authenticators: flags, and `apiserver.config.k8s.io/v1 AuthenticationConfiguration`.
 //!
 //! Source: `apiserver/pkg/apis/apiserver/validation`.
 
@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Issuers that there may be.
-const MOST: usize = 64;
+/// The maximum number of issuers.
+const MAX_ISSUERS: usize = 64;
 const VERSIONS: [&str; 3] =
     ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
 const ALGORITHMS: [(&str, Algorithm); 8] = [
@@ -29,19 +29,19 @@ const ALGORITHMS: [(&str, Algorithm); 8] = [
     ("PS512", Algorithm::PS512),
 ];
 
-/// Who knows users, beside the cluster itself.
+/// The authenticators outside the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct AuthenticationConfig {
-    /// Who issues tokens.
+    /// The external token issuers.
     pub issuers: TokenIssuers,
-    /// Who is asked about tokens that are not known here.
+    /// The webhook that reviews unknown tokens.
     pub webhook: Option<TokenWebhookConfig>,
 }
 
-/// Where it stands who issues tokens.
+/// The source of the issuer configuration.
 #[derive(Clone, Debug, Default)]
 pub enum TokenIssuers {
-    /// Nobody else does.
+    /// There are no external issuers.
     #[default]
     None,
     /// On the command line.
@@ -50,57 +50,57 @@ pub enum TokenIssuers {
     File {
         /// `AuthenticationConfiguration`
         path: PathBuf,
-        /// How often it is looked at.
+        /// How often the file is checked for changes.
         period: Duration,
     },
 }
 
-/// One issuer, as the flags `--oidc-*` name it.
+/// One issuer, from the `--oidc-*` flags.
 #[derive(Clone, Debug, Default)]
 pub struct OidcConfig {
     /// `iss`
     pub issuer_url: String,
     /// `aud`
     pub client_id: String,
-    /// The claim that is the name.
+    /// The claim that holds the user name.
     pub username_claim: String,
-    /// Before the name; `-` for nothing, and empty for the issuer where the claim is not `email`.
+    /// The prefix of user names. `-` means none. Empty means the issuer's URL, unless the claim is `email`.
     pub username_prefix: String,
     /// The claim that has the groups; empty for none.
     pub groups_claim: String,
-    /// Before each group.
+    /// The prefix of group names.
     pub groups_prefix: String,
     /// Claims that must have these values.
     pub required_claims: Vec<(String, String)>,
-    /// How tokens may be signed: `RS256` and its like.
+    /// The accepted signature algorithms, such as `RS256`.
     pub signing_algs: Vec<String>,
-    /// CAs of the issuer as PEM; empty for those of the system.
+    /// The issuer's CAs as PEM. Empty means the system's CAs.
     pub certificate_authority: String,
 }
 
-/// A server that is asked by `TokenReview`.
+/// A webhook that receives `TokenReview` requests.
 #[derive(Clone, Debug)]
 pub struct TokenWebhookConfig {
-    /// The kubeconfig that says where it is.
+    /// The kubeconfig with the webhook's address and credentials.
     pub kubeconfig: PathBuf,
-    /// How long its answers count.
+    /// How long its responses are cached.
     pub cache_ttl: Duration,
 }
 
-/// Why somebody cannot be asked about users. The operator must act.
+/// An invalid configuration of an external authenticator. The operator must fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthenticationError {
     /// The file cannot be used.
-    #[error("the authentication configuration cannot be used")]
+    #[error("invalid authentication configuration")]
     File(#[source] ConfigurationError),
-    /// The flags make no sense.
-    #[error("the flags --oidc-* cannot be used: {errors}")]
+    /// The flags are invalid.
+    #[error("invalid --oidc-* flags: {errors}")]
     Oidc {
-        /// All that is wrong with them.
+        /// All validation errors.
         errors: String,
     },
     /// The kubeconfig of the webhook cannot be used.
-    #[error("the token webhook cannot be used")]
+    #[error("invalid token webhook configuration")]
     Webhook(#[source] KubeconfigError),
 }
 
@@ -181,7 +181,7 @@ pub(super) struct UserRule {
     pub(super) message: String,
 }
 
-/// Where requests without credentials are let in.
+/// The paths that accept anonymous requests.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Anonymous {
@@ -195,7 +195,7 @@ struct Condition {
     path: String,
 }
 
-/// What was configured, checked and compiled.
+/// The validated and compiled configuration.
 #[derive(Default)]
 pub(super) struct Issuers {
     pub(super) all: Vec<Issuer>,
@@ -278,8 +278,8 @@ impl OidcConfig {
 impl Issuers {
     fn new(body: Body, algorithms: &[Algorithm], own: &str) -> Result<Self, String> {
         let (root, mut errors, mut all) = (Path::new("jwt"), Vec::new(), Vec::new());
-        if body.jwt.len() > MOST {
-            return Err(configuration::told(&[too_many(&root, body.jwt.len(), MOST)]));
+        if body.jwt.len() > MAX_ISSUERS {
+            return Err(configuration::told(&[too_many(&root, body.jwt.len(), MAX_ISSUERS)]));
         }
         let mut seen = BTreeSet::new();
         for (index, one) in body.jwt.iter().enumerate() {
@@ -350,7 +350,7 @@ fn check_issuer(issuer: &IssuerBody, own: &str, path: &Path, errors: &mut Vec<Ca
     };
     errors.extend(why.map(|why| invalid(&path.child("audienceMatchPolicy"), policy, why)));
     if !issuer.egress_selector_type.is_empty() {
-        let why = "this server reaches all issuers in the same way";
+        let why = "egress selectors are not supported";
         errors.push(forbidden(&path.child("egressSelectorType"), why));
     }
 }

@@ -1,4 +1,4 @@
-//! Issuers of tokens outside of the cluster: OpenID Connect.
+//! External token issuers: OpenID Connect.
 
 mod expression;
 mod keys;
@@ -17,10 +17,10 @@ use orlop_apimachinery::status::Cause;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Seconds by which clocks may differ for `nbf`, as upstream.
+/// The allowed clock skew for `nbf`, in seconds, as in upstream.
 const LEEWAY: f64 = 300.0;
 
-/// See the module.
+/// One OpenID Connect issuer.
 pub(super) struct Issuer {
     url: String,
     audiences: Vec<String>,
@@ -29,7 +29,7 @@ pub(super) struct Issuer {
     mappings: Mappings,
 }
 
-/// Who says that he has issued a token. Nobody has checked it.
+/// Returns a token's unverified `iss` claim.
 pub(super) fn claimed_issuer(token: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Claims {
@@ -44,13 +44,13 @@ pub(super) fn claimed_issuer(token: &str) -> Option<String> {
     Some(whole(&claims.iss).to_owned())
 }
 
-/// Google leaves out the scheme.
+/// Adds the scheme, which Google omits.
 fn whole(issuer: &str) -> &str {
     if issuer == "accounts.google.com" { "https://accounts.google.com" } else { issuer }
 }
 
 impl Issuer {
-    /// One as it is configured at `path`; what is wrong with it goes to `errors`.
+    /// Builds the issuer that is configured at `path`, and appends validation errors to `errors`.
     pub(super) fn new(
         body: &JwtBody,
         algorithms: &[Algorithm],
@@ -80,12 +80,12 @@ impl Issuer {
         &self.url
     }
 
-    /// Fetches the keys, and says whether it could.
+    /// Fetches the keys, and returns whether that succeeded.
     pub(super) async fn renew(&self) -> bool {
         self.keys.renew().await
     }
 
-    /// Keeps the keys current, for ever.
+    /// Refreshes the keys forever.
     pub(super) async fn keep(&self) {
         self.keys.keep().await;
     }
@@ -99,7 +99,7 @@ impl Issuer {
         if !self.algorithms.contains(&header.alg) {
             return Err(format!("id token signed with unsupported algorithm {:?}", header.alg));
         }
-        // The claims are checked below, in the way of upstream.
+        // The claims are validated below, in the same way as upstream.
         let mut validation = Validation::new(header.alg);
         validation.required_spec_claims.clear();
         validation.validate_exp = false;
@@ -113,7 +113,7 @@ impl Issuer {
         self.map(claims)
     }
 
-    /// The user whom claims name.
+    /// Validates the claims, and maps them to a user.
     pub(super) fn map(&self, claims: Map<String, Value>) -> Result<UserInfo, String> {
         self.mappings.user(claims)
     }

@@ -1,4 +1,4 @@
-//! Those outside of the cluster who know users: issuers of tokens, and a server that is asked.
+//! External authenticators: token issuers and the token webhook.
 
 use super::Authenticated;
 use super::configuration::{AuthenticationConfig, AuthenticationError, Issuers, TokenIssuers};
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// See the module.
+/// The configured external authenticators.
 pub struct Remote {
     configured: TokenIssuers,
     issuers: ArcSwap<Issuers>,
@@ -53,7 +53,7 @@ impl Remote {
     /// Authenticates a token for any of `audiences`.
     pub(super) async fn review(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
         let issuers = self.issuers.load_full();
-        // Tokens of issuers are for this server, whatever their own audience is.
+        // An issuer's tokens count as tokens for this server, regardless of their own audience.
         if !issuers.all.is_empty()
             && audiences.iter().any(|audience| self.audiences.contains(audience))
             && let Some(claimed) = claimed_issuer(token)
@@ -61,7 +61,7 @@ impl Remote {
         {
             match issuer.user(token).await {
                 Ok(user) => return Authenticated::new(Arc::new(user), audiences, &self.audiences),
-                Err(why) => tracing::info!(issuer = claimed, why, "a token was refused"),
+                Err(why) => tracing::info!(issuer = claimed, why, "rejected a token"),
             }
         }
         match &self.webhook {
@@ -70,7 +70,7 @@ impl Remote {
         }
     }
 
-    /// Waits until the file says something else that can be used, and whose issuers can be reached.
+    /// Waits until the file has changed to a valid configuration whose issuers are reachable.
     async fn changed(&self, path: &Path, period: Duration, applied: &mut Vec<u8>) -> Issuers {
         loop {
             tokio::time::sleep(period).await;
@@ -82,7 +82,7 @@ impl Remote {
                 Ok(issuers) => issuers,
                 Err(error) => {
                     let why = ErrorChain(&error);
-                    tracing::warn!(%why, "the changed authentication configuration is not used");
+                    tracing::warn!(%why, "ignoring the changed authentication configuration");
                     continue;
                 }
             };
@@ -94,7 +94,7 @@ impl Remote {
     }
 }
 
-/// Keeps keys and configuration current.
+/// Refreshes the keys, and reloads the configuration.
 pub async fn follow_issuers(authenticator: Arc<Authenticator>, cancel: CancellationToken) {
     let remote = &authenticator.remote;
     let work = async {

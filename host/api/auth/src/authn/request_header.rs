@@ -1,4 +1,4 @@
-//! Proxies that speak for others: their certificate is of a CA of its own, and headers say who asks.
+//! Authenticating proxies. Their certificates are signed by a separate CA, and request headers identify the user.
 //!
 //! Source: `apiserver/pkg/authentication/request/headerrequest`.
 
@@ -10,20 +10,20 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Whose word counts, and where it stands.
+/// The trusted proxies, and the headers that they use.
 pub struct FrontProxies {
     trusted: Vec<Trusted>,
     headers: RequestHeader,
 }
 
-/// A CA, and the names that its certificates may have; any where there are none.
+/// A CA, and the allowed common names of its certificates. An empty list allows any name.
 struct Trusted {
     clients: Arc<Clients>,
     names: Vec<String>,
 }
 
 impl FrontProxies {
-    /// Trusts the masters' own CA, and what is configured beside it.
+    /// Trusts the masters' own front-proxy CA, and the configured one.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -39,7 +39,7 @@ impl FrontProxies {
         Ok(Self { trusted, headers: configured.cloned().unwrap_or_default() })
     }
 
-    /// Until when whoever shows `chain` may speak for others, in seconds since 1970.
+    /// Until when the client that presented `chain` can act as a proxy, in seconds since the Unix epoch.
     pub(super) fn knows(&self, chain: &[CertificateDer<'_>]) -> Option<u64> {
         self.trusted.iter().find_map(|trusted| match trusted.clients.identify(chain, UnixTime::now()) {
             ClientIdentity::User { user, until, .. }
@@ -51,7 +51,7 @@ impl FrontProxies {
         })
     }
 
-    /// Whom the headers name.
+    /// Returns the user in the request headers.
     pub(super) fn user(&self, headers: &HeaderMap) -> Option<UserInfo> {
         let all = |names: &[String]| -> Vec<String> {
             let values = names.iter().flat_map(|name| headers.get_all(name.as_str()));
@@ -76,7 +76,7 @@ impl FrontProxies {
         Some(user)
     }
 
-    /// What servers that extend the API must know of it: the data of `extension-apiserver-authentication`.
+    /// The data of `extension-apiserver-authentication`, which aggregated API servers read.
     pub(crate) fn published(&self) -> Value {
         let list = |texts: &[String]| Value::from(json!(texts).to_string());
         let cas: Vec<String> =
@@ -97,20 +97,20 @@ impl FrontProxies {
     }
 }
 
-/// Proxies that authenticate clients and speak for them: how they are known, and which headers name the client.
+/// The settings for authenticating proxies: how they are verified, and which headers identify the user.
 #[derive(Clone, Debug)]
 pub struct RequestHeader {
     /// CAs of their certificates, as PEM.
     pub client_ca: String,
-    /// Common names that the certificates may have; any where there are none.
+    /// The allowed common names. An empty list allows any name.
     pub allowed_names: Vec<String>,
-    /// Of the user's name; the first that is there counts.
+    /// Headers for the user name. The first one that is present is used.
     pub username_headers: Vec<String>,
-    /// Of the user's uid.
+    /// Headers for the user's UID.
     pub uid_headers: Vec<String>,
-    /// Of the user's groups.
+    /// Headers for the user's groups.
     pub group_headers: Vec<String>,
-    /// Of whatever else is known of the user.
+    /// Header prefixes for the user's extra attributes.
     pub extra_headers_prefix: Vec<String>,
 }
 

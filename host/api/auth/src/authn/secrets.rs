@@ -1,4 +1,4 @@
-//! Tokens that are kept in Secrets of type `kubernetes.io/service-account-token`: whose they are, and when they were
+//! Tokens in Secrets of type `kubernetes.io/service-account-token`: their authentication, and tracking when they were
 //! last used.
 //!
 //! Source: `pkg/serviceaccount/legacy.go`.
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Secrets, by namespace and name, whose tokens were used and that do not say so yet.
+/// The Secrets, by namespace and name, whose tokens were used since their label was last updated.
 #[derive(Default)]
 pub(super) struct Used {
     secrets: Mutex<BTreeSet<(String, String)>>,
@@ -36,7 +36,7 @@ impl Authenticator {
         cacher.get(&format!("{namespace}/{name}")).filter(|entry| !entry.object().is_being_deleted())
     }
 
-    /// The user of a token that its Secret still has.
+    /// Returns the user of a token, if its Secret still contains it.
     pub(super) fn kept_in_secret(&self, token: &str, audiences: &[String]) -> Option<Arc<UserInfo>> {
         let said = self.tokens.verify_for_secret(token, audiences)?;
         let secret = self.entry("secrets", &said.namespace, &said.secret)?;
@@ -50,7 +50,7 @@ impl Authenticator {
         }
         let now = Timestamp::now();
         let last = secret.object().label(LAST_USED).unwrap_or_default();
-        // Another server's day may have begun already.
+        // Another server's clock may already be on the next day.
         if last != date(now) && last != date(now + SignedDuration::from_hours(24)) {
             self.used.secrets.lock().insert((said.namespace.clone(), said.secret.clone()));
             self.used.more.notify_one();
@@ -59,7 +59,7 @@ impl Authenticator {
             tracing::warn!(
                 namespace = said.namespace,
                 name = said.secret,
-                "a token was refused because the label {INVALID_SINCE} of its Secret marks it as invalid"
+                "rejected a token because the label {INVALID_SINCE} of its Secret marks it as invalid"
             );
             return None;
         }
@@ -70,7 +70,7 @@ impl Authenticator {
 /// The day on which a token was last used.
 pub const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 
-/// The day since which a token is refused.
+/// The day since which a token is rejected.
 pub(crate) const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 
 /// `2026-01-31`

@@ -15,11 +15,11 @@ use std::sync::Arc;
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFileError {
     /// It cannot be read.
-    #[error("the token file {} cannot be read", path.display())]
+    #[error("cannot read the token file {}", path.display())]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -28,7 +28,7 @@ pub enum TokenFileError {
         "line {line} of the token file {problem}; expected token,user,uid and optionally \"group1,group2\""
     )]
     Line {
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
         /// What is wrong with it.
         problem: &'static str,

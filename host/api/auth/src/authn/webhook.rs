@@ -1,10 +1,10 @@
-//! A server that is asked whose a token is: `TokenReview`.
+//! The token authentication webhook, which receives `TokenReview` requests.
 //!
 //! Source: `apiserver/plugin/pkg/authenticator/token/webhook`.
 
 use super::Authenticated;
 use super::configuration::{AuthenticationError, TokenWebhookConfig};
-use crate::reviewer::{Question, Reviewer};
+use crate::reviewer::{ReviewRequest, Reviewer};
 use orlop_apimachinery::UserInfo;
 use serde::Deserialize;
 use serde_json::json;
@@ -14,9 +14,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// See the module.
+/// A client for the webhook.
 pub(super) struct TokenWebhook {
-    /// It answers with nobody for a token that is not valid.
+    /// Its result is `None` for an invalid token.
     reviewer: Reviewer<Option<Authenticated>>,
     ttl: Duration,
 }
@@ -26,7 +26,7 @@ struct Review {
     status: Status,
 }
 
-// Go writes null for what is empty.
+// Go encodes empty values as null.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Status {
@@ -64,7 +64,7 @@ impl TokenWebhook {
         audiences: &[String],
         own: &[String],
     ) -> Option<Authenticated> {
-        let question = Question::from(&json!({
+        let question = ReviewRequest::from(&json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
             "metadata": {"creationTimestamp": null},
@@ -81,7 +81,7 @@ impl TokenWebhook {
                 user
             }
             Err(why) => {
-                tracing::warn!(why, "the token webhook gave no answer");
+                tracing::warn!(why, "the token webhook did not respond");
                 None
             }
         }
@@ -92,16 +92,16 @@ impl Status {
     fn user(self, audiences: &[String], own: &[String]) -> Result<Option<Authenticated>, String> {
         if !self.authenticated {
             if let Some(why) = self.error.filter(|why| !why.is_empty()) {
-                tracing::debug!(why, "the token webhook refused a token");
+                tracing::debug!(why, "the token webhook rejected a token");
             }
             return Ok(None);
         }
-        // One that does not say for whom the token is means this server.
+        // A response without audiences means that the token is for this server.
         let good_for = self.audiences.filter(|good| !good.is_empty());
         let good_for = good_for.as_deref().unwrap_or(own);
         let User { username, uid, groups, extra } = self.user;
         if username.is_empty() {
-            return Err("it named no user".to_owned());
+            return Err("the response has no user".to_owned());
         }
         let user = UserInfo::new(username, groups.unwrap_or_default());
         let user = UserInfo { uid, extra: extra.unwrap_or_default(), ..user };

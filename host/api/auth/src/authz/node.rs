@@ -1,6 +1,6 @@
-//! What a node may do: what its agent needs, for itself and for the pods bound to it.
+//! The node authorizer: a node can access what its agent needs for itself and for the pods bound to it.
 //!
-//! Source: the Node authorizer and the NodeRestriction admission of upstream.
+//! Source: upstream's Node authorizer and NodeRestriction admission.
 
 use super::{Attributes, Decision};
 use orlop_apimachinery::UserInfo;
@@ -15,12 +15,12 @@ use std::sync::Arc;
 const GROUP: &str = "system:nodes";
 const PREFIX: &str = "system:node:";
 
-/// The node that a user is, if he is one.
+/// Returns the node's name if the user is a node.
 pub(super) fn name(user: &UserInfo) -> Option<&str> {
     if user.in_group(GROUP) { user.name.strip_prefix(PREFIX).filter(|n| !n.is_empty()) } else { None }
 }
 
-/// Beyond upstream's: a node learns that the cluster's CAs have changed, and asks for them.
+/// In addition to upstream: a node watches for changes of the cluster's CAs, and fetches them.
 fn follows_keys(a: &Attributes<'_>) -> bool {
     let info = ("", "configmaps", "kube-public", "cluster-info");
     matches!(a.verb, "get" | "list" | "watch")
@@ -61,9 +61,10 @@ impl NodeAuthorizer {
             ("", "pods", "status") => write && self.runs(node, a.namespace, a.name),
             ("", "pods", "eviction") => a.verb == "create" && self.runs(node, a.namespace, a.name),
             ("", "services" | "endpoints", "") | ("discovery.k8s.io", "endpointslices", "") => read,
-            // Beyond upstream's: a node enforces network policies itself.
+            // In addition to upstream: a node enforces NetworkPolicies itself.
             ("", "namespaces", "") | ("networking.k8s.io", "networkpolicies", "") => read,
-            // Beyond upstream's: it is proxy and ingress, too. Roles give it the Secrets for that.
+            // In addition to upstream: a node is also a proxy and an ingress controller. Roles grant it the Secrets
+            // for that.
             ("networking.k8s.io", "servicecidrs" | "ingresses" | "ingressclasses", "")
             | ("gateway.networking.k8s.io", _, "") => read,
             ("apiextensions.k8s.io", "customresourcedefinitions", "") => {
@@ -90,9 +91,9 @@ impl NodeAuthorizer {
             ("", "persistentvolumeclaims", "status") => {
                 write && self.refers(node, a.namespace, a.resource, a.name)
             }
-            // NodeRestriction keeps it to those of its own devices.
+            // NodeRestriction limits a node to the slices of its own devices.
             ("resource.k8s.io", "resourceslices", "") => true,
-            // Beyond upstream's: a node learns which of its folders to remove, and says that it has.
+            // In addition to upstream: a node learns which volume directories to delete, and reports when it has.
             ("", "persistentvolumes", "") => read,
             ("", "persistentvolumes", "status") => {
                 write
@@ -136,7 +137,7 @@ impl NodeAuthorizer {
                 "persistentvolumeclaims",
                 &format!("{}/{claim}", pod["metadata"]["namespace"].as_str()?),
             )?;
-            // Anybody may name a volume in a claim.
+            // Anyone can refer to a volume in a PVC.
             self.get("persistentvolumes", claim["spec"]["volumeName"].as_str()?)
                 .filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"])
         };
@@ -169,7 +170,7 @@ impl NodeAuthorizer {
 fn claims(pod: &Value) -> impl Iterator<Item = String> {
     pod["spec"]["volumes"].as_array().into_iter().flatten().filter_map(|volume| {
         match volume.get("ephemeral") {
-            // A volume that the pod brings along becomes a claim of this name.
+            // A generic ephemeral volume becomes a PVC with this name.
             Some(_) => Some(format!("{}-{}", pod["metadata"]["name"].as_str()?, volume["name"].as_str()?)),
             None => volume["persistentVolumeClaim"]["claimName"].as_str().map(str::to_owned),
         }
@@ -201,7 +202,7 @@ fn refers(pod: &Value, resource: &str, name: &str) -> bool {
     }
 }
 
-/// Whether below one of `keys` an object names `name` (as `name` or as `alias`).
+/// Whether an object below one of `keys` refers to `name`, in its field `name` or `alias`.
 fn mentions(value: &Value, name: &str, keys: &[&str], alias: &str) -> bool {
     let is = |v: &Value| ["name", alias].iter().any(|k| v.get(*k).and_then(Value::as_str) == Some(name));
     match value {

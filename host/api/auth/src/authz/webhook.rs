@@ -3,7 +3,7 @@
 //! Source: `apiserver/plugin/pkg/authorizer/webhook`.
 
 use super::{Attributes, Authorizer, Decision};
-use crate::reviewer::{Question, Reviewer};
+use crate::reviewer::{ReviewRequest, Reviewer};
 use async_trait::async_trait;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::GROUP_PLUGINS;
@@ -91,7 +91,7 @@ impl Authorizer for AuthorizationWebhook {
         if user.in_group(GROUP_PLUGINS) {
             return Decision::NoOpinion(String::new());
         }
-        let question = Question::from(&question(user, a));
+        let question = ReviewRequest::from(&question(user, a));
         if let Some(decision) = self.reviewer.known(&question) {
             return decision;
         }

@@ -14,31 +14,32 @@ use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Changes younger than this stay in the ring, as far as [`State::capacity`] and [`BYTES`] allow.
-const FRESH: Duration = Duration::from_secs(75);
-const FEWEST: usize = 128;
-pub(super) const MOST: usize = 16_384;
-/// Fresh changes that stay however few objects there are.
+/// Changes younger than this stay in the ring, as far as [`State::capacity`] and [`MAX_HISTORY_BYTES`] allow.
+const HISTORY_DURATION: Duration = Duration::from_secs(75);
+const MIN_CAPACITY: usize = 128;
+pub(super) const MAX_CAPACITY: usize = 16_384;
+/// The number of recent changes that are kept regardless of the number of objects.
 const CAPACITY: usize = 2_048;
-/// Fresh changes that stay for each object: to read more of them again takes longer than to list the objects.
+/// The number of recent changes that are kept for each object. Replaying more would take longer than listing the
+/// objects.
 const CAPACITY_PER_OBJECT: usize = 4;
-/// Size of the states that the changes in the ring brought, whatever their number.
-pub(super) const BYTES: usize = 32 << 20;
-/// From so many objects on, one is packed when its last change leaves the ring. Of Nodes and Services, which all nodes read
-/// whole, most clusters have fewer.
-pub(super) const MANY: usize = 8_192;
+/// The maximum total size of the objects in the ring.
+pub(super) const MAX_HISTORY_BYTES: usize = 32 << 20;
+/// From this many objects on, an object is compressed when its last change leaves the ring. Most clusters have fewer
+/// Nodes and Services, which every node reads in full.
+pub(super) const COMPRESSION_THRESHOLD: usize = 8_192;
 
-/// Is told of each change of a cacher while its lock is held: the key, the state before, the state after.
+/// Called for each change while the cacher's lock is held, with the key and the old and new entries.
 pub(crate) type Observer = Box<dyn Fn(&str, Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync>;
 
 /// Objects, recent changes and watchers of one storage prefix.
 pub struct Cacher {
-    /// First row that uses the prefix: its strategy names the selectable fields.
+    /// The first resource that uses the prefix. Its strategy defines the selectable fields.
     row: Row,
     observer: OnceLock<Observer>,
     state: RwLock<State>,
     packer: Mutex<Packer>,
-    /// The revision of the load whose past was asked for.
+    /// The load revision for which the earlier history has been requested.
     pub(super) recalled: tokio::sync::Mutex<u64>,
 }
 
@@ -58,20 +59,21 @@ struct State {
     watchers: Watchers,
 }
 
-/// A consistent look at part of a cacher.
+/// A consistent view of part of a cacher.
 pub struct Snapshot {
-    /// In key order, at most as many as asked for.
+    /// The entries in key order, up to the limit.
     pub entries: Vec<Arc<Entry>>,
-    /// The last change of the cacher when the look was taken.
+    /// The revision of the cacher's last change when the snapshot was taken.
     pub changed: u64,
-    /// Whether the limit cut the result; then the number of entries left, or any number where a selector filters.
+    /// Set if the limit truncated the result. It is the number of remaining entries, or an arbitrary number if there is
+    /// a selector.
     pub remaining: Option<u64>,
 }
 
-/// Why a watch cannot begin: changes after its revision are no longer known.
+/// A watch cannot start, because the changes after its revision are no longer known.
 #[derive(Clone, Copy, Debug)]
 pub struct TooOld {
-    /// Oldest revision from which a watch can begin.
+    /// The oldest revision from which a watch can start.
     pub floor: u64,
 }
 
@@ -96,24 +98,24 @@ impl Cacher {
         }
     }
 
-    /// Has `observer` told of every change from now on; there is one at most.
+    /// Calls `observer` for every future change. A cacher has at most one observer.
     pub fn observe(&self, observer: Observer) {
         if self.observer.set(observer).is_err() {
             tracing::error!(resource = %self.row.gvr, "two observers of one cacher; the second is ignored");
         }
     }
 
-    /// First row that uses the prefix.
+    /// The first resource that uses the prefix.
     pub fn row(&self) -> &Row {
         &self.row
     }
 
-    /// What can be selected.
+    /// The selectable fields.
     pub fn fields(&self) -> &[SelectableField] {
         self.row.strategy.selectable_fields()
     }
 
-    /// Replaces everything; watchers are closed and must begin again.
+    /// Replaces all entries. Watchers are closed and must reconnect.
     pub(super) fn reset(
         &self,
         objects: Vec<(Box<str>, Arc<Entry>)>,
@@ -184,15 +186,15 @@ impl Cacher {
         }
     }
 
-    /// The revision of the load, where the ring begins with it and `since` is earlier. Not for a type with [`MANY`] objects,
-    /// whose past is long, nor for one that may have had another definition.
+    /// Returns the load revision if the ring starts there and `since` is earlier. Returns `None` for a type with
+    /// [`COMPRESSION_THRESHOLD`] objects, whose history is long, and for a type whose definition may have changed.
     pub(super) fn lacks(&self, since: u64) -> Option<u64> {
         let state = self.state.read();
-        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < MANY;
+        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < COMPRESSION_THRESHOLD;
         (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
     }
 
-    /// Puts what happened up to a load before the ring, if that still begins there.
+    /// Prepends the history from before a load to the ring, if the ring still starts at that load.
     pub(super) fn remember(&self, past: Past, loaded: u64) {
         let (mut state, now) = (self.state.write(), Instant::now());
         if state.floor == loaded && state.loaded == loaded {
@@ -204,7 +206,7 @@ impl Cacher {
         }
     }
 
-    /// The entries as another row may look at them.
+    /// Returns copies of the entries without derived data, for a changed definition.
     pub fn renewed(&self) -> Vec<(Box<str>, Arc<Entry>)> {
         let state = self.state.read();
         state
@@ -244,25 +246,25 @@ impl Cacher {
         self.pack(&resting);
     }
 
-    /// Has entries take less room.
+    /// Compresses entries.
     pub(super) fn pack(&self, entries: &[Arc<Entry>]) {
         for entry in entries {
             self.packer.lock().pack(entry.object());
         }
     }
 
-    /// One object as the cache has it.
+    /// Returns one cached object.
     pub fn get(&self, key: &str) -> Option<Arc<Entry>> {
         self.state.read().objects.all().get(key).cloned()
     }
 
-    /// Matching entries whose key is greater than `after` (all, where empty), at most `limit`
-    /// (all, where 0).
+    /// Returns at most `limit` matching entries whose keys are greater than `after`. An empty `after` and a `limit` of
+    /// 0 mean no restriction.
     pub fn list(&self, filter: &Filter, after: &str, limit: usize) -> Snapshot {
         self.page(&self.state.read(), filter, after, limit, u64::MAX)
     }
 
-    /// The same as it was at a revision that the cache has reached; `None` where the changes since are forgotten.
+    /// Like `list`, at an earlier revision. Returns `None` if the changes since then are no longer in the ring.
     pub fn list_at(&self, filter: &Filter, after: &str, limit: usize, revision: u64) -> Option<Snapshot> {
         let state = self.state.read();
         (revision >= state.floor).then(|| self.page(&state, filter, after, limit, revision))
@@ -281,16 +283,16 @@ impl Cacher {
         let mut found = found.filter(|entry| selects_all || filter.matches(entry, self.fields()));
         let entries: Vec<_> =
             found.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
-        // Where a selector filters, nobody is told the number.
+        // With a selector, the remaining count is not reported to clients.
         let remaining =
             total.map_or_else(|| found.take(1).count(), |total| total.saturating_sub(entries.len()));
         Snapshot { entries, changed: state.changed, remaining: (remaining > 0).then_some(remaining as u64) }
     }
 
-    /// Begins a watch after `since`. Missed changes are in the queue already.
+    /// Starts a watch after `since`, and returns the changes that it has already missed.
     ///
     /// # Errors
-    /// [`TooOld`] where the ring no longer reaches back that far.
+    /// [`TooOld`] if the ring no longer reaches back that far.
     pub fn watch_since(&self, filter: Filter, since: u64) -> Result<(Vec<Delivery>, Subscription), TooOld> {
         let declared = self.fields();
         let mut state = self.state.write();
@@ -312,7 +314,7 @@ impl Cacher {
         Ok((missed, subscription))
     }
 
-    /// Begins a watch with a look at the current state.
+    /// Starts a watch with a snapshot of the current state.
     pub fn watch_now(&self, filter: Filter) -> (Snapshot, Subscription) {
         let mut state = self.state.write();
         let snapshot = self.page(&state, &filter, "", 0, u64::MAX);
@@ -340,7 +342,7 @@ impl Cacher {
         self.state.read().watchers.len()
     }
 
-    /// Forgets what is no longer needed: old changes, watchers that have gone.
+    /// Removes old changes and disconnected watchers.
     pub fn sweep(&self) {
         let mut state = self.state.write();
         let resting = state.trim(Instant::now());
@@ -351,24 +353,24 @@ impl Cacher {
 }
 
 impl State {
-    /// Closes all watches, and lets none resume from before `revision`.
+    /// Closes all watches, and prevents resuming from before `revision`.
     fn restart_history(&mut self, revision: u64) {
         self.ring.clear();
         (self.bytes, self.floor, self.changed) = (0, revision, revision);
         self.watchers.clear();
     }
 
-    /// Changes that the ring holds at most.
+    /// The maximum number of changes in the ring.
     fn capacity(&self) -> usize {
-        (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)
+        (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MAX_CAPACITY)
     }
 
-    /// Forgets old changes; returns the entries that are to be packed.
+    /// Removes old changes, and returns the entries to compress.
     fn trim(&mut self, now: Instant) -> Vec<Arc<Entry>> {
         let (capacity, all, mut resting) = (self.capacity(), self.objects.all(), Vec::new());
         while let Some((at, _)) = self.ring.front() {
-            let old = self.ring.len() > FEWEST && now.duration_since(*at) > FRESH;
-            if !old && self.ring.len() <= capacity && self.bytes <= BYTES {
+            let old = self.ring.len() > MIN_CAPACITY && now.duration_since(*at) > HISTORY_DURATION;
+            if !old && self.ring.len() <= capacity && self.bytes <= MAX_HISTORY_BYTES {
                 break;
             }
             if let Some((_, change)) = self.ring.pop_front() {
@@ -376,7 +378,14 @@ impl State {
                 self.bytes = self.bytes.saturating_sub(change.weight());
                 let is_current =
                     |new: &&Arc<Entry>| all.get(&*change.key).is_some_and(|now| Arc::ptr_eq(now, new));
-                resting.extend(change.new.as_ref().filter(|_| all.len() >= MANY).filter(is_current).cloned());
+                resting.extend(
+                    change
+                        .new
+                        .as_ref()
+                        .filter(|_| all.len() >= COMPRESSION_THRESHOLD)
+                        .filter(is_current)
+                        .cloned(),
+                );
             }
         }
         resting

@@ -1,10 +1,9 @@
-//! Objects on their way into the store.
+//! Objects that are being written to the store.
 //!
-//! Whoever writes an object has it parsed, and the watch brings the very same bytes back. So the writer
-//! announces what it writes, and neither he nor the pump parses it again.
+//! The writer has already parsed the object, and the store's watch returns the same bytes. The writer therefore
+//! registers a draft, so that neither it nor the pump parses the object again.
 //!
-//! Invariant: a draft stands for an event only where key and bytes are equal; what is not announced
-//! is parsed.
+//! Invariant: a draft is used for an event only if the key and the bytes are equal. Any other event is parsed.
 
 use super::entry::{Entry, field_values};
 use crate::storage::{self, StorageError};
@@ -17,7 +16,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-/// An object as it will be stored, and what there is to know of it but its revision.
+/// An object in its stored form, with everything that is known about it except its revision.
 pub struct Draft {
     value: Bytes,
     meta: ObjectMeta,
@@ -26,8 +25,8 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// From an object in its stored form. `declared` are the selectable fields of its cacher, where they
-    /// cannot be others by the time the object comes back.
+    /// Creates a draft from an object in its stored form. Pass the cacher's selectable fields as `declared` if they
+    /// cannot change before the write is observed.
     pub fn new(object: &Value, declared: Option<&[SelectableField]>) -> Result<Self, StorageError> {
         Ok(Self {
             value: storage::encode(object)?,
@@ -37,8 +36,8 @@ impl Draft {
         })
     }
 
-    /// An object that is written again with another body, in canonical JSON without resourceVersion. Its metadata as
-    /// far as [`ObjectMeta`] goes is what it was, and so are all selectable fields but `changed`.
+    /// Creates a draft of an existing object with a new body, in canonical JSON without resourceVersion. Its
+    /// [`ObjectMeta`] is unchanged, and so are all selectable fields except `changed`.
     pub fn rewritten(
         before: &Entry,
         json: &[u8],
@@ -57,18 +56,18 @@ impl Draft {
         })
     }
 
-    /// The same with these labels, which its body has too.
+    /// Adds labels, which the body must already contain.
     pub fn labelled(mut self, labels: &Labels) -> Self {
         merge(&mut self.meta.labels, labels);
         self
     }
 
-    /// From what is known of it already.
+    /// Creates a draft from already parsed parts.
     pub const fn from_parts(value: Bytes, meta: ObjectMeta, fields: Box<[Box<str>]>) -> Self {
         Self { value, meta, fields: Some(fields), made: OnceLock::new() }
     }
 
-    /// What goes into the store.
+    /// The value to store.
     pub fn value(&self) -> &Bytes {
         &self.value
     }
@@ -82,7 +81,7 @@ impl Draft {
         self.meta.deletion_timestamp.is_some()
     }
 
-    /// The object as it lies in the store since `revision`: one copy, whoever asks.
+    /// Returns the entry for the object as stored at `revision`. All callers share one copy.
     pub fn at(&self, revision: u64) -> Result<Arc<Entry>, StorageError> {
         if let Some(made) = self.made.get().filter(|e| e.object().meta().resource_version == revision) {
             return Ok(made.clone());
@@ -91,7 +90,7 @@ impl Draft {
         let meta = ObjectMeta { resource_version: revision, ..self.meta.clone() };
         let object = Object::from_parts(storage::splice(&json, splice, revision), meta);
         let entry = Arc::new(Entry::from_parts(object, splice, self.fields.clone()));
-        // Where somebody else was first, both are right.
+        // If another thread created the entry first, both are equivalent.
         Ok(match self.made.set(entry.clone()) {
             Ok(()) => entry,
             Err(entry) => match self.made.get() {
@@ -102,11 +101,11 @@ impl Draft {
     }
 }
 
-/// The drafts that have been announced, by key.
+/// The registered drafts, by key.
 #[derive(Default)]
 pub(super) struct Drafts(Mutex<HashMap<Bytes, Arc<Draft>>>);
 
-/// An announcement; dropping it takes it back.
+/// A registered draft, which is removed when this guard is dropped.
 pub struct Announced<'d> {
     drafts: &'d Drafts,
     key: Bytes,
@@ -114,14 +113,14 @@ pub struct Announced<'d> {
 }
 
 impl Drafts {
-    /// Of several drafts of one key the last counts.
+    /// A later draft for the same key replaces an earlier one.
     pub(super) fn announce(&self, key: Bytes, draft: Draft) -> Announced<'_> {
         let draft = Arc::new(draft);
         self.0.lock().insert(key.clone(), draft.clone());
         Announced { drafts: self, key, draft }
     }
 
-    /// The entry of an event that was announced.
+    /// Returns the entry for an event that matches a registered draft.
     pub(super) fn entry(&self, kv: &KeyValue) -> Option<Arc<Entry>> {
         let draft = self.0.lock().get(&kv.key).cloned()?;
         if draft.value != kv.value {
@@ -132,7 +131,7 @@ impl Drafts {
 }
 
 impl Announced<'_> {
-    /// What was announced.
+    /// The registered draft.
     pub fn draft(&self) -> &Draft {
         &self.draft
     }
@@ -150,7 +149,7 @@ impl Drop for Announced<'_> {
 /// Labels as `ObjectMeta` has them.
 pub type Labels = Vec<(Box<str>, Box<str>)>;
 
-/// Adds labels to those that are there, or takes their place.
+/// Adds labels, replacing existing ones with the same key.
 fn merge(labels: &mut Labels, more: &Labels) {
     for (key, value) in more {
         match labels.binary_search_by(|(known, _)| known.cmp(key)) {
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draft_is_what_reading_the_store_gives() {
+    fn a_draft_equals_the_object_read_from_the_store() {
         let declared = find("", "v1", "pods").unwrap().strategy.selectable_fields();
         let draft = Draft::new(&pod("n"), Some(declared)).unwrap();
         let made = draft.at(7).unwrap();
@@ -205,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_rewritten_is_what_reading_the_store_gives() {
+    fn a_rewritten_draft_equals_the_object_read_from_the_store() {
         let declared = find("", "v1", "pods").unwrap().strategy.selectable_fields();
         let before = Draft::new(&pod(""), Some(declared)).unwrap().at(7).unwrap();
         let json = pod("n").to_string();

@@ -1,4 +1,4 @@
-//! What the cache holds of one object, and one change of it.
+//! A cached object, and a change to it.
 
 use super::watcher::EventType;
 use crate::storage::{self, StorageError};
@@ -9,33 +9,33 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
-/// One object and what is derived from it when first needed.
+/// One object, with lazily derived data.
 #[derive(Debug)]
 pub struct Entry {
     object: Arc<Object>,
     splice: u32,
     fields: OnceLock<Box<[Box<str>]>>,
-    /// The object in other versions, where somebody else had to make them.
+    /// The object in other API versions, if a webhook had to convert it.
     converted: OnceLock<Box<Converted>>,
 }
 
-/// Objects with the rows whose form they have.
+/// Converted objects, each with the resource whose version it has.
 type Converted = Mutex<Vec<(Row, Arc<Object>)>>;
 
 impl Entry {
-    /// From a stored value.
+    /// Decodes a stored value.
     pub fn decode(value: &Bytes, revision: u64) -> Result<Self, StorageError> {
         let (object, splice) = storage::decode(value, revision)?;
         Ok(Self::from_parts(object, splice, None))
     }
 
-    /// From what its writer knows.
+    /// Creates an entry from the writer's already parsed parts.
     pub(super) fn from_parts(object: Object, splice: u32, fields: Option<Box<[Box<str>]>>) -> Self {
         let fields = fields.map(OnceLock::from).unwrap_or_default();
         Self { object: Arc::new(object), splice, fields, converted: OnceLock::new() }
     }
 
-    /// The same without what was derived.
+    /// Returns a copy without the derived data.
     pub fn renewed(&self) -> Self {
         Self {
             object: self.object.clone(),
@@ -45,13 +45,13 @@ impl Entry {
         }
     }
 
-    /// What was kept for a row.
+    /// Returns the cached conversion for a resource.
     pub fn converted(&self, row: &Row) -> Option<Arc<Object>> {
         let converted = self.converted.get()?.lock();
         converted.iter().find(|(known, _)| known.is(row)).map(|(_, object)| object.clone())
     }
 
-    /// Keeps the object as a row shows it.
+    /// Caches the conversion for a resource.
     pub fn keep_converted(&self, row: &Row, object: Arc<Object>) {
         let mut converted = self.converted.get_or_init(Box::default).lock();
         converted.retain(|(known, _)| !known.is(row));
@@ -73,7 +73,7 @@ impl Entry {
         })
     }
 
-    /// The object as it is shown when it ceases to exist or to match at `revision`.
+    /// Returns the object for a DELETED event, when it is deleted or stops matching at `revision`.
     pub(crate) fn gone_at(&self, revision: u64) -> Arc<Object> {
         match storage::with_revision(&self.object, self.splice, revision) {
             Ok(object) => Arc::new(object),
@@ -82,11 +82,11 @@ impl Entry {
     }
 }
 
-/// No selectable field lies in a list, and lists are most of an object.
+/// Skips lists, which hold no selectable fields but are most of an object.
 fn without_lists(text: &[u8]) -> Value {
     match text.first() {
         Some(b'[') => Value::Null,
-        // A name with an escape is parsed with all beside it.
+        // An object that has an escaped key is parsed in full.
         Some(b'{') if raw::members(text).all(|(key, _)| !key.contains(&b'\\')) => raw::members(text)
             .map(|(key, value)| (String::from_utf8_lossy(key), without_lists(value)))
             .collect(),
@@ -104,14 +104,14 @@ pub fn field_values(declared: &[SelectableField], body: &Value) -> Box<[Box<str>
 pub struct Change {
     /// `namespace/name` or `name`.
     pub key: Box<str>,
-    /// At which revision.
+    /// The revision of the change.
     pub revision: u64,
-    /// Before.
+    /// The entry before the change.
     pub old: Option<Arc<Entry>>,
-    /// After.
+    /// The entry after the change.
     pub new: Option<Arc<Entry>>,
     gone: OnceLock<Arc<Object>>,
-    /// What [`Self::touches`] was asked first, and its answer: all nodes ask the same.
+    /// The first argument of [`Self::touches`] and its result. All nodes pass the same paths.
     touched: OnceLock<(Arc<str>, bool)>,
 }
 
@@ -120,7 +120,7 @@ impl Change {
         Self { key, revision, old, new, gone: OnceLock::new(), touched: OnceLock::new() }
     }
 
-    /// Whether the object came or went, or differs at one of the dotted paths, which have commas between them.
+    /// Whether the object was created or deleted, or changed at one of the comma-separated, dotted paths.
     pub(super) fn touches(&self, paths: &Arc<str>) -> bool {
         let (Some(old), Some(new)) = (&self.old, &self.new) else { return true };
         let differs = || paths.split(',').any(|path| old.object.written(path) != new.object.written(path));
@@ -128,12 +128,12 @@ impl Change {
         if first == paths { *is_touched } else { differs() }
     }
 
-    /// Size of the state that the change brought, or took away.
+    /// The size of the new object, or of the deleted one.
     pub(super) fn weight(&self) -> usize {
         self.new.as_ref().or(self.old.as_ref()).map_or(0, |entry| entry.object().size())
     }
 
-    /// What a watcher that sees this change as `event` is shown.
+    /// Returns the object for a watcher that sees this change as `event`.
     pub fn object(&self, event: EventType) -> Option<Arc<Object>> {
         match event {
             EventType::Added | EventType::Modified => self.new.as_ref().map(|e| e.object().clone()),

@@ -1,4 +1,4 @@
-//! The entries of one cacher in the order of their keys, and by the node that they are bound to.
+//! The entries of one cacher in key order, with an index by node name.
 
 use super::entry::Entry;
 use super::watcher::{Filter, Scope, namespace_of};
@@ -8,22 +8,22 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Entries with their keys, in the order of these.
+/// Entries with their keys, in key order.
 pub(super) type Entries<'a> = Box<dyn Iterator<Item = (&'a str, &'a Arc<Entry>)> + 'a>;
 
-/// What some keys had at an earlier revision; `None` for nothing.
+/// The entries of some keys at an earlier revision. `None` means that the key did not exist.
 pub(super) type Earlier<'a> = BTreeMap<&'a str, Option<&'a Arc<Entry>>>;
 
 pub(super) struct Objects {
     all: BTreeMap<Arc<str>, Arc<Entry>>,
-    /// How many each namespace has.
+    /// The number of entries in each namespace.
     counts: HashMap<Box<str>, usize>,
-    /// Place of `spec.nodeName` among the selectable fields, where it is one.
+    /// The position of `spec.nodeName` among the selectable fields, if it is one.
     node_field: Option<usize>,
     by_node: HashMap<Box<[u8]>, BTreeSet<Arc<str>>>,
 }
 
-/// Names of nodes need no escapes.
+/// Node names contain no JSON escapes.
 fn node_of(entry: &Entry) -> Option<Bytes> {
     let written = entry.object().written("spec.nodeName")?;
     let name = written.strip_prefix(b"\"")?.strip_suffix(b"\"").filter(|name| !name.is_empty())?;
@@ -31,7 +31,7 @@ fn node_of(entry: &Entry) -> Option<Bytes> {
 }
 
 impl Objects {
-    /// `built_in` are the selectable fields of a type of Kubernetes' own.
+    /// `built_in` has the selectable fields if this is a built-in type.
     pub(super) fn new(built_in: &[SelectableField]) -> Self {
         let node_field = built_in.iter().position(|field| field.name == "spec.nodeName");
         Self { all: BTreeMap::new(), counts: HashMap::new(), node_field, by_node: HashMap::new() }
@@ -41,14 +41,14 @@ impl Objects {
         &self.all
     }
 
-    /// Leaves none; returns those that there were.
+    /// Removes and returns all entries.
     pub(super) fn take(&mut self) -> BTreeMap<Arc<str>, Arc<Entry>> {
         self.by_node.clear();
         self.counts.clear();
         std::mem::take(&mut self.all)
     }
 
-    /// Sets or removes an entry; returns the one that was there.
+    /// Sets or removes an entry, and returns the previous one.
     pub(super) fn set(&mut self, key: &str, new: Option<&Arc<Entry>>) -> Option<Arc<Entry>> {
         let old = match (new, self.all.get_mut(key)) {
             (Some(new), Some(slot)) => Some(std::mem::replace(slot, new.clone())),
@@ -85,7 +85,7 @@ impl Objects {
         }
     }
 
-    /// How many entries the scope of a filter without selectors had behind `after`. It takes no look at them.
+    /// Counts the entries after `after` in the scope of a filter without selectors, without reading the entries.
     pub(super) fn count(&self, filter: &Filter, after: &str, earlier: &Earlier<'_>) -> usize {
         let now = match (&filter.scope, after) {
             (Scope::All, "") => self.all.len(),
@@ -96,7 +96,8 @@ impl Objects {
             - earlier.keys().filter(|key| self.all.contains_key(**key)).count()
     }
 
-    /// The entries in the scope of a filter whose keys come behind `after`, without those of other nodes than it asks for.
+    /// Returns the entries after `after` in the filter's scope. If the filter selects a node, only that node's entries
+    /// are returned.
     pub(super) fn candidates(&self, filter: &Filter, after: &str) -> Entries<'_> {
         let (first, end) = match &filter.scope {
             Scope::All => (String::new(), None),
@@ -121,7 +122,7 @@ impl Objects {
     }
 }
 
-/// The entries of now, but for what some keys had earlier.
+/// Returns the current entries, with the keys in `earlier` reverted to their earlier state.
 pub(super) fn rewound<'a>(now: Entries<'a>, earlier: Earlier<'a>) -> Entries<'a> {
     if earlier.is_empty() {
         return now;

@@ -1,7 +1,7 @@
-//! Packs the texts of objects that have come to rest: see `docs/internals/rationale/object-representation.md`.
+//! Compresses objects that are no longer changing; see `docs/internals/rationale/object-representation.md`.
 //!
-//! An object is compressed with the text of one that came shortly before it, its *base*, as the dictionary. Neighbours in
-//! time or by key are mostly of one workload, and differ in little more than names, times and addresses.
+//! An object is compressed with the text of a recent one, its *base*, as the dictionary. Objects that are adjacent in
+//! time or by key usually belong to one workload, and differ only in names, timestamps and addresses.
 
 use bytes::Bytes;
 use orlop_apimachinery::{Object, Packed};
@@ -9,20 +9,20 @@ use std::cell::RefCell;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Smaller texts gain nothing; of larger ones LZ4 does not reach the place in the base.
+/// Smaller objects gain nothing. For larger ones, LZ4's window does not reach the matching position in the base.
 const SIZES: RangeInclusive<usize> = 512..=48 << 10;
-/// A base is used until what was packed with it is so many times its size. So bases take a fifth of the room at most, and one
-/// that fits badly goes soon.
+/// A base is used until the compressed output is this multiple of its size. Bases therefore take at most a fifth of the
+/// memory, and one that compresses badly is soon replaced.
 const WORTH: usize = 4;
 
 thread_local! {
-    /// The text that was unpacked last, and its number: who reads one field of an object reads a dozen.
+    /// The last decompressed text and its number. A caller that reads one field of an object usually reads a dozen.
     static LAST: RefCell<(u64, Bytes)> = const { RefCell::new((0, Bytes::new())) };
 }
 
 #[derive(Debug)]
 struct Difference {
-    /// No other has it, and none has 0.
+    /// Unique, and never 0.
     number: u64,
     size: usize,
     base: Bytes,
@@ -49,7 +49,7 @@ impl Packed for Difference {
     fn unpack(&self) -> Bytes {
         LAST.with_borrow_mut(|(number, text)| {
             if *number != self.number {
-                // It was tried before the text was given up.
+                // Decompression was verified before the original text was dropped.
                 (*number, *text) = (self.number, self.decompress().unwrap_or_default().into());
             }
             text.clone()
@@ -61,16 +61,16 @@ impl Packed for Difference {
     }
 }
 
-/// Packs objects of one type.
+/// Compresses objects of one type.
 #[derive(Default)]
 pub(super) struct Packer {
     base: Bytes,
-    /// Bytes that the base is still good for.
+    /// The bytes of output that remain before the base is replaced.
     left: usize,
 }
 
 impl Packer {
-    /// Packs an object where that halves it. Returns the bytes that its text takes afterwards.
+    /// Compresses an object if that halves its size. Returns its size afterwards.
     pub(super) fn pack(&mut self, object: &Object) -> usize {
         if object.is_packed() || !SIZES.contains(&object.size()) {
             return object.size();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn siblings_take_little_room_and_read_as_before() {
+    fn siblings_compress_well_and_read_unchanged() {
         let templates = [noise(4096), noise(4096), noise(4096)];
         let values: Vec<Value> = (0..900).map(|number| pod(&templates[number / 300], number)).collect();
         let objects: Vec<Object> = values.iter().map(|value| Object::from_value(value).unwrap()).collect();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_gain_little_stays_as_it_is() {
+    fn objects_that_compress_badly_are_left_uncompressed() {
         let (mut packer, large) = (Packer::default(), "a".repeat(100_000));
         for number in 0..50 {
             for template in ["", &noise(2048), &large] {

@@ -1,5 +1,5 @@
-//! What waits for one watcher. Most watchers are idle, and there are nine for each node: tokio's channel allocates a block
-//! of 32 places at once, this queue none.
+//! The event queue of one watcher. Each node has nine watchers, and most are idle. A tokio channel allocates 32 slots
+//! up front, while this queue allocates none.
 
 use super::watcher::Delivery;
 use parking_lot::Mutex;
@@ -9,10 +9,10 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use tokio::sync::mpsc::error::TryRecvError;
 
-/// Changes that wait for a slow watcher before it is closed: as many as the cache remembers at most.
-pub(crate) const QUEUE: usize = super::cacher::MOST;
-/// Room that a queue keeps when it runs empty.
-const KEPT: usize = 8;
+/// The number of queued changes at which a slow watcher is closed. It equals the maximum size of the ring.
+pub(crate) const QUEUE: usize = super::cacher::MAX_CAPACITY;
+/// The capacity that a queue keeps when it becomes empty.
+const RETAINED_CAPACITY: usize = 8;
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -24,18 +24,18 @@ struct Waiting {
 impl Waiting {
     fn take(&mut self) -> Result<Delivery, TryRecvError> {
         self.deliveries.pop_front().ok_or_else(|| {
-            self.deliveries.shrink_to(KEPT);
+            self.deliveries.shrink_to(RETAINED_CAPACITY);
             if self.is_closed { TryRecvError::Disconnected } else { TryRecvError::Empty }
         })
     }
 }
 
-/// The watcher's end.
+/// The receiving end.
 #[derive(Debug, Default)]
 pub struct Changes(Arc<Mutex<Waiting>>);
 
 impl Changes {
-    /// The next one; `None` at the end. Cancel-safe.
+    /// Returns the next change, or `None` when the watch has ended. Cancel-safe.
     pub async fn recv(&mut self) -> Option<Delivery> {
         tokio::task::coop::cooperative(poll_fn(|cx| {
             let mut waiting = self.0.lock();
@@ -55,7 +55,7 @@ impl Changes {
     }
 }
 
-/// The cache's end. Once it is dropped, the watcher reads what there is, and then the end.
+/// The sending end. After it is dropped, the watcher reads the remaining changes and then `None`.
 #[derive(Debug)]
 pub(super) struct Queue(Weak<Mutex<Waiting>>);
 
@@ -64,12 +64,12 @@ impl Queue {
         Self(Arc::downgrade(&changes.0))
     }
 
-    /// Whether the watcher has gone.
+    /// Whether the receiver has been dropped.
     pub(super) fn is_unread(&self) -> bool {
         self.0.strong_count() == 0
     }
 
-    /// `false` where the watcher has gone or is too slow; he gets nothing more then.
+    /// Returns `false` if the watcher is gone or too slow. It then receives nothing more.
     pub(super) fn send(&self, delivery: Delivery) -> bool {
         let sent = self.change(|waiting| {
             waiting.is_closed |= waiting.deliveries.len() >= QUEUE;
@@ -79,7 +79,7 @@ impl Queue {
         sent == Some(true)
     }
 
-    /// Throws away what was not read: who does not read may never do so again.
+    /// Discards the unread changes, because a stalled client may never read them.
     pub(super) fn discard(&self) {
         self.change(|waiting| (waiting.deliveries, waiting.is_closed) = (VecDeque::new(), true));
     }

@@ -1,9 +1,9 @@
-//! Changes from before the cache was loaded, read from the store's history when a watch asks for them.
+//! Reads changes from before the cache was loaded from the store's history, when a watch needs them.
 //!
-//! Without them the restart of a master would have every node list all Nodes, Services and EndpointSlices again.
+//! Without this, every node would relist all Nodes, Services and EndpointSlices after a master restarts.
 
 use super::WatchCache;
-use super::cacher::{BYTES, Cacher, MOST};
+use super::cacher::{Cacher, MAX_CAPACITY, MAX_HISTORY_BYTES};
 use super::entry::{Change, Entry};
 use crate::storage;
 use orlop_store::{Event, EventKind, KeyValue, StoreError};
@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Revisions that are looked through. A watch hears once a minute how far they have come, and 5,000 nodes write a thousand
-/// a second.
-const REACH: u64 = 1 << 18;
+/// The maximum number of revisions to scan. A watch gets a bookmark once a minute, and 5,000 nodes write a thousand
+/// revisions a second.
+const MAX_REVISIONS: u64 = 1 << 18;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// All changes of a type after `floor`, up to the revision at which it was loaded.
@@ -24,7 +24,7 @@ pub(super) struct Past {
 }
 
 impl Past {
-    /// `root` is what stands before the key.
+    /// `root` is the length of the prefix before the object's key.
     fn add(&mut self, root: usize, event: &Event) {
         let Some(change) = change(root, event) else {
             (self.floor, self.bytes) = (event.kv.mod_revision, 0);
@@ -32,7 +32,7 @@ impl Past {
         };
         self.bytes += change.weight();
         self.changes.push_back(change);
-        while (self.bytes > BYTES || self.changes.len() > MOST)
+        while (self.bytes > MAX_HISTORY_BYTES || self.changes.len() > MAX_CAPACITY)
             && let Some(oldest) = self.changes.pop_front()
         {
             (self.floor, self.bytes) = (oldest.revision, self.bytes - oldest.weight());
@@ -40,7 +40,7 @@ impl Past {
     }
 }
 
-/// `None` where one of its states is not known or cannot be read.
+/// Returns `None` if the old or new state is unknown or unreadable.
 fn change(root: usize, event: &Event) -> Option<Change> {
     let entry = |kv: &KeyValue| Entry::decode(&kv.value, kv.mod_revision).ok().map(Arc::new);
     let is_put = event.kind != EventKind::Delete;
@@ -51,10 +51,10 @@ fn change(root: usize, event: &Event) -> Option<Change> {
 }
 
 impl WatchCache {
-    /// Has a cacher know what happened after `since`, if that was shortly before it was loaded. The store is asked once for
-    /// all watches. Cancel-safe.
+    /// Loads the changes after `since` into a cacher, if `since` is shortly before its load revision. The store is read
+    /// once for all watches. Cancel-safe.
     pub async fn recall(&self, cacher: &Cacher, since: u64) {
-        let lacking = || cacher.lacks(since).filter(|loaded| loaded - since <= REACH);
+        let lacking = || cacher.lacks(since).filter(|loaded| loaded - since <= MAX_REVISIONS);
         if lacking().is_none() {
             return;
         }
@@ -64,12 +64,14 @@ impl WatchCache {
         *tried = loaded;
         match past.unwrap_or(Err(StoreError::Unavailable)) {
             Ok(past) => cacher.remember(past, loaded),
-            Err(error) => tracing::debug!(resource = %cacher.row().gvr, %error, "the history cannot be read"),
+            Err(error) => {
+                tracing::debug!(resource = %cacher.row().gvr, %error, "cannot read the store's history")
+            }
         }
     }
 
     async fn past(&self, cacher: &Cacher, loaded: u64) -> Result<Past, StoreError> {
-        match self.between(cacher, loaded.saturating_sub(REACH).max(1), loaded).await {
+        match self.between(cacher, loaded.saturating_sub(MAX_REVISIONS).max(1), loaded).await {
             Err(StoreError::Compacted { compacted, .. }) if compacted < loaded => {
                 self.between(cacher, compacted, loaded).await
             }
@@ -82,7 +84,7 @@ impl WatchCache {
         let mut batches = self.store.watch(root.clone(), storage::prefix_end(&root), floor).await?;
         let mut past = Past { floor, changes: VecDeque::new(), bytes: 0 };
         loop {
-            // A watch that has caught up says so only when it is asked.
+            // A watch that has caught up reports its progress only on request.
             self.store.request_progress();
             let Ok(batch) = tokio::time::timeout(Duration::from_millis(50), batches.recv()).await else {
                 continue;

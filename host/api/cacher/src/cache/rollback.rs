@@ -6,7 +6,7 @@ use orlop_apimachinery::Status;
 use std::sync::atomic::Ordering;
 
 impl WatchCache {
-    /// Answers 410 to a node that resumes a watch from beyond the store's revision, so that it lists again. It would
+    /// Returns 410 to a node that resumes a watch from beyond the store's revision, so that it relists. It would
     /// otherwise ignore all changes until the store has reached that revision.
     pub async fn check_node_revision(&self, since: Option<u64>) -> Result<(), Status> {
         let Some(since) = since.filter(|since| *since > self.revision()) else { return Ok(()) };

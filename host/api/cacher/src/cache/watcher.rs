@@ -1,4 +1,4 @@
-//! Who watches a cacher, and which changes he sees.
+//! The watchers of a cacher, and the changes that each one receives.
 
 use super::entry::{Change, Entry};
 use super::queue::{Changes, Queue};
@@ -9,13 +9,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a watcher that was too slow may go on reading.
+/// How long a closed slow watcher can keep reading its queue.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Different lists of paths that watchers mind. Each is looked at for every change.
+/// The maximum number of distinct path lists that watchers can filter by. Each is evaluated for every change.
 const MAX_NARROWED: usize = 4;
 
-/// How a change looks to one watcher.
+/// The type of the event that one watcher sees for a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventType {
     Added,
@@ -23,7 +23,7 @@ pub enum EventType {
     Deleted,
 }
 
-/// One change on its way to one watcher.
+/// One change that is queued for one watcher.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub change: Arc<Change>,
@@ -55,7 +55,7 @@ pub(crate) fn namespace_of(key: &str) -> &str {
     key.split_once('/').map_or("", |(ns, _)| ns)
 }
 
-/// What a reader wants of a cacher.
+/// The scope and selectors of a list or watch.
 #[derive(Clone, Debug)]
 pub struct Filter {
     pub scope: Scope,
@@ -69,7 +69,7 @@ impl Filter {
         self.labels.matches(&entry.object().meta().labels) && self.fields.matches(entry, declared)
     }
 
-    /// How a change inside the scope looks; `None` where it is not seen.
+    /// Returns the event type for a change inside the scope, or `None` if the watcher does not see it.
     pub fn classify(&self, change: &Change, declared: &[SelectableField]) -> Option<EventType> {
         let was = change.old.as_ref().is_some_and(|e| self.matches(e, declared));
         let is = change.new.as_ref().is_some_and(|e| self.matches(e, declared));
@@ -85,7 +85,7 @@ impl Filter {
 /// A registered watch. Dropping it ends it.
 #[derive(Debug)]
 pub struct Subscription {
-    /// Ends where the watcher was too slow or the cache was loaded anew.
+    /// Ends if the watcher is too slow or the cache is reloaded.
     pub changes: Changes,
 }
 
@@ -96,7 +96,7 @@ struct Watcher {
     after: u64,
 }
 
-/// Where a watcher is filed.
+/// The key under which a watcher is indexed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Slot {
     All,
@@ -104,19 +104,19 @@ enum Slot {
     Key(Box<str>),
     /// Index of the selectable field and the value it must have.
     Field(usize, Box<str>),
-    /// Everything, as far as it changes at these paths.
+    /// All objects, but only changes at these paths.
     Changed(Arc<str>),
 }
 
-/// The watchers of one cacher, filed so that a change meets only those whom it may concern.
+/// The watchers of one cacher, indexed so that a change is tested only against those that it can affect.
 #[derive(Debug, Default)]
 pub(crate) struct Watchers {
     slots: HashMap<Slot, Vec<Watcher>>,
-    /// How many watchers are filed under each selectable field.
+    /// The number of watchers indexed under each selectable field.
     fields: HashMap<usize, usize>,
     /// The paths of each [`Slot::Changed`].
     narrowed: Vec<Arc<str>>,
-    /// What those have left to read that were too slow, and since when.
+    /// The queues of watchers that were closed for being too slow, with the time of closing.
     late: Vec<(Instant, Queue)>,
 }
 
@@ -138,7 +138,7 @@ impl Watchers {
         Subscription { changes }
     }
 
-    /// The paths that a watcher of everything minds, where his hint is taken.
+    /// Returns the paths by which a watcher of all objects filters changes, if its hint is accepted.
     pub(super) fn narrow(&mut self, filter: &Filter) -> Option<Arc<str>> {
         if filter.scope != Scope::All {
             return None;
@@ -155,7 +155,7 @@ impl Watchers {
         self.narrowed.contains(paths).then(|| paths.clone())
     }
 
-    /// Hands a change to everyone whom it concerns; drops those who are gone or too slow.
+    /// Sends a change to all affected watchers, and drops those that are gone or too slow.
     pub(crate) fn dispatch(&mut self, change: &Arc<Change>, declared: &[SelectableField]) {
         if self.slots.is_empty() {
             return;

@@ -7,7 +7,7 @@ fn of_file(jwt: &Value) -> Result<Issuers, String> {
 }
 
 #[test]
-fn what_makes_no_sense_is_told_with_its_place() {
+fn invalid_configurations_are_reported_with_their_path() {
     let good = json!({"issuer": {"url": "https://a", "audiences": ["x"]},
         "claimMappings": {"username": {"claim": "sub", "prefix": ""}}});
     assert_eq!(of_file(&good).map(|issuers| issuers.all.len()), Ok(1));
@@ -44,7 +44,7 @@ fn what_makes_no_sense_is_told_with_its_place() {
 }
 
 #[test]
-fn claims_become_a_user_where_all_rules_hold() {
+fn claims_are_mapped_to_a_user_if_all_rules_hold() {
     let issuers = of_file(&json!({
         "issuer": {"url": "https://a", "audiences": ["x"]},
         "claimValidationRules": [{"claim": "hd", "requiredValue": "example.org"},
@@ -76,7 +76,7 @@ fn claims_become_a_user_where_all_rules_hold() {
 }
 
 #[test]
-fn flags_are_an_issuer_as_well() {
+fn oidc_flags_define_an_issuer() {
     let flags = |claim: &str, prefix: &str| OidcConfig {
         issuer_url: "https://a".to_owned(),
         client_id: "x".to_owned(),

@@ -1,4 +1,4 @@
-//! Expressions about the claims of a token, and about the user that was made of them.
+//! CEL expressions over a token's claims, and over the user that they were mapped to.
 
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::field::{Path, invalid};
@@ -6,10 +6,10 @@ use orlop_apimachinery::status::Cause;
 use orlop_cel::{Activation, Decl, Env, Program, Type, Value as Cel, Variable};
 use serde_json::{Value, json};
 
-/// What one evaluation may cost.
-const MOST: u64 = 1_000_000;
+/// The cost limit of one evaluation.
+const MAX_COST: u64 = 1_000_000;
 
-/// What an expression is about.
+/// The variable of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum About {
     /// `claims`
@@ -47,7 +47,7 @@ impl About {
 }
 
 impl Expression {
-    /// Compiles one that gives any value, or a boolean where `is_rule`.
+    /// Compiles an expression. With `is_rule`, it must return a boolean.
     pub(super) fn compile(
         source: &str,
         about: About,
@@ -72,11 +72,11 @@ impl Expression {
     /// Why there is none.
     pub(super) fn run(&self, of: &Value) -> Result<Value, String> {
         let value = Cel::of_json(of, Some(&self.decl)).map_err(|e| e.to_string())?;
-        let (value, _) = Activation::new(vec![Some(value)]).run(&self.program, MOST);
+        let (value, _) = Activation::new(vec![Some(value)]).run(&self.program, MAX_COST);
         value.and_then(|value| value.to_json()).map_err(|e| e.to_string())
     }
 
-    /// Whether it reads `claims.FIELD`, wherever outside of a text.
+    /// Whether the expression reads `claims.FIELD` anywhere outside a string literal.
     pub(super) fn reads(&self, field: &str) -> bool {
         let mut code = String::new();
         let mut quote = None;
@@ -104,7 +104,7 @@ impl Expression {
     }
 }
 
-/// A user as `user` of expressions.
+/// Converts a user to the value of the variable `user`.
 pub(super) fn user(user: &UserInfo) -> Value {
     json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra})
 }

@@ -1,5 +1,5 @@
-//! The keys of an issuer: found by its discovery document, fetched in the background, and again where a token is signed by one
-//! that nobody knows.
+//! An issuer's signing keys. They are found through its discovery document, refreshed in the background, and fetched
+//! again when a token has an unknown key.
 
 use crate::authn::fetch;
 use crate::trust::Trust;
@@ -12,9 +12,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// After which time keys are fetched anew, so that those that the issuer withdrew count no more.
+/// The refresh interval, so that keys that the issuer has withdrawn stop being accepted.
 const RENEWAL: Duration = Duration::from_secs(600);
-/// Least time between two fetches.
+/// The minimum interval between fetches.
 const PAUSE: Duration = Duration::from_secs(10);
 /// How long a request waits for new keys.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Keys {
     /// `iss`
     issuer: String,
-    /// Of the discovery document.
+    /// The URL of the discovery document.
     url: String,
     trust: Trust,
     known: watch::Sender<Option<Arc<Known>>>,
@@ -46,7 +46,7 @@ struct KeySet {
 }
 
 impl Known {
-    /// What `check` makes of the first key that it accepts. A token that names no key may be signed by any.
+    /// Returns the result of `check` for the first key that it accepts. A token without a key ID can match any key.
     fn find<T>(&self, id: Option<&str>, check: &impl Fn(&DecodingKey) -> Option<T>) -> Option<T> {
         let meant = |known: &Option<String>| id.is_none_or(|id| known.as_deref() == Some(id));
         self.keys.iter().filter(|(known, _)| meant(known)).find_map(|(_, key)| check(key))
@@ -54,7 +54,7 @@ impl Known {
 }
 
 impl Keys {
-    /// `discovery` is where the issuer's document is; empty for the usual place.
+    /// `discovery` is the URL of the issuer's discovery document, or empty for the standard location.
     pub(super) fn new(issuer: &str, discovery: &str, trust: Trust) -> Self {
         let url = match discovery {
             "" => format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')),
@@ -91,7 +91,7 @@ impl Keys {
         known.and_then(|known| known.find(id, &check)).ok_or_else(unknown)
     }
 
-    /// Fetches the keys, and says whether it could.
+    /// Fetches the keys, and returns whether that succeeded.
     pub(super) async fn renew(&self) -> bool {
         match self.fetch().await {
             Ok(keys) => {
@@ -103,20 +103,20 @@ impl Keys {
                 tracing::warn!(
                     issuer,
                     why,
-                    "the keys of a token issuer cannot be fetched, trying again later"
+                    "cannot fetch the keys of a token issuer; retrying later"
                 );
                 false
             }
         }
     }
 
-    /// Keeps the keys current, for ever.
+    /// Refreshes the keys forever.
     pub(super) async fn keep(&self) {
         loop {
             let is_fresh = self.known.borrow().as_ref().is_some_and(|known| known.since.elapsed() < PAUSE);
             let rest = if is_fresh || self.renew().await { RENEWAL } else { PAUSE };
             tokio::time::sleep(PAUSE).await;
-            // Somebody who has asked meanwhile is heard at once.
+            // A refresh that was requested in the meantime starts immediately.
             let _ = tokio::time::timeout(rest - PAUSE, self.wanted.notified()).await;
         }
     }
@@ -133,7 +133,7 @@ impl Keys {
             return Err(format!("jwks_uri {:?} is no address of https", found.jwks_uri));
         }
         let set: KeySet = fetch::get(&found.jwks_uri, &self.trust).await?;
-        // Keys of other kinds are for other purposes.
+        // Skip keys that are not for signatures of a supported type.
         let keys = set.keys.into_iter().filter_map(|key| {
             let key: Jwk = serde_json::from_value(key).ok()?;
             Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?))

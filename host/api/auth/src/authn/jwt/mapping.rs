@@ -1,4 +1,4 @@
-//! From the claims of a token to a user.
+//! Maps the claims of a token to a user.
 //!
 //! Source: `apiserver/plugin/pkg/authenticator/token/oidc`.
 
@@ -15,20 +15,20 @@ const BOTH: &str = "claim and expression can't both be set";
 const EITHER: &str = "claim or expression is required";
 const UNVERIFIED: &str = "claims.email_verified must be used in claimMappings.username.expression or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in claimMappings.username.expression";
 
-/// Where a part of the user comes from.
+/// The source of one attribute of the user.
 enum Source {
     Nowhere,
     Claim { name: String, prefix: String },
     Expression(Box<Expression>),
 }
 
-/// An expression that must hold, and what is told where it does not.
+/// An expression that must be true, and the message if it is not.
 struct Rule {
     expression: Expression,
     message: String,
 }
 
-/// See the module.
+/// The compiled claim mappings and validation rules of one issuer.
 pub(super) struct Mappings {
     username: Source,
     groups: Source,
@@ -142,7 +142,7 @@ impl Mappings {
         Ok(UserInfo { uid: user.uid, extra: user.extra, ..known })
     }
 
-    /// Compiles what the configuration says at `path`.
+    /// Compiles the configuration at `path`.
     pub(super) fn new(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> Self {
         let (wanted, claim_rules) = claim_rules(body, &path.child("claimValidationRules"), errors);
         let mappings = path.child("claimMappings");

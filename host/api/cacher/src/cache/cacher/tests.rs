@@ -49,7 +49,7 @@ fn a_pod_that_moves_leaves_one_watch_and_enters_another() {
 }
 
 #[test]
-fn a_watcher_that_reads_nothing_is_closed_and_the_others_go_on() {
+fn a_slow_watcher_is_closed_and_the_others_continue() {
     let cacher = pods();
     let (_, mut slow) = cacher.watch_now(everything());
     let most = u64::try_from(crate::cache::queue::QUEUE).unwrap();
@@ -68,7 +68,7 @@ fn a_watcher_that_reads_nothing_is_closed_and_the_others_go_on() {
 }
 
 #[test]
-fn the_ring_is_bounded_and_says_what_it_forgot() {
+fn the_ring_is_bounded_and_reports_its_floor() {
     let cacher = pods();
     let capacity = u64::try_from(CAPACITY).unwrap();
     for revision in 1..=capacity + 10 {
@@ -81,7 +81,7 @@ fn the_ring_is_bounded_and_says_what_it_forgot() {
 }
 
 #[test]
-fn of_more_objects_more_changes_are_remembered() {
+fn the_ring_grows_with_the_number_of_objects() {
     let cacher = pods();
     let mut revision = 0;
     let mut change = |objects: usize, times: usize| {
@@ -92,7 +92,7 @@ fn of_more_objects_more_changes_are_remembered() {
         cacher.state.read().ring.len()
     };
     assert_eq!(change(1_000, 6_000), 1_000 * CAPACITY_PER_OBJECT);
-    assert_eq!(change(MOST, 2 * MOST), MOST);
+    assert_eq!(change(MAX_CAPACITY, 2 * MAX_CAPACITY), MAX_CAPACITY);
 }
 
 #[test]
@@ -109,7 +109,10 @@ fn large_objects_do_not_fill_the_memory() {
     for _ in 0..100 {
         revision += 1;
         let (count, bytes) = put(revision, 1 << 20);
-        assert!(bytes <= BYTES && (count > 30 || count as u64 == revision), "{count} changes, {bytes} bytes");
+        assert!(
+            bytes <= MAX_HISTORY_BYTES && (count > 30 || count as u64 == revision),
+            "{count} changes, {bytes} bytes"
+        );
     }
     for _ in 0..CAPACITY {
         revision += 1;
@@ -129,12 +132,12 @@ fn old_changes_are_swept() {
     let mut state = cacher.state.write();
     state.trim(Instant::now());
     assert_eq!(state.ring.len(), 1_000);
-    state.trim(Instant::now() + FRESH + Duration::from_secs(1));
-    assert_eq!((state.ring.len(), state.floor), (FEWEST, 1_000 - FEWEST as u64));
+    state.trim(Instant::now() + HISTORY_DURATION + Duration::from_secs(1));
+    assert_eq!((state.ring.len(), state.floor), (MIN_CAPACITY, 1_000 - MIN_CAPACITY as u64));
 }
 
 #[test]
-fn readers_who_have_gone_are_swept() {
+fn disconnected_watchers_are_swept() {
     let cacher = pods();
     let (_, gone) = cacher.watch_now(on_node("a"));
     let (_, _stays) = cacher.watch_now(everything());
@@ -145,7 +148,7 @@ fn readers_who_have_gone_are_swept() {
 }
 
 #[test]
-fn pages_of_earlier_revisions_are_what_lists_were_then() {
+fn pages_at_earlier_revisions_match_the_lists_at_that_time() {
     let cacher = pods();
     let in_scope = |scope| Filter { scope, ..everything() };
     let filters = [
@@ -191,14 +194,14 @@ fn pages_of_earlier_revisions_are_what_lists_were_then() {
 }
 
 #[test]
-fn of_many_objects_those_at_rest_are_packed_and_read_as_before() {
+fn idle_objects_of_a_large_type_are_compressed_and_read_unchanged() {
     let (cacher, text) = (pods(), "long ".repeat(1_000));
     let pod = |number: u64| {
         let metadata = json!({"name": format!("p{number:05}"), "namespace": "d", "annotations": {"a": text}});
         let pod = json!({"metadata": metadata, "spec": {"nodeName": format!("n{}", number % 100)}});
         Entry::decode(&storage::encode(&pod).unwrap(), number).unwrap()
     };
-    let all = 2 * MANY as u64;
+    let all = 2 * COMPRESSION_THRESHOLD as u64;
     for number in 1..=all {
         cacher.apply([(&*format!("d/p{number:05}"), number, Some(Arc::new(pod(number))))].into_iter());
     }
