@@ -13,7 +13,7 @@ use crate::change::{Change, DesiredObject, Part, WriteRequest};
 use crate::context::{RequestCx, new_uid};
 use crate::conversion::Converter;
 use crate::managed::{self, WriteKind};
-use crate::offload::in_turn;
+use crate::offload::offload_limited;
 use crate::query::WriteQuery;
 use crate::schema;
 use crate::target::Target;
@@ -162,7 +162,7 @@ impl AdmissionChain {
         let is_guarded = change.is_guarded() && row.strategy.guard() != Guard::None;
         self.ensure_policies_readable(cx, target)?;
         let size = change.check_limits(row, &object)?;
-        in_turn(size, || self.begin(cx, &context, target, write, kind, &mut object)).await?;
+        offload_limited(size, || self.begin(cx, &context, target, write, kind, &mut object)).await?;
         let size = change.check_limits(row, &object)?;
         if is_guarded {
             self.builtin.guard(cx, target, &object, change.old()).await?;
@@ -174,7 +174,7 @@ impl AdmissionChain {
             Change::Create | Change::Update(..) => self.webhooks.hooks(cx, target, operation),
         };
         if hooks.is_empty() && !self.admits(target, operation) {
-            in_turn(size, || change.settle(&context, target, &mut object)).await?;
+            offload_limited(size, || change.settle(&context, target, &mut object)).await?;
         } else {
             let options = options(operation, query);
             let mut request = AdmissionRequest {
@@ -197,7 +197,7 @@ impl AdmissionChain {
                 self.builtin.guard(cx, target, &object, change.old()).await?;
             }
             // Only here the spec is what will be stored, and all that follows from it is right.
-            in_turn(size, || change.settle(&context, target, &mut object)).await?;
+            offload_limited(size, || change.settle(&context, target, &mut object)).await?;
             request.object = Some(object);
             self.validate(cx, target, &hooks, &request).await?;
             object = request.object.take().unwrap_or_default();

@@ -30,7 +30,7 @@ pub struct RequestCx {
     /// Whether a part of this process asks, which addresses what it writes.
     pub is_internal: bool,
     /// Whether webhooks have nothing to say: to what follows from a request that they have seen.
-    pub passes_webhooks: bool,
+    pub skips_webhooks: bool,
     /// Set if a list or watch is authorized only for this view of the objects.
     pub peer_view: Option<PeerView>,
 }
@@ -49,15 +49,15 @@ impl RequestCx {
             admission_annotations: Mutex::default(),
             audit: None,
             is_internal: false,
-            passes_webhooks: false,
+            skips_webhooks: false,
             peer_view: None,
         }
     }
 
     /// The same for what follows from a request that webhooks have seen.
-    pub fn past_webhooks(&self) -> Self {
+    pub fn without_webhooks(&self) -> Self {
         Self {
-            passes_webhooks: true,
+            skips_webhooks: true,
             is_internal: self.is_internal,
             audit: self.audit.clone(),
             ..Self::new(self.user.clone(), &self.agent)

@@ -28,14 +28,14 @@ use std::time::Duration;
 /// How long a webhook may take, as upstream's.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Objects of one question, and bytes of them where they are large.
-const MOST: usize = 500;
-const BYTES: usize = 2 << 20;
+const MAX_BATCH_OBJECTS: usize = 500;
+const MAX_BATCH_BYTES: usize = 2 << 20;
 /// Questions about one list at a time.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT: usize = 4;
 /// Watchers of as many objects wait for their conversions side by side,
-const TURNS: usize = 16;
+const LOCK_SHARDS: usize = 16;
 /// and after this time ask themselves.
-const TURN: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The webhooks of the definitions in use.
 #[derive(Default)]
@@ -46,7 +46,7 @@ struct Webhook {
     /// The other side, or why there is none.
     client: Result<HookClient, String>,
     /// Who wants one object converted has the turn of it, so that many watchers ask once.
-    turns: [tokio::sync::Mutex<()>; TURNS],
+    locks: [tokio::sync::Mutex<()>; LOCK_SHARDS],
 }
 
 impl Webhooks {
@@ -58,7 +58,7 @@ impl Webhooks {
         }
         known.retain(|(one, _)| one.strong_count() > 0);
         let client = HookClient::read(&conversion.client_config);
-        let webhook = Arc::new(Webhook { client, turns: Default::default() });
+        let webhook = Arc::new(Webhook { client, locks: Default::default() });
         known.push((Arc::downgrade(conversion), webhook.clone()));
         webhook
     }
@@ -100,11 +100,11 @@ impl Converter {
             return Ok(known);
         }
         let webhook = self.webhooks.of(conversion);
-        let turn = webhook.turns.get((Arc::as_ptr(entry).addr() >> 6) % TURNS);
-        let turn = turn.map(|turn| tokio::time::timeout(TURN, turn.lock()));
-        let turn = OptionFuture::from(turn).await;
+        let lock = webhook.locks.get((Arc::as_ptr(entry).addr() >> 6) % LOCK_SHARDS);
+        let lock = lock.map(|lock| tokio::time::timeout(LOCK_TIMEOUT, lock.lock()));
+        let lock = OptionFuture::from(lock).await;
         let views = self.views(row, std::slice::from_ref(entry)).await?;
-        drop(turn);
+        drop(lock);
         views.into_iter().next().ok_or_else(|| Status::internal("the conversion brought nothing"))
     }
 
@@ -123,7 +123,7 @@ impl Converter {
         for batch in batches(needy) {
             questions.push(Box::pin(self.convert_batch(row, conversion, batch)));
         }
-        stream::iter(questions).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await?;
+        stream::iter(questions).buffer_unordered(MAX_CONCURRENT).try_collect::<Vec<()>>().await?;
         let view = |entry: &Arc<Entry>| match entry.converted(row) {
             Some(object) => Ok(object),
             None => shown(row, entry.object().to_value()),
@@ -209,7 +209,7 @@ fn batches(entries: Vec<Arc<Entry>>) -> Vec<Vec<Arc<Entry>>> {
     for entry in entries {
         let size = entry.object().size();
         match out.last_mut() {
-            Some(batch) if batch.len() < MOST && bytes + size <= BYTES => {
+            Some(batch) if batch.len() < MAX_BATCH_OBJECTS && bytes + size <= MAX_BATCH_BYTES => {
                 bytes += size;
                 batch.push(entry);
             }

@@ -14,7 +14,7 @@ static READERS: Semaphore = Semaphore::const_new(4);
 ///
 /// # Errors
 /// What `work` says, or 500 where it fails altogether.
-pub async fn aside<T: Send + 'static>(
+pub async fn offload<T: Send + 'static>(
     size: usize,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
@@ -27,15 +27,15 @@ pub async fn aside<T: Send + 'static>(
 }
 
 /// The same for work that borrows, such as applying a client's patch: others of this thread go on elsewhere.
-pub fn in_place<T>(size: usize, work: impl FnOnce() -> T) -> T {
+pub fn offload_in_place<T>(size: usize, work: impl FnOnce() -> T) -> T {
     let runtime = tokio::runtime::Handle::try_current();
     // A runtime of one thread has no elsewhere.
     let movable = runtime.is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if size > SMALL && movable { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// [`in_place`] for work on a whole object, which may take many times the object's size in memory: it waits for its turn.
-pub async fn in_turn<T>(size: usize, work: impl FnOnce() -> T) -> T {
+/// [`offload_in_place`] for work on a whole object, which may take many times the object's size in memory: it waits for its turn.
+pub async fn offload_limited<T>(size: usize, work: impl FnOnce() -> T) -> T {
     let _permit = if size > SMALL { READERS.acquire().await.ok() } else { None };
-    in_place(size, work)
+    offload_in_place(size, work)
 }

@@ -8,7 +8,7 @@
 //! does the counting, because only the server sees all objects at one revision.
 
 use crate::metadata;
-use crate::offload::in_place;
+use crate::offload::offload_in_place;
 use crate::target::Target;
 use orlop_apimachinery::{Selector, Status};
 use orlop_cacher::cache::{Entry, Filter, Scope, WatchCache};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 
 /// Namespaces whose turns are remembered before those are forgotten that nobody waits for.
-const MOST: usize = 1024;
+const MAX_LOCKS: usize = 1024;
 
 /// Who writes in which namespace with quotas, and the revision of the last such write.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl NamespaceLocks {
     async fn take(&self, namespace: &str) -> NamespaceLock {
         let lock = {
             let mut known = self.0.lock();
-            if known.len() >= MOST {
+            if known.len() >= MAX_LOCKS {
                 known.retain(|_, lock| Arc::strong_count(lock) > 1);
             }
             known.entry(namespace.into()).or_default().clone()
@@ -185,7 +185,7 @@ impl Quotas {
         }
         let now = jiff::Timestamp::now();
         let size = objects.iter().map(|(_, entry)| entry.object().size()).sum();
-        let used = in_place(size, || {
+        let used = offload_in_place(size, || {
             let footprint = |(gvr, entry): (_, Arc<Entry>)| {
                 // Most types are only counted.
                 let object = if Footprint::varies(gvr) { entry.object().to_value() } else { Value::Null };

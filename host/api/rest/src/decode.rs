@@ -1,10 +1,10 @@
 //! Request bodies: media types, YAML, kinds, unknown and duplicate fields.
 //!
-//! Whoever sends a body is not trusted with the time of others: large ones are read aside ([`aside`]), a few at a time.
+//! Whoever sends a body is not trusted with the time of others: large ones are read aside ([`offload`]), a few at a time.
 
 use bytes::Bytes;
 use orlop_admission::context::RequestCx;
-use orlop_admission::offload::aside;
+use orlop_admission::offload::offload;
 use orlop_admission::query::FieldValidation;
 use orlop_admission::schema::{self, Kind};
 use orlop_apimachinery::gvk::split_api_version;
@@ -64,7 +64,7 @@ pub(crate) fn unsupported(got: &str, accepted: &[&str]) -> Status {
 /// 400
 pub async fn delete_options(cx: &RequestCx, format: Format, body: &Bytes) -> Result<Value, Status> {
     let text = body.clone();
-    let Decoded { value, faults: errors } = aside(body.len(), move || {
+    let Decoded { value, faults: errors } = offload(body.len(), move || {
         read_delete_options(format, &text)
             .map_err(|e| Status::bad_request(format!("the body is not usable as DeleteOptions: {e}")))
     })
@@ -130,7 +130,7 @@ pub async fn applied(
         })?;
         configuration(&kind, decoded, &text)
     };
-    let (value, duplicates, unknown) = aside(body.len(), read).await?;
+    let (value, duplicates, unknown) = offload(body.len(), read).await?;
     let value = typed(gvk, value, body)?;
     if !unknown.is_empty() {
         let path = |fault: &String| fault.trim_start_matches("unknown field ").trim_matches('"').to_owned();
@@ -169,7 +169,7 @@ pub async fn patch(body: &Bytes) -> Result<Decoded, Status> {
     let read = move || {
         decode::parse_json(&text).map_err(|e| Status::bad_request(format!("error decoding patch: {e}")))
     };
-    aside(body.len(), read).await
+    offload(body.len(), read).await
 }
 
 /// The body of a patch of a Scale, of whatever kind it is.
@@ -182,7 +182,7 @@ pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Value, 
     }
     let text = body.clone();
     let read = move || yaml(&text).map_err(|e| Status::bad_request(format!("error decoding YAML: {e}")));
-    aside(body.len(), read).await.map(|decoded| decoded.value)
+    offload(body.len(), read).await.map(|decoded| decoded.value)
 }
 
 /// Parses a body that is an object of `kind`: checks its kind, types and fields. Defaults are not
@@ -199,7 +199,7 @@ pub async fn object(
 ) -> Result<Value, Status> {
     let kind = kind.into();
     let (gvk, text) = (&kind.gvk.clone(), body.clone());
-    let (value, duplicates, unknown) = aside(body.len(), move || read(&kind, format, &text)).await?;
+    let (value, duplicates, unknown) = offload(body.len(), move || read(&kind, format, &text)).await?;
     let mut errors = duplicates;
     if validation == FieldValidation::Strict && !errors.is_empty() {
         errors = vec![unmarshal_errors(&errors)];

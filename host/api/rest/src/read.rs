@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use orlop_admission::conversion::Converter;
-use orlop_admission::offload::in_place;
+use orlop_admission::offload::offload_in_place;
 use orlop_admission::target::Target;
 use orlop_apimachinery::{Object, Status};
 use orlop_auth::authz::PeerView;
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// A list with so many objects beyond the next two pages is not read to its end for each page.
-const LONG: u64 = 200;
+const LONG_LIST: u64 = 200;
 
 /// A page of objects.
 #[derive(Debug)]
@@ -55,14 +55,14 @@ pub struct Watching {
 }
 
 /// What a list looks at.
-struct Look<'a> {
+struct ListRequest<'a> {
     target: &'a Target<'a>,
     query: &'a ListQuery,
     filter: &'a Filter,
     late: Option<&'a Late>,
 }
 
-impl Look<'_> {
+impl ListRequest<'_> {
     /// How many objects are enough; 0 for all.
     const fn limit(&self) -> usize {
         if self.late.is_some() { 0 } else { self.query.limit }
@@ -184,7 +184,7 @@ impl Reader {
             _ => {}
         }
         let (filter, late) = self.selection(target, query)?;
-        let look = Look { target, query, filter: &filter, late: late.as_ref() };
+        let request = ListRequest { target, query, filter: &filter, late: late.as_ref() };
         let cacher = self.cache.require(row)?;
         if !query.continue_token.is_empty() {
             if query.resource_version.is_some_and(|v| v != 0) {
@@ -197,26 +197,26 @@ impl Reader {
                 Some(revision) => revision,
                 None => self.cache.wait_current().await.map_err(|e| status::from_store(&e))?,
             };
-            return self.list_at(&look, revision, &token.after).await;
+            return self.list_at(&request, revision, &token.after).await;
         }
         let exact = query.matching == Some(Match::Exact)
             || (query.matching.is_none()
                 && query.limit > 0
                 && query.resource_version.is_some_and(|v| v != 0));
         if exact && let Some(revision) = query.resource_version {
-            return self.list_at(&look, revision, "").await;
+            return self.list_at(&request, revision, "").await;
         }
         self.wait_for_read(query.resource_version).await?;
         let revision = self.cache.revision();
-        let snapshot = cacher.list(&filter, "", look.limit());
+        let snapshot = cacher.list(&filter, "", request.limit());
         cacher.ensure_readable(&filter.scope)?;
         let revision = revision.max(snapshot.changed);
-        self.page(&look, snapshot.entries, snapshot.remaining, revision).await
+        self.page(&request, snapshot.entries, snapshot.remaining, revision).await
     }
 
     /// The state at one revision: from the cache where it remembers what changed since, else from the store.
-    async fn list_at(&self, look: &Look<'_>, revision: u64, after: &str) -> Result<Page, Status> {
-        let (target, filter, limit) = (look.target, look.filter, look.limit());
+    async fn list_at(&self, request: &ListRequest<'_>, revision: u64, after: &str) -> Result<Page, Status> {
+        let (target, filter, limit) = (request.target, request.filter, request.limit());
         if !self.cache.wait_for(revision).await {
             return Err(status::too_large_revision(revision, self.cache.revision()));
         }
@@ -227,32 +227,33 @@ impl Reader {
             && (snapshot.changed <= revision || self.store.range(probe).await.is_ok())
         {
             cacher.ensure_readable(&filter.scope)?;
-            return self.page(look, snapshot.entries, snapshot.remaining, revision).await;
+            return self.page(request, snapshot.entries, snapshot.remaining, revision).await;
         }
         // Of a long list, as much is read as two pages take now. That mostly fills one, and what lies beyond is estimated.
         if limit > 0
             && let ahead = cacher.list(filter, after, limit.saturating_mul(2))
-            && let (Some(beyond @ LONG..), Some(last)) =
+            && let (Some(beyond @ LONG_LIST..), Some(last)) =
                 (ahead.remaining, ahead.entries.last().map(|e| e.object()))
             && let until = orlop_admission::target::cache_key(target.row, last.namespace(), last.name())
-            && let (entries, left @ 1..) = self.stored_page(look, revision, after, Some(&until)).await?
+            && let (entries, left @ 1..) = self.stored_page(request, revision, after, Some(&until)).await?
         {
-            return self.page(look, entries, Some(left + beyond), revision).await;
+            return self.page(request, entries, Some(left + beyond), revision).await;
         }
-        let (entries, left) = self.stored_page(look, revision, after, None).await?;
-        self.page(look, entries, (left > 0).then_some(left), revision).await
+        let (entries, left) = self.stored_page(request, revision, after, None).await?;
+        self.page(request, entries, (left > 0).then_some(left), revision).await
     }
 
     /// A page from the store, and how many keys follow it up to `until`.
     async fn stored_page(
         &self,
-        look: &Look<'_>,
+        request: &ListRequest<'_>,
         revision: u64,
         after: &str,
         until: Option<&str>,
     ) -> Result<(Vec<Arc<Entry>>, u64), Status> {
-        let (filter, limit, cacher) = (look.filter, look.limit(), self.cache.require(look.target.row)?);
-        let stored = match self.stored_at(look.target.row, filter, revision, after, until).await {
+        let (filter, limit, cacher) =
+            (request.filter, request.limit(), self.cache.require(request.target.row)?);
+        let stored = match self.stored_at(request.target.row, filter, revision, after, until).await {
             Err(StoreError::Compacted { .. }) if !after.is_empty() => return Err(status::continue_expired()),
             Err(error) => return Err(status::from_store(&error)),
             Ok(stored) => stored,
@@ -304,23 +305,25 @@ impl Reader {
 
     async fn page(
         &self,
-        look: &Look<'_>,
+        request: &ListRequest<'_>,
         entries: Vec<Arc<Entry>>,
         mut remaining: Option<u64>,
         revision: u64,
     ) -> Result<Page, Status> {
-        let row = look.target.row;
+        let row = request.target.row;
         let mut items = self.converter.views(row, &entries).await?;
-        if let Some(late) = look.late {
+        if let Some(late) = request.late {
             items.retain(|object| late.selects(object));
-            if look.query.limit > 0 && items.len() > look.query.limit {
-                remaining = u64::try_from(items.len() - look.query.limit).ok();
-                items.truncate(look.query.limit);
+            if request.query.limit > 0 && items.len() > request.query.limit {
+                remaining = u64::try_from(items.len() - request.query.limit).ok();
+                items.truncate(request.query.limit);
             }
         }
-        if let Some(view) = look.query.peer_view {
+        if let Some(view) = request.query.peer_view {
             let size = items.iter().map(|object| object.size()).sum();
-            items = in_place(size, || items.iter().map(|object| view.of(object)).collect::<Result<_, _>>())?;
+            items = offload_in_place(size, || {
+                items.iter().map(|object| view.of(object)).collect::<Result<_, _>>()
+            })?;
         }
         let continue_token = match (remaining, items.last()) {
             (Some(_), Some(object)) => {
@@ -330,8 +333,9 @@ impl Reader {
             _ => String::new(),
         };
         // Upstream leaves the count out where a selector filters, since it would have to be guessed.
-        let countable =
-            look.late.is_none() && look.filter.fields.is_everything() && look.query.label_selector.is_empty();
+        let countable = request.late.is_none()
+            && request.filter.fields.is_everything()
+            && request.query.label_selector.is_empty();
         Ok(Page { items, revision, continue_token, remaining: remaining.filter(|_| countable) })
     }
 

@@ -17,7 +17,7 @@ use orlop_admission::context::RequestCx;
 use orlop_admission::conversion::Converter;
 use orlop_admission::managed::WriteKind;
 use orlop_admission::metadata;
-use orlop_admission::offload::in_turn;
+use orlop_admission::offload::offload_limited;
 use orlop_admission::query::WriteQuery;
 use orlop_admission::quota::Quotas;
 use orlop_admission::target::{Target, set_type};
@@ -211,7 +211,7 @@ impl Writer {
                 if !create_missing {
                     return Err(target.not_found());
                 }
-                let desired = in_turn(query.patch_bytes, || transform(None)).await?;
+                let desired = offload_limited(query.patch_bytes, || transform(None)).await?;
                 metadata::must_be_named(&desired.object, target.name)?;
                 let requested_uid = metadata::text(&desired.object, "uid");
                 if !requested_uid.is_empty() {
@@ -257,12 +257,13 @@ impl Writer {
         if part == Part::Main {
             orlop_admission::schema::respell(row, &mut old);
         }
-        let desired = match in_turn(query.patch_bytes + old_object.size(), || transform(Some(&old))).await {
-            Ok(desired) => desired,
-            // What the cache has may be old: judge a refusal by the store's state.
-            Err(_) if !fresh => return Ok(Attempt::Refresh),
-            Err(refusal) => return Err(refusal),
-        };
+        let desired =
+            match offload_limited(query.patch_bytes + old_object.size(), || transform(Some(&old))).await {
+                Ok(desired) => desired,
+                // What the cache has may be old: judge a refusal by the store's state.
+                Err(_) if !fresh => return Ok(Attempt::Refresh),
+                Err(refusal) => return Err(refusal),
+            };
         let DesiredObject { object: mut new, kind } = desired;
         metadata::must_be_named(&new, target.name)?;
         metadata::settle_namespace(row, &mut new, target.namespace)?;

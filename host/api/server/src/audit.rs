@@ -57,18 +57,18 @@ pub(crate) struct Auditor {
     policy: Policy,
     log: Arc<Log>,
     /// How long a request waits for the log.
-    patience: Duration,
+    max_wait: Duration,
 }
 
 impl Auditor {
     /// # Errors
     /// [`AuditError`]
-    pub(crate) fn new(config: &AuditConfig, patience: Duration) -> Result<Self, AuditError> {
+    pub(crate) fn new(config: &AuditConfig, max_wait: Duration) -> Result<Self, AuditError> {
         let policy = Policy::read(&config.policy_file).map_err(AuditError::Policy)?;
         let path = &config.log_path;
         let out = Output::open(path, config.limits)
             .map_err(|source| AuditError::Log { path: path.clone(), source })?;
-        Ok(Self { policy, log: Arc::new(Log::new(out)), patience })
+        Ok(Self { policy, log: Arc::new(Log::new(out)), max_wait })
     }
 
     /// Writes the log until `cancel`.
@@ -81,7 +81,7 @@ impl Auditor {
     }
 
     async fn ready(&self) {
-        self.log.ready(self.patience).await;
+        self.log.ready(self.max_wait).await;
     }
 
     fn write(&self, event: &Event) {

@@ -94,7 +94,7 @@ pub(crate) fn aggregated(served: &Served, core: bool) -> Value {
                 .map(|version| {
                     let is = |remote: &&Arc<Remote>| &*remote.group == group && &*remote.version == version;
                     if let Some(remote) = served.remotes.iter().find(is) {
-                        let known = remote.told().resources;
+                        let known = remote.discovered().resources;
                         let is_fresh = remote.is_available && known.is_some();
                         let resources = known.map_or_else(|| json!([]), |known| (*known).clone());
                         let freshness = if is_fresh { "Current" } else { "Stale" };

@@ -29,9 +29,9 @@ const LEAVING: &str = "orlop.dev/leaving";
 /// How often a master looks after its Lease and the others'.
 const PERIOD: Duration = Duration::from_secs(5);
 /// A Lease that has not changed for so long is that of a dead master.
-const DEAD: Duration = Duration::from_secs(17);
+const DEAD_AFTER: Duration = Duration::from_secs(17);
 /// After so long it is removed.
-const FORGOTTEN: Duration = Duration::from_secs(120);
+const REMOVED_AFTER: Duration = Duration::from_secs(120);
 
 /// A Lease of a master.
 struct Known {
@@ -100,14 +100,14 @@ impl Masters {
     }
 
     /// Renews this master's Lease where somebody looks at it, and corrects the endpoints.
-    pub(crate) async fn turn(&mut self) -> Result<(), ApiError> {
+    pub(crate) async fn reconcile(&mut self) -> Result<(), ApiError> {
         let name = self.lease();
         let known = self.look().await?;
         if known.iter().any(|k| k.name == name && k.is_leaving) {
             if self.has_arrived {
                 return Ok(());
             }
-            self.say_leaving(Value::Null).await?;
+            self.annotate_leaving(Value::Null).await?;
         }
         self.has_arrived = true;
         if known.len() > 1 || !known.iter().any(|k| k.name == name) {
@@ -118,23 +118,26 @@ impl Masters {
                     "name": name, "namespace": NAMESPACE,
                     "labels": {LABEL: "kube-apiserver"}, "annotations": {ADDRESS: self.own.to_string()},
                 },
-                "spec": {"holderIdentity": name, "leaseDurationSeconds": DEAD.as_secs(), "renewTime": now},
+                "spec": {"holderIdentity": name, "leaseDurationSeconds": DEAD_AFTER.as_secs(), "renewTime": now},
             });
             self.put(&LEASES, NAMESPACE, &lease).await?;
         }
-        for lease in known.iter().filter(|k| k.silent > FORGOTTEN && k.name != name) {
+        for lease in known.iter().filter(|k| k.silent > REMOVED_AFTER && k.name != name) {
             let at = ResourceRef::new(&LEASES, NAMESPACE, &lease.name);
             match self.client.delete(at, &DeleteOptions::default()).await {
                 Err(error) if !error.is_not_found() => return Err(error),
                 _ => {}
             }
         }
-        let alive =
-            known.iter().filter(|k| k.silent < DEAD && !k.is_leaving).filter_map(|k| k.address).collect();
+        let alive = known
+            .iter()
+            .filter(|k| k.silent < DEAD_AFTER && !k.is_leaving)
+            .filter_map(|k| k.address)
+            .collect();
         self.endpoints(&alive).await
     }
 
-    async fn say_leaving(&self, word: Value) -> Result<(), ApiError> {
+    async fn annotate_leaving(&self, word: Value) -> Result<(), ApiError> {
         let patch = Bytes::from(json!({"metadata": {"annotations": {LEAVING: word}}}).to_string());
         let name = self.lease();
         let at = ResourceRef::new(&LEASES, NAMESPACE, &name);
@@ -196,7 +199,7 @@ impl Masters {
                 () = cancel.cancelled() => return,
                 () = tokio::time::sleep(PERIOD.mul_f64(rand::random_range(0.9..1.1))) => {}
             }
-            match self.turn().await {
+            match self.reconcile().await {
                 Ok(()) => said = false,
                 Err(error) if !said => {
                     tracing::warn!(%error, "the endpoints of the masters cannot be written, trying again");
@@ -228,7 +231,7 @@ impl Masters {
         if others.is_empty() {
             return Ok(false);
         }
-        self.say_leaving("true".into()).await?;
+        self.annotate_leaving("true".into()).await?;
         self.write(&others).await.map(|()| true)
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Fairness {
     /// Seats of the whole server.
     seats: usize,
     /// How long somebody waits for his.
-    patience: Duration,
+    max_wait: Duration,
     known: Mutex<Known>,
     now: ArcSwap<Plan>,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Classification {
 
 impl Classification {
     /// The answer with the headers that say it.
-    pub(crate) fn shown<B>(self, mut answer: Response<B>) -> Response<B> {
+    pub(crate) fn add_headers<B>(self, mut answer: Response<B>) -> Response<B> {
         for (name, uid) in [
             ("x-kubernetes-pf-flowschema-uid", self.schema),
             ("x-kubernetes-pf-prioritylevel-uid", self.level),
@@ -85,8 +85,8 @@ impl Classification {
 impl Fairness {
     /// Follows the objects in `cache`; call it before the cache is loaded. Until there are any, those count that every
     /// cluster has.
-    pub(crate) fn follow(cache: &WatchCache, seats: usize, patience: Duration) -> Arc<Self> {
-        let fairness = Self { seats, patience, known: Mutex::default(), now: ArcSwap::default() };
+    pub(crate) fn follow(cache: &WatchCache, seats: usize, max_wait: Duration) -> Arc<Self> {
+        let fairness = Self { seats, max_wait, known: Mutex::default(), now: ArcSwap::default() };
         let fairness = Arc::new(fairness);
         fairness.plan();
         for (resource, is_schema) in [("flowschemas", true), ("prioritylevelconfigurations", false)] {
@@ -169,7 +169,7 @@ impl Fairness {
         let mut flow = DefaultHasher::new();
         schema.name.hash(&mut flow);
         schema.distinguisher(user, asked).hash(&mut flow);
-        let seat = Level::enter(&schema.level, flow.finish(), width(), self.patience).await;
+        let seat = Level::enter(&schema.level, flow.finish(), width(), self.max_wait).await;
         crate::metrics::seated(&schema.name, &schema.level_name, seat.as_ref().err(), began);
         (classification, seat.map(Some))
     }

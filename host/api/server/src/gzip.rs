@@ -10,7 +10,7 @@ use hyper::body::Frame;
 use std::io::{self, Write};
 
 /// As upstream: smaller answers are not worth it.
-pub(crate) const LEAST: usize = 128 << 10;
+pub(crate) const MIN_BYTES: usize = 128 << 10;
 /// Bytes that are compressed before other requests have their turn.
 const PIECE: usize = 256 << 10;
 

@@ -151,7 +151,7 @@ impl Call<'_> {
     }
 
     /// Has the audit log tell the answer, as JSON whatever the client likes.
-    fn tell(&self, mut view: View<'_>, render: impl FnOnce(&View<'_>) -> Result<Chain, Status>) {
+    fn audit_response(&self, mut view: View<'_>, render: impl FnOnce(&View<'_>) -> Result<Chain, Status>) {
         if let Some(record) = &self.audit {
             view.accepted.encoding = Encoding::Json;
             record.answer(|| render(&view).ok().map(Chain::into_bytes));
@@ -159,7 +159,7 @@ impl Call<'_> {
     }
 
     fn answer(&self, request: &HttpRequest, code: u16, chain: Chain) -> Response<ResponseBody> {
-        if chain.remaining() < gzip::LEAST || !gzip::is_accepted(&request.headers) {
+        if chain.remaining() < gzip::MIN_BYTES || !gzip::is_accepted(&request.headers) {
             return respond(code, self.accepted.content_type(), body::whole(chain));
         }
         let mut response = respond(code, self.accepted.content_type(), gzip::body(chain));
@@ -176,7 +176,7 @@ impl Call<'_> {
         code: u16,
     ) -> Result<Response<ResponseBody>, Status> {
         let view = self.view(request, self.target.row)?;
-        self.tell(view, |view| view.object(object));
+        self.audit_response(view, |view| view.object(object));
         let chain = view.object(object)?;
         Ok(self.answer(request, code, chain))
     }
@@ -201,7 +201,7 @@ impl Call<'_> {
         code: u16,
     ) -> Result<Response<ResponseBody>, Status> {
         let view = self.view(request, &SCALE)?;
-        self.tell(view, |view| view.object(scale));
+        self.audit_response(view, |view| view.object(scale));
         let chain = view.object(scale)?;
         Ok(self.answer(request, code, chain))
     }
@@ -233,7 +233,7 @@ impl Call<'_> {
             other => other?,
         };
         let view = self.view(request, self.target.row)?;
-        self.tell(view, |view| view.list(&page));
+        self.audit_response(view, |view| view.list(&page));
         let chain = if page.items.len() <= LONG_LIST {
             view.list(&page)?
         } else {
@@ -318,7 +318,7 @@ impl Call<'_> {
         let revision = self.cache.revision();
         let page = Page { items, revision, continue_token: String::new(), remaining: None };
         let view = self.view(request, self.target.row)?;
-        self.tell(view, |view| view.list(&page));
+        self.audit_response(view, |view| view.list(&page));
         let chain = view.list(&page)?;
         Ok(self.answer(request, 200, chain))
     }

@@ -140,7 +140,7 @@ fn as_json(value: &Value) -> Result<Vec<u8>, Status> {
 fn digest(catalog: &Catalog) -> String {
     let mut digest = catalog.cache.resources.digest();
     for remote in catalog.aggregation.remotes().iter() {
-        digest.extend(remote.told().openapi_v2.map(|(tag, _)| format!(" {} {tag}", remote.name)));
+        digest.extend(remote.discovered().openapi_v2.map(|(tag, _)| format!(" {} {tag}", remote.name)));
     }
     digest
 }

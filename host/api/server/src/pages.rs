@@ -136,11 +136,11 @@ pub(crate) async fn question(
         return Err(status::unauthorized());
     }
     let body = request.body().await?;
-    let asker = logins::Asker { user, certificate, headers: &request.headers };
+    let requester = logins::Requester { user, certificate, headers: &request.headers };
     let answer = match (&request.method, request.path.strip_prefix(QUESTIONS).unwrap_or_default()) {
-        (&Method::POST, "login") => logins::begin(dashboard, &asker, &body).await?,
-        (&Method::DELETE, "login") => logins::end(dashboard, &asker).await?,
-        (&Method::POST, "link") => logins::link(dashboard, &asker, &body).await?,
+        (&Method::POST, "login") => logins::begin(dashboard, &requester, &body).await?,
+        (&Method::DELETE, "login") => logins::end(dashboard, &requester).await?,
+        (&Method::POST, "link") => logins::link(dashboard, &requester, &body).await?,
         (method, name) => {
             let (method, query) = (method.clone(), request.query.firsts());
             pages.answer(PageRequest { user, method, name, query, body }).await?

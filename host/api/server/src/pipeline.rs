@@ -187,6 +187,6 @@ impl Pipeline {
         // 11. Add the headers that the steps above have produced. Errors get them too.
         let mut response = outcome.unwrap_or_else(|status| status_response(&status));
         headers::add_warnings(&mut response, &cx);
-        Ok(dashboard.finish(classification.shown(response)).await)
+        Ok(dashboard.finish(classification.add_headers(response)).await)
     }
 }

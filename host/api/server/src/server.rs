@@ -305,7 +305,7 @@ impl ApiServer {
             .await
             .map_err(StartError::Bootstrap)?;
         let mut masters = Masters::new(client, config.advertise_address, config.secure_port);
-        masters.turn().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
+        masters.reconcile().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
         self.admission.enable_webhooks();
 
         tracker.spawn(masters.keep(cancel.clone()));

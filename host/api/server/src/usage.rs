@@ -24,7 +24,7 @@ use std::time::Duration;
 /// A node that takes longer is left out.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Nodes that are asked at a time.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 /// Longest answer of a node. Hundreds of pods take a tenth of it.
 const MAX_ANSWER: usize = 4 << 20;
 /// The longest time over which a node's rates go back.
@@ -131,7 +131,7 @@ impl ResourceMetrics {
         let asking: Vec<_> =
             on_nodes.iter().map(|(node, objects)| self.usage_on(reader, row, node, objects)).collect();
         let mut found: Vec<(usize, Arc<Object>)> =
-            stream::iter(asking).buffer_unordered(AT_ONCE).concat().await;
+            stream::iter(asking).buffer_unordered(MAX_CONCURRENT).concat().await;
         found.sort_unstable_by_key(|(at, _)| *at);
         found.into_iter().map(|(_, object)| object).collect()
     }

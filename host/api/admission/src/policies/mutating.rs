@@ -4,7 +4,7 @@
 
 use super::compiled::{Expressions, Mutation, Policy};
 use super::evaluation::{ALL, Budget};
-use super::subject::Shown;
+use super::subject::Variables;
 use super::{Evaluator, Match};
 use crate::context::RequestCx;
 use crate::form::Form;
@@ -129,7 +129,7 @@ impl Evaluator {
         let mut now = request.clone();
         let mut changed = false;
         for (at, mutation) in expressions.mutations.iter().enumerate() {
-            let shown = self.show_to_expressions(cx, target, &now, row).await?;
+            let shown = self.variables(cx, target, &now, row).await?;
             let form = Form::new(target, row);
             let made = match evaluate(policy, expressions, mutation, &shown, params, at == 0) {
                 Ok(Some(made)) => made,
@@ -160,7 +160,7 @@ fn evaluate(
     policy: &Policy,
     expressions: &Expressions,
     mutation: &Mutation,
-    shown: &Shown<'_>,
+    shown: &Variables<'_>,
     params: &Value,
     is_first: bool,
 ) -> Result<Option<Value>, String> {

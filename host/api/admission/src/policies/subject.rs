@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// What the expressions of one policy or webhook speak of.
-pub(crate) struct Shown<'a> {
+pub(crate) struct Variables<'a> {
     authorizer: &'a dyn orlop_client::authorization::Authorizer,
     user: &'a UserInfo,
     object: Cow<'a, Value>,
@@ -58,13 +58,13 @@ impl Evaluator {
     ///
     /// # Errors
     /// 404 where its namespace does not exist; what a conversion ended with.
-    pub(crate) async fn show_to_expressions<'a>(
+    pub(crate) async fn variables<'a>(
         &'a self,
         cx: &'a RequestCx,
         target: &'a Target<'a>,
         request: &'a AdmissionRequest,
         row: &'a Row,
-    ) -> Result<Shown<'a>, Status> {
+    ) -> Result<Variables<'a>, Status> {
         let form = Form::new(target, row);
         let object = form.show(&self.converter, request.object.as_ref()).await?;
         let before = request.old_object.as_ref().map(|old| old.to_value());
@@ -87,7 +87,7 @@ impl Evaluator {
             name: request.name.clone(),
             ..Check::default()
         };
-        Ok(Shown {
+        Ok(Variables {
             authorizer: &*self.authorizer,
             user: &cx.user,
             object: object.unwrap_or(Cow::Owned(Value::Null)),
@@ -108,7 +108,7 @@ impl Evaluator {
     }
 }
 
-impl Shown<'_> {
+impl Variables<'_> {
     /// The object as it is shown.
     pub(super) fn object(&self) -> &Value {
         &self.object
@@ -127,7 +127,7 @@ impl Shown<'_> {
     }
 }
 
-impl Authorizer for Shown<'_> {
+impl Authorizer for Variables<'_> {
     fn authorize(&self, check: &Check) -> orlop_cel::Decision {
         let account = match &check.subject {
             Who::Requester => None,

@@ -5,7 +5,7 @@
 use super::binding::{Action, Binding};
 use super::compiled::{Expressions, Policy, Validation};
 use super::evaluation::{ALL, Budget};
-use super::subject::Shown;
+use super::subject::Variables;
 use super::{Evaluator, Match};
 use crate::context::RequestCx;
 use crate::matching::{equivalents, selected};
@@ -37,7 +37,7 @@ impl Failure {
 
 /// What policies say of one request.
 #[derive(Default)]
-struct Said {
+struct Findings {
     /// The first refusal.
     denied: Option<Status>,
     /// For the audit log.
@@ -56,7 +56,7 @@ impl Evaluator {
         matches: &[Match],
         request: &AdmissionRequest,
     ) -> Result<(), Status> {
-        let mut said = Said::default();
+        let mut findings = Findings::default();
         for one in matches {
             let policy = &one.bound.policy;
             let selectors = (&policy.matched.namespaces, &policy.matched.objects);
@@ -64,7 +64,7 @@ impl Evaluator {
             if !selected(&self.cache, selectors, target, request.operation, object, old).await? {
                 continue;
             }
-            let shown = self.show_to_expressions(cx, target, request, &one.row).await?;
+            let shown = self.variables(cx, target, request, &one.row).await?;
             let mut notes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for binding in &one.bound.bindings {
                 if !self.binds(binding, target, request).await? {
@@ -77,13 +77,13 @@ impl Evaluator {
                     Err(_) if policy.ignores_failure => continue,
                     Err(why) => {
                         let failure = Failure::new(0, format!("failed to configure binding: {why}"));
-                        said.deny(target, policy, binding, &failure);
+                        findings.deny(target, policy, binding, &failure);
                         continue;
                     }
                 };
                 for params in &params {
                     for failure in judge(policy, &shown, params, &mut notes) {
-                        said.follow(cx, target, (policy, binding), &failure);
+                        findings.follow(cx, target, (policy, binding), &failure);
                     }
                 }
             }
@@ -91,14 +91,14 @@ impl Evaluator {
                 cx.annotate(&format!("{}/{key}", policy.name), &values.join(", "));
             }
         }
-        if !said.failures.is_empty() {
-            said.failures.truncate(MAX_FAILURES);
+        if !findings.failures.is_empty() {
+            findings.failures.truncate(MAX_FAILURES);
             cx.annotate(
                 "validation.policy.admission.k8s.io/validation_failure",
-                &Value::from(said.failures).to_string(),
+                &Value::from(findings.failures).to_string(),
             );
         }
-        said.denied.map_or(Ok(()), Err)
+        findings.denied.map_or(Ok(()), Err)
     }
 
     /// Whether a binding has its policy hold for a request.
@@ -119,7 +119,7 @@ impl Evaluator {
     }
 }
 
-impl Said {
+impl Findings {
     fn deny(&mut self, target: &Target<'_>, policy: &Policy, binding: &Binding, failure: &Failure) {
         if self.denied.is_some() {
             return;
@@ -169,7 +169,7 @@ impl Said {
 /// The failures of one policy for one parameter; nothing where it does not mean the request.
 fn judge<'p>(
     policy: &'p Policy,
-    shown: &Shown<'_>,
+    shown: &Variables<'_>,
     params: &Value,
     notes: &mut BTreeMap<&'p str, Vec<String>>,
 ) -> Vec<Failure> {

@@ -21,13 +21,13 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
 /// Questions to one webhook at a time; others wait, within their own time.
-const MOST: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 /// How long a connection rests before it is closed.
-const REST: Duration = Duration::from_secs(90);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long an address is tried while others are left.
-const DIAL: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes of an answer. A patch may hold a whole object, in base64.
-const MAX_ANSWER: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 /// See the module.
 pub(super) struct Connections {
@@ -52,7 +52,7 @@ pub struct Exchange {
 
 impl Connections {
     pub(super) fn new(server: ServerName<'static>, trust: Trust) -> Self {
-        Self { server, trust, permits: Semaphore::new(MOST), idle: Mutex::default() }
+        Self { server, trust, permits: Semaphore::new(MAX_CONCURRENT), idle: Mutex::default() }
     }
 
     /// Sends a request to one of `places`. Dropping the future closes the connection.
@@ -90,9 +90,9 @@ impl Connections {
                 Ok(answer) => answer,
             };
             let (parts, body) = answer.into_parts();
-            let body = Limited::new(body, MAX_ANSWER).collect().await.map_err(|error| {
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| {
                 if error.is::<LengthLimitError>() {
-                    format!("the answer is larger than {MAX_ANSWER} bytes")
+                    format!("the answer is larger than {MAX_RESPONSE_BYTES} bytes")
                 } else {
                     format!(
                         "unexpected error when reading response body. Please retry. Original error: {error}"
@@ -108,7 +108,9 @@ impl Connections {
     fn take(&self, places: &[SocketAddr]) -> Option<Connection> {
         let mut idle = self.idle.lock();
         // Whoever is no place any more is not asked again.
-        idle.retain(|c| !c.sender.is_closed() && c.since.elapsed() < REST && places.contains(&c.address));
+        idle.retain(|c| {
+            !c.sender.is_closed() && c.since.elapsed() < IDLE_TIMEOUT && places.contains(&c.address)
+        });
         idle.pop()
     }
 
@@ -128,11 +130,11 @@ impl Connections {
             loop {
                 tokio::select! {
                     () = cancel.cancelled() => return,
-                    () = tokio::time::sleep(REST) => {}
+                    () = tokio::time::sleep(IDLE_TIMEOUT) => {}
                 }
                 let Some(connections) = connections.upgrade() else { return };
                 let mut idle = connections.idle.lock();
-                idle.retain(|c| !c.sender.is_closed() && c.since.elapsed() < REST);
+                idle.retain(|c| !c.sender.is_closed() && c.since.elapsed() < IDLE_TIMEOUT);
                 if idle.is_empty() {
                     return;
                 }
@@ -148,7 +150,7 @@ impl Connections {
         let mut why = "dial tcp: no address".to_owned();
         for (tried, address) in tail.iter().chain(head).enumerate() {
             // A busy webhook is slow to shake hands. Only the timeout of the call limits the last endpoint.
-            let limit = if tried + 1 < places.len() { DIAL } else { Duration::MAX };
+            let limit = if tried + 1 < places.len() { DIAL_TIMEOUT } else { Duration::MAX };
             let dialled = async {
                 let stream = TcpStream::connect(address).await.map_err(|e| refused(*address, &e))?;
                 prepare(&stream);

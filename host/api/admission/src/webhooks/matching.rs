@@ -80,7 +80,7 @@ impl Webhooks {
 
     /// The webhooks whose rules match a request.
     pub(crate) fn hooks(&self, cx: &RequestCx, target: &Target<'_>, operation: Operation) -> Hooks {
-        if cx.passes_webhooks {
+        if cx.skips_webhooks {
             return Hooks::default();
         }
         self.of(&self.cache.resources, target, operation)
@@ -122,7 +122,7 @@ impl Webhooks {
     ///
     /// # Errors
     /// 403 where that cannot be said, and the webhook lets nothing pass that it has not seen.
-    pub(super) async fn meets(
+    pub(super) async fn matches_conditions(
         &self,
         cx: &RequestCx,
         target: &Target<'_>,
@@ -130,7 +130,7 @@ impl Webhooks {
         one: &Match,
     ) -> Result<bool, Status> {
         let Some((conditions, env)) = &one.hook.conditions else { return Ok(true) };
-        let shown = self.evaluator.show_to_expressions(cx, target, request, &one.row).await?;
+        let shown = self.evaluator.variables(cx, target, request, &one.row).await?;
         match conditions.hold(&mut shown.activation(env, &Value::Null)) {
             Ok(holds) => Ok(holds),
             Err(why) if one.hook.ignores_failure => {

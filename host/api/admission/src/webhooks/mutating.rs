@@ -5,7 +5,7 @@
 use super::Webhooks;
 use super::hook::Hook;
 use super::matching::{Hooks, Match};
-use super::request::{Asked, Failure};
+use super::request::{Failure, WebhookCall};
 use crate::context::RequestCx;
 use crate::form::Form;
 use crate::reinvocation::{Normalize, Reinvocation};
@@ -48,13 +48,13 @@ impl Webhooks {
             }
             let (object, old) = (request.object.as_ref(), request.old_object.as_ref());
             if !self.selects(hook, target, request.operation, object, old).await?
-                || !self.meets(cx, target, request, one).await?
+                || !self.matches_conditions(cx, target, request, one).await?
             {
                 continue;
             }
             let key =
                 format!("webhook.admission.k8s.io/round_{}_index_{index}", u8::from(reinvocation.is_second));
-            let new = match self.ask_to_change(cx, target, request, one).await {
+            let new = match self.call_mutating_webhook(cx, target, request, one).await {
                 Ok(new) => new,
                 Err(Failure::Calling(why)) if hook.ignores_failure => {
                     self.fail_open(cx, hook, &format!("failed-open.mutation.{key}"), &why)?;
@@ -91,7 +91,7 @@ impl Webhooks {
     }
 
     /// The object as the webhook wants it; `None` where it leaves it alone.
-    async fn ask_to_change(
+    async fn call_mutating_webhook(
         &self,
         cx: &RequestCx,
         target: &Target<'_>,
@@ -102,8 +102,8 @@ impl Webhooks {
         let old = request.old_object.as_ref().map(|old| old.to_value());
         let old = form.show(&self.converter, old.as_ref()).await.map_err(Failure::Refused)?;
         let shown = form.show(&self.converter, request.object.as_ref()).await.map_err(Failure::Refused)?;
-        let asked = Asked { cx, target, request, is_mutating: true };
-        let answer = self.ask_webhook(&asked, one, shown.as_deref(), old.as_deref()).await?;
+        let asked = WebhookCall { cx, target, request, is_mutating: true };
+        let answer = self.call_webhook(&asked, one, shown.as_deref(), old.as_deref()).await?;
         if answer.patch.is_empty() {
             return Ok(None);
         }

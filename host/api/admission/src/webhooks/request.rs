@@ -3,7 +3,7 @@
 use super::Webhooks;
 use super::hook::Hook;
 use super::matching::Match;
-use super::review::{self, Answer, Question};
+use super::review::{self, ReviewRequest, ReviewResponse};
 use crate::context::{RequestCx, new_uid};
 use crate::form::Form;
 use crate::matching::is_namespace;
@@ -45,7 +45,7 @@ impl Failure {
 }
 
 /// What accompanies all questions about one request.
-pub(super) struct Asked<'a> {
+pub(super) struct WebhookCall<'a> {
     pub(super) cx: &'a RequestCx,
     pub(super) target: &'a Target<'a>,
     pub(super) request: &'a AdmissionRequest,
@@ -59,14 +59,14 @@ impl Webhooks {
     }
 
     /// Asks one webhook; both objects are in its form.
-    pub(super) async fn ask_webhook(
+    pub(super) async fn call_webhook(
         &self,
-        asked: &Asked<'_>,
+        asked: &WebhookCall<'_>,
         to: &Match,
         object: Option<&Value>,
         old: Option<&Value>,
-    ) -> Result<Answer, Failure> {
-        let Asked { cx, target, request, is_mutating } = *asked;
+    ) -> Result<ReviewResponse, Failure> {
+        let WebhookCall { cx, target, request, is_mutating } = *asked;
         let hook = &*to.hook;
         if request.dry_run && hook.has_side_effects {
             let message = format!("admission webhook {:?} does not support dry run", hook.name);
@@ -77,7 +77,7 @@ impl Webhooks {
         let client = hook.client.as_ref();
         let client = client.map_err(|why| Failure::Calling(format!("could not get REST client: {why}")))?;
         let uid = new_uid();
-        let question = Question {
+        let question = ReviewRequest {
             uid: &uid,
             request,
             namespace: if is_namespace(target) { &request.name } else { &request.namespace },

@@ -36,7 +36,7 @@ impl Version {
 }
 
 /// What is asked about a request.
-pub(super) struct Question<'a> {
+pub(super) struct ReviewRequest<'a> {
     pub(super) uid: &'a str,
     pub(super) request: &'a AdmissionRequest,
     pub(super) namespace: &'a str,
@@ -112,7 +112,7 @@ fn resource(gvr: &Gvr) -> Resource<'_> {
     Resource { group: &gvr.group, version: &gvr.version, resource: &gvr.resource }
 }
 
-impl Question<'_> {
+impl ReviewRequest<'_> {
     pub(super) fn to_json(&self, version: Version) -> serde_json::Result<Vec<u8>> {
         let request = self.request;
         let user = &request.user;
@@ -147,7 +147,7 @@ impl Question<'_> {
 
 /// What a webhook says.
 #[derive(Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct ReviewResponse {
     pub(super) is_allowed: bool,
     pub(super) status: Option<Value>,
     /// A JSON patch, still as text; empty for no change.
@@ -181,7 +181,12 @@ struct Response {
 ///
 /// # Errors
 /// Why it is none, in upstream's words.
-pub(super) fn read(version: Version, uid: &str, is_mutating: bool, json: &[u8]) -> Result<Answer, String> {
+pub(super) fn read(
+    version: Version,
+    uid: &str,
+    is_mutating: bool,
+    json: &[u8],
+) -> Result<ReviewResponse, String> {
     let invalid = |why: String| Err(format!("received invalid webhook response: {why}"));
     let reply: Reply = serde_json::from_slice(json)
         .map_err(|e| format!("failed to call webhook: couldn't get version/kind; json parse error: {e}"))?;
@@ -207,7 +212,7 @@ pub(super) fn read(version: Version, uid: &str, is_mutating: bool, json: &[u8]) 
             return invalid(why);
         }
     }
-    Ok(Answer {
+    Ok(ReviewResponse {
         is_allowed: response.allowed.unwrap_or(false),
         status: response.status,
         patch: if is_mutating { patch } else { Vec::new() },

@@ -5,7 +5,7 @@
 use super::Webhooks;
 use super::matching::Hooks;
 use super::mutating::out_of_time;
-use super::request::{Asked, Failure};
+use super::request::{Failure, WebhookCall};
 use crate::context::RequestCx;
 use crate::form::Form;
 use crate::target::Target;
@@ -29,7 +29,7 @@ impl Webhooks {
         for one in &hooks.validating {
             let (object, old) = (request.object.as_ref(), request.old_object.as_ref());
             if self.selects(&one.hook, target, request.operation, object, old).await?
-                && self.meets(cx, target, request, one).await?
+                && self.matches_conditions(cx, target, request, one).await?
             {
                 selected.push(one);
             }
@@ -41,7 +41,7 @@ impl Webhooks {
             return Err(out_of_time());
         }
         let old = request.old_object.as_ref().map(|old| old.to_value());
-        let asked = Asked { cx, target, request, is_mutating: false };
+        let asked = WebhookCall { cx, target, request, is_mutating: false };
         let answers = selected.iter().enumerate().map(|(index, one)| {
             let (asked, old) = (&asked, old.as_ref());
             async move {
@@ -52,7 +52,7 @@ impl Webhooks {
                         .await
                         .map_err(Failure::Refused)?;
                     let old = form.show(&self.converter, old).await.map_err(Failure::Refused)?;
-                    self.ask_webhook(asked, one, object.as_deref(), old.as_deref()).await
+                    self.call_webhook(asked, one, object.as_deref(), old.as_deref()).await
                 };
                 match asked.await {
                     Ok(_) => Ok(()),

@@ -104,7 +104,7 @@ fn pod_changed(old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
         CENSUS.restarts.inc_by(is.restarts.saturating_sub(was.restarts));
     }
     if let Some(pod) = new.or(old) {
-        POD_TRACES.saw(pod, is.as_ref());
+        POD_TRACES.observe(pod, is.as_ref());
     }
 }
 

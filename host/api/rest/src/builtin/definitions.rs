@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How soon a definition that waits for instances with finalizers is looked at again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long instances may take to go before the definition says that they do not.
 const TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
@@ -56,7 +56,7 @@ pub async fn run(ctx: ControllerContext) {
                     }
                 }
             }
-            let pause = if waiting { AGAIN } else { Duration::from_secs(300) };
+            let pause = if waiting { RETRY_INTERVAL } else { Duration::from_secs(300) };
             tokio::select! {
                 () = ctx.cancel.cancelled() => return,
                 change = subscription.changes.recv() => if change.is_none() { break },
@@ -209,7 +209,7 @@ async fn cleanup(
         let Some(cacher) = ctx.cache.cacher(instances) else { return Ok(false) };
         let reason = terminating(definition).map_or("", |c| text(c, &["reason"]));
         if matches!(reason, "" | "InstanceDeletionPending") {
-            tell(
+            set_terminating(
                 ctx,
                 cx,
                 row,
@@ -230,12 +230,12 @@ async fn cleanup(
                 name: object.name(),
                 subresource: None,
             };
-            match ctx.writer.delete(&cx.past_webhooks(), &target, &DeleteRequest::default()).await {
+            match ctx.writer.delete(&cx.without_webhooks(), &target, &DeleteRequest::default()).await {
                 Ok(_) => {}
                 Err(status) if status.code == 404 => {}
                 Err(status) => {
                     let why = format!("could not issue all deletes: {}", status.message);
-                    tell(ctx, cx, row, definition, "InstanceDeletionFailed", &why).await?;
+                    set_terminating(ctx, cx, row, definition, "InstanceDeletionFailed", &why).await?;
                     return Err(status);
                 }
             }
@@ -248,7 +248,7 @@ async fn cleanup(
             if is_late && reason != "InstanceDeletionCheck" {
                 let why =
                     "could not confirm zero CustomResources remaining: timed out waiting for the condition";
-                tell(ctx, cx, row, definition, "InstanceDeletionCheck", why).await?;
+                set_terminating(ctx, cx, row, definition, "InstanceDeletionCheck", why).await?;
             }
             return Ok(false);
         }
@@ -286,7 +286,7 @@ fn waits_since(definition: &Value) -> Option<jiff::Timestamp> {
 }
 
 /// Says in the status why a definition that is being deleted is still there.
-async fn tell(
+async fn set_terminating(
     ctx: &ControllerContext,
     cx: &RequestCx,
     row: &Row,

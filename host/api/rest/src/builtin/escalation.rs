@@ -4,7 +4,7 @@
 //! `escalate` a role or `bind` it is let through; masters always.
 
 use orlop_admission::context::RequestCx;
-use orlop_admission::offload::in_place;
+use orlop_admission::offload::offload_in_place;
 use orlop_admission::target::Target;
 use orlop_apimachinery::user::GROUP_MASTERS;
 use orlop_apimachinery::{Gvr, Status, field};
@@ -180,7 +180,7 @@ impl Guards {
         intro: &str,
     ) -> Result<(), Status> {
         let (held, absent) = self.rbac.rules(&cx.user, target.namespace);
-        let missing = in_place(usize::MAX, || missing_within_limits(&held, wanted));
+        let missing = offload_in_place(usize::MAX, || missing_within_limits(&held, wanted));
         let lacking = Vec::from_iter(missing.parts);
         if lacking.is_empty() && missing.is_incomplete {
             let why = "the rules have too many combinations to compare with the user's own permissions; split the role, \

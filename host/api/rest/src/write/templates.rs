@@ -28,9 +28,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Bodies that are remembered; when there are more, it starts anew.
-const MOST: usize = 4096;
+const MAX_ENTRIES: usize = 4096;
 /// Bytes that the moulds take, about; the same.
-const BYTES: usize = 8 << 20;
+const MAX_BYTES: usize = 8 << 20;
 /// How often a generated name may be taken.
 const NAME_ATTEMPTS: usize = 8;
 
@@ -153,11 +153,11 @@ impl TemplateCache {
         let weigh =
             |template: &Option<Arc<Template>>| template.as_ref().map_or(0, |template| template.weight());
         let weight = weigh(&template);
-        if weight > BYTES {
+        if weight > MAX_BYTES {
             return;
         }
         let mut known = self.0.lock();
-        if known.bodies.len() >= MOST || known.bytes + weight > BYTES {
+        if known.bodies.len() >= MAX_ENTRIES || known.bytes + weight > MAX_BYTES {
             *known = Known::default();
         }
         known.bytes += weight;
@@ -283,14 +283,14 @@ mod tests {
             templates.put([i; 32], large());
             let known = templates.0.lock();
             let weight: usize = known.bodies.values().flatten().map(|template| template.weight()).sum();
-            assert!(weight == known.bytes && weight <= BYTES, "{weight}");
+            assert!(weight == known.bytes && weight <= MAX_BYTES, "{weight}");
         }
         templates.put([0; 32], None);
-        for i in 0..=MOST {
+        for i in 0..=MAX_ENTRIES {
             let mut key = [0; 32];
             key[..8].copy_from_slice(&i.to_le_bytes());
             templates.put(key, None);
         }
-        assert!(templates.0.lock().bodies.len() <= MOST);
+        assert!(templates.0.lock().bodies.len() <= MAX_ENTRIES);
     }
 }

@@ -27,9 +27,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often Services are looked at.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a server that answers is asked again.
-const ASK: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// Endpoints that are asked at the same time, as upstream's attempts.
 const ATTEMPTS: usize = 5;
 
@@ -42,7 +42,7 @@ struct Availability {
 }
 
 /// How it went when a server was last asked, and when it is asked again.
-struct Asked {
+struct Probed {
     remote: Arc<Remote>,
     found: Availability,
     next: Instant,
@@ -53,7 +53,7 @@ struct Asked {
 pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
     let Some(row) = find(GROUP, "v1", RESOURCE) else { return };
     let user = Arc::new(UserInfo::master("system:kube-aggregator"));
-    let mut asked: HashMap<Box<str>, Asked> = HashMap::new();
+    let mut asked: HashMap<Box<str>, Probed> = HashMap::new();
     loop {
         let Some(mut subscription) = ctx.cache.changes(row) else { return };
         let mut has_changed = true;
@@ -61,11 +61,11 @@ pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
             let cx = RequestCx::new(user.clone(), "kube-aggregator");
             let remotes = aggregation.remotes();
             if has_changed {
-                look_at_own(&ctx, &cx, row, &remotes).await;
+                check_local(&ctx, &cx, row, &remotes).await;
             }
-            let mut looks: Vec<BoxFuture<'_, Asked>> = Vec::new();
+            let mut looks: Vec<BoxFuture<'_, Probed>> = Vec::new();
             for remote in remotes.iter() {
-                looks.push(Box::pin(look(&aggregation, remote.clone(), asked.remove(&remote.name))));
+                looks.push(Box::pin(check(&aggregation, remote.clone(), asked.remove(&remote.name))));
             }
             asked.clear();
             for now in join_all(looks).await {
@@ -78,7 +78,7 @@ pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
                     Some(_) => true,
                     None => break,
                 },
-                () = tokio::time::sleep(LOOK), if !remotes.is_empty() => false,
+                () = tokio::time::sleep(CHECK_INTERVAL), if !remotes.is_empty() => false,
             };
             while subscription.changes.try_recv().is_ok() {}
         }
@@ -86,7 +86,7 @@ pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
 }
 
 /// What this server answers for is always there.
-async fn look_at_own(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes: &[Arc<Remote>]) {
+async fn check_local(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes: &[Arc<Remote>]) {
     let condition = local_condition("");
     let message = condition["message"].as_str().unwrap_or_default().to_owned();
     let local = Availability { status: "True", reason: "Local", message };
@@ -98,25 +98,30 @@ async fn look_at_own(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes
     }
 }
 
-async fn look(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Asked>) -> Asked {
+async fn check(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Probed>) -> Probed {
     let now = Instant::now();
     if let Err((status, reason, message)) = structure(&aggregation.cache, &remote) {
-        return Asked { remote, found: Availability { status, reason, message }, next: now, pause: LOOK };
+        return Probed {
+            remote,
+            found: Availability { status, reason, message },
+            next: now,
+            pause: CHECK_INTERVAL,
+        };
     }
     let pause = match before.filter(|before| before.remote.is_like(&remote)) {
         Some(before) if before.next > now => return before,
         Some(before) => before.pause,
-        None => LOOK,
+        None => CHECK_INTERVAL,
     };
-    match ask(aggregation, &remote).await {
+    match probe(aggregation, &remote).await {
         Ok(()) => {
             let message = "all checks passed".to_owned();
             let found = Availability { status: "True", reason: "Passed", message };
-            Asked { remote, found, next: Instant::now() + ASK, pause: LOOK }
+            Probed { remote, found, next: Instant::now() + PROBE_INTERVAL, pause: CHECK_INTERVAL }
         }
         Err(message) => {
             let found = Availability { status: "False", reason: "FailedDiscoveryCheck", message };
-            Asked { remote, found, next: Instant::now() + pause, pause: (pause * 2).min(ASK) }
+            Probed { remote, found, next: Instant::now() + pause, pause: (pause * 2).min(PROBE_INTERVAL) }
         }
     }
 }
@@ -171,7 +176,7 @@ fn structure(cache: &WatchCache, remote: &Remote) -> Result<(), (&'static str, &
 }
 
 /// Asks the server for its resources, which shows that it answers, and for its documents.
-async fn ask(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
+async fn probe(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
     let backends = remote.backends(aggregation)?;
     let root = remote.root();
     let attempts = backends.iter().take(ATTEMPTS).map(|backend| -> BoxFuture<'_, _> {
@@ -184,21 +189,21 @@ async fn ask(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
     let parsed = |body: Option<bytes::Bytes>| serde_json::from_slice::<Value>(&body.unwrap_or_default()).ok();
     if let Some(list) = parsed(list.body) {
         let resources = documents::resources(&list, &remote.group, &remote.version);
-        remote.tell(|told| told.resources = Some(Arc::new(resources)));
+        remote.tell(|discovered| discovered.resources = Some(Arc::new(resources)));
     }
     // Not every server has them.
     if let Ok(index) = remote.fetch(&aggregation.tasks, backend, "/openapi/v3", "").await {
         let index = parsed(index.body).unwrap_or_default();
         let place = at(&index, &["paths", root.trim_start_matches('/'), "serverRelativeURL"]);
         let place = place.and_then(Value::as_str).map(str::to_owned);
-        remote.tell(|told| told.openapi_v3 = place);
+        remote.tell(|discovered| discovered.openapi_v3 = place);
     }
-    let known = remote.told().openapi_v2.map(|(tag, _)| tag).unwrap_or_default();
+    let known = remote.discovered().openapi_v2.map(|(tag, _)| tag).unwrap_or_default();
     if let Ok(document) = remote.fetch(&aggregation.tasks, backend, "/openapi/v2", &known).await
         && let Some(whole) = parsed(document.body)
     {
         let own = Arc::new(documents::own_openapi(whole, &root));
-        remote.tell(|told| told.openapi_v2 = Some((document.tag, own)));
+        remote.tell(|discovered| discovered.openapi_v2 = Some((document.tag, own)));
     }
     Ok(())
 }

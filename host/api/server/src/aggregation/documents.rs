@@ -47,7 +47,7 @@ pub(crate) fn resources(list: &Value, group: &str, version: &str) -> Value {
 pub(crate) fn openapi_paths(remotes: &[Arc<Remote>]) -> impl Iterator<Item = (String, Value)> {
     remotes.iter().filter_map(|remote| {
         let path = remote.root().trim_start_matches('/').to_owned();
-        Some((path, json!({"serverRelativeURL": remote.told().openapi_v3?})))
+        Some((path, json!({"serverRelativeURL": remote.discovered().openapi_v3?})))
     })
 }
 
@@ -67,7 +67,7 @@ pub(super) fn own_openapi(mut document: Value, root: &str) -> Value {
 /// Adds other servers' paths and definitions to this server's OpenAPI v2. A name that both have means the same type.
 pub(crate) fn merge_openapi(document: &mut Value, remotes: &[Arc<Remote>]) {
     for remote in remotes {
-        let Some((_, own)) = remote.told().openapi_v2 else { continue };
+        let Some((_, own)) = remote.discovered().openapi_v2 else { continue };
         for key in ["paths", "definitions"] {
             let (Some(Value::Object(all)), Some(own)) = (document.get_mut(key), own[key].as_object()) else {
                 continue;

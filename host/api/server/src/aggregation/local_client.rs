@@ -16,17 +16,20 @@ pub(crate) fn resources(aggregation: &Aggregation) -> Vec<ApiResource> {
     remotes.sort_by_key(|remote| Reverse(remote.priority.1));
     let mut all = Vec::new();
     for remote in remotes {
-        let (version, told) = (format!("{}/{}", remote.group, remote.version), remote.told().resources);
-        all.extend(told.iter().filter_map(|told| told.as_array()).flatten().filter_map(|one| {
-            Some(ApiResource {
-                gvr: Gvr::from_api_version(&version, one["resource"].as_str()?),
-                gvk: Gvk::from_api_version(&version, one["responseKind"]["kind"].as_str()?),
-                namespaced: one["scope"] == "Namespaced",
-                verbs: Vec::deserialize(&one["verbs"]).ok()?,
-                preferred: false,
-                aggregated: true,
-            })
-        }));
+        let (version, discovered) =
+            (format!("{}/{}", remote.group, remote.version), remote.discovered().resources);
+        all.extend(discovered.iter().filter_map(|discovered| discovered.as_array()).flatten().filter_map(
+            |one| {
+                Some(ApiResource {
+                    gvr: Gvr::from_api_version(&version, one["resource"].as_str()?),
+                    gvk: Gvk::from_api_version(&version, one["responseKind"]["kind"].as_str()?),
+                    namespaced: one["scope"] == "Namespaced",
+                    verbs: Vec::deserialize(&one["verbs"]).ok()?,
+                    preferred: false,
+                    aggregated: true,
+                })
+            },
+        ));
     }
     all
 }

@@ -27,7 +27,7 @@ const LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 const ON_START: &str = "onstart";
 const ALWAYS: &str = "true";
 /// After a failure.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 const MANAGER: &str = "kube-aggregator";
 
@@ -60,7 +60,7 @@ pub(super) async fn run(ctx: ControllerContext) {
                 () = ctx.cancel.cancelled() => return,
                 change = service.changes.recv() => if change.is_none() { break },
                 change = definition.changes.recv() => if change.is_none() { break },
-                () = tokio::time::sleep(AGAIN), if failed => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if failed => {}
             }
             while service.changes.try_recv().is_ok() || definition.changes.try_recv().is_ok() {}
         }

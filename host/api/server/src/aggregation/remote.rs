@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Bytes of a document that is read here.
-const MOST: usize = 32 << 20;
+const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 
 /// See the module.
 pub(crate) struct Remote {
@@ -38,7 +38,7 @@ pub(crate) struct Remote {
     pub(super) service: Service,
     spec: Value,
     tls: Result<Arc<ClientConfig>, String>,
-    told: Arc<Mutex<Told>>,
+    discovered: Arc<Mutex<Discovered>>,
 }
 
 /// Where it is.
@@ -51,7 +51,7 @@ pub(super) struct Service {
 
 /// What a server has told.
 #[derive(Clone, Default)]
-pub(crate) struct Told {
+pub(crate) struct Discovered {
     /// Its resources as aggregated discovery has them.
     pub(crate) resources: Option<Arc<Value>>,
     /// Where its document of OpenAPI v3 is, with the hash.
@@ -92,7 +92,7 @@ impl Remote {
             },
             spec: spec.clone(),
             tls,
-            told: before.map(|before| before.told.clone()).unwrap_or_default(),
+            discovered: before.map(|before| before.discovered.clone()).unwrap_or_default(),
         })
     }
 
@@ -102,12 +102,12 @@ impl Remote {
     }
 
     /// What it has told until now.
-    pub(crate) fn told(&self) -> Told {
-        self.told.lock().clone()
+    pub(crate) fn discovered(&self) -> Discovered {
+        self.discovered.lock().clone()
     }
 
-    pub(super) fn tell(&self, change: impl FnOnce(&mut Told)) {
-        change(&mut self.told.lock());
+    pub(super) fn tell(&self, change: impl FnOnce(&mut Discovered)) {
+        change(&mut self.discovered.lock());
     }
 
     /// `/apis/<group>/<version>`
@@ -185,7 +185,7 @@ impl Remote {
                 }
                 _ => {}
             }
-            let body = Limited::new(body, MOST).collect().await.map_err(|e| e.to_string())?;
+            let body = Limited::new(body, MAX_DOCUMENT_BYTES).collect().await.map_err(|e| e.to_string())?;
             Ok(Document { tag, body: Some(body.to_bytes()) })
         };
         match tokio::time::timeout(limit, exchange).await {

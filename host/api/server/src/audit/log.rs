@@ -1,7 +1,7 @@
 //! The way of events to the disk: lines that wait in memory, and one task that writes them.
 //!
-//! A request waits for the disk only before it begins, and only while more than [`ENOUGH`] is unwritten: less than where each
-//! event waits for its own write. Events of requests that are under way never wait. Those that come when [`MOST`] is unwritten
+//! A request waits for the disk only before it begins, and only while more than [`BACKPRESSURE_BYTES`] is unwritten: less than where each
+//! event waits for its own write. Events of requests that are under way never wait. Those that come when [`MAX_BUFFERED_BYTES`] is unwritten
 //! are dropped; they are counted and told, as are those that the disk refuses.
 
 use super::rotation::Output;
@@ -15,9 +15,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// Unwritten bytes at which new requests wait.
-const ENOUGH: usize = 16 << 20;
+const BACKPRESSURE_BYTES: usize = 16 << 20;
 /// Unwritten bytes at which events are dropped.
-const MOST: usize = 64 << 20;
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
 /// Pause between two complaints about events that are lost.
 const PAUSE: Duration = Duration::from_secs(10);
 
@@ -60,7 +60,7 @@ impl Log {
             drop(waiting);
             return self.write(line, 1);
         }
-        if !waiting.lines.is_empty() && waiting.lines.len() + line.len() > MOST {
+        if !waiting.lines.is_empty() && waiting.lines.len() + line.len() > MAX_BUFFERED_BYTES {
             drop(waiting);
             return self.lose(1, "the disk is too slow");
         }
@@ -72,7 +72,7 @@ impl Log {
 
     /// Waits until the disk has caught up, but no longer than `limit`.
     pub(super) async fn ready(&self, limit: Duration) {
-        let is_ready = || self.waiting.lock().lines.len() < ENOUGH;
+        let is_ready = || self.waiting.lock().lines.len() < BACKPRESSURE_BYTES;
         if is_ready() {
             return;
         }
@@ -176,7 +176,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn new_requests_wait_while_much_is_unwritten() {
         let log = Log::new(Output::Standard);
-        log.waiting.lock().lines = vec![b' '; MOST];
+        log.waiting.lock().lines = vec![b' '; MAX_BUFFERED_BYTES];
         log.push(b"too much\n");
         assert_eq!(log.lost.load(Ordering::Relaxed), 1);
         let began = tokio::time::Instant::now();

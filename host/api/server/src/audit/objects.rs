@@ -1,7 +1,7 @@
 //! Objects as the audit log has them: JSON on one line.
 
 use bytes::Bytes;
-use orlop_admission::offload::in_place;
+use orlop_admission::offload::offload_in_place;
 use orlop_admission::schema;
 use orlop_apimachinery::schema::protobuf;
 use orlop_rest::decode::Format;
@@ -35,8 +35,8 @@ impl Names {
 pub(super) fn json(format: Format, body: &Bytes) -> Option<Bytes> {
     let value = match format {
         Format::Json => return Some(body.clone()),
-        Format::Yaml => in_place(body.len(), || orlop_yaml::from_slice::<Value>(body).ok())?,
-        Format::Protobuf => in_place(body.len(), || {
+        Format::Yaml => offload_in_place(body.len(), || orlop_yaml::from_slice::<Value>(body).ok())?,
+        Format::Protobuf => offload_in_place(body.len(), || {
             let envelope = protobuf::envelope(body).ok()?;
             let mut value = schema::decode_protobuf(&envelope.gvk, envelope.raw).ok()?.value;
             let fields = value.as_object_mut()?;
@@ -56,7 +56,7 @@ pub(super) fn patch(body: &Bytes) -> Option<Bytes> {
 
 /// A JSON text on one line, without `managedFields` where `omits` says so.
 pub(super) fn line(json: &[u8], omits: bool) -> Option<Box<RawValue>> {
-    in_place(json.len(), || {
+    offload_in_place(json.len(), || {
         if !omits && !json.contains(&b'\n') {
             return RawValue::from_string(String::from_utf8(json.to_vec()).ok()?).ok();
         }
@@ -76,7 +76,7 @@ const TOKEN_FREE: [(&str, &[&str]); 2] = [
 
 /// A TokenReview or a TokenRequest on one line, without its token.
 pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
-    in_place(json.len(), || {
+    offload_in_place(json.len(), || {
         let Value::Object(mut object) = serde_json::from_slice(json).ok()? else { return None };
         object.retain(|key, part| match (TOKEN_FREE.iter().find(|(name, _)| name == key), part) {
             (Some((_, kept)), Value::Object(fields)) => {

@@ -122,7 +122,7 @@ impl Record {
     }
 
     /// Whether anything is told of the request.
-    pub(crate) fn is_told(&self) -> bool {
+    pub(crate) fn is_logged(&self) -> bool {
         self.state.lock().applied.is_some()
     }
 
@@ -136,7 +136,7 @@ impl Record {
 
     /// What the client sent.
     pub(crate) fn sent(&self, write: Write<'_>) {
-        let (is_told, is_shown, form) = {
+        let (is_logged, is_shown, form) = {
             let state = self.state.lock();
             (
                 state.applied.is_some(),
@@ -145,7 +145,7 @@ impl Record {
             )
         };
         let (text, is_patch) = match write {
-            _ if !is_told => return,
+            _ if !is_logged => return,
             Write::Patch(..) if !is_shown => return,
             Write::Patch(_, body) => (objects::patch(body), true),
             Write::Create(format, body) | Write::Update(format, body) => (objects::json(format, body), false),
@@ -181,7 +181,7 @@ impl Record {
 
     /// The answer begins. `status` is its body where that is a `Status`.
     pub(crate) fn answered(&self, code: u16, status: Option<&[u8]>) {
-        if !self.is_told() {
+        if !self.is_logged() {
             return;
         }
         // The message about a body that cannot be decoded quotes a part of it.

@@ -142,7 +142,7 @@ impl ClusterDns {
     }
 
     /// Corrects what is wrong; whether all was right.
-    async fn turn(&self) -> Result<bool, ApiError> {
+    async fn reconcile(&self) -> Result<bool, ApiError> {
         let found = self.get(&SERVICES).await?;
         let desired = self.at.map(service);
         let Some(found) = found else {
@@ -176,7 +176,7 @@ impl ClusterDns {
     async fn keep(self, cancel: CancellationToken) {
         let mut said = false;
         while !cancel.is_cancelled() {
-            let done = self.turn().await;
+            let done = self.reconcile().await;
             if let (Err(error), false) = (&done, said) {
                 tracing::warn!(%error, namespace = NAMESPACE, name = NAME, "cannot write the built-in DNS Service, retrying; this is expected while another Service has its address");
             }

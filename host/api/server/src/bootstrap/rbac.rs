@@ -88,12 +88,12 @@ pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), S
         let target = Target { row, namespace: &namespace, name: &name, subresource: None };
         let query = WriteQuery::default();
         if let Some(entry) = ctx.cache.require(row)?.get(&target.key()) {
-            if mended(&entry.object().to_value(), &object).is_none() {
+            if reconciled(&entry.object().to_value(), &object).is_none() {
                 return Ok(());
             }
             let transform = |old: Option<&Value>| {
                 let old = old.cloned().unwrap_or_default();
-                let mut object = mended(&old, &object).unwrap_or(old);
+                let mut object = reconciled(&old, &object).unwrap_or(old);
                 metadata::of(&mut object)?.remove("resourceVersion");
                 Ok(DesiredObject { object, kind: WriteKind::Update })
             };
@@ -143,7 +143,7 @@ async fn remove_former_metrics_reader(ctx: &ControllerContext, cx: &RequestCx) -
 }
 
 /// The object with what it lacks of `desired`; `None` where it lacks nothing or is not to be mended.
-fn mended(object: &Value, desired: &Value) -> Option<Value> {
+fn reconciled(object: &Value, desired: &Value) -> Option<Value> {
     if object["metadata"]["annotations"][AUTOUPDATE] != "true" {
         return None;
     }

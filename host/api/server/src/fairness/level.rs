@@ -148,7 +148,7 @@ impl Level {
         level: &Arc<Self>,
         flow: u64,
         width: usize,
-        patience: Duration,
+        max_wait: Duration,
     ) -> Result<Seat, Refused> {
         let seat = |width, queue| Seat { level: level.clone(), width, queue, since: Instant::now() };
         let (width, queue, turn) = {
@@ -174,7 +174,7 @@ impl Level {
             (width, at, turn)
         };
         let mut place = Place { level, queue, width, turn: &turn, is_left: false };
-        let waited = tokio::time::timeout(patience, turn.wake.notified()).await;
+        let waited = tokio::time::timeout(max_wait, turn.wake.notified()).await;
         if waited.is_err() && !turn.has_seat.load(Ordering::Acquire) {
             return Err(Refused::TimeOut);
         }

@@ -73,7 +73,7 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, levels: &Row, schemas: 
         let schema = entry.object().to_value();
         let level = at(&schema, &["spec", "priorityLevelConfiguration", "name"]).and_then(Value::as_str);
         let level = level.unwrap_or_default();
-        tell(ctx, cx, schemas, &schema, level, levels.get(level).is_some()).await?;
+        set_dangling_condition(ctx, cx, schemas, &schema, level, levels.get(level).is_some()).await?;
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ async fn keep(ctx: &ControllerContext, cx: &RequestCx, row: &Row, wanted: Value)
 }
 
 /// Says in the status of a schema whether its level is there.
-async fn tell(
+async fn set_dangling_condition(
     ctx: &ControllerContext,
     cx: &RequestCx,
     row: &Row,

@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(super) struct Audited(pub(super) LoopbackClient);
 
 /// One request.
-struct Asked {
+struct AuditedRequest {
     client: LoopbackClient,
     /// `None` where nothing is told of it.
     record: Option<Arc<Record>>,
@@ -40,21 +40,21 @@ fn uri(at: &ResourceRef<'_>) -> String {
 }
 
 impl Audited {
-    async fn begin(&self, verb: &str, at: ResourceRef<'_>, query: &str) -> Asked {
+    async fn begin(&self, verb: &str, at: ResourceRef<'_>, query: &str) -> AuditedRequest {
         let client = self.0.clone();
         let auditor = client.api.auditor.clone();
-        let Some(auditor) = auditor else { return Asked { client, record: None } };
+        let Some(auditor) = auditor else { return AuditedRequest { client, record: None } };
         let attributes = attributes(&at, verb);
         let user_agent = format!("orlop/{}", client.cx().agent);
         let event = Event { user_agent, ..Event::new(&new_uid(), uri(&at) + query) };
         let record = Record::new(auditor, event, verb == "watch");
         record.begin(Some(&client.user), &attributes).await;
-        let record = Some(record).filter(|record| record.is_told());
-        Asked { client: LoopbackClient { audit: record.clone(), ..client }, record }
+        let record = Some(record).filter(|record| record.is_logged());
+        AuditedRequest { client: LoopbackClient { audit: record.clone(), ..client }, record }
     }
 }
 
-impl Asked {
+impl AuditedRequest {
     /// Tells what came of the request; `json` is its object.
     fn ended<T>(
         &self,
@@ -99,9 +99,9 @@ impl ApiClient for Audited {
     }
 
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
-        let asked = self.begin("get", at, "").await;
-        let found = asked.client.get(at).await;
-        asked.ended(found, 200, text)
+        let request = self.begin("get", at, "").await;
+        let found = request.client.get(at).await;
+        request.ended(found, 200, text)
     }
 
     /// Passes through this server's own port, where it is audited.
@@ -110,17 +110,17 @@ impl ApiClient for Audited {
     }
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
-        let asked = self.begin("list", ResourceRef::new(gvr, &options.namespace, ""), "").await;
-        let found = asked.client.list(gvr, options).await;
-        asked.ended(found, 200, |list| asked.list(gvr, list))
+        let request = self.begin("list", ResourceRef::new(gvr, &options.namespace, ""), "").await;
+        let found = request.client.list(gvr, options).await;
+        request.ended(found, 200, |list| request.list(gvr, list))
     }
 
     async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {
         let at = ResourceRef::new(gvr, &options.namespace, "");
-        let asked = self.begin("watch", at, "?watch=true").await;
-        let events = asked.client.watch(gvr, options).await;
-        let events = asked.ended(events, 200, |_| None)?;
-        let Some(record) = asked.record.clone() else { return Ok(events) };
+        let request = self.begin("watch", at, "?watch=true").await;
+        let events = request.client.watch(gvr, options).await;
+        let events = request.ended(events, 200, |_| None)?;
+        let Some(record) = request.record.clone() else { return Ok(events) };
         let held = move |event| {
             let _open = &record;
             event
@@ -134,15 +134,15 @@ impl ApiClient for Audited {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
-        let asked = self.begin("create", at, "").await;
-        let made = asked.client.create(at, body, options).await;
-        asked.ended(made, 201, text)
+        let request = self.begin("create", at, "").await;
+        let made = request.client.create(at, body, options).await;
+        request.ended(made, 201, text)
     }
 
     async fn bind(&self, at: ResourceRef<'_>, uid: &str, node: &str) -> Result<(), ApiError> {
-        let asked = self.begin("create", at.subresource("binding"), "").await;
-        let bound = asked.client.bind(at, uid, node).await;
-        asked.ended(bound, 201, |()| None)
+        let request = self.begin("create", at.subresource("binding"), "").await;
+        let bound = request.client.bind(at, uid, node).await;
+        request.ended(bound, 201, |()| None)
     }
 
     async fn update(
@@ -151,9 +151,9 @@ impl ApiClient for Audited {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
-        let asked = self.begin("update", at, "").await;
-        let done = asked.client.update(at, body, options).await;
-        asked.ended(done, 200, text)
+        let request = self.begin("update", at, "").await;
+        let done = request.client.update(at, body, options).await;
+        request.ended(done, 200, text)
     }
 
     async fn patch(
@@ -163,14 +163,14 @@ impl ApiClient for Audited {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
-        let asked = self.begin("patch", at, "").await;
-        let done = asked.client.patch(at, patch, body, options).await;
-        asked.ended(done, 200, text)
+        let request = self.begin("patch", at, "").await;
+        let done = request.client.patch(at, patch, body, options).await;
+        request.ended(done, 200, text)
     }
 
     async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError> {
-        let asked = self.begin("delete", at, "").await;
-        let done = asked.client.delete(at, options).await;
-        asked.ended(done, 200, |()| None)
+        let request = self.begin("delete", at, "").await;
+        let done = request.client.delete(at, options).await;
+        request.ended(done, 200, |()| None)
     }
 }

@@ -26,7 +26,7 @@ const MAX_SESSION: u64 = 12 * 3600;
 const LINK_LIFE: u64 = 3600;
 
 /// Somebody who is known, and by what.
-pub(super) struct Asker<'a> {
+pub(super) struct Requester<'a> {
     pub(super) user: &'a UserInfo,
     pub(super) certificate: &'a Certificate,
     pub(super) headers: &'a HeaderMap,
@@ -82,7 +82,7 @@ fn ended(what: &str) -> Status {
     Status::failure(Reason::Unauthorized, what)
 }
 
-impl Asker<'_> {
+impl Requester<'_> {
     fn login(&self, dashboard: &Dashboard, seconds: u64) -> Result<Login, Status> {
         if self.headers.contains_key("impersonate-user") {
             return Err(Status::bad_request("logins and links are not made for an impersonated user"));
@@ -120,24 +120,28 @@ pub(crate) async fn user(dashboard: &Dashboard, pass: &str) -> Result<Option<Arc
 }
 
 /// Gives out a code.
-pub(super) async fn begin(dashboard: &Dashboard, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn begin(
+    dashboard: &Dashboard,
+    requester: &Requester<'_>,
+    body: &[u8],
+) -> Result<Value, Status> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct DesiredObject {
+    struct LoginRequest {
         seconds: u64,
     }
-    let DesiredObject { seconds } = parse(body)?;
+    let LoginRequest { seconds } = parse(body)?;
     if !(1..=MAX_SESSION).contains(&seconds) {
         return Err(Status::bad_request("a login lasts from 1 second to 12 hours"));
     }
-    let login = asker.login(dashboard, seconds)?;
+    let login = requester.login(dashboard, seconds)?;
     if matches!(&login.proof, Proof::Token(token) if token.starts_with(SESSION)) {
         return Err(Status::failure(Reason::Forbidden, "a login of the dashboard cannot make another"));
     }
     let until = login.until.min(now() + CODE_LIFE);
     let code =
-        passes::issue(&*dashboard.store, (Purpose::Code, &asker.user.name), until, text(&login)?).await?;
-    Ok(json!({"code": code, "user": asker.user.name, "until": login.until}))
+        passes::issue(&*dashboard.store, (Purpose::Code, &requester.user.name), until, text(&login)?).await?;
+    Ok(json!({"code": code, "user": requester.user.name, "until": login.until}))
 }
 
 /// Takes a code, and gives out its session.
@@ -152,8 +156,8 @@ pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Value, 
 }
 
 /// Ends the session that asks, and with it its links.
-pub(super) async fn end(dashboard: &Dashboard, asker: &Asker<'_>) -> Result<Value, Status> {
-    let token = bearer(asker.headers).unwrap_or_default();
+pub(super) async fn end(dashboard: &Dashboard, requester: &Requester<'_>) -> Result<Value, Status> {
+    let token = bearer(requester.headers).unwrap_or_default();
     let Some(pass) = token.strip_prefix(SESSION).and_then(|pass| Pass::parse(Purpose::Session, pass)) else {
         return Ok(json!({"ended": false}));
     };
@@ -161,7 +165,11 @@ pub(super) async fn end(dashboard: &Dashboard, asker: &Asker<'_>) -> Result<Valu
 }
 
 /// Gives out a link.
-pub(super) async fn link(dashboard: &Dashboard, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn link(
+    dashboard: &Dashboard,
+    requester: &Requester<'_>,
+    body: &[u8],
+) -> Result<Value, Status> {
     let to: Destination = parse(body)?;
     let is_name = |text: &str| {
         (1..=330).contains(&text.len())
@@ -172,10 +180,10 @@ pub(super) async fn link(dashboard: &Dashboard, asker: &Asker<'_>, body: &[u8]) 
     }
     let Destination { namespace, resource, name } = &to;
     let base = Attributes { verb: "get", version: "v1", subresource: "proxy", ..Attributes::default() };
-    dashboard.authorizer.require(asker.user, &Attributes { namespace, resource, name, ..base }).await?;
-    let Login { proof, until } = asker.login(dashboard, LINK_LIFE)?;
+    dashboard.authorizer.require(requester.user, &Attributes { namespace, resource, name, ..base }).await?;
+    let Login { proof, until } = requester.login(dashboard, LINK_LIFE)?;
     let pass =
-        passes::issue(&*dashboard.store, (Purpose::Link, &asker.user.name), until, text(&(proof, to))?)
+        passes::issue(&*dashboard.store, (Purpose::Link, &requester.user.name), until, text(&(proof, to))?)
             .await?;
     Ok(json!({"path": format!("{LINKS}{pass}/"), "until": until}))
 }

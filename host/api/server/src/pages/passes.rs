@@ -12,9 +12,9 @@ use sha2::{Digest, Sha256};
 
 const ROOT: &str = "/orlop/logins/";
 /// Passes of one user for one purpose; the one that ends first makes room.
-const OF_ONE_USER: usize = 32;
+const MAX_PER_USER: usize = 32;
 /// Ended passes that are removed with each new one.
-const SWEPT: usize = 64;
+const SWEEP_BATCH: usize = 64;
 
 /// What a pass is good for. One of another purpose is not found.
 #[derive(Clone, Copy, Debug)]
@@ -105,8 +105,9 @@ pub(super) async fn issue(
     let has_ended = |key: &Bytes| part(key, 4).and_then(|until| until.parse::<u64>().ok()) <= Some(now());
     let (ended, mut own): (Vec<Bytes>, Vec<Bytes>) = keys.partition(has_ended);
     own.retain(|key| part(key, 3).as_ref() == Some(&owner));
-    own.truncate((own.len() + 1).saturating_sub(OF_ONE_USER));
-    let mut steps: Vec<Op> = ended.into_iter().take(SWEPT).chain(own).map(|key| Op::Delete { key }).collect();
+    own.truncate((own.len() + 1).saturating_sub(MAX_PER_USER));
+    let mut steps: Vec<Op> =
+        ended.into_iter().take(SWEEP_BATCH).chain(own).map(|key| Op::Delete { key }).collect();
     steps.push(Op::Put { key: pass.key(), value: meaning.into() });
     // Who is to make room on a full disk must be able to log in.
     store.urgent_txn(Txn::of(steps)).await.map_err(|e| status::from_store(&e))?;
@@ -139,7 +140,7 @@ mod tests {
         assert_eq!(read(Purpose::Session, 40).await, None);
         let all = Range { start: ROOT.into(), end: prefix_end(ROOT.as_bytes()), ..Range::default() };
         let kept = store.range(all).await.unwrap().kvs;
-        assert_eq!(kept.len(), OF_ONE_USER + 1);
+        assert_eq!(kept.len(), MAX_PER_USER + 1);
         let (kept, secret) = (format!("{kept:?}"), texts[40].rsplit('.').next().unwrap());
         assert!(!kept.contains(secret) && !kept.contains("a token"));
 

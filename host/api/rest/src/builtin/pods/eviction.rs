@@ -84,7 +84,7 @@ impl Evictions {
             }
             let done = match self.mark_disrupted(cx, &pod, &mut request).await {
                 // Webhooks have seen the eviction.
-                Ok(()) => self.writer.delete(&cx.past_webhooks(), &pod, &request).await,
+                Ok(()) => self.writer.delete(&cx.without_webhooks(), &pod, &request).await,
                 Err(refusal) => Err(refusal),
             };
             match done {

@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::LazyLock;
 
 /// A pod is given up when so many have come after it.
-const MOST: usize = 16_384;
+const MAX_OPEN: usize = 16_384;
 
 pub(crate) static POD_TRACES: LazyLock<PodTraces> = LazyLock::new(PodTraces::default);
 
@@ -47,7 +47,7 @@ impl PodTraces {
         let mut open = self.0.lock();
         open.by_uid.insert(pod.uid.clone(), trace);
         open.order.push_back(pod.uid.clone());
-        if open.order.len() > MOST
+        if open.order.len() > MAX_OPEN
             && let Some(mut trace) = open.order.pop_front().and_then(|uid| open.by_uid.remove(&uid))
         {
             trace.whole.fail("given up: too many pods came after it");
@@ -56,7 +56,7 @@ impl PodTraces {
     }
 
     /// The cache has a pod as `state` says, or no more.
-    pub(crate) fn saw(&self, pod: &Object, state: Option<&Pod<'_>>) {
+    pub(crate) fn observe(&self, pod: &Object, state: Option<&Pod<'_>>) {
         if !traces::is_enabled() {
             return;
         }
