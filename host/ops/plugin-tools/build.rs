@@ -1,5 +1,5 @@
-//! Embeds the templates, the SDK and the WIT files, so that the binary needs no clone of the repository, and assembles the adapter
-//! for modules from Go.
+//! Embeds the templates, the SDK and the WIT files, so that the binary does not need a clone of the repository. Also
+//! assembles the WASI adapter for Go modules.
 
 use std::env;
 use std::fmt::Write;
@@ -28,7 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// What the examples have beside their way of being built in this workspace.
+/// Lists the files of the examples, except those that only serve to build them in this workspace.
 fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let mut parts = Vec::new();
     for example in fs::read_dir(all)? {
@@ -45,7 +45,7 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     Ok(parts)
 }
 
-/// The folders of the SDK. Its manifests are written to `made`, without what they take from the workspace.
+/// Lists the SDK's directories. Writes its Cargo manifests to `made`, with inherited workspace values filled in.
 fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
     println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
@@ -86,7 +86,7 @@ fn table(
     Ok(())
 }
 
-/// All files below `directory`, by path; links are followed.
+/// Collects all files below `directory` with their relative paths. Follows symlinks.
 fn collect(directory: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -> io::Result<()> {
     if directory.is_file() {
         files.push((prefix.to_owned(), directory.to_owned()));

@@ -1,8 +1,8 @@
-//! What a plugin costs: time, fuel and memory, hook by hook, over many synthetic nodes.
+//! Measures the time, fuel and memory that each hook of a plugin uses on many synthetic nodes.
 //!
-//! The inputs are those of the golden tests, with their nodes multiplied; so a plugin is measured on what
-//! it is for. Time is the shortest of many calls in the runtime as a cluster has it, but for what a cluster remembers:
-//! the plugin is asked each time. Fuel and memory are exact: the same on every machine.
+//! The inputs are the golden tests with their nodes multiplied, so a plugin is measured on the work it was written for.
+//! Time is the fastest of many calls in the same runtime that a cluster uses, but without the cluster's result cache:
+//! every call reaches the plugin. Fuel and memory are exact, and the same on every host.
 
 mod measure;
 mod synthetic;
@@ -14,109 +14,109 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// `format` of a saved report.
+/// The `format` field of a saved report.
 pub const FORMAT: &str = "orlop.dev/plugin-bench/v1";
 
-/// Why nothing could be measured.
+/// Why a benchmark failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// The runtime cannot start.
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
-    /// The module is refused.
-    #[error("the module would be refused by the host")]
+    /// The host would reject the module.
+    #[error("the host would reject this module")]
     Plugin(#[from] PluginError),
-    /// The inputs are not usable.
+    /// A golden test cannot be read or is invalid.
     #[error(transparent)]
     Golden(#[from] GoldenError),
-    /// The plugin failed where it should have answered.
+    /// A call to the plugin failed.
     #[error("{hook} failed: {message}")]
     Failed {
-        /// Which call.
+        /// The hook that was called.
         hook: String,
-        /// How.
+        /// The plugin's or the runtime's error message.
         message: String,
     },
-    /// There is no input that asks the plugin anything.
-    #[error("no golden test asks the plugin anything, so there is nothing to measure")]
+    /// No golden test calls the plugin.
+    #[error("no golden test calls the plugin, so there is nothing to measure")]
     Nothing,
-    /// It is of a kind that is not measured.
-    #[error("a cloud plugin is not measured: its time is that of its provider")]
+    /// Cloud plugins cannot be benchmarked.
+    #[error("cloud plugins cannot be benchmarked: their time depends on the provider")]
     Cloud,
-    /// The saved figures are of something else.
-    #[error("{}: no figures of `orlop plugin bench --save`", .path.display())]
+    /// The file is missing or is not a saved report.
+    #[error("{} is not a report written by `orlop plugin bench --save`", .path.display())]
     NotSaved {
         /// The file.
         path: PathBuf,
     },
 }
 
-/// Cost of one hook: of the most expensive input.
+/// The cost of one hook for its most expensive input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cost {
-    /// By so much the figures are divided: nodes, or 1.
+    /// The divisor of the measurements: the number of nodes, or 1.
     pub units: u64,
-    /// For one unit.
+    /// Time per unit.
     pub nanoseconds: f64,
-    /// For one unit.
+    /// Fuel per unit.
     pub fuel: f64,
 }
 
-/// A report.
+/// The results of a benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// [`FORMAT`]
+    /// Always [`FORMAT`].
     pub format: String,
-    /// Name in the manifest.
+    /// The plugin's name in its manifest.
     pub plugin: String,
-    /// Of the module.
+    /// The module's digest.
     pub digest: String,
-    /// Synthetic nodes; 0 for plugins that see none.
+    /// The number of synthetic nodes; 0 for plugins that do not see nodes.
     pub nodes: u32,
-    /// By hook.
+    /// The cost of each hook.
     pub hooks: BTreeMap<String, Cost>,
-    /// The most linear memory that an instance held.
+    /// The peak linear memory of an instance.
     pub memory_bytes: u64,
 }
 
-/// One figure that got worse.
+/// A measurement that got worse.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Regression {
-    /// Such as `filter: fuel`.
+    /// The measurement's name, such as `filter: fuel`.
     pub what: String,
-    /// Before.
+    /// The saved value.
     pub before: f64,
-    /// Now.
+    /// The current value.
     pub now: f64,
 }
 
-/// By how much figures may grow, in percent.
+/// How much a measurement may grow, in percent.
 #[derive(Clone, Copy, Debug)]
 pub struct Tolerance {
-    /// Fuel and memory.
+    /// For fuel and memory.
     pub exact: f64,
-    /// Time, which is noisy.
+    /// For time, which is noisy.
     pub time: f64,
 }
 
-/// What to measure.
+/// The inputs of a benchmark.
 pub struct Bench<'a> {
     /// The module.
     pub wasm: &'a [u8],
-    /// Inputs.
+    /// The golden tests that provide the calls.
     pub tests: &'a [Golden],
-    /// Synthetic nodes.
+    /// The number of synthetic nodes.
     pub nodes: u32,
-    /// What is the host's own.
+    /// The host's adapters and checks.
     pub host: Host,
-    /// Folder of compiled code.
+    /// The cache directory for compiled code.
     pub cache: Option<PathBuf>,
 }
 
 impl Bench<'_> {
-    /// Measures.
+    /// Runs the benchmark.
     ///
     /// # Errors
     /// [`BenchError`]
@@ -169,7 +169,7 @@ impl Report {
     /// Reads a saved report.
     ///
     /// # Errors
-    /// Where the file is missing or something else.
+    /// If the file is missing or is not a report.
     pub fn read(path: &std::path::Path) -> Result<Self, BenchError> {
         let not_saved = || BenchError::NotSaved { path: path.to_owned() };
         let text = std::fs::read(path).map_err(|_| not_saved())?;
@@ -177,14 +177,14 @@ impl Report {
         if report.format == FORMAT { Ok(report) } else { Err(not_saved()) }
     }
 
-    /// The hooks of `before` that nothing was measured of now, so that their figures are not compared.
+    /// Returns the hooks of `before` that this run did not measure, and that therefore cannot be compared.
     #[must_use]
     pub fn vanished<'b>(&self, before: &'b Self) -> Vec<&'b str> {
         let hooks = before.hooks.keys().map(String::as_str);
         hooks.filter(|hook| !self.hooks.contains_key(*hook)).collect()
     }
 
-    /// What is worse than `before` by more than the tolerance.
+    /// Returns the measurements that exceed those of `before` by more than the tolerance.
     #[must_use]
     pub fn regressions(&self, before: &Self, tolerance: Tolerance) -> Vec<Regression> {
         let mut out = Vec::new();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_got_worse_is_named_and_what_is_within_the_tolerance_is_not() {
+    fn only_growth_beyond_the_tolerance_is_a_regression() {
         let tolerance = Tolerance { exact: 5.0, time: 50.0 };
         let before = report(10.0, 100.0, 1 << 20);
         assert_eq!(report(14.0, 104.0, 1 << 20).regressions(&before, tolerance), []);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_that_vanished_is_named() {
+    fn a_hook_that_is_no_longer_measured_is_reported() {
         let mut before = report(10.0, 100.0, 1);
         assert!(report(10.0, 100.0, 1).vanished(&before).is_empty());
         before.hooks.insert("score".to_owned(), Cost::default());

@@ -1,4 +1,4 @@
-//! `orlop plugin build`: runs the language's commands, then completes and checks what they made.
+//! `orlop plugin build`: runs the language's build commands, then completes and checks the module.
 
 use crate::golang;
 use crate::project::{Project, ProjectError, Requirement};
@@ -9,68 +9,68 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// Why there is no module. The author must repair the plugin or the machine.
+/// Why a build failed. The author must fix the plugin or install a missing tool.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The folder is not a plugin's.
+    /// The directory is not a plugin project.
     #[error(transparent)]
     Project(#[from] ProjectError),
-    /// Something that the language needs is not there.
-    #[error("something is missing to build a plugin in {language}:\n  {}", .missing.join("\n  "))]
+    /// A tool that the language needs is not installed.
+    #[error("missing tools to build a plugin in {language}:\n  {}", .missing.join("\n  "))]
     Missing {
-        /// For a reader.
+        /// The language's display name.
         language: String,
-        /// What to do, for each.
+        /// Installation instructions for each missing tool.
         missing: Vec<String>,
     },
     /// A command could not be run.
     #[error("cannot run `{command}`")]
     Spawn {
-        /// Which.
+        /// The command line.
         command: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// A command failed; what it said is above.
+    /// A command failed. Its output has already been printed.
     #[error("`{command}` failed: {status}")]
     Failed {
-        /// Which.
+        /// The command line.
         command: String,
-        /// How.
+        /// Its exit status.
         status: std::process::ExitStatus,
     },
-    /// The commands did not make what they were to make, or the result cannot be written.
-    #[error("the result of the build, {}, cannot be used", .path.display())]
+    /// The commands did not produce the artifact, or the module cannot be written.
+    #[error("cannot access the build output {}", .path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The module cannot be completed.
     #[error(transparent)]
     Section(#[from] SectionError),
-    /// The module carries another manifest than `manifest.json`.
+    /// The module embeds a manifest that differs from `manifest.json`.
     #[error(
-        "the module carries another manifest than manifest.json; build it again from nothing, or remove one of the two"
+        "the manifest embedded in the module differs from manifest.json; do a clean build, or remove one of the two"
     )]
     OtherManifest,
-    /// The host would refuse it.
-    #[error("the module would be refused by the host")]
+    /// The host would reject the module.
+    #[error("the host would reject this module")]
     Refused(#[from] PluginError),
 }
 
-/// Where cargo puts its results, for `{target}`.
+/// Returns cargo's target directory, which replaces `{target}`.
 fn target() -> String {
     std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned())
 }
 
-/// Checks what the language requires.
+/// Checks that the tools for the language are installed.
 ///
 /// # Errors
-/// [`BuildError::Missing`] with what to do.
+/// [`BuildError::Missing`], with installation instructions.
 pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
     let lack = |required: &Requirement| {
         let mut command = Command::new("sh");
@@ -92,7 +92,7 @@ pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
     Err(BuildError::Missing { language: project.plan.language.clone(), missing })
 }
 
-/// Builds a plugin. What the commands say goes to standard error. Returns the module's path and what it says of itself.
+/// Builds a plugin, and returns the module's path and metadata. The commands' output goes to standard error.
 ///
 /// # Errors
 /// [`BuildError`]
@@ -124,7 +124,8 @@ pub fn build(project: &Project) -> Result<(PathBuf, Inspection), BuildError> {
     Ok((module, inspection))
 }
 
-/// Puts in what the language's own tools left out: the manifest, the types of the world, and for Go the step to a component.
+/// Adds what the language's tools omit: the manifest, the types of the world and, for Go, the conversion to a
+/// component.
 fn complete(project: &Project, wasm: Vec<u8>) -> Result<Vec<u8>, BuildError> {
     let wasm = sections::with_world(wasm, &project.directory.join("wit"), &project.manifest.world)?;
     let wasm = golang::componentize(wasm)?;
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_and_what_fails_is_told() {
+    fn missing_tools_and_failed_commands_are_reported() {
         let directory = tempfile::tempdir().unwrap();
         let plan = r#"{"name": "t", "language": "text", "build": [["false"]], "artifact": "made.wasm",
             "requires": [{"shell": "false", "install": "install the thing by apt-get install thing"}]}"#;

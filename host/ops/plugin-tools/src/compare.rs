@@ -1,4 +1,4 @@
-//! What two versions of a plugin decide differently: `orlop plugin diff`.
+//! `orlop plugin diff`: compares the decisions of two versions of a plugin.
 
 mod describe;
 
@@ -10,31 +10,32 @@ use orlop_plugin::{Compiled, Kind, Manifest};
 use orlop_plugin_manager::record::{Call, Entry, RecordingError};
 use std::collections::BTreeMap;
 
-/// Examples that are shown for each hook.
+/// The number of examples shown for each hook.
 const EXAMPLES: usize = 5;
 
 /// Why two versions cannot be compared. The author must choose other inputs.
 #[derive(Debug, thiserror::Error)]
 pub enum CompareError {
-    /// One is another thing than the other.
-    #[error("{old} is a {old_kind} plugin, {new} a {new_kind} plugin: there is nothing to compare")]
+    /// The two plugins are of different kinds.
+    #[error("cannot compare the {old_kind} plugin {old} with the {new_kind} plugin {new}")]
     Kinds {
-        /// Name.
+        /// The old plugin's name.
         old: String,
-        /// Kind.
+        /// The old plugin's kind.
         old_kind: Kind,
-        /// Name.
+        /// The new plugin's name.
         new: String,
-        /// Kind.
+        /// The new plugin's kind.
         new_kind: Kind,
     },
-    /// The recording lacks what the new version reads.
+    /// The new version reads data that the recording does not contain.
     #[error(
-        "the new version reads {}, which the old one did not and a recording of it does not hold; compare over golden tests (--tests), or record the new version",
+        "the new version reads {}, which a recording of the old version does not contain; compare with \
+         golden tests (--tests), or record the new version",
         .fields.join(", ")
     )]
     ReadsMore {
-        /// What.
+        /// The missing data.
         fields: Vec<String>,
     },
     /// The recording is damaged.
@@ -45,36 +46,36 @@ pub enum CompareError {
     Golden(#[from] GoldenError),
 }
 
-/// What differs in one hook, or in one golden test.
+/// The differences in one hook or one golden test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
-    /// Decisions that were asked of both.
+    /// The number of decisions that both versions made.
     pub asked: u64,
-    /// Those that differ.
+    /// The number of decisions that differ.
     pub different: u64,
-    /// Numbers that add up over all of them, such as nodes that do not fit any more.
+    /// Totals over all differing decisions, such as the number of nodes that no longer fit.
     pub totals: BTreeMap<String, i64>,
-    /// The first of them, in words.
+    /// Descriptions of the first differences.
     pub examples: Vec<String>,
 }
 
-/// What differs, by hook or golden test.
+/// The differences between two versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// In the order of their names.
+    /// The differences by hook or golden test name.
     pub parts: BTreeMap<String, Part>,
-    /// Calls that the recording lacks.
+    /// The number of calls missing from the recording.
     pub dropped: u64,
 }
 
 impl Comparison {
-    /// All decisions that were asked.
+    /// Returns the total number of decisions.
     #[must_use]
     pub fn asked(&self) -> u64 {
         self.parts.values().map(|p| p.asked).sum()
     }
 
-    /// Those that differ.
+    /// Returns the number of decisions that differ.
     #[must_use]
     pub fn different(&self) -> u64 {
         self.parts.values().map(|p| p.different).sum()
@@ -93,7 +94,7 @@ fn check_kinds(old: &Manifest, new: &Manifest) -> Result<(), CompareError> {
     })
 }
 
-/// What the new version reads beyond the old one, as far as that decides what a recording holds.
+/// Lists what the new version reads that a recording of the old version does not contain.
 fn reads_more(old: &Manifest, new: &Manifest) -> Vec<String> {
     let mut more = Vec::new();
     if let (Some(old), Some(new)) = (&old.scheduler, &new.scheduler) {
@@ -133,10 +134,10 @@ fn reads_more(old: &Manifest, new: &Manifest) -> Vec<String> {
     more
 }
 
-/// Asks both versions what a recording asked.
+/// Replays a recording against both versions.
 ///
 /// # Errors
-/// Where they cannot be compared over it.
+/// If the recording is corrupt or does not suit both versions.
 pub fn over_recording(
     workbench: &Workbench,
     old: &Compiled,
@@ -174,10 +175,10 @@ pub fn over_recording(
     Ok(out)
 }
 
-/// Asks both versions what golden tests ask.
+/// Runs golden tests against both versions.
 ///
 /// # Errors
-/// Where they cannot be compared.
+/// If the versions are of different kinds, or a test is invalid.
 pub fn over_golden(
     workbench: &Workbench,
     old: &Compiled,
@@ -198,7 +199,7 @@ pub fn over_golden(
     Ok(out)
 }
 
-/// Bringing a mirror up to date decides nothing.
+/// Calls that only update the plugin's state are not decisions.
 const fn is_decision(call: &Call) -> bool {
     !matches!(
         call,

@@ -1,14 +1,14 @@
-//! Modules that Go's own compiler makes become components here.
+//! Converts modules built by the standard Go compiler into components.
 //!
-//! Go (from 1.24) compiles for WASI preview 1, whose functions something has to translate. The usual adapter keeps its
-//! state in memory that it asks the module for by `cabi_realloc`, and does so when Go's runtime reads the clock or
-//! random numbers for the first time: before the runtime can run a function of Go, so that the module traps. Nor may
-//! that memory come from `memory.grow`, for Go's heap takes all memory after its data for its own.
-//! So Go gets an adapter that needs no memory: `golang/adapter.wat`.
+//! Go 1.24 and later compiles for WASI preview 1, which needs an adapter. The usual adapter allocates memory for its
+//! state through the module's `cabi_realloc` when the Go runtime first reads the clock or random numbers. The runtime
+//! cannot run Go functions yet at that point, so the module traps. The adapter cannot use `memory.grow` either, because
+//! Go's heap claims all memory after its data segment. Go modules therefore get an adapter that needs no memory:
+//! `golang/adapter.wat`.
 //!
-//! A second rule of components matters to Go: while the host asks for memory, no import may be called; but Go's collector
-//! may begin to work then, and reads the clock. So a module says when it is in `cabi_realloc`, by the function
-//! `orlop_quiet` of the adapter, which then answers without the host.
+//! The component model also forbids calling imports while the host allocates memory in the guest, but Go's garbage
+//! collector may start during an allocation and read the clock. A module therefore calls the adapter's `orlop_quiet` to
+//! signal that it is inside `cabi_realloc`, and the adapter then responds without calling the host.
 
 use crate::sections::SectionError;
 use std::fmt;
@@ -16,15 +16,15 @@ use wasmparser::{Parser, Payload};
 use wit_component::{ComponentEncoder, StringEncoding};
 use wit_parser::Resolve;
 
-/// The adapter, in bytes; made by build.rs.
+/// The adapter, assembled by build.rs.
 static ADAPTER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/golang-adapter.wasm"));
-/// What it imports.
+/// The adapter's imports.
 const WIT: &str = include_str!("golang/adapter.wit");
 /// Go's linker puts this section into every module.
 const BUILD_ID: &str = "go:buildid";
 const PREVIEW_1: &str = "wasi_snapshot_preview1";
 
-/// Whether a core module comes from Go's own linker and wants WASI preview 1.
+/// Returns whether a core module was produced by Go's linker and imports WASI preview 1.
 fn is_golang(wasm: &[u8]) -> Result<bool, SectionError> {
     if Parser::is_component(wasm) {
         return Ok(false);
@@ -45,10 +45,11 @@ fn is_golang(wasm: &[u8]) -> Result<bool, SectionError> {
     Ok(golang && wants)
 }
 
-/// Makes a component of a module of Go that has the types of its world; other modules, and components, stay as they are.
+/// Converts a Go module that embeds the types of its world into a component. Returns other modules and components
+/// unchanged.
 ///
 /// # Errors
-/// Where it is no WebAssembly, or does not export what its world asks for.
+/// If the input is not WebAssembly, or lacks an export that its world requires.
 pub fn componentize(wasm: Vec<u8>) -> Result<Vec<u8>, SectionError> {
     if !is_golang(&wasm)? {
         return Ok(wasm);
@@ -65,7 +66,7 @@ pub fn componentize(wasm: Vec<u8>) -> Result<Vec<u8>, SectionError> {
     encoder.encode().map_err(failed)
 }
 
-/// An error with its causes.
+/// Wraps an encoder's error together with its causes.
 fn failed(error: impl fmt::Display) -> SectionError {
     SectionError::Golang { message: format!("{error:#}") }
 }

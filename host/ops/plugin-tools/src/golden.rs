@@ -1,42 +1,49 @@
-//! Golden tests: inputs in Kubernetes' objects, and beside them what must come out.
+//! Golden tests: inputs written as Kubernetes objects, each with its expected output.
 //!
-//! An input is `tests/NAME.json` or `tests/NAME.yaml`, its expectation `tests/NAME.expected.json`. All inputs may
-//! have `config`, the plugin's configuration. What else there is depends on the kind.
+//! An input is `tests/NAME.json` or `tests/NAME.yaml`, and its expected output is `tests/NAME.expected.json`. Every
+//! input may have `config`, the plugin's configuration. The other fields depend on the kind of plugin.
 //!
-//! Scheduler: `nodes`; `placed`, pods with `spec.nodeName`; `namespaces`, `services`, `replicationcontrollers`, `replicasets`,
-//! `statefulsets`, for computed fields of pods; `objects`, what the plugin watches: lists by `apiVersion/resource`; `pods`, which are judged one after the other. With `"place": true` each pod is then
-//! placed on its best node, which goes through the hooks of placing, so that the next pod finds it there.
+//! Scheduler: `nodes`; `placed`, pods with `spec.nodeName`; `namespaces`, `services`, `replicationcontrollers`,
+//! `replicasets` and `statefulsets`, which feed the computed fields of pods; `objects`, the watched objects as lists by
+//! `apiVersion/resource`; and `pods`, which are evaluated in order. With `"place": true`, each pod is then placed on
+//! its best node through the placement hooks, so the next pod sees it there.
 //!
-//! Controller: `now`; `requests`, each with `key`, `object` and `inputs` as in `orlop:controller`, and where they
-//! matter `attempt`, `failure`, `memo`. `changes`, each with `resource` and one of `add`, `update` and `delete`, show the keys
-//! that they wake; `objects`, lists by `apiVersion/resource`, are there before them.
+//! Controller: `now`, and `requests`, each with `key`, `object` and `inputs` as in `orlop:controller`, and optionally
+//! `attempt`, `failure` and `memo`. `changes`, each with `resource` and one of `add`, `update` and `delete`, show which
+//! keys they enqueue. `objects`, lists by `apiVersion/resource`, exist before the first change.
 //!
-//! Admission: `requests`, each with `operation`, `resource`, `object`, and where they matter `subresource`, `oldObject`,
-//! `user`, `options`, `dryRun`, `seed`, `namespace`, `name` and `context`: objects by the names in the manifest.
+//! Admission: `requests`, each with `operation`, `resource` and `object`, and optionally `subresource`, `oldObject`,
+//! `user`, `options`, `dryRun`, `seed`, `namespace`, `name` and `context`, which holds objects under the names in the
+//! manifest.
 //!
-//! Cloud: `endpoints`, URLs; `requests`, each with `operation`, its `fields`, and `responses`: what the provider says, in order,
-//! as `status` (200), `headers` and `body`, or as `error`. What the plugin sent comes out beside its answer.
+//! Cloud: `endpoints`, a list of URLs, and `requests`, each with `operation`, its `fields` and the provider's
+//! `responses` in order. A response has `status` (default 200), `headers` and `body`, or `error`. The output shows the
+//! requests that the plugin sent next to its result.
 //!
-//! Requests may have a `title`, which comes out again.
+//! A request may have a `title`, which is copied to the output.
 //!
-//! What a host would refuse comes out as a failure: a configuration that does not fit the manifest's `configSchema`, an answer
-//! of a controller that is no plan, a write (in PreBind and Bind, too) that the manifest does not ask for.
+//! Anything that a host would reject appears in the output as a failure: a configuration that does not match the
+//! manifest's `configSchema`, a controller response that is not a plan, or a write (also in PreBind and Bind) for which
+//! the manifest requests no permission.
 
 mod admission;
 mod changes;
 mod cloud;
 mod controller;
 mod diff;
+mod error;
 mod names;
 mod scheduler;
 
 pub use admission::one as admit;
-pub(crate) use admission::{is_asked, request as admission_request};
+pub(crate) use admission::{matches_rules, request as admission_request};
 pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;
-pub(crate) use scheduler::{Judged, Stage};
+pub use error::InputError;
+pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
 use crate::workbench::Workbench;
+use orlop_apimachinery::ErrorChain;
 use orlop_plugin::{Compiled, Kind, did_you_mean};
 use orlop_plugin_manager::record::Failure;
 use serde_json::Value;
@@ -44,46 +51,47 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a test cannot be run. The author must repair the input.
+/// Why a test cannot be run. The author must fix the input.
 #[derive(Debug, thiserror::Error)]
 pub enum GoldenError {
     /// A file cannot be read or written.
-    #[error("cannot use {}", .path.display())]
+    #[error("cannot access {}", .path.display())]
     Io {
-        /// Which.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// There is nothing to test.
+    /// The directory has no tests.
     #[error("there are no golden tests in {}: write inputs such as {}/first.json, then run `orlop plugin test --update`", .path.display(), .path.display())]
     Nothing {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// An input is malformed.
-    #[error("{}: {message}", .path.display())]
+    #[error("{}", .path.display())]
     Input {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What is wrong, and where.
-        message: String,
+        /// The cause.
+        #[source]
+        source: Box<InputError>,
     },
 }
 
-/// One input.
+/// One golden test.
 #[derive(Clone, Debug)]
 pub struct Golden {
-    /// File.
+    /// The input file.
     pub path: PathBuf,
     input: Value,
 }
 
-/// The inputs of a folder, by name.
+/// Loads the tests in a directory, sorted by name.
 ///
 /// # Errors
-/// Where there are none or one cannot be read.
+/// If there are none, or one cannot be read.
 pub fn load(directory: &Path) -> Result<Vec<Golden>, GoldenError> {
     let failed = |source| GoldenError::Io { path: directory.to_owned(), source };
     let entries = match fs::read_dir(directory) {
@@ -114,33 +122,38 @@ impl Golden {
     fn read(path: PathBuf) -> Result<Self, GoldenError> {
         let text =
             fs::read_to_string(&path).map_err(|source| GoldenError::Io { path: path.clone(), source })?;
-        let input: Result<Value, String> = if path.extension().is_some_and(|e| e == "json") {
-            serde_json::from_str(&text).map_err(|e| e.to_string())
+        let input = if path.extension().is_some_and(|e| e == "json") {
+            serde_json::from_str(&text).map_err(InputError::Json)
         } else {
-            orlop_yaml::from_str(&text).map_err(|e| e.to_string())
+            orlop_yaml::from_str(&text).map_err(InputError::Yaml)
         };
         match input {
             Ok(input) => Ok(Self { path, input }),
-            Err(message) => Err(GoldenError::Input { path, message }),
+            Err(error) => Err(GoldenError::Input { path, source: Box::new(error) }),
         }
     }
 
-    /// For a reader.
+    /// Attributes an error to this test's input file.
+    pub(crate) fn invalid(&self, error: InputError) -> GoldenError {
+        GoldenError::Input { path: self.path.clone(), source: Box::new(error) }
+    }
+
+    /// Returns the test's display name.
     #[must_use]
     pub fn name(&self) -> String {
         self.path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Where the expectation lies.
+    /// Returns the path of the expected output.
     #[must_use]
     pub fn expected_path(&self) -> PathBuf {
         self.path.with_extension("expected.json")
     }
 
-    /// What must come out; `None` where nobody said so.
+    /// Reads the expected output. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// Where the file is damaged.
+    /// If the file cannot be read or parsed.
     pub fn expected(&self) -> Result<Option<Value>, GoldenError> {
         let path = self.expected_path();
         let text = match fs::read_to_string(&path) {
@@ -148,13 +161,15 @@ impl Golden {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(GoldenError::Io { path, source }),
         };
-        serde_json::from_str(&text).map(Some).map_err(|e| GoldenError::Input { path, message: e.to_string() })
+        serde_json::from_str(&text)
+            .map(Some)
+            .map_err(|e| GoldenError::Input { path, source: Box::new(InputError::Json(e)) })
     }
 
-    /// Makes what came out the expectation.
+    /// Saves `output` as the expected output.
     ///
     /// # Errors
-    /// Where it cannot be written.
+    /// If the file cannot be written.
     pub fn update(&self, output: &Value) -> Result<(), GoldenError> {
         let path = self.expected_path();
         let text = serde_json::to_string_pretty(output).unwrap_or_default() + "\n";
@@ -167,15 +182,16 @@ impl Golden {
         self.input.get("config").cloned().unwrap_or(Value::Null)
     }
 
-    /// What comes out. A plugin that fails is no error: its failure comes out.
+    /// Runs the test and returns its output. A plugin failure is part of the output, not an error.
     ///
     /// # Errors
-    /// Where the input is malformed.
+    /// If the input is invalid.
     pub fn run(&self, workbench: &Workbench, plugin: &Compiled) -> Result<Value, GoldenError> {
-        let malformed = |message| GoldenError::Input { path: self.path.clone(), message };
+        let malformed = |error| self.invalid(error);
         check_fields(&self.input, plugin.manifest().kind).map_err(malformed)?;
         names::check(&self.input, plugin.manifest(), workbench.object_check()).map_err(malformed)?;
-        if let Err(message) = workbench.check_config(plugin.manifest(), &self.config()) {
+        if let Err(error) = workbench.check_config(plugin.manifest(), &self.config()) {
+            let message = ErrorChain(&error).to_string();
             return Ok(failure(&Failure { reason: "InvalidSpec".to_owned(), message }));
         }
         match plugin.manifest().kind {
@@ -192,8 +208,8 @@ impl Golden {
     }
 }
 
-/// A misspelt field would test nothing.
-fn check_fields(input: &Value, kind: Kind) -> Result<(), String> {
+/// Rejects unknown fields, because a misspelled field would silently test nothing.
+fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
     let known: &[&str] = match kind {
         Kind::Scheduler => &[
             "config",
@@ -237,28 +253,24 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), String> {
     requests.try_for_each(|(i, request)| check_names(request, &format!("requests[{i}]"), of_requests))
 }
 
-fn check_names(object: &Value, at: &str, known: &[&str]) -> Result<(), String> {
-    let fields = object.as_object().ok_or_else(|| format!("{at} is no object"))?;
+fn check_names(object: &Value, at: &str, known: &'static [&'static str]) -> Result<(), InputError> {
+    let fields = object.as_object().ok_or_else(|| InputError::mismatch(at, "an object"))?;
     match fields.keys().find(|k| !known.contains(&k.as_str())) {
-        Some(unknown) => {
-            let near = did_you_mean(unknown, known.iter().copied());
-            Err(format!("{at} has the unknown field `{unknown}`; known are {}{near}", known.join(", ")))
+        Some(field) => {
+            let suggestion = did_you_mean(field, known.iter().copied());
+            Err(InputError::UnknownField { at: at.to_owned(), field: field.clone(), known, suggestion })
         }
         None => Ok(()),
     }
 }
 
-/// The items of a list; none where it is absent.
-pub(crate) fn list<'v>(input: &'v Value, field: &str) -> Result<&'v [Value], String> {
+/// Returns the items of a list field, or none if the field is absent.
+pub(crate) fn list<'v>(input: &'v Value, field: &str) -> Result<&'v [Value], InputError> {
     match input.get(field) {
         None | Some(Value::Null) => Ok(&[]),
         Some(Value::Array(items)) => Ok(items),
-        Some(_) => Err(format!("{field} is no list")),
+        Some(_) => Err(InputError::mismatch(field, "a list")),
     }
-}
-
-pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn failure(failure: &Failure) -> Value {

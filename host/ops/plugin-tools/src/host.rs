@@ -1,9 +1,9 @@
-//! What a plugin meets outside of a cluster, as in one: the adapter of scheduler plugins, the check of configurations, the
-//! check of a controller's plans and of all writes.
+//! The parts of the host that a plugin needs outside a cluster: the scheduler plugin adapter, and the checks of
+//! configurations, controller plans and writes.
 
 mod wakes;
 
-use crate::workbench::{Asking, Host, PlanFault};
+use crate::workbench::{CallMode, CheckError, ConfigRejection, Host, PlanRejection};
 use orlop_controller_manager::plan::Response;
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
@@ -14,14 +14,14 @@ use orlop_plugin_manager::vocabulary::{self, Known};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use serde_json::{Map, Value};
 
-/// For workbenches.
+/// The real host's adapters and checks, for a workbench.
 pub const HOST: Host =
     Host { open_scheduler: open, check_config, check_plan, check_object, wakes: wakes::wakes };
 
-/// Nobody counts failures here: each one is seen by who asked. What a user's plugin may not write is refused.
+/// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.
 struct Unsupervised {
     permissions: Vec<Grant>,
-    asking: Asking,
+    call_mode: CallMode,
 }
 
 impl Supervisor for Unsupervised {
@@ -36,7 +36,7 @@ impl Supervisor for Unsupervised {
     }
 
     fn remembers(&self) -> bool {
-        self.asking == Asking::AsInCluster
+        self.call_mode == CallMode::Cached
     }
 }
 
@@ -44,47 +44,47 @@ fn open(
     runtime: &Runtime,
     compiled: &Compiled,
     options: PluginOptions,
-    asking: Asking,
+    call_mode: CallMode,
 ) -> Result<Box<dyn SchedulerPlugin>, PluginError> {
     let plugin = runtime.link(compiled, options).map_err(|e| convert_error(&e))?;
     let permissions = access::grants(&compiled.manifest().permissions);
-    Ok(Box::new(WasmPlugin::new(plugin, true, Box::new(Unsupervised { permissions, asking }))?))
+    Ok(Box::new(WasmPlugin::new(plugin, true, Box::new(Unsupervised { permissions, call_mode }))?))
 }
 
-/// As when a revision is staged.
-fn check_config(manifest: &Manifest, config: &Value) -> Result<(), String> {
+/// Validates a configuration in the same way as when a revision is staged.
+fn check_config(manifest: &Manifest, config: &Value) -> Result<(), ConfigRejection> {
     let nothing = Value::Object(Map::new());
     let config = if config.is_null() { &nothing } else { config };
-    let Some(fields) = config.as_object() else { return Err("spec.config: must be an object".to_owned()) };
+    let Some(fields) = config.as_object() else { return Err(ConfigRejection::NotAnObject) };
     // Scheduler plugins may get all of their configuration from the profile.
     if fields.is_empty() && manifest.kind == Kind::Scheduler {
         return Ok(());
     }
     config::check(manifest.config_schema.as_ref(), config).map_err(|error| match error {
-        ConfigError::Config { message } => format!("spec.config: {message}"),
-        schema @ ConfigError::Schema { .. } => schema.to_string(),
+        ConfigError::Config { .. } => ConfigRejection::Invalid(error),
+        _ => ConfigRejection::Schema(error),
     })
 }
 
-/// The API server drops fields that it does not know, so that no plugin ever sees them.
-fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(), String> {
+/// Rejects unknown fields. The API server drops them, so no plugin would ever see them.
+fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(), CheckError> {
     match vocabulary::resource(api_version, resource)? {
-        Known::Type(id) => vocabulary::fields(id, object),
+        Known::Type(id) => Ok(vocabulary::fields(id, object)?),
         Known::Foreign => Ok(()),
     }
 }
 
-/// As when a plan is applied, as far as that depends on nothing but the plugin.
-fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanFault> {
+/// Runs the checks of an applied plan that depend only on the plugin.
+fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
     let response = Response::parse(answer.to_string().as_bytes(), 1).map_err(|failure| match failure {
-        PluginFailure::Invalid(message) => PlanFault::Nonsense(message),
-        other => PlanFault::Nonsense(other.to_string()),
+        PluginFailure::Invalid(message) => PlanRejection::Invalid(message),
+        other => PlanRejection::Invalid(other.to_string()),
     })?;
     let asked = access::grants(&manifest.permissions);
     let writes = response.plans.iter().flat_map(|plan| &plan.writes).enumerate();
-    let mut unasked = writes.filter_map(|(i, write)| Some((i, access::unasked_write(&asked, write)?)));
+    let mut unasked = writes.filter_map(|(i, write)| Some((i, access::unrequested_write(&asked, write)?)));
     match unasked.next() {
-        Some((i, message)) => Err(PlanFault::Refused(format!("writes[{i}]: {message}"))),
+        Some((i, message)) => Err(PlanRejection::Refused(format!("writes[{i}]: {message}"))),
         None => Ok(()),
     }
 }
@@ -100,7 +100,7 @@ mod tests {
     use orlop_scheduler::framework::Delta;
     use serde_json::json;
 
-    /// A golden test of this input.
+    /// Creates a golden test with this input.
     fn golden(input: &Value) -> Vec<Golden> {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("input.json"), input.to_string()).unwrap();
@@ -120,6 +120,9 @@ mod tests {
 
     #[test]
     fn configurations_are_checked_as_in_a_cluster() {
+        let check_config = |manifest: &Manifest, config: &Value| {
+            check_config(manifest, config).map_err(|error| orlop_apimachinery::ErrorChain(&error).to_string())
+        };
         let schema = json!({ "type": "object", "required": ["limit"], "properties": { "limit": { "type": "integer" } } });
         let strict = manifest(json!({ "configSchema": schema }));
         assert_eq!(check_config(&strict, &json!({ "limit": 1 })), Ok(()));
@@ -157,18 +160,20 @@ mod tests {
         };
         assert_eq!(with("subresource", "status"), Ok(()));
         for (field, value, words) in [
-            ("op", "delete", "writes[0]: the plugin wants to delete pods of API group \"\""),
+            ("op", "delete", "writes[0]: the plugin tried to delete pods of API group \"\""),
             ("resource", "secrets", "patch secrets"),
             ("apiVersion", "apps/v1", "API group \"apps\""),
             ("subresource", "resize", "pods/resize"),
         ] {
-            let Err(PlanFault::Refused(message)) = with(field, value) else { panic!("{field}: {value}") };
+            let Err(PlanRejection::Refused(message)) = with(field, value) else { panic!("{field}: {value}") };
             assert!(message.contains(words), "{message}");
         }
-        let Err(PlanFault::Nonsense(message)) = with("op", "replace") else { panic!("there is no replace") };
+        let Err(PlanRejection::Invalid(message)) = with("op", "replace") else {
+            panic!("there is no replace")
+        };
         assert!(message.contains("replace"), "{message}");
         let two = check_plan(&manifest, &json!({ "plans": [{}, {}] }));
-        assert_eq!(two, Err(PlanFault::Nonsense("2 plans for 1 keys".to_owned())));
+        assert_eq!(two, Err(PlanRejection::Invalid("2 plans for 1 keys".to_owned())));
     }
 
     #[test]
@@ -176,7 +181,7 @@ mod tests {
         let write = json!({ "op": "create", "apiVersion": "v1", "resource": "configmaps", "namespace": "default",
             "body": { "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "generateName": "placed-" } } });
         let text = write.to_string();
-        // Lists lie one after the other, 1,024 bytes apart.
+        // The lists are laid out 1,024 bytes apart.
         let one = |at: u32| words(&[at, u32::try_from(text.len()).unwrap()]);
         let pre_bind = parts(&[0, 0], &[(0, &[]), (1, &one(10_240)), (text.len(), text.as_bytes())]);
         let binds = parts(&[bind::WRITES], &[(1, &one(9_216)), (text.len(), text.as_bytes())]);
@@ -196,14 +201,14 @@ mod tests {
                 out["pods"][0]["placing"][field].clone()
             };
             assert_eq!(run("configmaps")["writes"], json!([write]), "{hook}");
-            let refused = json!({ "reason": "Refused", "message": "the plugin wants to create configmaps of API group \"\", \
-                which its manifest does not ask for in permissions" });
+            let refused = json!({ "reason": "Refused", "message": "the plugin tried to create configmaps of API group \"\", \
+                which its manifest does not request in permissions" });
             assert_eq!(run("secrets"), json!({ "failure": refused }), "{hook}");
         }
     }
 
     #[test]
-    fn what_a_plugin_leaves_out_for_good_is_measured_all_the_same() {
+    fn calls_that_a_cluster_would_cache_are_still_measured() {
         let skips = parts(&[0, prepared::SKIP_FILTER | prepared::SKIP_SCORE], &[(0, &[])]);
         let bodies = [("plugin.prepare", &*skips), ("plugin.filter", &*list(0, &[]))];
         let wasm = fixture::build(&fixture::manifest(r#"{"hooks": ["filter"]}"#), &OPTIONAL, &bodies);
@@ -211,17 +216,17 @@ mod tests {
         let report = Bench { wasm: &wasm, tests: &tests, nodes: 4, host: HOST, cache: None }.run().unwrap();
         assert!(report.hooks["prepare"].fuel > 0.0, "{report:?}");
 
-        // In a cluster and its golden tests it is not asked again.
+        // In a cluster and in golden tests, the cached result is used.
         let workbench = Workbench::deterministic(HOST, None).unwrap();
         let compiled = workbench.load(&wasm).unwrap();
-        for (asking, is_asked) in [(Asking::AsInCluster, false), (Asking::EachTime, true)] {
-            let mut plugin = workbench.open_scheduler(&compiled, &Value::Null, asking).unwrap();
+        for (call_mode, is_called) in [(CallMode::Cached, false), (CallMode::Uncached, true)] {
+            let mut plugin = workbench.open_scheduler(&compiled, &Value::Null, call_mode).unwrap();
             plugin.sync(&Delta { full: true, slots: 4, ..Delta::default() }).unwrap();
             plugin.prepare(1, b"{}").unwrap();
             workbench.take_fuel();
             let again = plugin.prepare(2, b"{}").unwrap();
             assert!(again.skip_filter && again.skip_score);
-            assert_eq!(workbench.take_fuel() > 0, is_asked, "{asking:?}");
+            assert_eq!(workbench.take_fuel() > 0, is_called, "{call_mode:?}");
         }
     }
 }

@@ -1,9 +1,8 @@
-//! What authors of plugins need around their code: templates to begin with, builds, golden tests,
-//! benches, recordings of a live cluster and their replay, and differences between two versions.
+//! Tools for plugin authors: templates, builds, golden tests, benchmarks, replay of recordings from a live cluster, and
+//! comparison of two versions.
 //!
-//! Everything here works on plain files and on the plugin runtime; what speaks to a cluster is the
-//! command line's. Scheduler plugins are asked through the host's own trait, so that an author's test
-//! goes through the code that a cluster goes through.
+//! This crate only uses files and the plugin runtime; the command line talks to clusters. Scheduler plugins are called
+//! through the host's own trait, so a test runs the same code as a cluster.
 #![forbid(unsafe_code)]
 
 pub mod bench;

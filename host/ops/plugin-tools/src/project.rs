@@ -1,15 +1,15 @@
-//! A plugin's folder: `manifest.json`, `orlop-plugin.json` and what the language needs.
+//! A plugin project: a directory with `manifest.json`, `orlop-plugin.json` and the source files.
 //!
-//! `orlop-plugin.json` says how the plugin is built, so that an author may change it:
+//! `orlop-plugin.json` specifies how the plugin is built, and the author may edit it:
 //!
-//! - `name`: of the module that `orlop plugin build` makes
-//! - `language`: for a reader
-//! - `requires`: what must be there, each with `shell`, a command that succeeds where it is, and `install`, what
-//!   to do where it does not
-//! - `build`: commands, each a list of words, run in the folder
-//! - `artifact`: what they make: a component or a core module
+//! - `name`: the name of the module that `orlop plugin build` produces
+//! - `language`: a display name
+//! - `requires`: the required tools, each with `shell`, a command that succeeds if the tool is installed, and
+//!   `install`, the instructions to show otherwise
+//! - `build`: commands, each a list of arguments, that run in the project directory
+//! - `artifact`: the component or core module that the commands produce
 //!
-//! In `build` and `artifact`, `{target}` is the folder of cargo's results (`CARGO_TARGET_DIR`, else `target`).
+//! In `build` and `artifact`, `{target}` is cargo's target directory (`CARGO_TARGET_DIR`, or `target`).
 
 use orlop_plugin::{Manifest, ManifestError};
 use serde::Deserialize;
@@ -18,80 +18,80 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a folder is no plugin's.
+/// Why a directory cannot be loaded as a plugin project.
 #[derive(Debug, thiserror::Error)]
 pub enum ProjectError {
     /// A file is missing or cannot be read.
-    #[error("cannot read {}; is this the folder of a plugin? `orlop plugin new` makes one", .path.display())]
+    #[error("cannot read {}; is this a plugin directory? `orlop plugin new` creates one", .path.display())]
     Io {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The file is not as described in [`crate::project`].
     #[error("{} is malformed", .path.display())]
     Malformed {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Where.
+        /// The parser's error.
         #[source]
         source: serde_json::Error,
     },
-    /// The manifest is refused.
-    #[error("{} is refused", .path.display())]
+    /// The manifest is invalid.
+    #[error("invalid manifest {}", .path.display())]
     Manifest {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: ManifestError,
     },
 }
 
-/// A program or library that must be there.
+/// A tool or library that the build requires.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Requirement {
-    /// Succeeds where it is there; otherwise it may print what it found instead.
+    /// A shell command that succeeds if it is installed. On failure, the command may print what it found instead.
     pub shell: String,
-    /// What to do where it is not.
+    /// Installation instructions.
     pub install: String,
 }
 
-/// `orlop-plugin.json`
+/// The contents of `orlop-plugin.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BuildPlan {
-    /// Of the module.
+    /// The module's name.
     pub name: String,
-    /// For a reader.
+    /// The language's display name.
     pub language: String,
-    /// What must be there.
+    /// The required tools.
     #[serde(default)]
     pub requires: Vec<Requirement>,
-    /// Commands.
+    /// The build commands.
     pub build: Vec<Vec<String>>,
-    /// What they make.
+    /// The file that the commands produce.
     pub artifact: String,
 }
 
-/// A plugin's folder.
+/// A plugin project.
 #[derive(Clone, Debug)]
 pub struct Project {
-    /// Where it is.
+    /// The project directory.
     pub directory: PathBuf,
-    /// How it is built.
+    /// How the plugin is built.
     pub plan: BuildPlan,
-    /// `manifest.json`, checked.
+    /// The validated `manifest.json`.
     pub manifest: Manifest,
-    /// The same as it is written.
+    /// The manifest as compact JSON.
     pub manifest_json: Vec<u8>,
 }
 
 impl Project {
-    /// Reads a folder.
+    /// Loads the project in a directory.
     ///
     /// # Errors
     /// [`ProjectError`]
@@ -106,7 +106,7 @@ impl Project {
         let text = read("manifest.json")?;
         let manifest = Manifest::parse(&text)
             .map_err(|source| ProjectError::Manifest { path: directory.join("manifest.json"), source })?;
-        // As small as it can be, for it becomes a part of the module.
+        // The manifest is embedded in the module, so it is minified.
         let compact: Value = serde_json::from_slice(&text).map_err(|e| malformed("manifest.json", e))?;
         Ok(Self {
             directory: directory.to_owned(),
@@ -116,13 +116,13 @@ impl Project {
         })
     }
 
-    /// Where the module lies when it is built.
+    /// Returns the path of the built module.
     #[must_use]
     pub fn module(&self) -> PathBuf {
         self.directory.join("target/orlop").join(format!("{}.wasm", self.plan.name))
     }
 
-    /// Where the golden tests lie.
+    /// Returns the directory of the golden tests.
     #[must_use]
     pub fn tests(&self) -> PathBuf {
         self.directory.join("tests")

@@ -1,64 +1,65 @@
-//! Makes the calls of a recording again, and compares what comes out.
+//! Replays the calls of a recording and compares the results.
 
 use crate::workbench::{Guest, Workbench};
 use orlop_plugin::Compiled;
 use orlop_plugin_manager::record::{Call, Entry, Failure, Outcome, RecordingError};
 use std::collections::{BTreeMap, HashMap};
 
-/// Differences that are kept whole.
+/// The number of differences that are kept in full.
 const EXAMPLES: usize = 10;
 
-/// One call that ended otherwise.
+/// A call whose result differs from the recording.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// Position among the calls of the recording, from 1.
+    /// The call's position in the recording, starting at 1.
     pub number: u64,
-    /// What was asked.
+    /// The call.
     pub call: Call,
-    /// What the recording says.
+    /// The recorded result.
     pub recorded: Outcome,
-    /// What came out now.
+    /// The result of the replay.
     pub replayed: Outcome,
 }
 
-/// What came of a replay.
+/// The result of a replay.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replay {
-    /// Calls, and those that ended otherwise, by hook.
+    /// For each hook, the number of calls and the number of differences.
     pub hooks: BTreeMap<&'static str, (u64, u64)>,
     /// The first differences.
     pub differences: Vec<Difference>,
-    /// Instances that could not be made, and why.
+    /// The failures of instances that could not be created.
     pub not_opened: Vec<Failure>,
-    /// Calls that the recording lacks.
+    /// The number of calls missing from the recording.
     pub dropped: u64,
-    /// Digests of the modules that were recorded.
+    /// The digests of the recorded modules.
     pub digests: Vec<String>,
-    /// Deadlines of the recording, which are those of a clock: such calls are made again, but not compared.
+    /// The number of calls that missed their wall-clock deadline when they were recorded. They are replayed but not
+    /// compared.
     pub timed_out: u64,
 }
 
 impl Replay {
-    /// Calls that were made.
+    /// Returns the number of replayed calls.
     #[must_use]
     pub fn calls(&self) -> u64 {
         self.hooks.values().map(|(calls, _)| calls).sum()
     }
 
-    /// Calls that ended otherwise.
+    /// Returns the number of calls whose result differs.
     #[must_use]
     pub fn different(&self) -> u64 {
         self.hooks.values().map(|(_, different)| different).sum()
     }
 
-    /// Whether all is as it was.
+    /// Returns whether the replay matches the recording.
     #[must_use]
     pub fn is_same(&self) -> bool {
         self.different() == 0 && self.not_opened.is_empty()
     }
 }
 
-/// The instances of a recording, made again.
+/// The plugin instances of a recording, created again for a replay.
 pub(crate) struct Guests<'w> {
     workbench: &'w Workbench,
     plugin: &'w Compiled,
@@ -89,10 +90,10 @@ impl<'w> Guests<'w> {
     }
 }
 
-/// Makes all calls of a recording.
+/// Replays all calls of a recording.
 ///
 /// # Errors
-/// Where the recording is damaged.
+/// If the recording is corrupt.
 pub fn replay(
     workbench: &Workbench,
     plugin: &Compiled,

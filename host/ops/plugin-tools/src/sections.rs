@@ -6,32 +6,32 @@ use wasmparser::{Parser, Payload};
 use wit_component::StringEncoding;
 use wit_parser::{Resolve, WorldId, WorldKey};
 
-/// Interfaces of `orlop:scheduler` that a plugin need not export, as its WIT says.
+/// The interfaces of `orlop:scheduler` that its WIT declares optional.
 const OPTIONAL: [&str; 5] = ["overlay", "objects", "queue", "placing", "preemption"];
 
 /// Why a module cannot be completed.
 #[derive(Debug, thiserror::Error)]
 pub enum SectionError {
-    /// Not WebAssembly.
-    #[error("the module is no WebAssembly: {message}")]
+    /// The module is not valid WebAssembly.
+    #[error("invalid WebAssembly module: {message}")]
     Malformed {
-        /// What the decoder says.
+        /// The decoder's message.
         message: String,
     },
-    /// The types of its world could not be put in.
-    #[error("the world `{world}` of {wit} cannot be put into the module: {message}")]
+    /// The types of the world cannot be embedded.
+    #[error("cannot embed the world `{world}` from {wit} in the module: {message}")]
     World {
-        /// As in the manifest.
+        /// The world named in the manifest.
         world: String,
-        /// Folder.
+        /// The directory of the WIT files.
         wit: String,
-        /// What is wrong.
+        /// The message of the WIT parser or encoder.
         message: String,
     },
-    /// No component can be made of a module from Go.
-    #[error("no component can be made of what Go compiled: {message}")]
+    /// A Go module cannot be converted into a component.
+    #[error("cannot convert the Go module into a component: {message}")]
     Golang {
-        /// What is wrong.
+        /// The encoder's message.
         message: String,
     },
 }
@@ -47,15 +47,15 @@ fn sections(wasm: &[u8]) -> Result<Vec<(String, Vec<u8>)>, SectionError> {
     Ok(out)
 }
 
-/// The manifest that a module carries, if it carries one.
+/// Returns the manifest embedded in a module, if there is one.
 ///
 /// # Errors
-/// Where it is no WebAssembly.
+/// If the module is not valid WebAssembly.
 pub fn manifest(wasm: &[u8]) -> Result<Option<Vec<u8>>, SectionError> {
     Ok(sections(wasm)?.into_iter().find(|(name, _)| name == SECTION).map(|(_, data)| data))
 }
 
-/// Puts the manifest into a module or component that has none.
+/// Embeds a manifest in a module or component that has none.
 #[must_use]
 pub fn with_manifest(mut wasm: Vec<u8>, manifest: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
@@ -80,12 +80,11 @@ fn leb128(to: &mut Vec<u8>, mut value: usize) {
     }
 }
 
-/// Puts the types of `world` into a core module that lacks them, so that the host can make a component of it.
-/// Components, and modules that have them, stay as they are. Of optional interfaces those are put in that the module
-/// exports.
+/// Embeds the types of `world` in a core module, so that the host can convert it into a component. Returns components,
+/// and modules that already have the types, unchanged. Includes only those optional interfaces that the module exports.
 ///
 /// # Errors
-/// Where the folder of WIT files has no such world.
+/// If the WIT directory has no such world.
 pub fn with_world(mut wasm: Vec<u8>, wit: &Path, world: &str) -> Result<Vec<u8>, SectionError> {
     if Parser::is_component(&wasm)
         || sections(&wasm)?.iter().any(|(name, _)| name.starts_with("component-type"))
@@ -106,7 +105,7 @@ pub fn with_world(mut wasm: Vec<u8>, wit: &Path, world: &str) -> Result<Vec<u8>,
     Ok(wasm)
 }
 
-/// The names that a core module exports.
+/// Returns the names that a core module exports.
 fn exports(wasm: &[u8]) -> Result<Vec<String>, SectionError> {
     let malformed = |e: wasmparser::BinaryReaderError| SectionError::Malformed { message: e.to_string() };
     let mut out = Vec::new();
@@ -120,8 +119,8 @@ fn exports(wasm: &[u8]) -> Result<Vec<String>, SectionError> {
     Ok(out)
 }
 
-/// Takes the optional interfaces out of a world of which the module exports nothing. An encoder insists on all that a world
-/// exports.
+/// Removes from a world the optional interfaces that the module does not export, because the encoder requires every
+/// export of a world.
 fn trim(resolve: &mut Resolve, world: WorldId, exports: &[String]) {
     let missing = |key: &WorldKey| {
         let name = resolve.name_world_key(key);
@@ -141,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_is_put_in_and_found() {
+    fn an_embedded_manifest_is_found() {
         let module = wat::parse_str("(module (func (export \"f\")))").unwrap();
         assert_eq!(manifest(&module).unwrap(), None);
         for length in [3, 127, 128, 300, 20_000] {
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_world_is_put_in_once() {
+    fn a_world_is_embedded_once() {
         let module = wat::parse_str("(module)").unwrap();
         let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../wit/controller");
         let world = "orlop:controller/controller@1.0.0";
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_world_is_put_in_as_far_as_it_is_exported() {
+    fn only_exported_optional_interfaces_are_embedded() {
         let module = r#"(module
             (func (export "orlop:scheduler/plugin@2.0.0#release") (param i32))
             (func (export "orlop:scheduler/placing@2.0.0#post-bind")
@@ -181,7 +180,7 @@ mod tests {
         found.sort();
         let (placing, plugin) = ("orlop:scheduler/placing@2.0.0", "orlop:scheduler/plugin@2.0.0");
         assert_eq!(found, [placing, plugin, "orlop:types/lifecycle@1.0.0"]);
-        // What every plugin exports is missed by the encoder, which says so.
+        // Mandatory interfaces stay in the world, so the encoder reports them as missing.
         let bare = exported("(module)", full);
         assert!(
             bare.iter().any(|name| name == plugin) && !bare.iter().any(|name| name == placing),

@@ -1,18 +1,17 @@
-//! Templates: what `orlop plugin new` begins with.
+//! The templates of `orlop plugin new`.
 //!
-//! A language is a folder `templates/LANGUAGE` with `language.json`, which becomes the `orlop-plugin.json`
-//! of the new folder (see [`crate::project`]), a folder `all` for every kind, and a folder for each kind of
-//! plugin that it has; the latter's files replace those of the same name. `templates/any` is no language: every
-//! language has what lies in its folders `all` and KIND, unless it has a file of the same name. In the files, and in
-//! their names, these are replaced:
+//! Each language has a directory `templates/LANGUAGE`. Its `language.json` becomes the `orlop-plugin.json` of the new
+//! project (see [`crate::project`]). Its subdirectory `all` is used for every kind of plugin, and the subdirectory of a
+//! kind overrides files of the same name. `templates/any` has the same layout and provides defaults for all languages.
+//! These placeholders are replaced in file contents and file names:
 //!
-//! | text | by |
+//! | placeholder | value |
 //! |---|---|
-//! | `{{name}}` | name of the folder, such as `disk-type` |
+//! | `{{name}}` | the project's name, such as `disk-type` |
 //! | `{{snake}}` | `disk_type` |
-//! | `{{camel}}` | `DiskType`: the type, and the name in the manifest of scheduler and admission plugins |
+//! | `{{camel}}` | `DiskType`: the type, and the manifest name of scheduler and admission plugins |
 //! | `{{kind}}` | `scheduler`, `controller`, `admission` or `cloud` |
-//! | `{{sdk}}` | folder of the SDK for Rust |
+//! | `{{sdk}}` | the directory of the Rust SDK |
 
 use orlop_plugin::Kind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,65 +21,66 @@ use std::path::{Path, PathBuf};
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The folder of what all languages share.
+/// The template directory that all languages share.
 const ANY: &str = "any";
 
-/// Why no folder was made. The user must choose otherwise.
+/// Why a project cannot be created. The user must change the arguments.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
     /// There is no such template.
-    #[error("there is no template for a {kind} plugin in `{language}`; there are: {there_are}")]
+    #[error("there is no template for a {kind} plugin in `{language}`; available templates: {available}")]
     Missing {
-        /// As asked for.
+        /// The requested language.
         language: String,
-        /// As asked for.
+        /// The requested kind.
         kind: Kind,
-        /// What can be asked for.
-        there_are: String,
+        /// The available templates.
+        available: String,
     },
-    /// The name cannot be one.
+    /// The name is invalid.
     #[error(
-        "`{name}` cannot be the name of a plugin: it must be lower-case letters, digits and single '-', begin with a letter and have at most 50 characters"
+        "invalid plugin name `{name}`: it must consist of lowercase letters, digits and single '-' \
+         characters, start with a letter and have at most 50 characters"
     )]
     Name {
-        /// As given.
+        /// The requested name.
         name: String,
     },
-    /// Something is there already.
-    #[error("{} is there already; choose another name, or remove it", .path.display())]
+    /// The project directory already exists.
+    #[error("{} already exists; choose another name, or remove it", .path.display())]
     Exists {
-        /// What.
+        /// The directory.
         path: PathBuf,
     },
     /// A file cannot be written.
     #[error("cannot write {}", .path.display())]
     Io {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// What to make.
+/// The settings of a new project.
 #[derive(Clone, Debug)]
 pub struct New {
-    /// Name of the folder and of the plugin.
+    /// The name of the directory and of the plugin.
     pub name: String,
-    /// What it decides.
+    /// The kind of plugin.
     pub kind: Kind,
-    /// As in `templates/`.
+    /// The name of a directory in `templates/`.
     pub language: String,
-    /// The folder that gets the new one.
+    /// The directory in which the project is created.
     pub parent: PathBuf,
-    /// Folder of the SDK for Rust. Without one, the new folder gets the SDK that this program carries, as `sdk`.
+    /// The directory of the Rust SDK. If `None`, the SDK embedded in this binary is copied to `sdk` in the project.
     pub sdk: Option<PathBuf>,
-    /// One of [`examples`], to begin with in place of the template's code.
+    /// One of [`examples`] to copy instead of the template's code.
     pub example: Option<String>,
 }
 
-/// The templates that there are: kinds by language.
+/// Returns the kinds of plugin that have a template, by language.
 #[must_use]
 pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     let mut out: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -96,7 +96,7 @@ pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     out
 }
 
-/// The examples in Rust that this program carries.
+/// Returns the Rust examples embedded in this binary.
 #[must_use]
 pub fn examples() -> BTreeMap<&'static str, Kind> {
     let kind = |(path, bytes): &(&'static str, &[u8])| {
@@ -106,10 +106,10 @@ pub fn examples() -> BTreeMap<&'static str, Kind> {
 }
 
 impl New {
-    /// Makes the folder and returns its path and its files.
+    /// Creates the project, and returns its directory and its files.
     ///
     /// # Errors
-    /// [`TemplateError`]; nothing is written where the template is missing or the folder is there.
+    /// [`TemplateError`]. Nothing is written if the template is missing or the directory exists.
     pub fn make(&self) -> Result<(PathBuf, Vec<String>), TemplateError> {
         check_name(&self.name)?;
         let files = self.files()?;
@@ -144,18 +144,18 @@ impl New {
         Ok((directory, written))
     }
 
-    /// Path and content of each file.
+    /// Returns the path and contents of each file.
     fn files(&self) -> Result<BTreeMap<String, Vec<u8>>, TemplateError> {
         let (language, kind) = (self.language.as_str(), self.kind.as_str());
         if !languages().get(language).is_some_and(|kinds| kinds.contains(kind)) {
             let all = languages().into_iter();
-            let there_are: Vec<String> = all
+            let available: Vec<String> = all
                 .map(|(l, kinds)| format!("{l} ({})", kinds.into_iter().collect::<Vec<_>>().join(", ")))
                 .collect();
             return Err(TemplateError::Missing {
                 language: self.language.clone(),
                 kind: self.kind,
-                there_are: there_are.join("; "),
+                available: available.join("; "),
             });
         }
         let mut words = vec![
@@ -170,8 +170,7 @@ impl New {
         }
         let fill = |text: &str| words.iter().fold(text.to_owned(), |t, (from, to)| t.replace(from, to));
         let mut files = BTreeMap::new();
-        // What comes later replaces what was there: what is of the kind that of all kinds, what is of the language that of
-        // any language.
+        // Later files replace earlier ones: a kind overrides `all`, and a language overrides `any`.
         let of_kind = format!("{kind}/");
         let parts = [("language.json", "orlop-plugin.json"), ("all/", ""), (of_kind.as_str(), "")];
         for (directory, (from, to)) in [ANY, language].into_iter().flat_map(|f| parts.map(|part| (f, part))) {
@@ -182,7 +181,8 @@ impl New {
                     Ok(text) => fill(text).into_bytes(),
                     Err(_) => bytes.to_vec(),
                 };
-                // `cargo install --git` reads every Cargo.toml of a repository, so that of a template has another name.
+                // `cargo install --git` parses every Cargo.toml in a repository, so a template's manifest ends in
+                // `.in`.
                 files.insert(fill(&format!("{to}{}", name.trim_end_matches(".in"))), filled);
             }
         }
@@ -221,7 +221,7 @@ fn check_name(name: &str) -> Result<(), TemplateError> {
     if good { Ok(()) } else { Err(TemplateError::Name { name: name.to_owned() }) }
 }
 
-/// `DiskType` for `disk-type`.
+/// Converts `disk-type` to `DiskType`.
 fn camel(name: &str) -> String {
     let word = |w: &str| {
         let mut letters = w.chars();
@@ -233,7 +233,7 @@ fn camel(name: &str) -> String {
     name.split('-').map(word).collect()
 }
 
-/// The SDK of the clone that `from`, or a folder above it, lies in.
+/// Finds the SDK of the repository clone that contains `from`.
 #[must_use]
 pub fn find_sdk(from: &Path) -> Option<PathBuf> {
     let candidates = from.ancestors().map(|dir| dir.join("plugins/sdk"));
@@ -292,9 +292,9 @@ mod tests {
         }
     }
 
-    /// Without it, a controller that was just made is refused.
+    /// Without these permissions, a cluster rejects a newly created controller.
     #[test]
-    fn a_controller_of_every_language_comes_with_what_it_has_to_be_given() {
+    fn every_controller_template_includes_the_rbac_it_needs() {
         let parent = tempfile::tempdir().unwrap();
         assert!(!languages().contains_key(ANY));
         for (language, _) in languages().into_iter().filter(|(_, kinds)| kinds.contains("controller")) {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_made_is_told_before_anything_is_written() {
+    fn invalid_arguments_are_rejected_before_anything_is_written() {
         let parent = tempfile::tempdir().unwrap();
         let missing = new("a", "cobol", Kind::Scheduler, parent.path()).make().unwrap_err().to_string();
         assert!(
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_clone_the_sdk_comes_along() {
+    fn without_a_clone_the_sdk_is_copied() {
         let parent = tempfile::tempdir().unwrap();
         let homeless = New { sdk: None, ..new("a", "rust", Kind::Scheduler, parent.path()) };
         let manifest = fs::read_to_string(homeless.make().unwrap().0.join("sdk/Cargo.toml")).unwrap();
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_types() {
+    fn type_names_are_camel_case() {
         assert_eq!(camel("disk-type"), "DiskType");
         assert_eq!(camel("a2-b"), "A2B");
     }

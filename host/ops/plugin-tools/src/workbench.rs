@@ -1,5 +1,6 @@
-//! Runs a plugin outside of a cluster, in the runtime that a cluster uses.
+//! Runs a plugin outside a cluster, in the same runtime that a cluster uses.
 
+use crate::golden::InputError;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
@@ -8,6 +9,7 @@ use orlop_plugin::{
     Slot,
 };
 use orlop_plugin_manager::monitor::{answers, reconciled};
+use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_scheduler::framework::{self, SchedulerPlugin};
 use parking_lot::Mutex;
@@ -16,79 +18,96 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Puts a scheduler plugin behind the host's trait. The host's own adapter is handed in, so that what
-/// is tested here is what runs there.
+/// Wraps a scheduler plugin in the host's trait. The host's real adapter is injected, so tests run the same code as a
+/// cluster.
 pub type OpenScheduler = fn(
     &Runtime,
     &Compiled,
     PluginOptions,
-    Asking,
+    CallMode,
 ) -> Result<Box<dyn SchedulerPlugin>, framework::PluginError>;
 
-/// Which questions reach a scheduler plugin.
+/// Which calls reach a scheduler plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asking {
-    /// Those that a cluster cannot answer from what it remembers of the plugin.
-    AsInCluster,
-    /// All.
-    EachTime,
+pub enum CallMode {
+    /// Only those whose result the host has not cached, as in a cluster.
+    Cached,
+    /// Every call.
+    Uncached,
 }
 
-/// Checks an object of `apiVersion` and plural resource: an error names a field that such objects do not have, or says that
-/// there is no such resource.
-pub type CheckObject = fn(&str, &str, &Value) -> Result<(), String>;
+/// Checks an object, given its `apiVersion` and plural resource name. Fails for an unknown field or an unknown
+/// resource.
+pub type CheckObject = fn(&str, &str, &Value) -> Result<(), CheckError>;
 
-/// An object of a golden test as it comes, changes or goes.
+/// The error of an injected check. Its type depends on the [`Host`].
+pub type CheckError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why the host would reject a plugin's configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigRejection {
+    /// The configuration is not a JSON object.
+    #[error("spec.config: must be an object")]
+    NotAnObject,
+    /// The configuration does not match the manifest's `configSchema`.
+    #[error("spec.config")]
+    Invalid(#[source] ConfigError),
+    /// The manifest's `configSchema` is itself invalid.
+    #[error(transparent)]
+    Schema(ConfigError),
+}
+
+/// An object of a golden test that is added, updated or deleted.
 #[derive(Clone, Debug)]
-pub struct Told {
-    /// Place in the input, for errors.
+pub struct ObjectChange {
+    /// The object's path in the input, for error messages.
     pub at: String,
-    /// `apiVersion/resource`
+    /// The object's type, as `apiVersion/resource`.
     pub resource: String,
-    /// Its state; its last one where it goes.
+    /// The object's new state, or its last state if it is deleted.
     pub object: Value,
-    /// Whether it goes.
-    pub is_gone: bool,
+    /// Whether the object is deleted.
+    pub is_deleted: bool,
 }
 
-/// The keys of a controller, as in its requests, that each change wakes, told after what is there before.
-pub type Wakes = fn(&Manifest, Vec<Told>, Vec<Told>) -> Result<Vec<Vec<Value>>, String>;
+/// Given the existing objects and a list of changes, returns the controller keys that each change enqueues.
+pub type Wakes = fn(&Manifest, Vec<ObjectChange>, Vec<ObjectChange>) -> Result<Vec<Vec<Value>>, InputError>;
 
-/// What is the host's own and is handed in, for the same reason.
+/// The host's adapters and checks. They are injected, so that tests can replace them.
 #[derive(Clone, Copy)]
 pub struct Host {
-    /// Of scheduler plugins.
+    /// Opens a scheduler plugin.
     pub open_scheduler: OpenScheduler,
-    /// Checks a configuration, null where there is none, against the manifest's `configSchema`. An error says what is wrong.
-    pub check_config: fn(&Manifest, &Value) -> Result<(), String>,
-    /// Checks what a controller answered about one key.
-    pub check_plan: fn(&Manifest, &Value) -> Result<(), PlanFault>,
+    /// Validates a configuration, which is null if absent, against the manifest's `configSchema`.
+    pub check_config: fn(&Manifest, &Value) -> Result<(), ConfigRejection>,
+    /// Checks a controller's response for one key.
+    pub check_plan: fn(&Manifest, &Value) -> Result<(), PlanRejection>,
     /// See [`CheckObject`].
     pub check_object: CheckObject,
     /// See [`Wakes`].
     pub wakes: Wakes,
 }
 
-/// What is wrong with a controller's answer.
+/// Why the host would reject a controller's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PlanFault {
-    /// It is no plan; the call counts as failed.
-    Nonsense(String),
-    /// A write of it is refused.
+pub enum PlanRejection {
+    /// The response is not a plan, so the call counts as failed. Holds the host's message.
+    Invalid(String),
+    /// The plan has a write that the manifest does not permit. Holds the host's message.
     Refused(String),
 }
 
-/// What a millisecond of a deadline is worth in fuel: some times what fast code burns.
+/// The fuel granted per millisecond of a deadline: several times what fast code consumes.
 const FUEL_PER_MILLISECOND: u64 = 4_000_000;
 
-/// How many times its deadline a call may take where time is measured: one that a busy machine held up is slow, not
-/// late, and a figure says so.
-const TIMEOUT: u32 = 100;
+/// The factor by which deadlines are extended while time is measured, so that a call delayed by a busy host is reported
+/// as slow instead of failing.
+const DEADLINE_FACTOR: u32 = 100;
 
-/// Lines of logs that are kept.
-const LINES: usize = 1000;
+/// The maximum number of log lines kept.
+const MAX_LOG_LINES: usize = 1000;
 
-/// What calls cost, and what plugins logged.
+/// Collects the cost of calls and the log lines of plugins.
 #[derive(Debug, Default)]
 struct Meter {
     fuel: AtomicU64,
@@ -100,7 +119,7 @@ impl Observer for Meter {
     fn log(&self, _plugin: &str, level: u32, message: &str) {
         let level = ["error", "warn", "info", "debug"].get(level as usize).unwrap_or(&"trace");
         let mut lines = self.lines.lock();
-        if lines.len() < LINES {
+        if lines.len() < MAX_LOG_LINES {
             lines.push(format!("{level}: {message}"));
         }
     }
@@ -111,47 +130,47 @@ impl Observer for Meter {
     }
 }
 
-/// See the module.
+/// A plugin runtime with a meter and the host's checks.
 pub struct Workbench {
     runtime: Runtime,
     meter: Arc<Meter>,
     host: Host,
-    patience: u32,
+    deadline_factor: u32,
 }
 
-/// An instance of any kind.
+/// An instance of a plugin.
 pub enum Guest {
-    /// Behind the host's trait.
+    /// A scheduler plugin, behind the host's trait.
     Scheduler(Box<dyn SchedulerPlugin>),
-    /// In its slot.
+    /// An admission plugin.
     Admission(Box<Slot<AdmissionWorld>>),
-    /// In its slot.
+    /// A controller plugin.
     Controller(Box<Slot<ControllerWorld>>),
 }
 
 impl Workbench {
-    /// A workbench on which deadlines count fuel: the same calls end the same way everywhere. `cache` is a folder for
-    /// compiled code.
+    /// Creates a workbench whose deadlines count fuel, so calls have the same result on every host. `cache` is a
+    /// directory for compiled code.
     ///
     /// # Errors
-    /// Where the runtime cannot start.
+    /// If the runtime cannot start.
     pub fn deterministic(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
         Self::new(host, cache, Some(FUEL_PER_MILLISECOND), 1)
     }
 
-    /// A workbench to measure time on, with deadlines that are long enough for a busy machine.
+    /// Creates a workbench for measuring time, with deadlines long enough for a busy host.
     ///
     /// # Errors
-    /// Where the runtime cannot start.
+    /// If the runtime cannot start.
     pub fn timed(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
-        Self::new(host, cache, None, TIMEOUT)
+        Self::new(host, cache, None, DEADLINE_FACTOR)
     }
 
     fn new(
         host: Host,
         cache: Option<PathBuf>,
         fuel_per_millisecond: Option<u64>,
-        patience: u32,
+        deadline_factor: u32,
     ) -> Result<Self, RuntimeError> {
         let meter = Arc::new(Meter::default());
         let options = RuntimeOptions {
@@ -160,21 +179,21 @@ impl Workbench {
             observer: Some(meter.clone()),
             ..RuntimeOptions::default()
         };
-        Ok(Self { runtime: Runtime::new(&options)?, meter, host, patience })
+        Ok(Self { runtime: Runtime::new(&options)?, meter, host, deadline_factor })
     }
 
     /// Compiles a module.
     ///
     /// # Errors
-    /// Where the host would refuse it.
+    /// If the host would reject it.
     pub fn load(&self, wasm: &[u8]) -> Result<Compiled, PluginError> {
         self.runtime.compile(wasm)
     }
 
-    /// Links a module, makes an instance and runs its self-test.
+    /// Links a module, creates an instance and runs its self-test.
     ///
     /// # Errors
-    /// Where the host would refuse it.
+    /// If the host would reject it.
     pub fn self_test(&self, compiled: &Compiled, config: &Value) -> Result<(), PluginError> {
         let options = self.options(compiled, config);
         match compiled.manifest().kind {
@@ -191,16 +210,16 @@ impl Workbench {
         }
     }
 
-    /// Makes an instance.
+    /// Creates an instance.
     ///
     /// # Errors
-    /// As recordings word it.
+    /// The failure, in the form that recordings use.
     pub fn open(&self, compiled: &Compiled, config: &Value) -> Result<Guest, Failure> {
         let options = self.options(compiled, config);
         let failed = |e: PluginError| Failure { reason: e.reason().to_owned(), message: e.to_string() };
         match compiled.manifest().kind {
             Kind::Scheduler => {
-                Ok(Guest::Scheduler(self.open_scheduler(compiled, config, Asking::AsInCluster)?))
+                Ok(Guest::Scheduler(self.open_scheduler(compiled, config, CallMode::Cached)?))
             }
             Kind::Cloud => Err(failed(PluginError::Incompatible {
                 message: "the calls of a cloud plugin are neither recorded nor replayed".to_owned(),
@@ -220,7 +239,7 @@ impl Workbench {
         }
     }
 
-    /// Makes an instance of a cloud plugin.
+    /// Creates an instance of a cloud plugin.
     pub(crate) fn open_cloud(
         &self,
         compiled: &Compiled,
@@ -229,56 +248,56 @@ impl Workbench {
         self.runtime.link(compiled, self.options(compiled, config))?.instantiate()
     }
 
-    /// Makes an instance of a scheduler plugin.
+    /// Creates an instance of a scheduler plugin.
     ///
     /// # Errors
-    /// As recordings word it.
+    /// The failure, in the form that recordings use.
     pub fn open_scheduler(
         &self,
         compiled: &Compiled,
         config: &Value,
-        asking: Asking,
+        call_mode: CallMode,
     ) -> Result<Box<dyn SchedulerPlugin>, Failure> {
-        (self.host.open_scheduler)(&self.runtime, compiled, self.options(compiled, config), asking)
+        (self.host.open_scheduler)(&self.runtime, compiled, self.options(compiled, config), call_mode)
             .map_err(|e| orlop_plugin_manager::record::failure_of(&e))
     }
 
-    /// What the host says of a configuration.
-    pub(crate) fn check_config(&self, manifest: &Manifest, config: &Value) -> Result<(), String> {
+    /// Validates a configuration as the host does.
+    pub(crate) fn check_config(&self, manifest: &Manifest, config: &Value) -> Result<(), ConfigRejection> {
         (self.host.check_config)(manifest, config)
     }
 
-    /// What the host says of a controller's answer about one key.
-    pub(crate) fn check_plan(&self, manifest: &Manifest, answer: &Value) -> Result<(), PlanFault> {
+    /// Checks a controller's response for one key as the host does.
+    pub(crate) fn check_plan(&self, manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
         (self.host.check_plan)(manifest, answer)
     }
 
-    /// How the host checks an object.
+    /// Returns the host's check for objects.
     pub(crate) const fn object_check(&self) -> CheckObject {
         self.host.check_object
     }
 
-    /// Which keys changes wake in the host.
+    /// Returns the keys that each change enqueues in the host.
     pub(crate) fn wakes(
         &self,
         manifest: &Manifest,
-        before: Vec<Told>,
-        changes: Vec<Told>,
-    ) -> Result<Vec<Vec<Value>>, String> {
+        before: Vec<ObjectChange>,
+        changes: Vec<ObjectChange>,
+    ) -> Result<Vec<Vec<Value>>, InputError> {
         (self.host.wakes)(manifest, before, changes)
     }
 
-    /// Fuel that all calls burnt since the last time; 0 where time is counted.
+    /// Returns and resets the fuel consumed by all calls. Always 0 on a workbench that measures time.
     pub fn take_fuel(&self) -> u64 {
         self.meter.fuel.swap(0, Ordering::Relaxed)
     }
 
-    /// The most linear memory that an instance held since the last time, in bytes.
+    /// Returns and resets the peak linear memory of an instance, in bytes.
     pub fn take_memory(&self) -> usize {
         self.meter.memory.swap(0, Ordering::Relaxed)
     }
 
-    /// What plugins logged since the last time.
+    /// Returns and clears the lines that plugins logged.
     pub fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut self.meter.lines.lock())
     }
@@ -286,7 +305,7 @@ impl Workbench {
     fn options(&self, compiled: &Compiled, config: &Value) -> PluginOptions {
         let config = if config.is_null() { "{}".to_owned() } else { config.to_string() };
         let asked = PluginOptions::from_manifest(compiled.manifest());
-        let deadline = asked.deadline.saturating_mul(self.patience);
+        let deadline = asked.deadline.saturating_mul(self.deadline_factor);
         PluginOptions { config: config.into_bytes(), deadline, ..asked }
     }
 }
@@ -312,7 +331,7 @@ impl Guest {
             }
             (_, call) => Outcome::Failure(Failure {
                 reason: "Incompatible".to_owned(),
-                message: format!("a plugin of this kind has no {}", call.hook()),
+                message: format!("this kind of plugin has no {} hook", call.hook()),
             }),
         }
     }

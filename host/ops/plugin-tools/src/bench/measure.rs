@@ -1,8 +1,8 @@
-//! The calls that are measured.
+//! Makes and measures the calls of a benchmark.
 
 use super::{BenchError, synthetic};
-use crate::golden::{Golden, GoldenError, Judged, Stage, list};
-use crate::workbench::{Asking, Guest, Workbench};
+use crate::golden::{Evaluation, Golden, SimulatedCluster, list};
+use crate::workbench::{CallMode, Guest, Workbench};
 use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_manager::record::{Call, Delta, Outcome};
 use orlop_plugin_manager::tap::{Sink, Tap};
@@ -12,27 +12,27 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Calls are repeated for so long …
-const LONG_ENOUGH: Duration = Duration::from_millis(40);
-/// … but at least so often.
-const OFTEN_ENOUGH: usize = 5;
-/// Pods of one input that are measured.
+/// A call is repeated for at least this long.
+const MIN_DURATION: Duration = Duration::from_millis(40);
+/// A call is repeated at least this many times.
+const MIN_CALLS: usize = 5;
+/// The maximum number of pods measured per input.
 const MAX_PODS: usize = 8;
 
-/// Takes in hook, units, and cost of a unit.
+/// Receives a hook, its number of units and the cost per unit.
 type Take<'a> = &'a mut dyn FnMut(&str, u64, f64);
 
-#[expect(clippy::cast_precision_loss, reason = "figures for a reader")]
+#[expect(clippy::cast_precision_loss, reason = "the result is only displayed")]
 fn per(cost: u128, units: u64) -> f64 {
     cost as f64 / units.max(1) as f64
 }
 
-/// The shortest of many calls, in nanoseconds.
+/// Returns the time of the fastest of many calls, in nanoseconds.
 fn shortest<T>(mut call: impl FnMut() -> Result<T, PluginError>) -> Result<u128, PluginError> {
     let begin = Instant::now();
     let mut best = u128::MAX;
     let mut calls = 0;
-    while calls < OFTEN_ENOUGH || begin.elapsed() < LONG_ENOUGH {
+    while calls < MIN_CALLS || begin.elapsed() < MIN_DURATION {
         let start = Instant::now();
         std::hint::black_box(call()?);
         best = best.min(start.elapsed().as_nanos());
@@ -41,7 +41,7 @@ fn shortest<T>(mut call: impl FnMut() -> Result<T, PluginError>) -> Result<u128,
     Ok(best)
 }
 
-/// Keeps the full sync.
+/// Captures the full sync.
 #[derive(Clone, Default)]
 struct FullSync(Arc<Mutex<Option<Delta>>>);
 
@@ -57,15 +57,11 @@ impl Sink for FullSync {
     }
 }
 
-fn malformed(test: &Golden, message: String) -> BenchError {
-    GoldenError::Input { path: test.path.clone(), message }.into()
-}
-
 fn failed(hook: &str, error: impl ToString) -> BenchError {
     BenchError::Failed { hook: hook.to_owned(), message: error.to_string() }
 }
 
-/// A class of pods, and what `prepare` said of it.
+/// A class of pods, and the hooks that `prepare` chose to skip for it.
 struct Class {
     id: u32,
     pod: String,
@@ -73,9 +69,9 @@ struct Class {
     skips_score: bool,
 }
 
-/// One input on its stage, with the plugin up to date.
+/// The simulated cluster of one input, with the plugin synced to it.
 struct Set {
-    stage: Stage,
+    stage: SimulatedCluster,
     input: Value,
     full: FullSync,
 }
@@ -84,21 +80,21 @@ impl Set {
     fn new(workbench: &Workbench, plugin: &Compiled, test: &Golden, nodes: u32) -> Result<Self, BenchError> {
         let input = synthetic::multiply(test.input(), nodes);
         let opened = workbench
-            .open_scheduler(plugin, &test.config(), Asking::EachTime)
+            .open_scheduler(plugin, &test.config(), CallMode::Uncached)
             .map_err(|f| failed("init", f))?;
         let full = FullSync::default();
         let opened = Box::new(Tap::new(opened, Box::new(full.clone())));
-        let stage = Stage::new(opened, &input).map_err(|e| malformed(test, e))?;
+        let stage = SimulatedCluster::new(opened, &input).map_err(|e| test.invalid(e))?;
         Ok(Self { stage, input, full })
     }
 
-    /// The classes of the input's pods, opened; those that the plugin refuses are left out.
+    /// Opens the classes of the input's pods. Omits classes for which the plugin fails.
     fn classes(&mut self, test: &Golden) -> Result<Vec<Class>, BenchError> {
         let input = self.input.clone();
         let mut out: Vec<Class> = Vec::new();
-        for pod in list(&input, "pods").map_err(|e| malformed(test, e))?.iter().take(MAX_PODS) {
+        for pod in list(&input, "pods").map_err(|e| test.invalid(e))?.iter().take(MAX_PODS) {
             let facts = self.stage.facts(pod);
-            if let Judged::Open(id, prepared) = self.stage.judge(&facts)
+            if let Evaluation::Open(id, prepared) = self.stage.evaluate(&facts)
                 && !out.iter().any(|known| known.id == id)
             {
                 let rejected = !prepared["rejected"].is_null();
@@ -110,25 +106,25 @@ impl Set {
         Ok(out)
     }
 
-    /// Asks the plugin directly; it is up to date.
+    /// Syncs the plugin, then calls it directly.
     fn ask<T>(
         &mut self,
         hook: &str,
-        question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
+        hook_call: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Result<T, BenchError> {
-        let Stage { profile, table, .. } = &mut self.stage;
-        profile.ask(0, table, true, Instant::now(), question).map_err(|e| failed(hook, e))
+        let SimulatedCluster { profile, table, .. } = &mut self.stage;
+        profile.ask(0, table, true, Instant::now(), hook_call).map_err(|e| failed(hook, e))
     }
 
-    /// What a host asks about a class: hook, units, question.
-    fn questions(&self, of: &Class) -> Vec<(&'static str, u64, Question)> {
+    /// Returns the calls that the host makes for a class, each with its hook and its number of units.
+    fn hook_calls(&self, of: &Class) -> Vec<(&'static str, u64, HookCall)> {
         let class = of.id;
         let Some(descriptor) = self.stage.profile.descriptor(0) else { return Vec::new() };
         let Some(open) = self.stage.profile.class(class) else { return Vec::new() };
         let slots = u64::from(self.stage.table.slots());
         let has = |hook| descriptor.hooks.has(hook);
         let pod: Arc<[u8]> = of.pod.as_bytes().into();
-        let mut out: Vec<(&'static str, u64, Question)> = Vec::new();
+        let mut out: Vec<(&'static str, u64, HookCall)> = Vec::new();
         {
             let pod = pod.clone();
             out.push(("prepare", 1, Box::new(move |p| p.prepare(class, &pod).map(drop))));
@@ -143,16 +139,16 @@ impl Set {
                 }
                 how => {
                     if how.has_raw() {
-                        let question: Question = Box::new(move |p| p.score_raw(class, Rows::All).map(drop));
-                        out.push(("score-raw", slots, question));
+                        let hook_call: HookCall = Box::new(move |p| p.score_raw(class, Rows::All).map(drop));
+                        out.push(("score-raw", slots, hook_call));
                     }
                     if how.is_own() {
                         let feasible = open.feasible().to_vec();
                         let raws = if how.has_raw() { self.stage.table.slots() as usize } else { 0 };
                         let raw = vec![50; raws];
-                        let question: Question =
+                        let hook_call: HookCall =
                             Box::new(move |p| p.normalize(class, &feasible, &raw).map(drop));
-                        out.push(("normalize", slots, question));
+                        out.push(("normalize", slots, hook_call));
                     }
                 }
             }
@@ -174,8 +170,8 @@ impl Set {
         out
     }
 
-    /// Questions about the mirror: all of it, and one row of it.
-    fn syncs(&self) -> Vec<(&'static str, u64, Question)> {
+    /// Returns the sync calls: one for all rows and one for a single row.
+    fn syncs(&self) -> Vec<(&'static str, u64, HookCall)> {
         let Some(full) = self.full.0.lock().clone() else { return Vec::new() };
         let one = first_row(&full);
         let units = full.rows.len() as u64;
@@ -187,9 +183,9 @@ impl Set {
     }
 }
 
-type Question = Box<dyn FnMut(&mut dyn SchedulerPlugin) -> Result<(), PluginError>>;
+type HookCall = Box<dyn FnMut(&mut dyn SchedulerPlugin) -> Result<(), PluginError>>;
 
-/// A delta of the first row alone.
+/// Returns a delta that contains only the first row.
 fn first_row(full: &Delta) -> Delta {
     let mut one = full.clone();
     one.full = false;
@@ -205,7 +201,7 @@ fn first_row(full: &Delta) -> Delta {
     one
 }
 
-/// Time.
+/// Measures the time of a scheduler plugin's hooks.
 pub(super) fn scheduler(
     workbench: &Workbench,
     plugin: &Compiled,
@@ -215,19 +211,19 @@ pub(super) fn scheduler(
 ) -> Result<(), BenchError> {
     let mut set = Set::new(workbench, plugin, test, nodes)?;
     for class in set.classes(test)? {
-        for (hook, units, mut question) in set.questions(&class) {
-            let best = set.ask(hook, |plugin| shortest(|| question(plugin)))?;
+        for (hook, units, mut hook_call) in set.hook_calls(&class) {
+            let best = set.ask(hook, |plugin| shortest(|| hook_call(plugin)))?;
             take(hook, units, per(best, units));
         }
     }
-    for (hook, units, mut question) in set.syncs() {
-        let best = set.ask(hook, |plugin| shortest(|| question(plugin)))?;
+    for (hook, units, mut hook_call) in set.syncs() {
+        let best = set.ask(hook, |plugin| shortest(|| hook_call(plugin)))?;
         take(hook, units, per(best, units));
     }
     Ok(())
 }
 
-/// Fuel.
+/// Measures the fuel of a scheduler plugin's hooks.
 pub(super) fn scheduler_fuel(
     workbench: &Workbench,
     plugin: &Compiled,
@@ -236,15 +232,15 @@ pub(super) fn scheduler_fuel(
     take: Take<'_>,
 ) -> Result<(), BenchError> {
     let mut set = Set::new(workbench, plugin, test, nodes)?;
-    let mut questions = Vec::new();
+    let mut hook_calls = Vec::new();
     for class in set.classes(test)? {
-        questions.extend(set.questions(&class));
+        hook_calls.extend(set.hook_calls(&class));
     }
-    questions.extend(set.syncs());
-    for (hook, units, mut question) in questions {
+    hook_calls.extend(set.syncs());
+    for (hook, units, mut hook_call) in hook_calls {
         let fuel = set.ask(hook, |plugin| {
             workbench.take_fuel();
-            question(plugin)?;
+            hook_call(plugin)?;
             Ok(workbench.take_fuel())
         })?;
         take(hook, units, per(u128::from(fuel), units));
@@ -252,7 +248,7 @@ pub(super) fn scheduler_fuel(
     Ok(())
 }
 
-/// Time and fuel of requests.
+/// Measures the time and fuel of an admission or controller plugin's requests.
 pub(super) fn requests(
     timed: &Workbench,
     fast: &Compiled,
@@ -275,9 +271,9 @@ pub(super) fn requests(
 }
 
 fn calls(plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
-    use crate::golden::{admission_request, is_asked, reconcile_request};
+    use crate::golden::{admission_request, matches_rules, reconcile_request};
     use orlop_plugin::manifest::admission::Phase;
-    let inputs = list(test.input(), "requests").map_err(|e| malformed(test, e))?;
+    let inputs = list(test.input(), "requests").map_err(|e| test.invalid(e))?;
     let mut out = Vec::new();
     for input in inputs {
         match (plugin.manifest().kind, &plugin.manifest().admission) {
@@ -286,8 +282,8 @@ fn calls(plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
                 out.push(Call::Reconcile { request: reconcile_request(&now, input) });
             }
             (Kind::Admission, Some(manifest)) => {
-                let (request, _) = admission_request(manifest, input).map_err(|e| malformed(test, e))?;
-                if !is_asked(manifest, &request) {
+                let (request, _) = admission_request(manifest, input).map_err(|e| test.invalid(e))?;
+                if !matches_rules(manifest, &request) {
                     continue;
                 }
                 out.extend(manifest.phases.iter().map(|phase| match phase {
@@ -301,7 +297,7 @@ fn calls(plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
     Ok(out)
 }
 
-/// A call as the runtime takes it, so that nothing but the call is measured.
+/// A call already converted to the runtime's types, so that the conversion is not measured.
 enum Wire {
     Mutate(Vec<orlop_plugin::admission::Request>),
     Validate(Vec<orlop_plugin::admission::Request>),

@@ -1,9 +1,9 @@
-//! Many nodes out of few.
+//! Generates many nodes from the few in a golden test.
 
 use serde_json::{Value, json};
 
-/// The nodes of `input`, over and over with other names, until there are `count`. What a real node has and the input
-/// leaves out is added: capacity, a host name, one of three zones.
+/// Repeats the nodes of `input` under new names until there are `count`. Adds what a real node has and the input omits:
+/// capacity, a hostname and one of three zones.
 pub(super) fn multiply(input: &Value, count: u32) -> Value {
     let empty = Vec::new();
     let models = input.get("nodes").and_then(Value::as_array).unwrap_or(&empty);
@@ -31,7 +31,7 @@ pub(super) fn multiply(input: &Value, count: u32) -> Value {
     };
     let mut out = input.clone();
     out["nodes"] = (0..count).map(node).collect();
-    // Placed pods go round, so that every node has as many as the models have.
+    // The placed pods are assigned round-robin, one to each node.
     if let Some(placed) = input.get("placed").and_then(Value::as_array).filter(|p| !p.is_empty()) {
         let each = |i: u32| {
             let at = (i as usize).checked_rem(placed.len()).unwrap_or(0);
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_keep_what_makes_them_special() {
+    fn generated_nodes_keep_the_labels_of_their_model() {
         let input = json!({ "nodes": [{ "metadata": { "name": "a", "labels": { "x": "1" } } }, { "metadata": { "name": "b" } }],
             "placed": [{ "metadata": { "name": "p" }, "spec": { "nodeName": "a" } }] });
         let many = multiply(&input, 5);

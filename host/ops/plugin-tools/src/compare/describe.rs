@@ -1,20 +1,21 @@
-//! Differences of single decisions, in numbers and words.
+//! Counts and describes the differences in individual decisions.
 
 use super::Part;
+use orlop_apimachinery::json::pointer::text;
 use orlop_plugin_manager::record::{Call, Outcome, unpack_bits};
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// Longest text of an example.
+/// The maximum length of a value in an example.
 const MAX_TEXT: usize = 400;
-/// Nodes named in an example.
+/// The maximum number of nodes named in an example.
 const MAX_NODES: usize = 5;
 
-/// Numbers of the wire: column `node.name` and the dictionary of names.
+/// Wire IDs of the column `node.name` and of the dictionary of names.
 const NAME_COLUMN: u32 = 32;
 const NAME_DICTIONARY: u32 = 1;
 
-/// What is known of nodes and classes from what an instance was told.
+/// The names of nodes and classes, learned from the calls to an instance.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     entries: Vec<String>,
@@ -74,9 +75,9 @@ fn add(part: &mut Part, what: &str, count: usize) {
     }
 }
 
-/// Counts one decision, and describes it where it differs.
+/// Counts one decision, and describes it if the versions differ.
 pub(super) fn compare(part: &mut Part, names: &Names, call: &Call, old: &Outcome, new: &Outcome) {
-    // A batch of requests or keys is as many decisions.
+    // Each request or key in a batch counts as one decision.
     let lists = match (call, old, new) {
         (Call::Mutate { requests } | Call::Validate { requests }, Outcome::Answer(a), Outcome::Answer(b)) => {
             let titles: Vec<String> =
@@ -206,7 +207,7 @@ fn each(part: &mut Part, titles: &[String], a: &[Value], b: &[Value]) {
         }
         part.different += 1;
         match (a["allowed"].as_bool(), b["allowed"].as_bool()) {
-            (Some(true), Some(false)) => add(part, "refused now", 1),
+            (Some(true), Some(false)) => add(part, "denied now", 1),
             (Some(false), Some(true)) => add(part, "allowed now", 1),
             _ => {}
         }
@@ -244,8 +245,7 @@ fn reconcile(
         let writes = |v: &Value| v.get("writes").and_then(Value::as_array).map_or(0, Vec::len);
         add(part, "writes of the old version in these plans", writes(a));
         add(part, "writes of the new version in these plans", writes(b));
-        let text = |pointer: &str| item.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let key = format!("{}/{}", text("/key/namespace"), text("/key/name"));
+        let key = format!("{}/{}", text(item, "/key/namespace"), text(item, "/key/name"));
         part.examples.push(format!(
             "{}: {} -> {}",
             key.trim_start_matches('/'),

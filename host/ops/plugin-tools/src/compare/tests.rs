@@ -24,7 +24,7 @@ fn names() -> Names {
 }
 
 #[test]
-fn nodes_that_fit_and_do_not_are_counted_and_named() {
+fn nodes_that_start_or_stop_fitting_are_counted_and_named() {
     let mut part = Part::default();
     let call = Call::Filter { class: 7, rows: None };
     let names = names();
@@ -64,7 +64,7 @@ fn scores_verdicts_and_plans_are_compared_one_by_one() {
     let call = Call::Validate { requests: vec![request.clone(), request] };
     let (yes, no) = (json!({ "allowed": true }), json!({ "allowed": false }));
     describe::compare(&mut part, &names, &call, &answer(json!([yes, yes])), &answer(json!([yes, no])));
-    assert_eq!((part.asked, part.different, part.totals["refused now"]), (2, 1, 1));
+    assert_eq!((part.asked, part.different, part.totals["denied now"]), (2, 1, 1));
 
     let mut part = Part::default();
     let call = Call::Reconcile { request: json!({ "items": [{ "key": { "name": "k" } }] }).to_string() };
@@ -86,7 +86,7 @@ fn scores_verdicts_and_plans_are_compared_one_by_one() {
 }
 
 #[test]
-fn a_new_version_that_reads_more_is_told_apart() {
+fn a_new_version_that_reads_more_is_detected() {
     let manifest = |columns: Value, fields: Value| -> Manifest {
         let json = json!({ "manifestVersion": 1, "name": "p", "kind": "scheduler", "world": "w",
             "scheduler": { "hooks": ["filter"], "columns": columns, "podFields": fields } });

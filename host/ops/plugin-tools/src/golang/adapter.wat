@@ -1,7 +1,7 @@
-;; WASI preview 1 in terms of WASI 0.2, as far as programs of Go need it; see ../golang.rs.
+;; The parts of WASI preview 1 that Go programs need, implemented on WASI 0.2; see ../golang.rs.
 ;;
-;; It has no memory of its own, no stack, no open files. Numbers returned are those of preview 1:
-;; 0 for success, 8 for "bad file descriptor", 29 for an error of input or output.
+;; The adapter has no memory, stack or open files of its own. It returns preview 1 error numbers: 0 for success, 8
+;; for "bad file descriptor" and 29 for an I/O error.
 (module
   (import "env" "memory" (memory 0))
   (import "wasi:cli/stdout@0.2.0" "get-stdout" (func $stdout (result i32)))
@@ -14,16 +14,16 @@
   (import "wasi:clocks/monotonic-clock@0.2.0" "now" (func $monotonic (result i64)))
   (import "wasi:random/random@0.2.0" "get-random-u64" (func $random (result i64)))
 
-  ;; While the host asks for memory (`cabi_realloc`), no import may be called; the program says so. Go's runtime may want
-  ;; to know the time then, for its collector. It gets the last one.
+  ;; Set by the program while the host allocates memory (`cabi_realloc`), when no import may be called. If Go's
+  ;; garbage collector reads the clock then, it gets the previous reading.
   (global $quiet (mut i32) (i32.const 0))
   (global $wall_time (mut i64) (i64.const 946684800000000000))
   (global $monotonic_time (mut i64) (i64.const 1))
   (global $last_random (mut i64) (i64.const 1))
   (func (export "orlop_quiet") (param $quiet i32) (global.set $quiet (local.get $quiet)))
 
-  ;; Answers of WASI 0.2 that are records are written to the 16 bytes at address 16; what is there belongs to
-  ;; the program, and is put back.
+  ;; WASI 0.2 writes record results to the 16 bytes at address 16. Those bytes belong to the program, so they are
+  ;; restored.
 
   (func $read_wall_clock
     (local $first i64) (local $second i64)
@@ -43,13 +43,13 @@
         (if (i32.eqz (global.get $quiet)) (then (call $read_wall_clock)))
         (i64.store align=1 (local.get $to) (global.get $wall_time)))
       (else
-        ;; Go takes a monotonic clock that says 0 for a broken one; one that stands still says 1.
+        ;; Go treats a monotonic clock that returns 0 as broken, so a frozen clock returns 1.
         (if (i32.eqz (global.get $quiet))
           (then (global.set $monotonic_time (i64.add (call $monotonic) (i64.const 1)))))
         (i64.store align=1 (local.get $to) (global.get $monotonic_time))))
     (i32.const 0))
 
-  ;; From the host, else by xorshift from what the host gave last.
+  ;; Gets a random number from the host or, while imports are forbidden, by xorshift from the previous one.
   (func $draw (result i64)
     (local $x i64)
     (if (i32.eqz (global.get $quiet))
@@ -68,7 +68,7 @@
         (br_if $done (i32.eqz (local.get $length)))
         (if (i32.eqz (local.get $left))
           (then
-            ;; Not the lowest byte: its lowest bit is set so that the number is not 0.
+            ;; Skips the lowest byte, whose lowest bit is always set to keep the number nonzero.
             (local.set $drawn (i64.shr_u (call $draw) (i64.const 8)))
             (local.set $left (i32.const 7))))
         (i64.store8 (local.get $to) (local.get $drawn))
@@ -111,13 +111,13 @@
     (i32.store (local.get $written) (local.get $total))
     (select (i32.const 29) (i32.const 0) (local.get $failed)))
 
-  ;; Standard input is at its end.
+  ;; Standard input is always at end of file.
   (func (export "fd_read") (param $fd i32) (param i32 i32) (param $read i32) (result i32)
     (if (local.get $fd) (then (return (i32.const 8))))
     (i32.store (local.get $read) (i32.const 0))
     (i32.const 0))
 
-  ;; The standard streams are character devices with every right.
+  ;; The standard streams are character devices with all rights.
   (func (export "fd_fdstat_get") (param $fd i32) (param $to i32) (result i32)
     (if (i32.gt_u (local.get $fd) (i32.const 2)) (then (return (i32.const 8))))
     (i64.store (local.get $to) (i64.const 2))
@@ -129,7 +129,8 @@
   (func (export "fd_fdstat_set_flags") (param $fd i32) (param i32) (result i32) (call $standard (local.get $fd)))
   (func (export "fd_close") (param $fd i32) (result i32) (call $standard (local.get $fd)))
 
-  ;; Nothing waits: every subscription (48 bytes) has its event (32 bytes) at once, those of files with an error.
+  ;; Never blocks: every subscription (48 bytes) gets its event (32 bytes) immediately. File subscriptions get an
+  ;; error.
   (func (export "poll_oneoff") (param $in i32) (param $out i32) (param $count i32) (param $events i32) (result i32)
     (local $type i32)
     (i32.store (local.get $events) (local.get $count))
@@ -164,7 +165,7 @@
   (export "args_get" (func $nothing))
   (export "environ_get" (func $nothing))
 
-  ;; No files, no folders, no sockets.
+  ;; There are no files, directories or sockets.
   (func $bad1 (param i32) (result i32) (i32.const 8))
   (export "fd_sync" (func $bad1))
   (func $bad2 (param i32 i32) (result i32) (i32.const 8))

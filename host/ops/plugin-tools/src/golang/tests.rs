@@ -1,5 +1,4 @@
-//! Modules that are made like those of Go: the adapter is put in where it is needed, and serves them.
-//! (What Go itself makes is tested where its compiler is, in tests/languages.)
+//! Tests the adapter with handwritten modules that imitate Go's output. Real Go builds are tested in tests/languages.
 
 use super::*;
 use crate::sections::{with_manifest, with_world};
@@ -12,7 +11,7 @@ const WORLD: &str = "orlop:controller/controller@1.0.0";
 const MANIFEST: &str = r#"{"manifestVersion": 1, "name": "t", "kind": "controller",
     "world": "orlop:controller/controller@1.0.0", "controller": {"name": "t", "watches": []}}"#;
 
-/// A controller that runs `reconcile`, and `realloc` when the host asks for memory; it answers `!`.
+/// Builds a controller that runs `reconcile` and returns `!`. It runs `realloc` when the host allocates memory.
 fn module(reconcile: &str, realloc: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
@@ -78,10 +77,10 @@ impl Observer for Log {
     }
 }
 
-/// What was logged, by level.
+/// Logged lines with their levels.
 type Lines = Vec<(u32, String)>;
 
-/// What it answers, or why not; and the log.
+/// Returns the controller's result and its log.
 fn run(reconcile: &str, realloc: &str) -> (Result<Vec<u8>, String>, Lines) {
     let wasm = componentize(module(reconcile, realloc)).unwrap();
     assert!(Parser::is_component(&wasm));
@@ -97,7 +96,7 @@ fn run(reconcile: &str, realloc: &str) -> (Result<Vec<u8>, String>, Lines) {
 }
 
 #[test]
-fn only_modules_of_go_are_changed() {
+fn only_go_modules_are_converted() {
     let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../wit/controller");
     let plain = with_world(wat::parse_str("(module)").unwrap(), &wit, WORLD).unwrap();
     assert_eq!(componentize(plain.clone()).unwrap(), plain);
@@ -107,21 +106,18 @@ fn only_modules_of_go_are_changed() {
 }
 
 #[test]
-fn a_module_without_the_exports_of_its_world_is_refused_with_the_reason() {
+fn a_module_without_the_exports_of_its_world_is_rejected_with_the_reason() {
     let text = r#"(module (import "wasi_snapshot_preview1" "sched_yield" (func (result i32))) (memory (export "memory") 1))"#;
     let mut wasm = wat::parse_str(text).unwrap();
     wasm.extend([0, 12, 10]);
     wasm.extend(b"go:buildid.");
     let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../wit/controller");
     let error = componentize(with_world(wasm, &wit, WORLD).unwrap()).unwrap_err().to_string();
-    assert!(
-        error.contains("what Go compiled") && error.contains("lifecycle@1.0.0` function `init`"),
-        "{error}"
-    );
+    assert!(error.contains("the Go module") && error.contains("lifecycle@1.0.0` function `init`"), "{error}");
 }
 
 #[test]
-fn the_adapter_answers_before_the_module_can_give_memory_and_output_is_logged() {
+fn the_adapter_works_before_the_module_can_allocate_and_output_is_logged() {
     let (answer, said) = run(
         "(call $must (i32.eqz (call $print (i32.const 1))))
         (call $must (i32.eq (i32.load (i32.const 1032)) (i32.const 6)))
@@ -134,7 +130,7 @@ fn the_adapter_answers_before_the_module_can_give_memory_and_output_is_logged() 
 }
 
 #[test]
-fn clocks_stand_still_and_are_not_broken() {
+fn clocks_are_frozen_but_readable() {
     let (answer, _) = run(
         "(call $must (i32.eqz (call $clock (i32.const 0) (i64.const 0) (i32.const 2048))))
         (call $must (i64.eq (i64.load (i32.const 2048)) (i64.const 946684800000000000)))
@@ -146,7 +142,7 @@ fn clocks_stand_still_and_are_not_broken() {
 }
 
 #[test]
-fn random_numbers_fill_what_was_asked_for_and_no_more() {
+fn random_get_fills_exactly_the_requested_bytes() {
     let (answer, _) = run(
         "(i64.store (i32.const 2048) (i64.const 0)) (i64.store (i32.const 2056) (i64.const 0))
         (i64.store (i32.const 2064) (i64.const 0))
@@ -160,7 +156,7 @@ fn random_numbers_fill_what_was_asked_for_and_no_more() {
 }
 
 #[test]
-fn there_are_no_files_and_no_environment_and_nothing_waits() {
+fn there_are_no_files_or_environment_and_polling_does_not_block() {
     let (answer, _) = run(
         "(call $must (i32.eq (call $prestat (i32.const 3) (i32.const 2048)) (i32.const 8)))
         (call $must (i32.eqz (call $fdstat (i32.const 0) (i32.const 2048))))
@@ -188,7 +184,7 @@ fn there_are_no_files_and_no_environment_and_nothing_waits() {
 }
 
 #[test]
-fn while_the_host_asks_for_memory_no_import_is_called() {
+fn no_import_is_called_while_the_host_allocates_memory() {
     let all = "(call $must (i32.eqz (call $clock (i32.const 0) (i64.const 0) (i32.const 2048))))
         (call $must (i64.ge_u (i64.load (i32.const 2048)) (i64.const 946684800000000000)))
         (call $must (i32.eqz (call $clock (i32.const 1) (i64.const 0) (i32.const 2048))))
@@ -208,7 +204,7 @@ fn while_the_host_asks_for_memory_no_import_is_called() {
 }
 
 #[test]
-fn to_exit_is_to_trap() {
+fn exiting_traps() {
     let (answer, _) = run("(call $exit (i32.const 2))", "");
     let why = answer.unwrap_err();
     assert!(why.contains("exits with a failure"), "{why}");

@@ -1,11 +1,12 @@
-//! Requests and what becomes of them: mutated first, then validated, as the API server does.
+//! Runs admission requests through the mutating phase and then the validating phase, as the API server does.
 
-use super::{failure, list, text};
+use super::{InputError, failure, list};
 use crate::workbench::{Guest, Workbench};
+use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::json_patch;
-use orlop_plugin::Compiled;
 use orlop_plugin::manifest::AdmissionManifest;
 use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_manager::record::{AdmissionRequest, Call, Outcome};
 use serde_json::{Map, Value, json};
 
@@ -14,15 +15,16 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
-) -> Result<Value, String> {
-    let manifest = plugin.manifest().admission.as_ref().ok_or("it is no admission plugin")?;
+) -> Result<Value, InputError> {
+    let manifest = plugin.manifest().admission.as_ref().ok_or(InputError::MissingSection(Kind::Admission))?;
     let mut guest = match workbench.open(plugin, config) {
         Ok(guest) => guest,
         Err(error) => return Ok(failure(&error)),
     };
     let mut out = Vec::new();
-    for (i, request) in list(input, "requests")?.iter().enumerate() {
-        let result = one(&mut guest, manifest, request).map_err(|e| format!("requests[{i}]: {e}"))?;
+    for (index, request) in list(input, "requests")?.iter().enumerate() {
+        let result = one(&mut guest, manifest, request)
+            .map_err(|error| InputError::Request { index, source: Box::new(error) })?;
         out.push(result);
     }
     Ok(json!({ "requests": out }))
@@ -30,19 +32,19 @@ pub(super) fn run(
 
 const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
 
-/// A request, and the object as it stands.
+/// Builds the request for the plugin, and returns it with the full object.
 pub(crate) fn request(
     manifest: &AdmissionManifest,
     input: &Value,
-) -> Result<(AdmissionRequest, Value), String> {
+) -> Result<(AdmissionRequest, Value), InputError> {
     let operation = text(input, "/operation");
     let code = OPERATIONS
         .iter()
         .position(|o| *o == operation)
-        .ok_or_else(|| format!("operation `{operation}` is none of {}", OPERATIONS.join(", ")))?;
+        .ok_or_else(|| InputError::UnknownOperation { operation: operation.to_owned() })?;
     let resource = text(input, "/resource");
     if resource.is_empty() {
-        return Err("resource is missing: the plural name, such as pods".to_owned());
+        return Err(InputError::mismatch("resource", "a plural resource name, such as pods"));
     }
     let object = input.get("object").cloned().unwrap_or(Value::Null);
     let old = input.get("oldObject").cloned().unwrap_or(Value::Null);
@@ -83,10 +85,10 @@ pub(crate) fn request(
     Ok((request, object))
 }
 
-/// Whether a rule of the manifest matches.
-pub(crate) fn is_asked(manifest: &AdmissionManifest, request: &AdmissionRequest) -> bool {
+/// Returns whether a rule of the manifest matches the request.
+pub(crate) fn matches_rules(manifest: &AdmissionManifest, request: &AdmissionRequest) -> bool {
     let operation = OPERATIONS.get((request.operation as usize).wrapping_sub(1)).copied().unwrap_or_default();
-    // A Namespace lies in no namespace, though its request's is its own name.
+    // A Namespace is cluster-scoped, although its request has its own name as the namespace.
     let is_namespace = request.group.is_empty() && request.resource == "namespaces";
     let namespaced = !(request.namespace.is_empty() || is_namespace);
     manifest.rules.iter().any(|rule| {
@@ -95,11 +97,11 @@ pub(crate) fn is_asked(manifest: &AdmissionManifest, request: &AdmissionRequest)
     })
 }
 
-/// What becomes of one request, which is written as in a golden test.
+/// Runs one request, written as in a golden test, and returns the result.
 ///
 /// # Errors
-/// Where the request is malformed, or the patch does not fit.
-pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, String> {
+/// If the request is invalid, or the plugin's patch cannot be applied.
+pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, InputError> {
     let (mut request, mut object) = request(manifest, input)?;
     let title = match text(input, "/title") {
         "" => format!("{} {}/{}", text(input, "/operation"), request.resource, request.name),
@@ -107,7 +109,7 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
     };
     let mut out = Map::new();
     out.insert("title".to_owned(), title.into());
-    if !is_asked(manifest, &request) {
+    if !matches_rules(manifest, &request) {
         out.insert("asked".to_owned(), false.into());
         return Ok(Value::Object(out));
     }
@@ -137,8 +139,7 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
             break;
         }
         if !verdict["patch"].is_null() {
-            json_patch(&mut object, &verdict["patch"])
-                .map_err(|e| format!("the plugin's patch cannot be applied: {e}"))?;
+            json_patch(&mut object, &verdict["patch"]).map_err(InputError::Patch)?;
             out.insert("patch".to_owned(), verdict["patch"].clone());
             out.insert("object".to_owned(), object.clone());
             request.object = String::from_utf8_lossy(&manifest.project(&object)).into_owned();

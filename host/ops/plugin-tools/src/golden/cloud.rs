@@ -1,14 +1,15 @@
-//! Operations, with what the provider says to each of their requests.
+//! Runs cloud operations against scripted provider responses.
 
-use super::{failure, list, text};
+use super::{InputError, failure, list};
 use crate::workbench::Workbench;
+use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::cloud::{Https, Request, Response};
 use orlop_plugin::{Compiled, PluginError};
 use orlop_plugin_manager::record::Failure;
 use serde_json::{Value, json};
 use std::sync::mpsc::{Sender, channel};
 
-/// Gives the responses of a test in their order, and passes on what was sent.
+/// Returns a test's responses in order, and records the requests.
 struct Script {
     responses: std::vec::IntoIter<Value>,
     sent: Sender<Value>,
@@ -44,26 +45,26 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
-) -> Result<Value, String> {
+) -> Result<Value, InputError> {
     let failed = |e: PluginError| failure(&Failure { reason: e.reason().to_owned(), message: e.to_string() });
     let mut out = Vec::new();
     for (i, item) in list(input, "requests")?.iter().enumerate() {
         let operation = text(item, "/operation");
         if operation.is_empty() {
-            return Err(format!("requests[{i}].operation is missing"));
+            return Err(InputError::missing(format!("requests[{i}].operation")));
         }
         let mut request = match &item["fields"] {
             fields @ (Value::Null | Value::Object(_)) => fields.clone(),
-            _ => return Err(format!("requests[{i}].fields is no object")),
+            _ => return Err(InputError::mismatch(format!("requests[{i}].fields"), "an object")),
         };
         request["operation"] = operation.into();
         request["cluster"] = "0123456789ab".into();
         request["endpoints"] = list(input, "endpoints")?.into();
         let responses = list(item, "responses")?;
-        let known = ["status", "headers", "body", "error"];
+        let known = &["status", "headers", "body", "error"];
         responses
             .iter()
-            .try_for_each(|one| super::check_names(one, &format!("a response of requests[{i}]"), &known))?;
+            .try_for_each(|one| super::check_names(one, &format!("a response of requests[{i}]"), known))?;
         let mut instance = match workbench.open_cloud(plugin, config) {
             Ok(instance) => instance,
             Err(error) => return Ok(failed(error)),
@@ -71,7 +72,8 @@ pub(super) fn run(
         let (sent, seen) = channel();
         let script = Script { responses: Vec::from(responses).into_iter(), sent };
         let answer = instance.perform(request.to_string().as_bytes(), Box::new(script)).and_then(|answer| {
-            orlop_cloud::check_answer(operation, &answer).map_err(PluginError::bad_output)?;
+            orlop_cloud::check_answer(operation, &answer)
+                .map_err(|error| PluginError::bad_output(error.to_string()))?;
             Ok(serde_json::from_slice::<Value>(&answer).unwrap_or_default())
         });
         let mut result = answer.map_or_else(failed, |answer| json!({ "answer": answer }));

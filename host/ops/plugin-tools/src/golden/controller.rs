@@ -1,12 +1,13 @@
-//! Keys and their plans.
+//! Runs reconcile requests and checks the resulting plans.
 
-use super::{changes, failure, list, text};
-use crate::workbench::{PlanFault, Workbench};
+use super::{InputError, changes, failure, list};
+use crate::workbench::{PlanRejection, Workbench};
+use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Compiled, PluginError};
 use orlop_plugin_manager::record::{Call, Failure, Outcome};
 use serde_json::{Map, Value, json};
 
-/// The request of one item, as the host sends it.
+/// Builds the request for one item, as the host sends it.
 pub(crate) fn request(now: &Value, item: &Value) -> String {
     let mut item = item.clone();
     if let Some(fields) = item.as_object_mut() {
@@ -25,7 +26,7 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
-) -> Result<Value, String> {
+) -> Result<Value, InputError> {
     let now = input.get("now").cloned().unwrap_or_else(|| json!(0));
     let mut guest = match workbench.open(plugin, config) {
         Ok(guest) => guest,
@@ -35,7 +36,7 @@ pub(super) fn run(
     for (i, item) in list(input, "requests")?.iter().enumerate() {
         let name = text(item, "/key/name");
         if name.is_empty() {
-            return Err(format!("requests[{i}].key.name is missing"));
+            return Err(InputError::missing(format!("requests[{i}].key.name")));
         }
         let title = match text(item, "/title") {
             "" => name,
@@ -46,13 +47,13 @@ pub(super) fn run(
         match guest.perform(&Call::Reconcile { request: request(&now, item) }) {
             Outcome::Failure(error) => _ = result.insert("failure".to_owned(), json!(error)),
             Outcome::Answer(answer) => match workbench.check_plan(plugin.manifest(), &answer) {
-                Err(PlanFault::Nonsense(message)) => {
+                Err(PlanRejection::Invalid(message)) => {
                     let error = PluginError::bad_output(message);
                     result.insert("failure".to_owned(), because(error.reason(), error.to_string()));
                     result.insert("nonsense".to_owned(), answer);
                 }
                 checked => {
-                    if let Err(PlanFault::Refused(message)) = checked {
+                    if let Err(PlanRejection::Refused(message)) = checked {
                         result.insert("failure".to_owned(), because("Forbidden", message));
                     }
                     result.insert("plan".to_owned(), answer.pointer("/plans/0").cloned().unwrap_or_default());

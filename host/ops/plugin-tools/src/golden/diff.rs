@@ -1,14 +1,14 @@
-//! Two JSON values, line by line.
+//! A line-by-line diff of two JSON values.
 
 use serde_json::Value;
 use std::fmt::Write;
 
-/// Lines around a difference.
-const AROUND: usize = 3;
-/// Longest texts that are compared line by line.
+/// The number of context lines around a difference.
+const CONTEXT_LINES: usize = 3;
+/// The maximum number of differing lines that are aligned with each other.
 const MAX_LINES: usize = 4000;
 
-/// What differs, with `-` before what was expected and `+` before what came; `None` where nothing does.
+/// Returns a diff with `-` before expected lines and `+` before actual lines, or `None` if the values are equal.
 #[must_use]
 pub fn difference(expected: &Value, found: &Value) -> Option<String> {
     if expected == found {
@@ -25,7 +25,7 @@ fn unified(old: &[String], new: &[String]) -> String {
     let edits = edits(old, new);
     let keep: Vec<bool> = (0..edits.len())
         .map(|i| {
-            let window = edits.get(i.saturating_sub(AROUND)..(i + AROUND + 1).min(edits.len()));
+            let window = edits.get(i.saturating_sub(CONTEXT_LINES)..(i + CONTEXT_LINES + 1).min(edits.len()));
             window.unwrap_or_default().iter().any(|(sign, _)| *sign != ' ')
         })
         .collect();
@@ -46,7 +46,7 @@ fn unified(old: &[String], new: &[String]) -> String {
     out
 }
 
-/// The longest common subsequence, between common heads and tails.
+/// Computes the edits from the longest common subsequence, after skipping the common prefix and suffix.
 fn edits<'a>(old: &'a [String], new: &'a [String]) -> Vec<(char, &'a str)> {
     let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let (old_rest, new_rest) = (old.get(head..).unwrap_or_default(), new.get(head..).unwrap_or_default());
@@ -67,7 +67,7 @@ fn edits<'a>(old: &'a [String], new: &'a [String]) -> Vec<(char, &'a str)> {
 
 fn table_edits<'a>(old: &'a [String], new: &'a [String]) -> Vec<(char, &'a str)> {
     let width = new.len() + 1;
-    // Length of the longest common subsequence of what follows.
+    // Each cell is the length of the longest common subsequence of the remaining lines.
     let mut table = vec![0_u32; (old.len() + 1) * width];
     let at = |table: &[u32], i: usize, j: usize| table.get(i * width + j).copied().unwrap_or(0);
     for (i, a) in old.iter().enumerate().rev() {
@@ -109,7 +109,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn differences_are_shown_with_what_is_around() {
+    fn differences_are_shown_with_context() {
         let old = json!({ "a": [1, 2, 3, 4, 5, 6, 7, 8, 9], "b": "x" });
         let new = json!({ "a": [1, 2, 3, 4, 55, 6, 7, 8, 9], "b": "x" });
         assert_eq!(difference(&old, &old), None);

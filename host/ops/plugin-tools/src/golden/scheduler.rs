@@ -1,11 +1,11 @@
-//! Nodes, and what a scheduler plugin says of pods.
+//! Runs a scheduler plugin against the nodes and pods of a golden test.
 //!
-//! The plugin stands in a profile of its own, on the host's node table, so that what it is sent is what a
-//! cluster would send.
+//! The plugin runs alone in a profile on the host's real node table, so it receives exactly what a cluster would send.
 
-use super::{failure, list, text};
-use crate::workbench::{Asking, Workbench};
+use super::{InputError, failure, list};
+use crate::workbench::{CallMode, Workbench};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Compiled, did_you_mean};
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_manager::tap::{Sink, Tap};
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Remembers what `prepare` was answered.
+/// Captures the result of `prepare`.
 #[derive(Clone, Default)]
 struct Prepared(Arc<Mutex<Option<Outcome>>>);
 
@@ -34,8 +34,8 @@ impl Sink for Prepared {
     }
 }
 
-/// One plugin before a cluster.
-pub(crate) struct Stage {
+/// One plugin and a simulated cluster.
+pub(crate) struct SimulatedCluster {
     pub(crate) profile: Profile,
     pub(crate) table: NodeTable,
     surroundings: Surroundings,
@@ -43,17 +43,17 @@ pub(crate) struct Stage {
     placed: u64,
 }
 
-/// What the plugin says of a pod.
-pub(crate) enum Judged {
-    /// It gave no answer.
+/// The result of evaluating a pod.
+pub(crate) enum Evaluation {
+    /// The plugin failed with this message.
     Failed(String),
-    /// Its class, and what `prepare` answered.
+    /// The pod's class, and the result of `prepare`.
     Open(u32, Value),
 }
 
-impl Stage {
-    /// Builds nodes, placed pods and objects of an input.
-    pub(crate) fn new(plugin: Box<dyn SchedulerPlugin>, input: &Value) -> Result<Self, String> {
+impl SimulatedCluster {
+    /// Builds the nodes, placed pods and watched objects of an input.
+    pub(crate) fn new(plugin: Box<dyn SchedulerPlugin>, input: &Value) -> Result<Self, InputError> {
         let prepared = Prepared::default();
         let tapped = Box::new(Tap::new(plugin, Box::new(prepared.clone())));
         let profile = Profile::new("default-scheduler".to_owned(), vec![Enabled::new(tapped)]);
@@ -69,7 +69,7 @@ impl Stage {
             named(pod, "placed", i)?;
             let facts = this.facts(pod);
             if facts.node.is_empty() {
-                return Err(format!("placed[{i}].spec.nodeName is missing"));
+                return Err(InputError::missing(format!("placed[{i}].spec.nodeName")));
             }
             let footprint = facts.footprint(&mut this.table);
             this.table.add_pod(&facts.node, &footprint);
@@ -77,15 +77,16 @@ impl Stage {
         Ok(this)
     }
 
-    /// Takes in what says something about pods.
-    fn surround(&mut self, input: &Value) -> Result<(), String> {
+    /// Loads the namespaces and selectors that feed the computed fields of pods.
+    fn surround(&mut self, input: &Value) -> Result<(), InputError> {
         let reads = |field| self.profile.reads(field);
         self.surroundings.read(reads("computed.namespaceLabels"), reads("computed.defaultSelector"));
         for kind in Surrounding::ALL {
             let resource = kind.gvr().resource.to_string();
             for (i, object) in list(input, &resource)?.iter().enumerate() {
                 let name = named(object, &resource, i)?;
-                let parsed = Object::from_value(object).map_err(|e| format!("{resource}: {name}: {e}"))?;
+                let parsed = Object::from_value(object)
+                    .map_err(|source| InputError::Object { at: format!("{resource}: {name}"), source })?;
                 let namespace = if kind == Surrounding::Namespace { "" } else { namespace(object) };
                 self.surroundings.change(kind, namespace, name, Some(&parsed));
             }
@@ -93,7 +94,7 @@ impl Stage {
         Ok(())
     }
 
-    /// A pod as the scheduler reads it; it lies in `default` where it says nothing else.
+    /// Parses a pod as the scheduler does. The namespace defaults to `default`.
     pub(crate) fn facts(&mut self, pod: &Value) -> PodFacts {
         let mut pod = pod.clone();
         let named = namespace(&pod).to_owned();
@@ -105,24 +106,24 @@ impl Stage {
         facts
     }
 
-    /// Hands out the objects that the plugin watches, and refuses those that it does not.
-    fn watched(&mut self, input: &Value) -> Result<(), String> {
+    /// Loads the objects that the plugin watches, and rejects any others.
+    fn watched(&mut self, input: &Value) -> Result<(), InputError> {
         let none = Map::new();
         let objects = match input.get("objects") {
             None | Some(Value::Null) => &none,
             Some(Value::Object(objects)) => objects,
-            Some(_) => {
-                return Err(
-                    "objects must be lists by apiVersion/resource, such as `v1/configmaps`".to_owned()
-                );
-            }
+            Some(_) => return Err(InputError::invalid_objects()),
         };
         let keys: Vec<WatchKey> = self.profile.watches().cloned().collect();
         let kind = |key: &WatchKey| format!("{}/{}", key.api_version, key.resource);
         if let Some(unknown) = objects.keys().find(|k| !keys.iter().any(|key| kind(key) == **k)) {
             let known: Vec<String> = keys.iter().map(kind).collect();
-            let near = did_you_mean(unknown, known.iter().map(String::as_str));
-            return Err(format!("objects.{unknown}: the manifest does not watch it{near}"));
+            let suggestion = did_you_mean(unknown, known.iter().map(String::as_str));
+            return Err(InputError::NotWatched {
+                at: "objects".to_owned(),
+                resource: unknown.clone(),
+                suggestion,
+            });
         }
         for key in keys {
             for (i, object) in list(&input["objects"], &kind(&key))?.iter().enumerate() {
@@ -131,7 +132,8 @@ impl Stage {
                 if !key.namespace.is_empty() && key.namespace != namespace {
                     continue;
                 }
-                let parsed = Object::from_value(object).map_err(|e| format!("objects: {name}: {e}"))?;
+                let parsed = Object::from_value(object)
+                    .map_err(|source| InputError::Object { at: format!("objects: {name}"), source })?;
                 self.table.objects_mut().change(&key, namespace, name, Some(Arc::new(parsed)));
             }
         }
@@ -146,34 +148,34 @@ impl Stage {
         self.descriptor().is_some_and(|d| d.hooks.has(hook))
     }
 
-    /// Makes a call, after the plugin was told of all that changed.
+    /// Syncs the plugin, then makes a call.
     pub(crate) fn call(&mut self, call: &Call) -> Outcome {
         let asked =
             self.profile.ask(0, &self.table, true, Instant::now(), |plugin| Ok(perform(plugin, call)));
         asked.unwrap_or_else(|e| Outcome::Failure(orlop_plugin_manager::record::failure_of(&e)))
     }
 
-    /// What the plugin gets of a pod.
+    /// Returns the fields of a pod that the plugin receives.
     pub(crate) fn fields(&self, pod: &PodFacts) -> String {
         String::from_utf8_lossy(&self.profile.fields(0, &pod.value)).into_owned()
     }
 
     /// Opens the class of a pod and evaluates it.
-    pub(crate) fn judge(&mut self, pod: &PodFacts) -> Judged {
+    pub(crate) fn evaluate(&mut self, pod: &PodFacts) -> Evaluation {
         *self.prepared.0.lock() = None;
         let def = self.profile.define(&pod.value);
         let class = self.profile.open(&def);
         if let Err(failed) = self.profile.evaluate(class, &self.table, Instant::now()) {
-            return Judged::Failed(failed.message);
+            return Evaluation::Failed(failed.message);
         }
         match self.prepared.0.lock().take() {
-            Some(Outcome::Answer(answer)) => Judged::Open(class, answer),
-            Some(Outcome::Failure(Failure { message, .. })) => Judged::Failed(message),
-            None => Judged::Open(class, Value::Null),
+            Some(Outcome::Answer(answer)) => Evaluation::Open(class, answer),
+            Some(Outcome::Failure(Failure { message, .. })) => Evaluation::Failed(message),
+            None => Evaluation::Open(class, Value::Null),
         }
     }
 
-    /// All that the plugin says of a pod; where `place`, the pod is placed.
+    /// Returns all of the plugin's decisions about a pod, and places the pod if `place` is set.
     fn pod(&mut self, pod: &PodFacts, place: bool) -> Value {
         let mut out = Map::new();
         out.insert("pod".to_owned(), full_name(&pod.value).into());
@@ -185,9 +187,9 @@ impl Stage {
         if self.has(Hooks::QUEUE_SORT) {
             out.insert("sortKey".to_owned(), plain(self.call(&Call::SortKey { pod: fields.clone() })));
         }
-        match self.judge(pod) {
-            Judged::Failed(message) => _ = out.insert("failure".to_owned(), message.into()),
-            Judged::Open(class, prepared) => {
+        match self.evaluate(pod) {
+            Evaluation::Failed(message) => _ = out.insert("failure".to_owned(), message.into()),
+            Evaluation::Open(class, prepared) => {
                 let skips: Vec<&str> = [("skipFilter", "filter"), ("skipScore", "score")]
                     .into_iter()
                     .filter(|(field, _)| prepared[field] == true)
@@ -210,7 +212,7 @@ impl Stage {
         Value::Object(out)
     }
 
-    /// Names of the live slots.
+    /// Returns the live slots by node name.
     fn slots(&self) -> BTreeMap<String, Slot> {
         let live = (0..self.table.slots()).filter(|slot| self.table.is_live(*slot));
         live.filter_map(|slot| Some((self.table.name(slot)?.to_string(), slot))).collect()
@@ -247,7 +249,7 @@ impl Stage {
         out.insert("rejected".to_owned(), Value::Object(rejected));
     }
 
-    /// The best node; among equals the one whose name comes first.
+    /// Returns the best node. Ties go to the first name in alphabetical order.
     fn best(&self, class: u32) -> Option<Slot> {
         let open = self.profile.class(class)?;
         let fits = |slot: &Slot| {
@@ -337,9 +339,9 @@ fn full_name(pod: &Value) -> String {
     format!("{}/{}", namespace(pod), text(pod, "/metadata/name"))
 }
 
-fn named<'v>(object: &'v Value, list: &str, i: usize) -> Result<&'v str, String> {
+fn named<'v>(object: &'v Value, list: &str, i: usize) -> Result<&'v str, InputError> {
     match text(object, "/metadata/name") {
-        "" => Err(format!("{list}[{i}].metadata.name is missing")),
+        "" => Err(InputError::missing(format!("{list}[{i}].metadata.name"))),
         name => Ok(name),
     }
 }
@@ -349,12 +351,12 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
-) -> Result<Value, String> {
-    let opened = match workbench.open_scheduler(plugin, config, Asking::AsInCluster) {
+) -> Result<Value, InputError> {
+    let opened = match workbench.open_scheduler(plugin, config, CallMode::Cached) {
         Ok(opened) => opened,
         Err(error) => return Ok(failure(&error)),
     };
-    let mut stage = Stage::new(opened, input)?;
+    let mut stage = SimulatedCluster::new(opened, input)?;
     let place = input.get("place").and_then(Value::as_bool).unwrap_or(false);
     let mut out = Vec::new();
     for (i, pod) in list(input, "pods")?.iter().enumerate() {

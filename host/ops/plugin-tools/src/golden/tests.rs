@@ -1,12 +1,12 @@
 use super::*;
 use crate::replay::replay;
-use crate::workbench::{Host, PlanFault};
+use crate::workbench::{ConfigRejection, Host, PlanRejection};
 use orlop_plugin_manager::record::{Entry, Outcome};
 use orlop_scheduler::framework::PluginError;
 use serde_json::json;
 use std::io::Read;
 
-/// A plugin that was built once and is kept.
+/// Loads a prebuilt plugin from the fixtures.
 fn frozen(workbench: &Workbench, name: &str) -> Compiled {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/fixtures/frozen").join(name);
     let mut wasm = Vec::new();
@@ -14,7 +14,7 @@ fn frozen(workbench: &Workbench, name: &str) -> Compiled {
     workbench.load(&wasm).unwrap()
 }
 
-/// A host that knows neither scheduler plugins nor schemas, and that refuses nothing.
+/// A host without scheduler plugins or schemas that accepts everything.
 const HOST: Host = Host {
     open_scheduler: |_, _, _, _| {
         Err(PluginError::Refused { message: "no scheduler plugins here".to_owned() })
@@ -34,7 +34,7 @@ fn golden(input: Value) -> Golden {
 }
 
 #[test]
-fn an_admission_plugin_is_shown_requests_and_its_patch_is_applied() {
+fn an_admission_plugin_receives_requests_and_its_patch_is_applied() {
     let workbench = workbench();
     let plugin = frozen(&workbench, "default-toleration-seconds.wasm.gz");
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "p", "namespace": "n" }, "spec": {} });
@@ -53,7 +53,7 @@ fn an_admission_plugin_is_shown_requests_and_its_patch_is_applied() {
 }
 
 #[test]
-fn a_controller_plugin_plans_and_a_bad_configuration_comes_out_as_a_failure() {
+fn a_controller_plugin_plans_and_an_invalid_configuration_is_a_failure() {
     let workbench = workbench();
     let plugin = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let requests = json!([{ "title": "new", "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } }, "inputs": { "published": [] } }]);
@@ -68,7 +68,7 @@ fn a_controller_plugin_plans_and_a_bad_configuration_comes_out_as_a_failure() {
 }
 
 #[test]
-fn what_the_host_refuses_comes_out() {
+fn host_rejections_appear_in_the_output() {
     let request = json!({ "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } }, "inputs": { "published": [] } });
     let input = json!({ "config": { "rootCA": "-----BEGIN CERTIFICATE-----" }, "requests": [request] });
     let run = |host: Host| {
@@ -76,51 +76,59 @@ fn what_the_host_refuses_comes_out() {
         let plugin = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
         golden(input.clone()).run(&workbench, &plugin).unwrap()
     };
-    let out = run(Host { check_config: |_, _| Err("spec.config: no".to_owned()), ..HOST });
-    assert_eq!(out, json!({ "failure": { "reason": "InvalidSpec", "message": "spec.config: no" } }));
-    let out = run(Host { check_plan: |_, _| Err(PlanFault::Refused("writes[0]: no".to_owned())), ..HOST });
+    let out = run(Host { check_config: |_, _| Err(ConfigRejection::NotAnObject), ..HOST });
+    assert_eq!(
+        out,
+        json!({ "failure": { "reason": "InvalidSpec", "message": "spec.config: must be an object" } })
+    );
+    let out =
+        run(Host { check_plan: |_, _| Err(PlanRejection::Refused("writes[0]: no".to_owned())), ..HOST });
     let first = &out["requests"][0];
     assert_eq!(first["failure"], json!({ "reason": "Forbidden", "message": "writes[0]: no" }));
     assert_eq!(first["plan"]["writes"][0]["op"], "create", "what it planned is shown all the same");
-    let out = run(Host { check_plan: |_, _| Err(PlanFault::Nonsense("no plan".to_owned())), ..HOST });
+    let out = run(Host { check_plan: |_, _| Err(PlanRejection::Invalid("no plan".to_owned())), ..HOST });
     let first = &out["requests"][0];
     assert_eq!(first["failure"]["reason"], "BadOutput");
     assert!(first["plan"].is_null() && first["nonsense"]["plans"].is_array(), "{first}");
 }
 
 #[test]
-fn what_is_wrong_with_an_input_is_named() {
+fn invalid_inputs_are_reported_with_their_path() {
     let workbench = workbench();
     let controller = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let admission = frozen(&workbench, "default-toleration-seconds.wasm.gz");
     let config = json!({ "rootCA": "-----BEGIN CERTIFICATE-----" });
-    for (plugin, input, fault) in [
+    for (plugin, input, expected) in [
         (&controller, json!({ "request": [] }), "the input has the unknown field `request`"),
         (
             &controller,
             json!({ "config": config, "requests": [{ "key": { "name": "a" }, "objekt": null }] }),
-            "requests[0] has the unknown field `objekt`; known are title, key, object",
+            "requests[0] has the unknown field `objekt`; valid fields are title, key, object",
         ),
         (
             &admission,
             json!({ "requests": [{ "operation": "CREATE", "key": {} }] }),
             "requests[0] has the unknown field `key`",
         ),
-        (&admission, json!({ "requests": [1] }), "requests[0] is no object"),
+        (&admission, json!({ "requests": [1] }), "requests[0] must be an object"),
         (&controller, json!({ "config": config, "requests": [{}] }), "requests[0].key.name is missing"),
-        (&controller, json!({ "config": config, "requests": 1 }), "requests is no list"),
-        (&admission, json!({ "requests": [{ "operation": "MAKE" }] }), "`MAKE` is none of CREATE"),
-        (&admission, json!({ "requests": [{ "operation": "CREATE" }] }), "resource is missing"),
-        (&admission, json!([]), "the input is no object"),
+        (&controller, json!({ "config": config, "requests": 1 }), "requests must be a list"),
+        (
+            &admission,
+            json!({ "requests": [{ "operation": "MAKE" }] }),
+            "invalid operation `MAKE`; expected CREATE",
+        ),
+        (&admission, json!({ "requests": [{ "operation": "CREATE" }] }), "resource must be a plural"),
+        (&admission, json!([]), "the input must be an object"),
     ] {
-        let error = golden(input).run(&workbench, plugin).unwrap_err().to_string();
-        assert!(error.contains(fault) && error.contains("input.json"), "{error} / {fault}");
+        let error = ErrorChain(&golden(input).run(&workbench, plugin).unwrap_err()).to_string();
+        assert!(error.contains(expected) && error.contains("input.json"), "{error} / {expected}");
     }
 }
 
 #[test]
 fn objects_and_the_names_of_inputs_are_checked() {
-    let host = Host { check_object: |at, resource, _| Err(format!("no {at}/{resource}")), ..HOST };
+    let host = Host { check_object: |at, resource, _| Err(format!("no {at}/{resource}").into()), ..HOST };
     let workbench = Workbench::deterministic(host, None).unwrap();
     let controller = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let admission = frozen(&workbench, "default-toleration-seconds.wasm.gz");
@@ -130,7 +138,7 @@ fn objects_and_the_names_of_inputs_are_checked() {
         request.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         json!({ "config": config, "requests": [request] })
     };
-    for (plugin, input, fault) in [
+    for (plugin, input, expected) in [
         (
             &controller,
             reconcile(json!({ "key": { "nam": "a" } })),
@@ -140,7 +148,7 @@ fn objects_and_the_names_of_inputs_are_checked() {
         (
             &controller,
             reconcile(json!({ "inputs": { "publishd": [] } })),
-            "requests[0].inputs has `publishd`, but the manifest names published; did you mean `published`?",
+            "requests[0].inputs has `publishd`, but the manifest declares published; did you mean `published`?",
         ),
         (
             &controller,
@@ -155,16 +163,16 @@ fn objects_and_the_names_of_inputs_are_checked() {
         (
             &admission,
             json!({ "requests": [{ "operation": "CREATE", "resource": "pods", "context": { "quota": null } }] }),
-            "requests[0].context has `quota`, but the manifest names none",
+            "requests[0].context has `quota`, but the manifest declares none",
         ),
         (
             &admission,
             json!({ "requests": [{ "operation": "CREATE", "resource": "pods", "user": { "name": "x" } }] }),
-            "requests[0].user has the unknown field `name`; known are username, uid, groups, extra",
+            "requests[0].user has the unknown field `name`; valid fields are username, uid, groups, extra",
         ),
     ] {
-        let error = golden(input).run(&workbench, plugin).unwrap_err().to_string();
-        assert!(error.contains(fault), "{error} / {fault}");
+        let error = ErrorChain(&golden(input).run(&workbench, plugin).unwrap_err()).to_string();
+        assert!(error.contains(expected), "{error} / {expected}");
     }
 }
 
@@ -176,7 +184,7 @@ fn changes_must_be_possible() {
     let run = |changes: Value| {
         let pod = json!({ "metadata": { "name": "there" } });
         let input = json!({ "config": config, "objects": { "v1/pods": [pod] }, "changes": changes });
-        golden(input).run(&workbench, &plugin).map_err(|e| e.to_string())
+        golden(input).run(&workbench, &plugin).map_err(|e| ErrorChain(&e).to_string())
     };
     let pod = |name: &str| json!({ "metadata": { "name": name, "namespace": "" } });
     let out = run(json!([
@@ -185,24 +193,24 @@ fn changes_must_be_possible() {
     ]));
     let changes = json!([{ "title": "delete v1/pods there", "keys": [] }, { "title": "again", "keys": [] }]);
     assert_eq!(out.unwrap()["changes"], changes);
-    for (change, fault) in [
+    for (change, expected) in [
         (
             json!({ "resource": "v1/pods", "add": pod("there") }),
-            "changes[0].add: v1/pods there is there already",
+            "changes[0].add: v1/pods there already exists",
         ),
-        (json!({ "resource": "v1/pods", "update": pod("x") }), "changes[0].update: there is no v1/pods x"),
+        (json!({ "resource": "v1/pods", "update": pod("x") }), "changes[0].update: v1/pods x does not exist"),
         (json!({ "resource": "v1/pods" }), "changes[0] must have one of add, update and delete"),
         (json!({ "add": pod("x") }), "changes[0].resource is missing"),
         (json!({ "resource": "v1/pods", "added": pod("x") }), "did you mean `add`?"),
         (json!({ "resource": "v1/pods", "add": {} }), "changes[0].add.metadata.name is missing"),
     ] {
         let error = run(json!([change])).unwrap_err();
-        assert!(error.contains(fault), "{error} / {fault}");
+        assert!(error.contains(expected), "{error} / {expected}");
     }
 }
 
 #[test]
-fn files_are_found_and_expectations_written() {
+fn tests_are_loaded_and_expected_outputs_are_written() {
     let directory = tempfile::tempdir().unwrap();
     let error = load(&directory.path().join("tests")).unwrap_err().to_string();
     assert!(error.contains("there are no golden tests") && error.contains("--update"), "{error}");
@@ -220,7 +228,7 @@ fn files_are_found_and_expectations_written() {
 }
 
 #[test]
-fn a_recording_is_made_again_and_a_changed_answer_is_found() {
+fn replay_detects_a_changed_response() {
     let workbench = workbench();
     let plugin = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let config = json!({ "rootCA": "-----BEGIN CERTIFICATE-----" });

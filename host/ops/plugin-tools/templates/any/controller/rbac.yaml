@@ -1,5 +1,5 @@
-# What the plugin is shown, and what its manifest asks for in `permissions`. `{{name}}-controller` is the name of its
-# Plugin object.
+# Allows the plugin to read what it watches and to make the writes in the manifest's `permissions`.
+# `{{name}}-controller` is the name of its Plugin object.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,12 +1,12 @@
-/* The exports of the world, in the canonical ABI: a list comes as address and length, the answer's address is returned;
- * `cabi_post_…` is called when the host has taken it. */
+/* The world's exports in the canonical ABI: a list arrives as an address and a length, and the result is returned
+ * by address. The host calls `cabi_post_…` after it has read the result. */
 #include "admission.h"
 
 #define PLUGIN "orlop:admission/plugin@1.0.0#"
 
 ORLOP_LIST(orlop_verdict, orlop_verdicts);
 
-/* One call at a time: one place for the answer is enough. */
+/* Calls never overlap, so one result buffer is enough. */
 static orlop_verdicts verdicts;
 
 static orlop_verdicts *each(orlop_request *requests, uint32_t length, void (*of)(const orlop_request *, orlop_verdict *)) {
@@ -29,7 +29,7 @@ ORLOP_EXPORT(PLUGIN "validate") orlop_verdicts *export_validate(orlop_request *r
 ORLOP_EXPORT("cabi_post_" PLUGIN "mutate") void after_mutate(orlop_verdicts *answer) { (void)answer, orlop_end_call(); }
 ORLOP_EXPORT("cabi_post_" PLUGIN "validate") void after_validate(orlop_verdicts *answer) { (void)answer, orlop_end_call(); }
 
-/* Called only where the manifest names the phase. */
+/* Called only if the manifest declares a phase that the plugin does not define. */
 static _Noreturn void not_defined(void) {
     orlop_panic(ORLOP_TEXT("manifest.json names a phase that plugin.c does not define"));
 }

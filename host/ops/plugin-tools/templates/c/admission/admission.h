@@ -1,6 +1,6 @@
-/* The interface `orlop:admission/plugin` in C. What each field means is said in wit/admission.wit.
+/* The interface `orlop:admission/plugin` in C. wit/admission.wit documents each field.
  *
- * A plugin defines the function of each phase that its manifest names. */
+ * A plugin defines one function for each phase that its manifest declares. */
 #ifndef ORLOP_ADMISSION_H
 #define ORLOP_ADMISSION_H
 
@@ -32,11 +32,11 @@ typedef struct {
     orlop_strings warnings;
 } orlop_verdict;
 
-/* `*verdict` allows without a patch when the function is called. Its memory is scratch memory, or the plugin's own. */
+/* On entry, `*verdict` allows the request without a patch. It may point to scratch memory or to the plugin's own. */
 void plugin_mutate(const orlop_request *request, orlop_verdict *verdict);
 void plugin_validate(const orlop_request *request, orlop_verdict *verdict);
 
-/* Refuses, with the status 403 and the words of Kubernetes: `pods "web" is forbidden: ` and the reason. */
+/* Denies the request with status 403 and Kubernetes' wording: `pods "web" is forbidden: ` followed by the reason. */
 void orlop_forbid(const orlop_request *request, orlop_string reason, orlop_verdict *verdict);
 
 #endif

@@ -1,9 +1,9 @@
-/* {{camel}}: a pod without the label `{{name}}` gets one; one whose label is empty is refused. */
+/* {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty. */
 #include "admission.h"
 
 #define LABEL "{{name}}"
 
-/* Value of the label where a pod has none, as JSON. */
+/* The label's default value, as JSON. */
 static orlop_string by_default;
 
 bool plugin_init(orlop_string config, orlop_string *error) {

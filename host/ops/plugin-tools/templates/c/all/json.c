@@ -1,4 +1,4 @@
-/* JSON; see orlop.h. The host sends what is well-formed; in anything else nothing is found. */
+/* JSON functions; see orlop.h. The host sends valid JSON. Lookups in invalid JSON find nothing. */
 #include "orlop.h"
 
 static bool is_space(char c) { return c == ' ' || c == '\n' || c == '\t' || c == '\r'; }
@@ -10,7 +10,7 @@ static const char *spaces(const char *at, const char *end) {
     return at;
 }
 
-/* The end of the value that begins at `at`. */
+/* Returns the end of the value that starts at `at`. */
 static const char *value_end(const char *at, const char *end) {
     uint32_t depth = 0;
     while (at < end) {
@@ -132,7 +132,7 @@ static char *utf8(char *to, uint32_t code) {
     return to;
 }
 
-/* What stands after a backslash; NULL where nothing can. */
+/* Decodes the escape after a backslash. Returns NULL if it is invalid. */
 static const char *escape(const char *at, const char *end, char **to) {
     static const char names[] = "\"\\/bfnrt", meanings[] = "\"\\/\b\f\n\r\t";
     for (uint32_t i = 0; names[i]; i++) {
@@ -161,7 +161,7 @@ bool orlop_json_text(orlop_string value, orlop_string *text) {
         return false;
     }
     const char *at = value.items + 1, *end = value.items + value.length - 1;
-    /* No escape is shorter than what it stands for. */
+    /* Decoding an escape never makes the text longer. */
     char *out = orlop_scratch(value.length), *to = out;
     while (at < end) {
         if (*at != '\\') {

@@ -1,7 +1,7 @@
 /* See orlop.h. */
 #include "orlop.h"
 
-/* Memory: blocks of 2^k bytes with a header, a list of free ones for each k. */
+/* The allocator: blocks of 2^k bytes with a header, and a free list for each k. */
 
 #define SMALLEST 5
 #define LARGEST 31
@@ -39,7 +39,7 @@ static block *take(size_t size) {
         uint64_t end = (uint64_t)top + ((uint64_t)1 << order);
         uint64_t there = (uint64_t)__builtin_wasm_memory_size(0) * PAGE;
         if (end > there) {
-            /* At least 256 KiB at once, for growing is slow. */
+            /* Grows by at least 256 KiB, because growing is slow. */
             uint64_t pages = (end - there + PAGE - 1) / PAGE;
             pages = pages < 4 ? 4 : pages;
             if (__builtin_wasm_memory_grow(0, (size_t)pages) == (size_t)-1) {
@@ -87,7 +87,7 @@ void *orlop_grow(void *memory, uint32_t *capacity, uint32_t wanted, size_t size)
     return grown;
 }
 
-/* Scratch memory that is not zeroed; cut from blocks of at least 16 KiB. */
+/* Returns uninitialized scratch memory, taken from blocks of at least 16 KiB. */
 static void *cut(size_t size) {
     size = (size + 15) & ~(size_t)15;
     if (size > scratch_left) {
@@ -115,7 +115,7 @@ void orlop_end_call(void) {
     scratch_left = 0;
 }
 
-/* The host asks for the memory of arguments. */
+/* The host calls this to allocate memory for arguments. */
 ORLOP_EXPORT("cabi_realloc")
 void *orlop_realloc(void *old, size_t old_size, size_t align, size_t size) {
     (void)align;

@@ -1,5 +1,5 @@
-/* The exports of the world, in the canonical ABI: a request comes as address and length, the answer's address is returned;
- * `cabi_post_…` is called when the host has taken it. */
+/* The world's exports in the canonical ABI: a request arrives as an address and a length, and the result is
+ * returned by address. The host calls `cabi_post_…` after it has read the result. */
 #include "controller.h"
 
 #define RECONCILER "orlop:controller/reconciler@1.0.0#"
@@ -10,7 +10,7 @@ typedef struct {
     orlop_string text;
 } answer;
 
-/* One call at a time: one place for the answer is enough. */
+/* Calls never overlap, so one result buffer is enough. */
 static answer answered;
 
 ORLOP_EXPORT(RECONCILER "reconcile") answer *export_reconcile(char *request, uint32_t length) {

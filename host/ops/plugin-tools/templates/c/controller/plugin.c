@@ -1,5 +1,5 @@
-/* {{name}}: every namespace with the label `{{name}}` gets a ConfigMap `{{name}}` whose entry `value` is
- * that of the label. */
+/* {{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
+ * label's value. */
 #include "controller.h"
 
 /* The label on namespaces, and the name of the ConfigMap. */
@@ -21,13 +21,13 @@ static orlop_string patch(orlop_string namespace, orlop_string uid, orlop_string
         ORLOP_TEXT(", \"ignore\": [\"NotFound\"], \"body\": {\"data\": {\"value\": "), value, ORLOP_TEXT("}}}]}"));
 }
 
-/* Called with what is, it says what to write so that it becomes what shall be. It is called again whenever one of the two
- * changes, so it must be content with what it wrote itself. */
+/* Compares the current state with the desired state, and returns the writes that are needed. It runs again
+ * whenever either object changes, so it must plan nothing once its own writes have been applied. */
 orlop_string plugin_reconcile(orlop_string item, int64_t now) {
     (void)now;
     const orlop_string nothing = ORLOP_TEXT("{}");
     orlop_string namespace, wanted, notes, note, found, deleted, uid = ORLOP_TEXT("\"\"");
-    /* Values stay JSON: they go into the plan as they came. */
+    /* Values stay JSON and are copied into the plan unchanged. */
     if (!ORLOP_GET(item, &namespace, "key", "name") || !ORLOP_GET(item, &wanted, "object", "metadata", "labels", NAME) ||
         ORLOP_GET(item, &deleted, "object", "metadata", "deletionTimestamp")) {
         return nothing;

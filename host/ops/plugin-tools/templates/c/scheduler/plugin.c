@@ -1,16 +1,16 @@
-/* {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number
- * of at least N; the higher the label (up to 100), the better. */
+/* {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
+ * least N. A higher label, up to 100, gets a higher score. */
 #include "scheduler.h"
 
 #define KEY "{{name}}"
-/* What a node without the label has, so that it is less than any number asked for. */
+/* The level of a node without the label: lower than any number that a pod can request. */
 #define NONE INT64_MIN
 
-/* The mirror: the level of each label of dictionary 2, and of each slot. */
+/* The plugin's copy of the node table: the level of each label in dictionary 2, and of each slot. */
 static int64_t *of_label, *of_slot;
 static uint32_t labels, slots, label_room, slot_room;
 
-/* What the pods of a class ask for, by class. */
+/* The level that each class of pods requests. */
 static int64_t *wanted;
 static uint32_t wanted_room;
 
@@ -20,7 +20,7 @@ static void forget(void) {
     labels = slots = label_room = slot_room = 0;
 }
 
-/* Only here text is compared, once for each label that the cluster has. */
+/* The only string comparison: it runs once for each distinct label in the cluster. */
 static void learn(const orlop_dictionary *dictionary) {
     labels = dictionary->first + dictionary->entries.length;
     of_label = orlop_grow(of_label, &label_room, labels, sizeof *of_label);
@@ -69,12 +69,12 @@ bool plugin_prepare(uint32_t class, orlop_string pod, orlop_prepared *prepared, 
     orlop_string value, text;
     wanted = orlop_grow(wanted, &wanted_room, class + 1, sizeof *wanted);
     if (!ORLOP_GET(pod, &value, "metadata", "annotations", KEY) || !orlop_json_text(value, &text)) {
-        /* Such pods cost nothing: neither filter nor score is called for them. */
+        /* These pods cost nothing: the host calls neither filter nor score for them. */
         prepared->flags = PASSES_ALL | SCORES_NONE;
         return true;
     }
     if (!orlop_number(text, &wanted[class])) {
-        *error = ORLOP_JOIN(ORLOP_TEXT("annotation " KEY ": `"), text, ORLOP_TEXT("` is no number"));
+        *error = ORLOP_JOIN(ORLOP_TEXT("annotation " KEY ": `"), text, ORLOP_TEXT("` is not a number"));
         return false;
     }
     return true;

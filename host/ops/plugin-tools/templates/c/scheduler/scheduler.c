@@ -1,5 +1,5 @@
-/* The exports of the world, in the canonical ABI: arguments come flat, an answer of more than one number is written to
- * memory and its address returned; `cabi_post_…` is called when the host has taken it. */
+/* The world's exports in the canonical ABI: arguments arrive flattened, and a result of more than one number is
+ * written to memory and returned by address. The host calls `cabi_post_…` after it has read the result. */
 #include "scheduler.h"
 
 #define PLUGIN "orlop:scheduler/plugin@2.0.0#"
@@ -14,7 +14,7 @@ typedef struct {
     };
 } prepared_or_error;
 
-/* One call at a time: one place for each answer is enough. */
+/* Calls never overlap, so one buffer for each result is enough. */
 static prepared_or_error preparation;
 static orlop_synced synced;
 static orlop_u64s words;
@@ -93,11 +93,11 @@ AFTER("score-raw") after_score_raw(orlop_s64s *answer) { (void)answer, orlop_end
 AFTER("normalize") after_normalize(orlop_bytes *answer) { (void)answer, orlop_end_call(); }
 AFTER("explain") after_explain(orlop_explanation *answer) { (void)answer, orlop_end_call(); }
 
-/* The answers of a plugin that does not define the function. */
+/* Defaults for the functions that a plugin does not define. */
 
 ORLOP_DEFAULT void plugin_release(uint32_t class) { (void)class; }
 
-/* Called only where the manifest declares the hook. */
+/* Called only if the manifest declares a hook that the plugin does not define. */
 static _Noreturn void not_defined(void) {
     orlop_panic(ORLOP_TEXT("manifest.json declares a hook that plugin.c does not define"));
 }
@@ -117,7 +117,7 @@ ORLOP_DEFAULT orlop_bytes plugin_normalize(uint32_t class, orlop_u64s feasible, 
     not_defined();
 }
 
-/* No reasons: rejections count under the plugin's name. */
+/* Without reasons, rejections are counted under the plugin's name. */
 ORLOP_DEFAULT orlop_explanation plugin_explain(uint32_t class, orlop_u32s rows) {
     (void)class;
     orlop_u32s offsets = {orlop_scratch((rows.length + 1) * sizeof(uint32_t)), rows.length + 1};

@@ -1,7 +1,7 @@
-/* The interface `orlop:scheduler/plugin` in C. What each field and function means is said in wit/scheduler.wit.
+/* The interface `orlop:scheduler/plugin` in C. wit/scheduler.wit documents each field and function.
  *
- * A plugin defines `plugin_sync`, `plugin_prepare` and `plugin_filter`. The rest has an answer in scheduler.c that a
- * plugin may replace by defining the function itself. */
+ * A plugin defines `plugin_sync`, `plugin_prepare` and `plugin_filter`. The other functions have defaults in
+ * scheduler.c that a plugin may override. */
 #ifndef ORLOP_SCHEDULER_H
 #define ORLOP_SCHEDULER_H
 
@@ -93,8 +93,8 @@ typedef struct {
     orlop_u32s refs;
 } orlop_explanation;
 
-/* Functions that answer `bool` answer false with `*error` set where the WIT says `result<_, string>`. Memory of answers is
- * scratch memory, or the plugin's own; the host copies it. */
+/* If the WIT returns `result<_, string>`, the function returns `bool`, and fails by setting `*error` and returning
+ * false. Results may be in scratch memory or the plugin's own; the host copies them. */
 void plugin_sync(const orlop_delta *delta, orlop_synced *synced);
 bool plugin_prepare(uint32_t class, orlop_string pod, orlop_prepared *prepared, orlop_string *error);
 void plugin_release(uint32_t class);

@@ -1,4 +1,4 @@
-// {{camel}}: a pod without the label `{{name}}` gets one; one whose label is empty is refused.
+// {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
 package main
 
 import (
@@ -11,7 +11,7 @@ const label = "{{name}}"
 
 type plugin struct {
 	orlop.Defaults
-	// Value of the label where a pod has none.
+	// The label's default value.
 	byDefault string
 }
 
@@ -19,7 +19,7 @@ func init() { orlop.Register(&plugin{}) }
 
 func main() {}
 
-// Init gets what the manifest's schema allows.
+// Init receives a configuration that matches the manifest's schema.
 func (p *plugin) Init(config []byte) error {
 	given := struct {
 		Default string `json:"default"`
@@ -52,7 +52,7 @@ func (p *plugin) Validate(request *orlop.Request) orlop.Verdict {
 	return orlop.Allow()
 }
 
-// The labels of the request's object; nil where it has none.
+// labelsOf returns the labels of the request's object, or nil if it has none.
 func labelsOf(request *orlop.Request) map[string]string {
 	var pod struct {
 		Metadata struct {

@@ -1,4 +1,5 @@
-// {{name}}: every namespace with the label `{{name}}` gets a ConfigMap `{{name}}` whose entry `value` is that of the label.
+// {{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
+// label's value.
 package main
 
 import (
@@ -53,8 +54,8 @@ func (*plugin) Reconcile(request []byte) ([]byte, error) {
 	return json.Marshal(map[string]any{"plans": plans})
 }
 
-// Called with what is, it says what to write so that it becomes what shall be. It is called again whenever one of the two
-// changes, so it must be content with what it wrote itself.
+// decide compares the current state with the desired state, and returns the writes that are needed. It runs again
+// whenever either object changes, so it must plan nothing once its own writes have been applied.
 func decide(of *item) plan {
 	if of.Object == nil || of.Object.Metadata.DeletionTimestamp != "" {
 		return plan{}

@@ -1,5 +1,5 @@
-// {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at least N;
-// the higher the label (up to 100), the better.
+// {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
+// least N. A higher label, up to 100, gets a higher score.
 package main
 
 import (
@@ -14,14 +14,14 @@ import (
 
 const key = "{{name}}"
 
-// What a node without the label has, so that it is less than any number asked for.
+// The level of a node without the label: lower than any number that a pod can request.
 const none = math.MinInt64
 
 type plugin struct {
 	orlop.Defaults
-	// The mirror: the level of each entry of the dictionary of labels, and of each slot.
+	// The plugin's copy of the node table: the level of each entry in the label dictionary, and of each slot.
 	ofLabel, ofSlot []int64
-	// What the pods of a class ask for.
+	// The level that each class of pods requests.
 	wanted map[uint32]int64
 }
 
@@ -59,7 +59,7 @@ func (p *plugin) Sync(delta *orlop.Delta) orlop.Synced {
 	return orlop.Synced{}
 }
 
-// What a label `key=value` says; asked once for each that the cluster has.
+// level parses a `key=value` label. It runs once for each distinct label in the cluster.
 func level(label string) int64 {
 	value, ok := strings.CutPrefix(label, key+"=")
 	if !ok {
@@ -83,12 +83,12 @@ func (p *plugin) Prepare(class uint32, pod []byte) (orlop.Prepared, error) {
 	}
 	text, ok := asked.Metadata.Annotations[key]
 	if !ok {
-		// Such pods cost nothing: neither filter nor score is called for them.
+		// These pods cost nothing: the host calls neither filter nor score for them.
 		return orlop.Prepared{Flags: orlop.PassesAll | orlop.ScoresNone}, nil
 	}
 	number, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		return orlop.Prepared{}, fmt.Errorf("annotation %s: `%s` is no number", key, text)
+		return orlop.Prepared{}, fmt.Errorf("annotation %s: `%s` is not a number", key, text)
 	}
 	p.wanted[class] = number
 	return orlop.Prepared{}, nil
@@ -96,7 +96,7 @@ func (p *plugin) Prepare(class uint32, pod []byte) (orlop.Prepared, error) {
 
 func (p *plugin) Release(class uint32) { delete(p.wanted, class) }
 
-// The levels of the given rows, of all slots where none are given.
+// levels returns the levels of the given rows, or of all slots if rows is empty.
 func (p *plugin) levels(rows []uint32) []int64 {
 	if len(rows) == 0 {
 		return p.ofSlot

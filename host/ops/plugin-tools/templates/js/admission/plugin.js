@@ -1,4 +1,4 @@
-// {{camel}}: a pod without the label `{{name}}` gets one; one whose label is empty is refused.
+// {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
 
 import { fromBytes, toBytes } from "./orlop.js";
 
@@ -42,7 +42,7 @@ function allow(patch) {
   return { allowed: true, patch: patch ? toBytes(patch) : NOTHING, status: NOTHING, warnings: [] };
 }
 
-// Refuses with the status and the words of Kubernetes.
+// Denies the request with Kubernetes' status and wording.
 function forbid({ group, resource, name }, why) {
   const full = group ? `${resource}.${group}` : resource;
   const status = {

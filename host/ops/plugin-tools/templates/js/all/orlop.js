@@ -1,4 +1,4 @@
-// JSON as it crosses the boundary: UTF-8 in an Uint8Array. The engine has no TextDecoder.
+// JSON is exchanged with the host as UTF-8 in a Uint8Array. The engine has no TextDecoder.
 
 export function fromBytes(bytes) {
   let text = "";

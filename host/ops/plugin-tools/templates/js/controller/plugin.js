@@ -1,4 +1,5 @@
-// {{name}}: every namespace with the label `{{name}}` gets a ConfigMap `{{name}}` whose entry `value` is that of the label.
+// {{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
+// label's value.
 
 import { fromBytes, toBytes } from "./orlop.js";
 
@@ -16,8 +17,8 @@ export const reconciler = {
   },
 };
 
-// Called with what is, it says what to write so that it becomes what shall be. It is called again whenever one of the two
-// changes, so it must be content with what it wrote itself.
+// Compares the current state with the desired state, and returns the writes that are needed. It runs again
+// whenever either object changes, so it must plan nothing once its own writes have been applied.
 function plan({ key, object, inputs }) {
   const wanted = object?.metadata.labels?.[NAME];
   if (wanted === undefined || object.metadata.deletionTimestamp) return {};

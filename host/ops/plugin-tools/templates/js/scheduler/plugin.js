@@ -1,25 +1,25 @@
-// {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at least N;
-// the higher the label (up to 100), the better.
+// {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
+// least N. A higher label, up to 100, gets a higher score.
 
 import { fromBytes } from "./orlop.js";
 
 const KEY = "{{name}}";
 
-// Numbers of the interface; see wit/scheduler.wit.
+// Constants of the interface; see wit/scheduler.wit.
 const LABELS_COLUMN = 64;
 const LABELS_DICTIONARY = 2;
 const PASSES_ALL = 1;
 const SCORES_NONE = 2;
 const EVICTION_CANNOT_HELP = 1;
 
-// What a node without the label has, so that it is less than any number asked for.
+// The level of a node without the label: lower than any number that a pod can request.
 const NONE = -Infinity;
 
-// The mirror: the level of each entry of the dictionary of labels, and of each slot.
+// The plugin's copy of the node table: the level of each entry in the label dictionary, and of each slot.
 let ofLabel = [];
 let ofSlot = [];
 
-// What the pods of a class ask for, by class.
+// The level that each class of pods requests.
 const wanted = new Map();
 
 export const lifecycle = {
@@ -52,10 +52,10 @@ export const plugin = {
   prepare(cls, pod) {
     const text = fromBytes(pod).metadata?.annotations?.[KEY];
     if (text === undefined) {
-      // Such pods cost nothing: neither filter nor score is called for them.
+      // These pods cost nothing: the host calls neither filter nor score for them.
       return { flags: PASSES_ALL | SCORES_NONE, message: "" };
     }
-    if (!isNumber(text)) throw `annotation ${KEY}: \`${text}\` is no number`;
+    if (!isNumber(text)) throw `annotation ${KEY}: \`${text}\` is not a number`;
     wanted.set(cls, Number(text));
     return { flags: 0, message: "" };
   },
@@ -67,7 +67,7 @@ export const plugin = {
   filter(cls, rows) {
     const least = wanted.get(cls);
     const found = levels(rows);
-    // 64 bits a word, as two halves of 32.
+    // Each 64-bit word is built from two 32-bit halves.
     const halves = new Uint32Array(2 * Math.ceil(found.length / 64));
     found.forEach((level, i) => {
       if (level >= least) halves[i >> 5] |= 1 << (i & 31);
@@ -87,7 +87,7 @@ export const plugin = {
     return { reasons: [reason], offsets, refs: new Uint32Array(offsets.at(-1)) };
   },
 
-  // Called only where manifest.json says so in `normalize`.
+  // Called only if `normalize` in manifest.json requires it.
   scoreRaw() {
     throw new Error("scoreRaw is not defined");
   },
@@ -100,13 +100,13 @@ function isNumber(text) {
   return /^-?\d{1,15}$/.test(text);
 }
 
-// What a label `key=value` says; asked once for each that the cluster has.
+// Parses a `key=value` label. It runs once for each distinct label in the cluster.
 function levelOf(label) {
   const [key, value] = label.split("=");
   return key === KEY && isNumber(value) ? Number(value) : NONE;
 }
 
-// Of the given rows, of all where none are given.
+// Returns the levels of the given rows, or of all slots if there are no rows.
 function levels(rows) {
   return rows.length > 0 ? Array.from(rows, (row) => ofSlot[row]) : ofSlot;
 }

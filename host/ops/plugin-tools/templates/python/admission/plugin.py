@@ -1,4 +1,4 @@
-"""{{camel}}: a pod without the label `{{name}}` gets one; one whose label is empty is refused."""
+"""{{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty."""
 
 import json
 
@@ -12,7 +12,7 @@ config = {}
 
 class Lifecycle(exports.Lifecycle):
     def init(self, given):
-        # The manifest's schema has been checked.
+        # The host has validated the configuration against the manifest's schema.
         config.update(json.loads(given))
 
     def self_test(self):
@@ -28,7 +28,7 @@ class Plugin(exports.Plugin):
 
 
 def labels_of(request):
-    """The labels of the request's object; None where it has none."""
+    """Returns the labels of the request's object, or None if it has none."""
     pod = json.loads(request.object) if request.object else {}
     return pod.get("metadata", {}).get("labels")
 
@@ -54,7 +54,7 @@ def allow(patch=None):
 
 
 def forbid(request, why):
-    """Refuses with the status and the words of Kubernetes."""
+    """Denies the request with Kubernetes' status and wording."""
     details = {"name": request.name, "kind": request.resource}
     resource = request.resource
     if request.group:

@@ -1,4 +1,5 @@
-"""{{name}}: every namespace with the label `{{name}}` gets a ConfigMap `{{name}}` whose entry `value` is that of the label."""
+"""{{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
+label's value."""
 
 import json
 
@@ -23,8 +24,8 @@ class Reconciler(exports.Reconciler):
         return json.dumps({"plans": plans}).encode()
 
 
-# Called with what is, it says what to write so that it becomes what shall be. It is called again whenever one of the two
-# changes, so it must be content with what it wrote itself.
+# Compares the current state with the desired state, and returns the writes that are needed. It runs again
+# whenever either object changes, so it must plan nothing once its own writes have been applied.
 def plan(item):
     metadata = (item["object"] or {}).get("metadata", {})
     wanted = metadata.get("labels", {}).get(NAME)

@@ -1,5 +1,5 @@
-"""{{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at least N;
-the higher the label (up to 100), the better."""
+"""{{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
+least N. A higher label, up to 100, gets a higher score."""
 
 import json
 
@@ -9,21 +9,21 @@ from wit_world.exports.plugin import Explanation, Prepared, Reason, Synced
 
 KEY = "{{name}}"
 
-# Numbers of the interface; see wit/scheduler.wit.
+# Constants of the interface; see wit/scheduler.wit.
 LABELS_COLUMN = 64
 LABELS_DICTIONARY = 2
 PASSES_ALL = 1
 SCORES_NONE = 2
 EVICTION_CANNOT_HELP = 1
 
-# What a node without the label has, so that it is less than any number asked for.
+# The level of a node without the label: lower than any number that a pod can request.
 NONE = -(2**63)
 
-# The mirror: the level of each entry of the dictionary of labels, and of each slot.
+# The plugin's copy of the node table: the level of each entry in the label dictionary, and of each slot.
 of_label = []
 of_slot = []
 
-# What the pods of a class ask for, by class.
+# The level that each class of pods requests.
 wanted = {}
 
 
@@ -55,12 +55,12 @@ class Plugin(exports.Plugin):
     def prepare(self, class_, pod):
         text = json.loads(pod).get("metadata", {}).get("annotations", {}).get(KEY)
         if text is None:
-            # Such pods cost nothing: neither filter nor score is called for them.
+            # These pods cost nothing: the host calls neither filter nor score for them.
             return Prepared(PASSES_ALL | SCORES_NONE, "")
         try:
             wanted[class_] = int(text)
         except ValueError:
-            raise Err(f"annotation {KEY}: `{text}` is no number") from None
+            raise Err(f"annotation {KEY}: `{text}` is not a number") from None
         return Prepared(0, "")
 
     def release(self, class_):
@@ -85,7 +85,7 @@ class Plugin(exports.Plugin):
         reason = Reason(f"node(s) didn't have {KEY} of {least}", EVICTION_CANNOT_HELP)
         return Explanation([reason], offsets, [0] * offsets[-1])
 
-    # Called only where manifest.json says so in `normalize`.
+    # Called only if `normalize` in manifest.json requires it.
     def score_raw(self, class_, rows):
         raise NotImplementedError("score_raw")
 
@@ -94,7 +94,7 @@ class Plugin(exports.Plugin):
 
 
 def level(label):
-    """What a label `key=value` says; asked once for each that the cluster has."""
+    """Parses a `key=value` label. Runs once for each distinct label in the cluster."""
     key, _, value = label.partition("=")
     if key != KEY:
         return NONE
@@ -105,5 +105,5 @@ def level(label):
 
 
 def levels(rows):
-    """Of the given rows, of all where none are given."""
+    """Returns the levels of the given rows, or of all slots if there are no rows."""
     return [of_slot[row] for row in rows] if rows else of_slot

@@ -25,7 +25,7 @@ type Request struct {
 	Seed                               uint64
 }
 
-// Verdict is what becomes of a request. Patch and Status are JSON.
+// Verdict is the decision about a request. Patch and Status are JSON.
 type Verdict struct {
 	Allowed       bool
 	Patch, Status []byte
@@ -36,22 +36,23 @@ type Verdict struct {
 type Plugin interface {
 	Init(config []byte) error
 	SelfTest() error
-	// Mutate may change the object; called only where the manifest names the phase `mutate`.
+	// Mutate may change the object. It is called only if the manifest declares the phase `mutate`.
 	Mutate(request *Request) Verdict
-	// Validate may refuse it; called only where the manifest names the phase `validate`.
+	// Validate may deny the request. It is called only if the manifest declares the phase `validate`.
 	Validate(request *Request) Verdict
 }
 
 // Mutate changes nothing.
 func (Defaults) Mutate(*Request) Verdict { return Allow() }
 
-// Validate refuses nothing.
+// Validate allows everything.
 func (Defaults) Validate(*Request) Verdict { return Allow() }
 
-// Allow lets a request pass as it is.
+// Allow admits a request unchanged.
 func Allow() Verdict { return Verdict{Allowed: true} }
 
-// Forbid refuses with the status 403 and the words of Kubernetes: `pods "web" is forbidden: ` and the reason.
+// Forbid denies a request with status 403 and Kubernetes' wording: `pods "web" is forbidden: ` followed by the
+// reason.
 func Forbid(request *Request, reason string) Verdict {
 	details := map[string]string{"name": request.Name, "kind": request.Resource}
 	resource := request.Resource

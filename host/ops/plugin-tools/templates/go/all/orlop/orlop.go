@@ -1,10 +1,10 @@
 // Package orlop is the interface of Orlop's plugins in Go: the types of wit/, and the exports that the host calls.
 //
-// A plugin has a type with the methods of Plugin, embeds Defaults for those that it can do without, and hands it over:
+// A plugin has a type with the methods of Plugin, embeds Defaults for the optional ones, and registers it:
 //
 //	func init() { orlop.Register(&plugin{}) }
 //
-// What the arguments and answers mean is said in wit/. Calls never overlap.
+// wit/ documents the arguments and results. Calls never overlap.
 package orlop
 
 import "unsafe"
@@ -12,15 +12,15 @@ import "unsafe"
 // Defaults has the methods that a plugin may leave out. Embed it.
 type Defaults struct{}
 
-// Init takes every configuration.
+// Init accepts any configuration.
 func (Defaults) Init([]byte) error { return nil }
 
-// SelfTest finds nothing wrong.
+// SelfTest always succeeds.
 func (Defaults) SelfTest() error { return nil }
 
 var registered Plugin
 
-// Register says which plugin this is. Call it once, from an init function of package main.
+// Register sets the plugin's implementation. Call it once, from an init function of package main.
 func Register(plugin Plugin) { registered = plugin }
 
 // Levels of Log.
@@ -40,27 +40,27 @@ func Log(level uint32, message string) {
 //go:wasmimport orlop:types/log@1.0.0 log
 func hostLog(level uint32, at unsafe.Pointer, length uint32)
 
-// What crosses the boundary has the layout of WebAssembly's canonical ABI: addresses have 32 bits. The collector does
-// not see them, so whatever the host writes to or reads from is held until the call after the next.
+// Data shared with the host follows WebAssembly's canonical ABI, with 32-bit addresses. The garbage collector does
+// not see those, so everything that the host reads or writes is kept alive until the call after the next.
 
 // A list or a string of the WIT.
 type list struct{ at, length uint32 }
 
 var held, heldBefore []any
 
-// Begins a call.
+// begin starts a call.
 func begin() {
 	clear(heldBefore)
 	held, heldBefore = heldBefore[:0], held
 }
 
-// The address of something that the host is to read.
+// address returns the address of a value for the host to read.
 func address[T any](of *T) uint32 {
 	held = append(held, of)
 	return uint32(uintptr(unsafe.Pointer(of)))
 }
 
-// A slice for the host.
+// lower converts a slice into a list for the host.
 func lower[T any](slice []T) list {
 	if len(slice) == 0 {
 		return list{}
@@ -70,7 +70,7 @@ func lower[T any](slice []T) list {
 
 func lowerText(text string) list { return lower(unsafe.Slice(unsafe.StringData(text), len(text))) }
 
-// A list from the host, where it lies.
+// lift views a list from the host as a slice, without copying it.
 func lift[T any](of list) []T {
 	if of.length == 0 {
 		return nil
@@ -83,7 +83,7 @@ func liftText(of list) string {
 	return unsafe.String(unsafe.SliceData(bytes), len(bytes))
 }
 
-// Lists in a list.
+// each converts the items of a nested list.
 func each[F, T any](from []F, convert func(F) T) []T {
 	to := make([]T, len(from))
 	for i, item := range from {
@@ -107,12 +107,12 @@ func lowerOutcome(err error) *outcome {
 	return answer
 }
 
-// No function of the host may be called while it asks for memory; Go's runtime is to do without them, too.
+// No host function may be called while the host allocates memory, not even by Go's runtime.
 //
 //go:wasmimport wasi_snapshot_preview1 orlop_quiet
 func hostQuiet(quiet uint32)
 
-// The host asks for the memory of arguments.
+// The host calls this to allocate memory for arguments.
 //
 //go:wasmexport cabi_realloc
 func realloc(old unsafe.Pointer, oldSize, align, size uint32) unsafe.Pointer {

@@ -6,7 +6,7 @@ import "unsafe"
 type Plugin interface {
 	Init(config []byte) error
 	SelfTest() error
-	// Reconcile gets a request and answers plans; both are JSON.
+	// Reconcile takes a request and returns plans. Both are JSON.
 	Reconcile(request []byte) ([]byte, error)
 }
 

@@ -2,7 +2,7 @@ package orlop
 
 import "unsafe"
 
-// Columns; those of extended resources have other numbers.
+// Column IDs. Extended resources have other IDs.
 const (
 	AllocatableCPU              = 1
 	AllocatableMemory           = 2
@@ -72,13 +72,13 @@ type Delta struct {
 	ListColumns  []ListColumn
 }
 
-// Synced is the answer of Sync.
+// Synced is the result of Sync.
 type Synced struct {
 	Checksum uint64
 	Stale    []uint32
 }
 
-// Prepared is the answer of Prepare.
+// Prepared is the result of Prepare.
 type Prepared struct {
 	Flags   uint32
 	Message string
@@ -90,7 +90,7 @@ type Reason struct {
 	Code uint32
 }
 
-// Explanation is the answer of Explain.
+// Explanation is the result of Explain.
 type Explanation struct {
 	Reasons       []Reason
 	Offsets, Refs []uint32
@@ -113,7 +113,7 @@ type Plugin interface {
 
 const undefined = "manifest.json declares a hook that the plugin does not define"
 
-// Release forgets nothing.
+// Release does nothing.
 func (Defaults) Release(uint32) {}
 
 // Filter must be defined for the hook `filter`.
@@ -122,18 +122,18 @@ func (Defaults) Filter(uint32, []uint32) []uint64 { panic(undefined) }
 // Score must be defined for the hook `score`.
 func (Defaults) Score(uint32, []uint32) []byte { panic(undefined) }
 
-// ScoreRaw must be defined where `normalize` is not `none`.
+// ScoreRaw must be defined if `normalize` is not `none`.
 func (Defaults) ScoreRaw(uint32, []uint32) []int64 { panic(undefined) }
 
-// Normalize must be defined where `normalize` is `custom`.
+// Normalize must be defined if `normalize` is `custom`.
 func (Defaults) Normalize(uint32, []uint64, []int64) []byte { panic(undefined) }
 
-// Explain has no reasons: rejections count under the plugin's name.
+// Explain returns no reasons, so rejections are counted under the plugin's name.
 func (Defaults) Explain(_ uint32, rows []uint32) Explanation {
 	return Explanation{Offsets: make([]uint32, len(rows)+1)}
 }
 
-// What crosses the boundary.
+// The types that are shared with the host.
 type (
 	dictionary struct {
 		number, first uint32

@@ -1,4 +1,4 @@
-//! {{camel}}: a pod without the label `{{name}}` gets one; one whose label is empty is refused.
+//! {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
 
 use orlop_sdk::admission::{AdmissionPlugin, Patch, Request, Response};
 use orlop_sdk::serde::Deserialize;
@@ -7,11 +7,11 @@ use orlop_sdk::serde_json::{Value, json};
 /// The label.
 const LABEL: &str = "{{name}}";
 
-/// The plugin, which is its configuration.
+/// The plugin. Its fields are its configuration.
 #[derive(Deserialize)]
 #[serde(crate = "orlop_sdk::serde", deny_unknown_fields)]
 pub struct {{camel}} {
-    /// Value of the label where a pod has none.
+    /// The label's default value.
     #[serde(default = "nobody")]
     default: String,
 }

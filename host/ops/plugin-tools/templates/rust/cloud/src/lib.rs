@@ -1,4 +1,4 @@
-//! Machines of a provider whose API has `/machines`, and `/machines/NAME`.
+//! Manages machines at a provider whose API has `/machines` and `/machines/NAME`.
 
 use orlop_sdk::cloud::{Cloud, Context, Instance, NewInstance, Outcome, State, Stop};
 use orlop_sdk::serde_json::{Value, json};
@@ -8,7 +8,7 @@ const SCHEME: &str = "{{name}}://";
 /// The plugin; it has no configuration.
 pub struct {{camel}};
 
-/// The JSON of a response; `None` where the provider has no such thing.
+/// Sends a request and returns the response's JSON, or `None` if the resource does not exist.
 fn call(cx: &Context<'_>, method: &str, path: &str, body: &Value) -> Outcome<Option<Value>> {
     let base = cx.endpoints.first().ok_or("the plugin has no endpoint")?;
     let response = cx.json(method, &format!("{base}/{path}"), body)?;
@@ -43,7 +43,7 @@ impl Cloud for {{camel}} {
         Ok(machine(cx, id.trim_start_matches(SCHEME))?.as_ref().map(instance))
     }
 
-    /// An earlier attempt may have made it.
+    /// Must be idempotent: an earlier attempt may have created the machine.
     fn ensure_instance(&self, cx: &Context<'_>, wanted: &NewInstance) -> Outcome<Instance> {
         match machine(cx, &wanted.name)? {
             Some(found) if found["owner"] == cx.cluster => Ok(instance(&found)),

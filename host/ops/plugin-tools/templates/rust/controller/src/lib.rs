@@ -1,5 +1,5 @@
-//! {{name}}: every namespace with the label `{{name}}` gets a ConfigMap `{{name}}` whose entry `value` is
-//! that of the label.
+//! {{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
+//! label's value.
 
 use orlop_sdk::controller::{Controller, Item, Meta, Object, Plan, Write};
 use orlop_sdk::serde_json::{Value, json};
@@ -15,8 +15,8 @@ impl Controller for {{camel}} {
         Ok(Self)
     }
 
-    // Called with what is, it says what to write so that it becomes what shall be. It is called again
-    // whenever one of the two changes, so it must be content with what it wrote itself.
+    // Compares the current state with the desired state, and returns the writes that are needed. It runs again
+    // whenever either object changes, so it must plan nothing once its own writes have been applied.
     fn reconcile(&self, item: &Item<'_>, _now: i64) -> Plan {
         plan(item).unwrap_or_else(Plan::error)
     }

@@ -1,22 +1,22 @@
-//! {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number
-//! of at least N; the higher the label (up to 100), the better.
+//! {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
+//! least N. A higher label, up to 100, gets a higher score.
 
 use orlop_sdk::scheduler::{Node, NodePlugin, Preparation, Reason};
 use orlop_sdk::serde_json::Value;
 
-/// On the pod as annotation, on the node as label.
+/// The key of the pod's annotation and of the node's label.
 const KEY: &str = "{{name}}";
 
 /// The plugin; it has no arguments.
 pub struct {{camel}};
 
-/// What a node has.
+/// Returns a node's level.
 fn level(node: &Node<'_>) -> Option<i64> {
     node.label(KEY)?.parse().ok()
 }
 
 impl NodePlugin for {{camel}} {
-    /// What a pod asks for.
+    /// The level that a pod requests.
     type Prepared = i64;
 
     fn new(_args: &[u8]) -> Result<Self, String> {
@@ -25,10 +25,10 @@ impl NodePlugin for {{camel}} {
 
     fn prepare(&self, pod: &Value) -> Result<Preparation<i64>, String> {
         let Some(wanted) = pod.pointer("/metadata/annotations/{{name}}").and_then(Value::as_str) else {
-            // Such pods cost nothing: neither filter nor score is called for them.
+            // These pods cost nothing: the host calls neither filter nor score for them.
             return Ok(Preparation::Skip);
         };
-        let wanted = wanted.parse().map_err(|_| format!("annotation {KEY}: `{wanted}` is no number"))?;
+        let wanted = wanted.parse().map_err(|_| format!("annotation {KEY}: `{wanted}` is not a number"))?;
         Ok(Preparation::Ask(wanted))
     }
 

@@ -1,0 +1,160 @@
+//! The ways in which the input of a golden test can be invalid.
+//!
+//! `at` is always a path in the input, such as `requests[0].object`. `suggestion` is empty or a "did you mean" clause.
+
+use crate::workbench::CheckError;
+use orlop_apimachinery::ObjectError;
+use orlop_apimachinery::patch::PatchError;
+use orlop_controller_manager::DeclarationError;
+use orlop_plugin::Kind;
+
+/// Why the input of a golden test is invalid. The author must fix it.
+#[derive(Debug, thiserror::Error)]
+pub enum InputError {
+    /// The file is not valid JSON.
+    #[error("invalid JSON")]
+    Json(#[source] serde_json::Error),
+    /// The file is not valid YAML.
+    #[error("invalid YAML")]
+    Yaml(#[source] orlop_yaml::Error),
+    /// A required field is absent or empty.
+    #[error("{at} is missing")]
+    Missing {
+        /// The field's path.
+        at: String,
+    },
+    /// A value has the wrong type or format.
+    #[error("{at} must be {expected}")]
+    Mismatch {
+        /// The value's path.
+        at: String,
+        /// A description of a valid value.
+        expected: &'static str,
+    },
+    /// An object of the test format has an unknown field.
+    #[error("{at} has the unknown field `{field}`; valid fields are {}{suggestion}", .known.join(", "))]
+    UnknownField {
+        /// The object's path.
+        at: String,
+        /// The unknown field.
+        field: String,
+        /// The valid fields.
+        known: &'static [&'static str],
+        /// The closest valid field, if any.
+        suggestion: String,
+    },
+    /// An admission request has an unknown operation.
+    #[error("invalid operation `{operation}`; expected CREATE, UPDATE, DELETE or CONNECT")]
+    UnknownOperation {
+        /// The operation in the input.
+        operation: String,
+    },
+    /// The input provides an input or context object that the manifest does not declare.
+    #[error("{at} has `{name}`, but the manifest declares {declared}{suggestion}")]
+    Undeclared {
+        /// The path of the map that has the name.
+        at: String,
+        /// The undeclared name.
+        name: String,
+        /// The declared names, or `none`.
+        declared: String,
+        /// The closest declared name, if any.
+        suggestion: String,
+    },
+    /// The input has objects of a resource that the plugin would never see.
+    #[error("{at}: the manifest does not watch {resource}{suggestion}")]
+    NotWatched {
+        /// The path of the objects.
+        at: String,
+        /// Their type, as `apiVersion/resource`.
+        resource: String,
+        /// The closest watched resource, if any.
+        suggestion: String,
+    },
+    /// A change adds an object that exists.
+    #[error("{at}: {object} already exists; use `update` to change it")]
+    AlreadyExists {
+        /// The change's path.
+        at: String,
+        /// The object's resource and name.
+        object: String,
+    },
+    /// A change updates or deletes an object that does not exist.
+    #[error("{at}: {object} does not exist; list it in `objects`, or `add` it in an earlier change")]
+    NotFound {
+        /// The change's path.
+        at: String,
+        /// The object's resource and name.
+        object: String,
+    },
+    /// A change has no verb, or several.
+    #[error("{at} must have one of add, update and delete, with the object as its value")]
+    AmbiguousChange {
+        /// The change's path.
+        at: String,
+    },
+    /// A controller's input has `objects` but no `changes`.
+    #[error("`objects` has no effect without `changes`")]
+    UnusedObjects,
+    /// The API server would not accept an object, or would drop one of its fields.
+    #[error("{at}")]
+    Schema {
+        /// The object's path.
+        at: String,
+        /// The host's error.
+        #[source]
+        source: CheckError,
+    },
+    /// An object has invalid metadata.
+    #[error("{at}")]
+    Object {
+        /// The object's path.
+        at: String,
+        /// The cause.
+        #[source]
+        source: ObjectError,
+    },
+    /// An admission request is invalid.
+    #[error("requests[{index}]")]
+    Request {
+        /// The request's position.
+        index: usize,
+        /// The cause.
+        #[source]
+        source: Box<InputError>,
+    },
+    /// The plugin's patch does not fit the object of the request.
+    #[error("cannot apply the plugin's patch")]
+    Patch(#[source] PatchError),
+    /// The manifest lacks the section for the plugin's kind.
+    #[error("the manifest has no {0} section")]
+    MissingSection(Kind),
+    /// The controller section of the manifest is invalid.
+    #[error(transparent)]
+    Declaration(#[from] DeclarationError),
+    /// The controller manager cannot process the changes.
+    #[error("cannot apply the changes")]
+    Changes(#[source] CheckError),
+}
+
+impl InputError {
+    pub(crate) fn missing(at: impl Into<String>) -> Self {
+        Self::Missing { at: at.into() }
+    }
+
+    pub(crate) fn mismatch(at: impl Into<String>, expected: &'static str) -> Self {
+        Self::Mismatch { at: at.into(), expected }
+    }
+
+    pub(crate) fn invalid_resource(at: impl Into<String>) -> Self {
+        Self::mismatch(at, "apiVersion/resource, such as `v1/pods`")
+    }
+
+    pub(crate) fn invalid_objects() -> Self {
+        Self::mismatch("objects", "a map from apiVersion/resource, such as `v1/pods`, to lists")
+    }
+
+    pub(crate) fn schema(at: impl Into<String>, source: impl Into<CheckError>) -> Self {
+        Self::Schema { at: at.into(), source: source.into() }
+    }
+}
