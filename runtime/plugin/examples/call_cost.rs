@@ -1,8 +1,8 @@
-//! What the host's side of a call costs: `cargo run --release -p orlop-plugin --example call_cost`.
+//! Measures the host's overhead per call: `cargo run --release -p orlop-plugin --example call_cost`.
 //!
-//! The plugin answers with memory that is there already, so what is left is the way in and out: the deadline, the
-//! engine, copies, checks.
-#![expect(clippy::unwrap_used, reason = "a bench that cannot go on stops")]
+//! The plugin returns preallocated memory, so only the cost of entering and leaving it remains: the deadline, the
+//! engine, copies and checks.
+#![expect(clippy::unwrap_used, reason = "the benchmark aborts on any error")]
 
 use orlop_plugin::scheduler::{Delta, ListColumn, Placement, S64Column, SchedulerWorld};
 use orlop_plugin::{Instance, PluginOptions, Runtime, RuntimeOptions};

@@ -3,7 +3,7 @@
 use crate::error::PluginError;
 use crate::instance::{Slot, Store, World};
 use crate::manifest::{Kind, Manifest};
-use crate::observer::Asked;
+use crate::observer::ObservedCall;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -12,7 +12,7 @@ mod bindings {
 
 pub use bindings::exports::orlop::admission::plugin::{Request, Verdict};
 
-/// The most requests of one call.
+/// The maximum number of requests in one call.
 pub const MAX_BATCH: usize = 64;
 
 /// World of admission plugins.
@@ -43,23 +43,23 @@ pub mod operation {
 }
 
 impl Slot<AdmissionWorld> {
-    /// Calls `mutate`; returns as many verdicts as there are requests.
+    /// Calls `mutate` and returns one verdict per request.
     ///
     /// # Errors
-    /// As [`Slot::call`].
+    /// See [`Slot::call`].
     pub fn mutate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
         let answer = self.call(
             |world, store| world.0.orlop_admission_plugin().call_mutate(store, requests),
             |verdicts| checked(verdicts, requests.len()),
         );
-        self.tell(|| Asked::Mutate(requests, answer.as_deref()));
+        self.notify_observer(|| ObservedCall::Mutate(requests, answer.as_deref()));
         answer
     }
 
-    /// Calls `validate`; returns as many verdicts as there are requests, all without a patch.
+    /// Calls `validate` and returns one verdict per request. No verdict has a patch.
     ///
     /// # Errors
-    /// As [`Slot::call`].
+    /// See [`Slot::call`].
     pub fn validate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
         let answer = self.call(
             |world, store| world.0.orlop_admission_plugin().call_validate(store, requests),
@@ -71,7 +71,7 @@ impl Slot<AdmissionWorld> {
                 Ok(verdicts)
             },
         );
-        self.tell(|| Asked::Validate(requests, answer.as_deref()));
+        self.notify_observer(|| ObservedCall::Validate(requests, answer.as_deref()));
         answer
     }
 }
@@ -85,10 +85,11 @@ pub fn audit_annotation(warning: &str) -> Option<(&str, &str)> {
     warning.strip_prefix(AUDIT_PREFIX)?.split_once('=')
 }
 
-/// Warnings of one verdict.
+/// The maximum number of warnings in one verdict.
 const MAX_WARNINGS: usize = 16;
 
-/// Bytes of a warning. Plugins are promised 256; those of the program say what upstream's say, however long.
+/// The maximum size of a warning in bytes. The interface guarantees only 256, but built-in plugins repeat upstream's
+/// warnings, which can be longer.
 const MAX_WARNING: usize = 4096;
 
 fn checked(verdicts: Vec<Verdict>, expected: usize) -> Result<Vec<Verdict>, PluginError> {
@@ -101,7 +102,7 @@ fn checked(verdicts: Vec<Verdict>, expected: usize) -> Result<Vec<Verdict>, Plug
     if let Some(v) = verdicts.iter().find(is_too_much) {
         let longest = v.warnings.iter().map(String::len).max().unwrap_or(0);
         return Err(PluginError::bad_output(format!(
-            "{} warnings of up to {longest} bytes, more than {MAX_WARNINGS} of {MAX_WARNING}",
+            "{} warnings of up to {longest} bytes; the limit is {MAX_WARNINGS} warnings of {MAX_WARNING} bytes",
             v.warnings.len()
         )));
     }

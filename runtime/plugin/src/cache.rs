@@ -1,12 +1,11 @@
-//! Compiled code on disk, by digest and by the engine's compatibility hash.
+//! An on-disk cache of compiled code, keyed by digest and by the engine's compatibility hash.
 //!
-//! Loading compiled code runs it, so it is as trusted as this program: the folder belongs to our
-//! user and to nobody else, and nothing gets into it but what this process compiled from
-//! WebAssembly that it had checked, or a child of it. Files are written under another name and renamed, and carry a
-//! checksum beside them against torn writes.
+//! Loaded code runs natively, so the cache is as trusted as this binary. Only our user can access the directory, and it
+//! contains only code that this process or its child compiled from validated WebAssembly. Files are written under a
+//! temporary name and renamed. A checksum file next to each detects torn writes.
 //!
-//! Invariant: no path and no byte that comes from a user reaches [`Cache::load`] but the digest of
-//! WebAssembly bytes that this process computed.
+//! Invariant: the only user-derived input to [`Cache::load`] is a digest that this process computed from the
+//! WebAssembly bytes.
 
 use crate::compile::Digest;
 use nix::fcntl::{Flock, FlockArg};
@@ -18,13 +17,13 @@ use std::path::{Path, PathBuf};
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
-/// Files kept; the oldest go first.
+/// The maximum number of cached files. The oldest are removed first.
 const MAX_FILES: usize = 256;
-/// Bytes of code kept: plugins with an interpreter inside have tens of megabytes each.
+/// The maximum total size of cached code. A plugin that embeds an interpreter takes tens of megabytes.
 const MAX_BYTES: u64 = 2 << 30;
-/// Begins the name of a file that one process locks while it compiles.
+/// The name prefix of the file that a process locks while it compiles.
 const LOCK: &str = "lock-";
-/// Ends the name of a checksum: one that costs little, for every start reads all compiled plugins.
+/// The extension of checksum files. The checksum must be cheap, because every startup reads all compiled plugins.
 const CHECKSUM: &str = "crc32";
 
 pub(crate) struct Cache {
@@ -33,10 +32,10 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// Opens `directory`, making it where it is missing.
+    /// Opens `directory` and creates it if necessary.
     ///
     /// # Errors
-    /// Where it cannot be made, or where somebody else may write to it.
+    /// Fails if the directory cannot be created or if another user can write to it.
     pub(crate) fn open(directory: &Path, compatibility: String) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let meta = fs::symlink_metadata(directory)?;
@@ -44,7 +43,7 @@ impl Cache {
         if !ours {
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "the folder of compiled plugins must be a folder of our own user with mode 0700",
+                "the cache of compiled plugins must be a directory owned by the current user with mode 0700",
             ));
         }
         Ok(Self { directory: directory.to_owned(), compatibility })
@@ -58,14 +57,15 @@ impl Cache {
         self.directory.join(format!("{}-{}.cwasm", digest.hex(), self.compatibility))
     }
 
-    /// Waits until no other process compiles the same bytes. Where that cannot be told, two do, and either result is good.
-    pub(crate) fn alone(&self, digest: &Digest) -> Option<Flock<File>> {
+    /// Waits until no other process is compiling the same bytes. If locking fails, both compile, and either result is
+    /// valid.
+    pub(crate) fn lock_compilation(&self, digest: &Digest) -> Option<Flock<File>> {
         let path = self.directory.join(format!("{LOCK}{}", digest.hex()));
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path).ok()?;
         Flock::lock(file, FlockArg::LockExclusive).ok()
     }
 
-    /// The component compiled earlier from the bytes with `digest`, its code mapped from the file.
+    /// Returns the cached component for `digest`, with its code mapped from the file.
     pub(crate) fn load(&self, engine: &Engine, digest: &Digest) -> Option<Component> {
         let path = self.path(digest);
         let expected = fs::read(path.with_extension(CHECKSUM)).ok()?;
@@ -92,7 +92,7 @@ impl Cache {
         Ok(deserialize(engine, &path))
     }
 
-    /// Removes what is too many, oldest first, and what a killed process left half-written.
+    /// Removes the oldest files beyond the limits, and partial files left by a killed process.
     fn trim(&self) {
         let Ok(entries) = fs::read_dir(&self.directory) else { return };
         let mut files: Vec<(std::time::SystemTime, u64, PathBuf)> = Vec::new();
@@ -106,7 +106,7 @@ impl Cache {
             if old && (name.starts_with("tmp-") || name.ends_with(".new") || name.starts_with(LOCK)) {
                 let _ = fs::remove_file(&path);
             } else if path.extension().is_some_and(|e| e == "sha256") {
-                // Of 0.1.0.
+                // Left over from version 0.1.0.
                 let _ = fs::remove_file(&path);
             } else if path.extension().is_some_and(|e| e == "cwasm") {
                 files.push((modified, meta.len(), path));
@@ -139,11 +139,14 @@ fn checksum(path: &Path) -> io::Result<[u8; 4]> {
     }
 }
 
-#[expect(unsafe_code, reason = "loading compiled code is unsafe by nature; the folder is ours alone")]
+#[expect(
+    unsafe_code,
+    reason = "loading compiled code is inherently unsafe; only our user can write to the directory"
+)]
 fn deserialize(engine: &Engine, path: &Path) -> Option<Component> {
-    // SAFETY: the file lies in a folder that only our user can write (checked in `Cache::open`),
-    // was written by `Cache::store` from a component that this program compiled, under a name that holds the
-    // engine's compatibility hash; wasmtime itself checks version and settings once more.
+    // SAFETY: the file is in a directory that only our user can write to (checked in `Cache::open`). `Cache::store`
+    // wrote it from a component that this binary compiled, under a name that contains the engine's compatibility hash.
+    // wasmtime checks the version and settings again.
     match unsafe { Component::deserialize_file(engine, path) } {
         Ok(component) => Some(component),
         Err(error) => {
@@ -158,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_large_together_goes_oldest_first() {
+    fn oldest_files_are_removed_when_the_cache_is_too_large() {
         let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("compiled");
         let cache = Cache::open(&directory, "test".to_owned()).unwrap();
@@ -174,17 +177,17 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_compiles_the_same_plugin() {
+    fn only_one_process_compiles_a_plugin_at_a_time() {
         let parent = tempfile::tempdir().unwrap();
         let cache = Cache::open(&parent.path().join("compiled"), "test".to_owned()).unwrap();
         let (one, other) = (Digest::of(b"one"), Digest::of(b"other"));
-        let held = cache.alone(&one).unwrap();
+        let held = cache.lock_compilation(&one).unwrap();
         let is_free = || {
             let file = File::open(cache.directory.join(format!("{LOCK}{}", one.hex()))).unwrap();
             Flock::lock(file, FlockArg::LockExclusiveNonblock).is_ok()
         };
         assert!(!is_free());
-        assert!(cache.alone(&other).is_some());
+        assert!(cache.lock_compilation(&other).is_some());
         drop(held);
         assert!(is_free());
     }

@@ -1,4 +1,4 @@
-//! Bindings of `orlop:cloud@1`, the one world that imports more than the log.
+//! Bindings of `orlop:cloud@1`, the only world that imports more than the log.
 
 use crate::error::PluginError;
 use crate::instance::{HostState, Instance, Store, World};
@@ -14,12 +14,13 @@ mod bindings {
 
 pub use bindings::orlop::cloud::https::{Request, Response};
 
-/// What stands behind `orlop:cloud/https`.
+/// The host's implementation of `orlop:cloud/https`.
 pub trait Https: Send + 'static {
-    /// Blocks until there is an answer. It must bound the time of all its calls together: the plugin's deadline does not.
+    /// Blocks until the response arrives. The implementation must limit the total time of its calls, because the
+    /// plugin's deadline does not cover them.
     ///
     /// # Errors
-    /// For the plugin: why there is no response.
+    /// Returns the text that WIT passes to the plugin to explain why there is no response.
     fn send(&mut self, request: Request) -> Result<Response, String>;
 }
 
@@ -34,11 +35,11 @@ impl World for CloudWorld {
             let state = store.data_mut();
             state.check_deadline()?;
             let Some(https) = &mut state.https else {
-                return Ok((Err("there are no requests outside of an operation".to_owned()),));
+                return Ok((Err("HTTPS requests are only allowed during an operation".to_owned()),));
             };
             let begun = Instant::now();
             let response = https.send(request);
-            state.excuse(begun.elapsed());
+            state.exclude_wait(begun.elapsed());
             Ok((response,))
         };
         linker.instance("orlop:cloud/https@1.0.0")?.func_wrap("send", send)
@@ -54,11 +55,11 @@ impl World for CloudWorld {
 }
 
 impl Instance<CloudWorld> {
-    /// Calls `perform` with a request in JSON; the answer is JSON that the caller must check. The plugin has `https` for this
-    /// call alone.
+    /// Calls `perform` with a JSON request. The caller must validate the JSON response. The plugin can use `https`
+    /// during this call only.
     ///
     /// # Errors
-    /// As [`Instance::call`]; [`PluginError::BadOutput`] where the plugin returns an error.
+    /// See [`Instance::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn perform(&mut self, request: &[u8], https: Box<dyn Https>) -> Result<Vec<u8>, PluginError> {
         let call = |world: &CloudWorld, store: &mut Store| {
             store.data_mut().https = Some(https);

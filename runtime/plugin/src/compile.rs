@@ -1,5 +1,4 @@
-//! From bytes to compiled code: decode, read the manifest, make a core module a component, check
-//! imports, compile.
+//! Compiles a plugin: decodes it, reads the manifest, wraps a core module in a component and checks the imports.
 
 use crate::error::PluginError;
 use crate::manifest::{self, Kind, Manifest};
@@ -11,34 +10,34 @@ use wasmtime::Engine;
 use wasmtime::component::Component;
 use wit_component::ComponentEncoder;
 
-/// Largest plugin that is loaded, in bytes.
+/// The maximum size of a plugin in bytes.
 pub(crate) const MAX_WASM_BYTES: usize = 64 << 20;
 
-/// Most globals of a module.
+/// The maximum number of globals in a module.
 const MAX_GLOBALS: u32 = 10_000;
 
-/// What every world offers to import; matched by interface and major version.
+/// The imports available in every world, matched by interface and major version.
 const OFFERED: &[&str] = &["orlop:types/log@1"];
 
-/// What the world of cloud plugins offers beside.
+/// The additional import available to cloud plugins.
 const HTTPS: &str = "orlop:cloud/https@1.";
 
-/// SHA-256 of a plugin's bytes, as they were given (before they were made a component).
+/// The SHA-256 of a plugin's original bytes, before they are wrapped in a component.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// Of these bytes.
+    /// Computes the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        // Each start reads all plugins: of the libraries that do this, the fastest.
+        // Every startup hashes all plugins, and ring is the fastest of our SHA-256 libraries.
         let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
         let mut out = [0; 32];
         out.copy_from_slice(digest.as_ref());
         Self(out)
     }
 
-    /// The digest itself.
+    /// Returns the raw digest.
     pub(crate) const fn bytes(&self) -> [u8; 32] {
         self.0
     }
@@ -62,14 +61,14 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// What can be said about a plugin without compiling it.
+/// The properties of a plugin that are known without compiling it.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Of the bytes as given.
+    /// The digest of the original bytes.
     pub digest: Digest,
-    /// Size of the bytes as given.
+    /// The size of the original bytes.
     pub size: usize,
-    /// Whether the bytes are a component already (else a core module).
+    /// Whether the bytes are a component rather than a core module.
     pub is_component: bool,
     /// The manifest, parsed and checked.
     pub manifest: Manifest,
@@ -86,7 +85,7 @@ pub struct Compiled {
 }
 
 impl Compiled {
-    /// Of the bytes as given.
+    /// Returns the digest of the original bytes.
     #[must_use]
     pub const fn digest(&self) -> Digest {
         self.digest
@@ -99,10 +98,10 @@ impl Compiled {
     }
 }
 
-/// Reads a plugin without compiling or running anything of it.
+/// Reads a plugin without compiling or running it.
 ///
 /// # Errors
-/// Where the bytes are no WebAssembly, have no valid manifest, or import what no world offers.
+/// Fails if the bytes are not WebAssembly, lack a valid manifest, or have an unsupported import.
 pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
     let (is_component, manifest, mut imports) = read(wasm)?;
     imports.sort();
@@ -111,26 +110,26 @@ pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
     Ok(Inspection { digest: Digest::of(wasm), size: wasm.len(), is_component, manifest, imports })
 }
 
-/// The manifest alone, for who has no use for the digest, which takes longer than all the rest.
+/// Reads only the manifest. This skips the digest, which is the slowest part of [`inspect`].
 ///
 /// # Errors
-/// As [`inspect`].
+/// See [`inspect`].
 pub fn manifest_of(wasm: &[u8]) -> Result<Manifest, PluginError> {
     let (_, manifest, imports) = read(wasm)?;
     check_imports(&imports, manifest.kind)?;
     Ok(manifest)
 }
 
-/// Whether it is a component, the manifest, and the names of all imports.
+/// Returns whether the bytes are a component, the manifest, and the names of all imports.
 fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
     if wasm.len() > MAX_WASM_BYTES {
         return Err(malformed(format!(
-            "it has {} bytes, more than the {MAX_WASM_BYTES} that are loaded",
+            "the module is {} bytes, which exceeds the limit of {MAX_WASM_BYTES}",
             wasm.len()
         )));
     }
     if !wasm.starts_with(b"\0asm") {
-        return Err(malformed("it does not begin with \"\\0asm\""));
+        return Err(malformed("the module does not begin with \"\\0asm\""));
     }
     let is_component = wasmparser::Parser::is_component(wasm);
     let outline = outline(wasm)?;
@@ -139,26 +138,27 @@ fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
 }
 
 impl Runtime {
-    /// Compiles a plugin, or takes what was compiled earlier from the cache. Takes some 10 ms to
-    /// seconds of all cores, here or in a child process: call it on a blocking thread.
+    /// Compiles a plugin or loads it from the cache. Compilation uses all cores for between tens of milliseconds and
+    /// several seconds, in this process or in a child, so call this on a blocking thread.
     ///
     /// # Errors
-    /// As [`inspect`], and where the code is invalid.
+    /// See [`inspect`]. Also fails if the code is invalid.
     pub fn compile(&self, wasm: &[u8]) -> Result<Compiled, PluginError> {
         self.compile_known(wasm, Digest::of(wasm))
     }
 
-    /// The same for who has worked out the digest of these very bytes already: what the cache has under it is run.
+    /// Like [`Self::compile`], for callers that already have the digest. It must be the digest of exactly these bytes,
+    /// because the code cached under it is run.
     ///
     /// # Errors
-    /// As [`Self::compile`].
+    /// See [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
         let (is_component, manifest, imports) = read(wasm)?;
         check_imports(&imports, manifest.kind)?;
         let engine = self.engine(manifest.kind);
         let mut found = self.cached(engine, &digest);
         if found.is_none() {
-            found = self.compiled_elsewhere(engine, &digest, wasm)?;
+            found = self.compile_in_child(engine, &digest, wasm)?;
         }
         let component = match found {
             Some(component) => component,
@@ -184,7 +184,7 @@ fn componentize(module: &[u8]) -> Result<Vec<u8>, PluginError> {
     let encoder = ComponentEncoder::default();
     let incompatible = |e| PluginError::Incompatible { message: format!("{e:#}") };
     let encoder = encoder.module(module).map_err(incompatible)?;
-    // Goes into the component only where the module imports it.
+    // The adapter is included only if the module imports WASI preview 1.
     let adapter = wasi_preview1_component_adapter_provider::WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER;
     let mut encoder = encoder.adapter(wasi::PREVIEW_1, adapter).map_err(incompatible)?;
     encoder.encode().map_err(|e| PluginError::Incompatible { message: format!("{e:#}") })
@@ -194,13 +194,13 @@ fn malformed(message: impl Into<String>) -> PluginError {
     PluginError::Malformed { message: message.into() }
 }
 
-/// An error of wasmtime with its causes, on one line.
+/// Formats a wasmtime error and its causes on one line.
 pub(crate) fn chain(error: &wasmtime::Error) -> String {
     let parts: Vec<String> = error.chain().map(ToString::to_string).collect();
     parts.join(": ")
 }
 
-/// What matters of a module or component, found without validating its code.
+/// The relevant parts of a module or component, read without validating its code.
 #[derive(Default)]
 struct Outline<'a> {
     manifest: Option<&'a [u8]>,
@@ -228,7 +228,7 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
                 }
                 outline.manifest = Some(section.data());
             }
-            // Imports of a module inside a component are the component's own affair.
+            // The imports of a nested module are internal to the component.
             Payload::ImportSection(imports) if depth == 1 => {
                 for import in imports.into_imports() {
                     let import = import.map_err(|e| malformed(e.to_string()))?;
@@ -241,7 +241,7 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
                     outline.imports.push(name.to_owned());
                 }
             }
-            // They are memory that no limit of an instance counts.
+            // Globals use memory that no instance limit accounts for.
             Payload::GlobalSection(section) if section.count() > MAX_GLOBALS => {
                 return Err(malformed(format!("a module has more than {MAX_GLOBALS} globals")));
             }
@@ -251,8 +251,8 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
     Ok(outline)
 }
 
-/// Interfaces of `orlop:types` and of the world's own package that hold only types may be imported
-/// by a component; whatever has functions must be on the list.
+/// A component may import type-only interfaces from `orlop:types` and from its world's package. An interface with
+/// functions must be on the allowlist.
 fn check_imports(imports: &[String], kind: Kind) -> Result<(), PluginError> {
     let lacks = |name: &&str| !(is_offered(name) || kind == Kind::Cloud && name.starts_with(HTTPS));
     let missing: Vec<&str> = imports.iter().map(String::as_str).filter(lacks).collect();
@@ -260,7 +260,8 @@ fn check_imports(imports: &[String], kind: Kind) -> Result<(), PluginError> {
         return Ok(());
     }
     let message = format!(
-        "it imports {}, which the host does not offer (a plugin may import {}, and WASI 0.2 and preview 1, behind which there is no system)",
+        "the plugin imports {}, which the host does not offer (a plugin may import {}, and stubs of WASI \
+         0.2 and preview 1 without system access)",
         missing.iter().map(|n| format!("\"{n}\"")).collect::<Vec<_>>().join(", "),
         OFFERED.join(", "),
     );

@@ -1,11 +1,11 @@
-//! Compilation in a process of its own.
+//! Compiles plugins in a child process.
 //!
-//! A compiler needs tens of megabytes and seconds of CPU for code that somebody else wrote. In a child
-//! process both are bounded, and the memory is back when it ends; the host only maps the result.
+//! Compiling untrusted code takes tens of megabytes and seconds of CPU time. A child process limits both and frees the
+//! memory when it exits; the host only maps the result.
 //!
-//! The child is the same program. It reads WebAssembly from standard input, leaves the compiled code in the
-//! cache, and tells by its exit status what became of it; standard error holds the reason. Only where the child says
-//! that it could not begin, or there is none, does the host compile by itself: code that ends a child would end the host.
+//! The child is the same binary. It reads WebAssembly from standard input, writes the compiled code to the cache, and
+//! reports the outcome in its exit code, with the reason on standard error. The host compiles in-process only if no
+//! child could start, because code that crashes the child would also crash the host.
 
 use crate::error::PluginError;
 use crate::runtime::{Runtime, RuntimeOptions};
@@ -16,18 +16,18 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
-/// CPU time of one compilation.
+/// The CPU time limit of one compilation.
 const MAX_CPU_SECONDS: u64 = 120;
-/// Address space of one compilation: its memory, and what allocators and threads set aside.
+/// The address space limit of one compilation. It includes what allocators and threads reserve.
 const MAX_ADDRESS_SPACE: u64 = 4 << 30;
-/// Bytes of what a child says that are read.
+/// The maximum number of bytes read from the child's standard error.
 const MAX_MESSAGE: u64 = 2_000;
 const MALFORMED: u8 = 3;
 const INCOMPATIBLE: u8 = 4;
-/// It could not begin, for a reason that is not in the code.
-const UNABLE: u8 = 5;
+/// The child could not start, for a reason unrelated to the plugin's code.
+const SETUP_FAILED: u8 = 5;
 
-/// Starts children, no more at a time than there are cores.
+/// Starts child processes, at most one per core at a time.
 pub(crate) struct Compiler {
     command: Vec<OsString>,
     free: Mutex<usize>,
@@ -35,13 +35,13 @@ pub(crate) struct Compiler {
 }
 
 impl Compiler {
-    /// `command`: program and arguments; the cache folder is added as the last one.
+    /// `command` is the binary and its arguments. The cache directory is appended as the last argument.
     pub(crate) fn new(command: Vec<OsString>) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self { command, free: Mutex::new(cores), freed: Condvar::new() }
     }
 
-    /// Compiles into the cache folder. `Ok(false)` where no child could do it: the caller has to.
+    /// Compiles into the cache directory. Returns `Ok(false)` if no child could start; the caller must then compile.
     pub(crate) fn compile(&self, wasm: &[u8], cache: &Path) -> Result<bool, PluginError> {
         {
             let mut free = self.free.lock();
@@ -56,7 +56,7 @@ impl Compiler {
         let (status, message) = match done {
             Ok(done) => done,
             Err(error) => {
-                tracing::warn!(%error, "no process for the compilation of a plugin");
+                tracing::warn!(%error, "cannot spawn the plugin compiler process");
                 return Ok(false);
             }
         };
@@ -64,17 +64,17 @@ impl Compiler {
             Some(0) => Ok(true),
             Some(MALFORMED) => Err(PluginError::Malformed { message }),
             Some(INCOMPATIBLE) => Err(PluginError::Incompatible { message }),
-            Some(UNABLE) => {
-                tracing::warn!(message, "the process for the compilation of a plugin could not begin");
+            Some(SETUP_FAILED) => {
+                tracing::warn!(message, "the plugin compiler process failed to initialize");
                 Ok(false)
             }
             Some(_) => {
-                let message = format!("the compiler failed on it ({status}): {message}");
+                let message = format!("the compiler failed ({status}): {message}");
                 Err(PluginError::Malformed { message })
             }
             None => {
                 let message = format!(
-                    "its compilation was ended ({status}); it may take {MAX_CPU_SECONDS} s of CPU time and {} MiB: {message}",
+                    "the compiler was terminated ({status}); its limits are {MAX_CPU_SECONDS} s of CPU time and {} MiB: {message}",
                     MAX_ADDRESS_SPACE >> 20
                 );
                 Err(PluginError::Malformed { message })
@@ -97,49 +97,49 @@ impl Compiler {
     }
 }
 
-/// Hands the code over and waits for the end. Nothing is written to standard error before all of it was read.
+/// Sends the code to the child and waits for it to exit. The child reads all input before it writes to standard error.
 fn feed(mut child: Child, wasm: &[u8]) -> io::Result<(std::process::ExitStatus, String)> {
     if let Some(mut input) = child.stdin.take() {
-        // A child that ended early has said why.
+        // If the child exits early, it reports the reason on standard error.
         let _ = input.write_all(wasm);
     }
     let mut message = Vec::new();
     if let Some(mut errors) = child.stderr.take() {
         let _ = errors.by_ref().take(MAX_MESSAGE).read_to_end(&mut message);
-        // A child that says more must not wait for a reader.
+        // Drain the rest so that the child does not block on a full pipe.
         let _ = io::copy(&mut errors, &mut io::sink());
     }
     let status = child.wait()?;
     Ok((status, String::from_utf8_lossy(&message).trim().to_owned()))
 }
 
-/// The child: compiles what standard input brings into the cache `directory`.
+/// The child's entry point: compiles standard input into the cache `directory`.
 ///
-/// The exit status is 0, or says to [`Runtime::compile`] of the parent what is wrong.
+/// A non-zero exit code tells the parent's [`Runtime::compile`] what failed.
 #[must_use]
 pub fn compile_from_stdin(directory: &Path) -> ExitCode {
-    for (limit, most) in [(Resource::RLIMIT_CPU, MAX_CPU_SECONDS), (Resource::RLIMIT_AS, MAX_ADDRESS_SPACE)] {
-        // A limit that is lower already stays.
-        let held = getrlimit(limit).map_or(most, |(soft, hard)| soft.min(hard));
-        let most = most.min(held);
-        if let Err(error) = setrlimit(limit, most, most) {
-            eprintln!("{limit:?} cannot be set: {error}");
-            return UNABLE.into();
+    for (limit, max) in [(Resource::RLIMIT_CPU, MAX_CPU_SECONDS), (Resource::RLIMIT_AS, MAX_ADDRESS_SPACE)] {
+        // Keep an existing lower limit.
+        let held = getrlimit(limit).map_or(max, |(soft, hard)| soft.min(hard));
+        let max = max.min(held);
+        if let Err(error) = setrlimit(limit, max, max) {
+            eprintln!("cannot set {limit:?}: {error}");
+            return SETUP_FAILED.into();
         }
     }
-    // Should memory be short all the same, this process goes first. That is a wish: it needs /proc.
+    // Ask the OOM killer to pick this process first. This is best effort, because it needs /proc.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let mut wasm = Vec::new();
     if let Err(error) = io::stdin().lock().read_to_end(&mut wasm) {
-        eprintln!("standard input cannot be read: {error}");
-        return UNABLE.into();
+        eprintln!("cannot read standard input: {error}");
+        return SETUP_FAILED.into();
     }
     let options = RuntimeOptions { cache: Some(directory.to_owned()), ..RuntimeOptions::default() };
     let compiled = match Runtime::new(&options) {
         Ok(runtime) => runtime.compile(&wasm),
         Err(error) => {
             eprintln!("{error}");
-            return UNABLE.into();
+            return SETUP_FAILED.into();
         }
     };
     match compiled {
@@ -169,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_its_compiler_is_not_compiled_here() {
+    fn code_that_crashes_the_child_is_not_compiled_in_process() {
         for (script, words) in [
             ("cat > /dev/null; echo it panicked >&2; exit 101", "101): it panicked"),
-            ("exit 1", "the compiler failed on it"),
-            ("kill -9 $$", "was ended (signal: 9"),
+            ("exit 1", "the compiler failed"),
+            ("kill -9 $$", "was terminated (signal: 9"),
             ("kill -6 $$", "MiB"),
-            ("yes | head -c 3000000 >&2; exit 101", "the compiler failed on it"),
+            ("yes | head -c 3000000 >&2; exit 101", "the compiler failed"),
             ("echo bad >&2; exit 3", "bad"),
         ] {
             let error = compile(script).unwrap_err();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn where_no_compiler_could_begin_the_caller_has_to() {
+    fn caller_compiles_if_no_child_can_start() {
         assert!(!compile("exit 5").unwrap());
         assert!(compile("cat > /dev/null").unwrap());
         assert!(!Compiler::new(Vec::new()).compile(b"", Path::new("/nowhere")).unwrap());

@@ -3,7 +3,7 @@
 use crate::error::PluginError;
 use crate::instance::{Slot, Store, World};
 use crate::manifest::{Kind, Manifest};
-use crate::observer::Asked;
+use crate::observer::ObservedCall;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -26,16 +26,16 @@ impl World for ControllerWorld {
 }
 
 impl Slot<ControllerWorld> {
-    /// Calls `reconcile` with a request in JSON; the answer is JSON that the caller must check.
+    /// Calls `reconcile` with a JSON request. The caller must validate the JSON response.
     ///
     /// # Errors
-    /// As [`Slot::call`]; [`PluginError::BadOutput`] where the plugin returns an error.
+    /// See [`Slot::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn reconcile(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let answer = self.call(
             |world, store| world.0.orlop_controller_reconciler().call_reconcile(store, request),
             |answer| answer.map_err(PluginError::bad_output),
         );
-        self.tell(|| Asked::Reconcile(request, answer.as_deref()));
+        self.notify_observer(|| ObservedCall::Reconcile(request, answer.as_deref()));
         answer
     }
 }

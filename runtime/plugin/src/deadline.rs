@@ -1,17 +1,18 @@
-//! How long a call may take: so much time of the processor, for on a busy machine a plugin that waits for its turn is not slow.
+//! Call deadlines. They are measured in CPU time, so that a plugin that waits for a CPU on a busy host does not count
+//! as slow.
 
 use nix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
-/// By the clock a call may take so many times its deadline.
-const MAX_WAITING: u32 = 10;
+/// In wall-clock time, a call may take this multiple of its deadline.
+const WALL_CLOCK_FACTOR: u32 = 10;
 
 /// The deadline of a call that runs on this thread.
 #[derive(Debug)]
 pub(crate) struct Deadline {
     given: Duration,
     begun: Instant,
-    /// What the thread had used before the call.
+    /// The thread's CPU time before the call.
     used: Duration,
 }
 
@@ -20,23 +21,25 @@ impl Deadline {
         Self { given, begun: Instant::now(), used: used() }
     }
 
-    /// The call has waited so long for the host, which is not its fault.
-    pub(crate) fn excuse(&mut self, waited: Duration) {
+    /// Excludes time that the call spent waiting for the host.
+    pub(crate) fn exclude_wait(&mut self, waited: Duration) {
         self.begun += waited;
     }
 
-    /// How long to let it run before looking again; `None` where it is late. To be asked on the thread of the call.
+    /// Returns how long the call may run before the next check, or `None` if it is late. Must be called on the call's
+    /// thread.
     pub(crate) fn left(&self) -> Option<Duration> {
         let elapsed = self.begun.elapsed();
         if elapsed < self.given {
             return Some(self.given.saturating_sub(elapsed));
         }
         let left = self.given.saturating_sub(used().saturating_sub(self.used));
-        (!left.is_zero() && elapsed < self.given.saturating_mul(MAX_WAITING)).then_some(left)
+        (!left.is_zero() && elapsed < self.given.saturating_mul(WALL_CLOCK_FACTOR)).then_some(left)
     }
 }
 
-/// Time that this thread had the processor. Zero where the kernel does not say; then the clock ends the call, later.
+/// Returns this thread's CPU time, or zero if the kernel does not report it. The later wall-clock limit then ends the
+/// call.
 fn used() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
@@ -46,12 +49,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_is_not_being_slow() {
+    fn waiting_does_not_count_against_the_deadline() {
         let deadline = Deadline::from_now(Duration::from_millis(100));
         std::thread::sleep(Duration::from_millis(110));
         assert!(deadline.left().is_some(), "it slept");
         while deadline.begun.elapsed() < Duration::from_secs(10) && deadline.left().is_some() {}
         let ran = used().saturating_sub(deadline.used);
-        assert!(ran >= deadline.given || deadline.begun.elapsed() >= deadline.given * MAX_WAITING, "{ran:?}");
+        assert!(
+            ran >= deadline.given || deadline.begun.elapsed() >= deadline.given * WALL_CLOCK_FACTOR,
+            "{ran:?}"
+        );
     }
 }

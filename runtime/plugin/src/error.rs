@@ -1,26 +1,25 @@
-//! Why a plugin could not be loaded or a call of it failed.
+//! Errors from loading or calling a plugin.
 
 use crate::manifest::ManifestError;
 use std::time::Duration;
 
-/// Failure of a plugin. None of them harms the host. Messages are worded for the user who sees them
-/// in the status of a `Plugin` object.
+/// A plugin failure. No failure harms the host. Users read these messages in the status of a `Plugin` object.
 #[derive(Debug, thiserror::Error)]
 pub enum PluginError {
-    /// The code stopped itself: a panic, an out-of-bounds access, a stack overflow. The instance
-    /// is gone; a new one may work.
+    /// The code trapped: a panic, an out-of-bounds access or a stack overflow. The instance is discarded; a new one may
+    /// work.
     #[error("trapped: {message}")]
     Trap {
         /// The kind of trap, and the last error that the plugin logged before it.
         message: String,
     },
-    /// The call did not end in time and was stopped. The instance is gone.
+    /// The call did not finish in time and was interrupted. The instance is discarded.
     #[error("missed its deadline of {} ms", .deadline.as_millis())]
     Deadline {
-        /// What the call was given.
+        /// The deadline of the call.
         deadline: Duration,
     },
-    /// The plugin asked for more than its limit. The instance is gone.
+    /// The plugin tried to exceed its limit. The instance is discarded.
     #[error("exceeded its limit of {limit} {what}")]
     MemoryLimit {
         /// `bytes of memory` or `table elements`.
@@ -28,49 +27,49 @@ pub enum PluginError {
         /// The limit.
         limit: usize,
     },
-    /// What the plugin asks to be shown has more bytes than an instance may have. It was not called.
+    /// The plugin's declared inputs are larger than an instance's memory limit. The plugin was not called.
     #[error("{message}")]
-    NoRoom {
-        /// What there is too much of, and what to do.
+    InputTooLarge {
+        /// Which input is too large, and how to fix it.
         message: String,
     },
-    /// The plugin may not do what it asked for.
+    /// The plugin lacks permission for an action.
     #[error("denied: {message}")]
     Denied {
-        /// What was asked for.
+        /// The denied action.
         message: String,
     },
-    /// The plugin returned what its interface forbids. The instance is gone.
+    /// The plugin returned a value that its interface forbids. The instance is discarded.
     #[error("returned an invalid result: {message}")]
     BadOutput {
         /// What was wrong.
         message: String,
     },
-    /// Built for another world or version, or imports what its world does not offer. Final.
+    /// The plugin targets another world or version, or has an import that its world does not offer. Not retryable.
     #[error("incompatible: {message}")]
     Incompatible {
-        /// What does not fit.
+        /// The mismatch.
         message: String,
     },
-    /// Not WebAssembly, or not a module or component that can be loaded. Final.
+    /// The bytes are not a loadable WebAssembly module or component. Not retryable.
     #[error("not a loadable WebAssembly plugin: {message}")]
     Malformed {
-        /// What the decoder says.
+        /// The decoder's message.
         message: String,
     },
-    /// The manifest is missing or wrong. Final.
+    /// The manifest is missing or invalid. Not retryable.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
-    /// `init` or the self-test of the plugin said no. Final for this configuration.
+    /// The plugin's `init` or self-test returned an error. Not retryable with this configuration.
     #[error("{stage} failed: {message}")]
     Refused {
         /// `init` or `self-test`.
         stage: &'static str,
-        /// What the plugin says.
+        /// The plugin's message.
         message: String,
     },
-    /// The instance failed before and takes no further calls.
-    #[error("the instance failed before")]
+    /// The instance failed earlier and accepts no further calls.
+    #[error("the plugin instance failed in an earlier call")]
     Gone,
 }
 
@@ -81,7 +80,7 @@ impl PluginError {
         match self {
             Self::Trap { .. } => "Trap",
             Self::Deadline { .. } => "Deadline",
-            Self::MemoryLimit { .. } | Self::NoRoom { .. } => "MemoryLimit",
+            Self::MemoryLimit { .. } | Self::InputTooLarge { .. } => "MemoryLimit",
             Self::Denied { .. } => "Denied",
             Self::BadOutput { .. } => "BadOutput",
             Self::Incompatible { .. } => "Incompatible",
@@ -92,7 +91,7 @@ impl PluginError {
         }
     }
 
-    /// For bindings: the plugin returned something that its interface forbids.
+    /// Creates the error for a return value that the plugin's interface forbids.
     #[must_use]
     pub fn bad_output(message: impl Into<String>) -> Self {
         Self::BadOutput { message: message.into() }

@@ -1,11 +1,11 @@
-//! Linked plugins and their instances: deadlines, limits, the log, and what becomes of failures.
+//! Linked plugins and their instances: deadlines, limits, logging and failure handling.
 
 use crate::compile::{Compiled, Digest, chain};
 use crate::deadline::Deadline;
 use crate::error::PluginError;
 use crate::limits::{LimitExceeded, Limiter, Limits};
 use crate::manifest::{Kind, Manifest};
-use crate::observer::{Asked, Exchange, Observer};
+use crate::observer::{Exchange, ObservedCall, Observer};
 use crate::runtime::Runtime;
 use crate::ticker::Ticker;
 use crate::wasi::{self, Stop, Wasi};
@@ -14,42 +14,42 @@ use std::time::Duration;
 use wasmtime::component::{InstancePre, Linker, TypedFunc};
 use wasmtime::{Trap, UpdateDeadline};
 
-/// wasmtime's store with our data, as bindings get it.
+/// The wasmtime store that is passed to bindings.
 pub type Store = wasmtime::Store<HostState>;
 
 const LIFECYCLE: &str = "orlop:types/lifecycle@1.0.0";
 const LOG: &str = "orlop:types/log@1.0.0";
 const MAX_LOG_LINES: u32 = 64;
 const MAX_LOG_BYTES: usize = 4096;
-const MAX_LAST_WORDS: usize = 1024;
+const MAX_TRAP_CONTEXT: usize = 1024;
 
 /// One kind of plugin: the generated bindings of its world.
 pub trait World: Sized + Send + 'static {
-    /// What the manifest must say.
+    /// The kind that the manifest must declare.
     const KIND: Kind;
 
-    /// Defines what plugins of this world may import beyond the log.
+    /// Defines the imports of this world other than the log.
     ///
     /// # Errors
-    /// What the linker says.
+    /// Returns the linker's error.
     fn offer(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
         let _ = linker;
         Ok(())
     }
 
-    /// Whether the component has what its manifest says; asked when it is linked.
+    /// Checks at link time that the component exports what its manifest declares.
     ///
     /// # Errors
-    /// [`PluginError::Incompatible`] with what is missing.
+    /// Returns [`PluginError::Incompatible`], which names the missing export.
     fn check(pre: &InstancePre<HostState>, manifest: &Manifest) -> Result<(), PluginError> {
         let _ = (pre, manifest);
         Ok(())
     }
 
-    /// Looks up the exports of the world. An error says which export is missing or of another type.
+    /// Looks up the exports of the world.
     ///
     /// # Errors
-    /// What the generated `new` says.
+    /// Returns the error of the generated `new`, which names the export that is missing or has the wrong type.
     fn new(
         store: &mut Store,
         instance: &wasmtime::component::Instance,
@@ -57,7 +57,7 @@ pub trait World: Sized + Send + 'static {
     ) -> wasmtime::Result<Self>;
 }
 
-/// How a plugin is run, as its operator wants it.
+/// The operator's settings for running a plugin.
 #[derive(Clone, Debug)]
 pub struct PluginOptions {
     /// Name in the log.
@@ -66,12 +66,12 @@ pub struct PluginOptions {
     pub config: Vec<u8>,
     /// Limits of each instance.
     pub limits: Limits,
-    /// Deadline of calls that do not bring their own.
+    /// The default deadline of a call.
     pub deadline: Duration,
 }
 
 impl PluginOptions {
-    /// The manifest's own wishes, and no configuration.
+    /// Returns the settings that the manifest requests, with an empty configuration.
     #[must_use]
     pub fn from_manifest(manifest: &Manifest) -> Self {
         Self {
@@ -91,18 +91,18 @@ pub struct HostState {
     last_error: Option<String>,
     observer: Option<Arc<dyn Observer>>,
     pub(crate) wasi: Option<Box<Wasi>>,
-    /// Of a cloud plugin, during an operation.
+    /// Set for a cloud plugin during an operation.
     pub(crate) https: Option<Box<dyn crate::cloud::Https>>,
-    /// Of the call under way; `None` where fuel counts instead.
+    /// The deadline of the current call, or `None` if fuel is metered instead.
     deadline: Option<Deadline>,
 }
 
 impl HostState {
-    /// To be asked first by whatever a plugin may call: the engine looks at the clock in loops and at the beginning of
-    /// functions, and a row of calls to the host passes neither.
+    /// Every host function must call this first. The engine checks the deadline only in loops and on function entry,
+    /// and a straight sequence of host calls passes neither.
     ///
     /// # Errors
-    /// Where the call under way is late.
+    /// Fails if the current call has missed its deadline.
     pub(crate) fn check_deadline(&self) -> wasmtime::Result<()> {
         match &self.deadline {
             Some(deadline) if deadline.left().is_none() => Err(wasmtime::Error::new(Trap::Interrupt)),
@@ -110,10 +110,10 @@ impl HostState {
         }
     }
 
-    /// See [`Deadline::excuse`].
-    pub(crate) fn excuse(&mut self, waited: Duration) {
+    /// See [`Deadline::exclude_wait`].
+    pub(crate) fn exclude_wait(&mut self, waited: Duration) {
         if let Some(deadline) = &mut self.deadline {
-            deadline.excuse(waited);
+            deadline.exclude_wait(waited);
         }
     }
 
@@ -123,14 +123,14 @@ impl HostState {
         self.limiter.memory()
     }
 
-    /// A trap of this call is explained with this line, after those before it.
-    pub(crate) fn last_words(&mut self, line: &str) {
-        let said = self.last_error.get_or_insert_default();
-        if !said.is_empty() {
-            said.push_str("; ");
+    /// Appends `line` to the text that is reported if this call traps.
+    pub(crate) fn trap_context(&mut self, line: &str) {
+        let reported = self.last_error.get_or_insert_default();
+        if !reported.is_empty() {
+            reported.push_str("; ");
         }
-        let room = MAX_LAST_WORDS.saturating_sub(said.len());
-        said.push_str(cut(line, room));
+        let capacity = MAX_TRAP_CONTEXT.saturating_sub(reported.len());
+        reported.push_str(cut(line, capacity));
     }
 
     fn begin_call(&mut self) {
@@ -155,11 +155,11 @@ impl HostState {
             observer.log(plugin, level, message);
         }
         match level {
-            0 => tracing::error!(plugin, said = message, "plugin log"),
-            1 => tracing::warn!(plugin, said = message, "plugin log"),
-            2 => tracing::info!(plugin, said = message, "plugin log"),
-            3 => tracing::debug!(plugin, said = message, "plugin log"),
-            _ => tracing::trace!(plugin, said = message, "plugin log"),
+            0 => tracing::error!(plugin, text = message, "plugin log"),
+            1 => tracing::warn!(plugin, text = message, "plugin log"),
+            2 => tracing::info!(plugin, text = message, "plugin log"),
+            3 => tracing::debug!(plugin, text = message, "plugin log"),
+            _ => tracing::trace!(plugin, text = message, "plugin log"),
         }
     }
 }
@@ -182,17 +182,16 @@ pub struct Plugin<W> {
     ticker: Arc<Ticker>,
     fuel_per_millisecond: Option<u64>,
     observer: Option<Arc<dyn Observer>>,
-    /// Whether it imports WASI, and then whether it has a clock.
+    /// `None` if the plugin does not import WASI; otherwise, whether it has a real clock.
     wasi: Option<bool>,
     world: std::marker::PhantomData<fn() -> W>,
 }
 
 impl Runtime {
-    /// Links compiled code to what world `W` offers. Runs nothing.
+    /// Links compiled code to the imports of world `W`, without running it.
     ///
     /// # Errors
-    /// [`PluginError::Incompatible`] where the manifest names another kind of world or an import
-    /// is not offered.
+    /// Returns [`PluginError::Incompatible`] if the manifest names another kind of world or an import is not offered.
     pub fn link<W: World>(
         &self,
         compiled: &Compiled,
@@ -246,23 +245,23 @@ impl<W: World> Plugin<W> {
         &self.manifest
     }
 
-    /// Digest of the bytes as given.
+    /// Returns the digest of the original bytes.
     #[must_use]
     pub const fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// How it is run.
+    /// Returns the plugin's settings.
     #[must_use]
     pub const fn options(&self) -> &PluginOptions {
         &self.options
     }
 
-    /// Makes an instance and calls its `init`.
+    /// Creates an instance and calls its `init`.
     ///
     /// # Errors
-    /// [`PluginError::Incompatible`] where exports are missing, [`PluginError::Refused`] where
-    /// `init` says no, else as for any call.
+    /// Returns [`PluginError::Incompatible`] if exports are missing, [`PluginError::Refused`] if `init` returns an
+    /// error, or any error of a call.
     pub fn instantiate(&self) -> Result<Instance<W>, PluginError> {
         let state = HostState {
             limiter: Limiter::new(self.options.limits),
@@ -282,7 +281,7 @@ impl<W: World> Plugin<W> {
             Ok(left.map_or(UpdateDeadline::Interrupt, |left| UpdateDeadline::Continue(Ticker::ticks(left))))
         });
         let clock = Clock { ticker: self.ticker.clone(), fuel_per_millisecond: self.fuel_per_millisecond };
-        // Start-up may initialise tables; it gets what a slow call would get.
+        // Startup may initialize tables, so it gets the deadline of a slow call.
         let deadline = self.options.deadline.max(Duration::from_millis(250));
         let running = self.ticker.running();
         clock.start(&mut store, deadline);
@@ -304,10 +303,10 @@ impl<W: World> Plugin<W> {
         Ok(Instance { store, world, self_test, gone: false, deadline: self.options.deadline, clock })
     }
 
-    /// Makes an instance and runs its self-test.
+    /// Creates an instance and runs its self-test.
     ///
     /// # Errors
-    /// As [`Plugin::instantiate`]; [`PluginError::Refused`] where the self-test says no.
+    /// See [`Plugin::instantiate`]. Returns [`PluginError::Refused`] if the self-test fails.
     pub fn self_test(&self) -> Result<Instance<W>, PluginError> {
         let mut instance = self.instantiate()?;
         let self_test = instance.self_test;
@@ -338,7 +337,7 @@ fn lifecycle(
     Ok((instance.get_typed_func(&mut *store, init)?, instance.get_typed_func(&mut *store, test)?))
 }
 
-/// One instance in its own store. After the first failure it takes no further calls.
+/// One instance in its own store. It accepts no calls after its first failure.
 pub struct Instance<W> {
     store: Store,
     world: W,
@@ -348,7 +347,7 @@ pub struct Instance<W> {
     clock: Clock,
 }
 
-/// Counts deadlines, in time or in fuel.
+/// Enforces deadlines, in time or in fuel.
 struct Clock {
     ticker: Arc<Ticker>,
     fuel_per_millisecond: Option<u64>,
@@ -366,11 +365,11 @@ impl Clock {
             store.data_mut().deadline = Some(Deadline::from_now(deadline));
             return;
         };
-        // Fails only where the engine does not meter.
+        // This fails only if the engine does not meter fuel.
         let _ = store.set_fuel(fuel);
     }
 
-    /// Tells the observer what the call cost.
+    /// Reports the cost of the call to the observer.
     fn stop(&self, store: &Store, deadline: Duration) {
         let state = store.data();
         if let Some(observer) = &state.observer {
@@ -395,10 +394,10 @@ impl<W: World> Instance<W> {
         self.call_within(self.deadline, f)
     }
 
-    /// As [`Instance::call`] with a deadline of its own.
+    /// Like [`Instance::call`], with an explicit deadline.
     ///
     /// # Errors
-    /// As [`Instance::call`].
+    /// See [`Instance::call`].
     pub fn call_within<R>(
         &mut self,
         deadline: Duration,
@@ -419,10 +418,10 @@ impl<W: World> Instance<W> {
         })
     }
 
-    /// As [`Instance::call`]; what `check` says of the result counts as the plugin's failure.
+    /// Like [`Instance::call`], but an error from `check` also counts as a plugin failure.
     ///
     /// # Errors
-    /// As [`Instance::call`], and what `check` returns; the instance is [`Instance::is_gone`] after both.
+    /// Returns the error of the call or of `check`. In both cases the instance is [`Instance::is_gone`] afterwards.
     pub fn call_checked<R, T>(
         &mut self,
         f: impl FnOnce(&W, &mut Store) -> wasmtime::Result<R>,
@@ -438,8 +437,8 @@ impl<W: World> Instance<W> {
         &mut self.world
     }
 
-    /// Marks the instance as failed, because what it returned is invalid.
-    pub const fn condemn(&mut self) {
+    /// Marks the instance as failed because it returned an invalid result.
+    pub const fn poison(&mut self) {
         self.gone = true;
     }
 
@@ -461,7 +460,7 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
         return PluginError::MemoryLimit { what, limit: *limit };
     }
     let explained = |what: &dyn std::fmt::Display| match &store.data().last_error {
-        Some(said) => format!("{what}; it logged: {said}"),
+        Some(reported) => format!("{what}; it logged: {reported}"),
         None => what.to_string(),
     };
     match error.downcast_ref::<Stop>() {
@@ -476,7 +475,7 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
     }
 }
 
-/// Keeps one instance of a plugin: made when first needed, replaced after a failure.
+/// Holds one instance of a plugin, which is created on demand and replaced after a failure.
 pub struct Slot<W> {
     plugin: Arc<Plugin<W>>,
     instance: Option<Instance<W>>,
@@ -495,10 +494,10 @@ impl<W: World> Slot<W> {
         &self.plugin
     }
 
-    /// The instance, made where there is none. The flag says whether it is new: it has no state.
+    /// Returns the instance, creating it if necessary. The flag is true if it is new and therefore has no state.
     ///
     /// # Errors
-    /// As [`Plugin::instantiate`].
+    /// See [`Plugin::instantiate`].
     pub fn instance(&mut self) -> Result<(&mut Instance<W>, bool), PluginError> {
         if self.instance.as_ref().is_some_and(Instance::is_gone) {
             self.instance = None;
@@ -511,11 +510,10 @@ impl<W: World> Slot<W> {
         Ok((self.instance.insert(made), fresh))
     }
 
-    /// Calls the instance; see [`Instance::call`]. What `check` says of the result counts as the plugin's
-    /// failure.
+    /// Calls the instance; see [`Instance::call`]. An error from `check` also counts as a plugin failure.
     ///
     /// # Errors
-    /// As [`Instance::call`], and what `check` returns.
+    /// Returns the error of the call or of `check`.
     pub fn call<R, T>(
         &mut self,
         f: impl FnOnce(&W, &mut Store) -> wasmtime::Result<R>,
@@ -529,8 +527,8 @@ impl<W: World> Slot<W> {
         result
     }
 
-    /// Tells the observer of a call with its answer, where it listens.
-    pub(crate) fn tell<'a>(&'a self, asked: impl FnOnce() -> Asked<'a>) {
+    /// Reports a call and its result to the observer, if it is listening.
+    pub(crate) fn notify_observer<'a>(&'a self, asked: impl FnOnce() -> ObservedCall<'a>) {
         let plugin = &self.plugin;
         if let Some(observer) = plugin.observer.as_ref().filter(|o| o.listens(&plugin.name)) {
             let (name, config) = (&*plugin.name, &*plugin.options.config);
@@ -538,7 +536,7 @@ impl<W: World> Slot<W> {
         }
     }
 
-    /// Drops the instance and its memory; the next call makes another.
+    /// Drops the instance and its memory. The next call creates a new one.
     pub fn clear(&mut self) {
         self.instance = None;
     }

@@ -1,14 +1,14 @@
-//! The only crate that knows wasmtime: engine, limits, bindings, instances.
+//! The only crate that uses wasmtime: engine, limits, bindings and instances.
 //!
-//! From the outside in: a [`Runtime`] holds the engines and the cache of compiled code;
-//! [`Runtime::compile`] makes bytes a [`Compiled`] (manifest read, imports checked, code compiled);
-//! [`Runtime::link`] makes that a [`Plugin`] of one [`World`], with its configuration and its limits;
-//! a [`Plugin`] makes [`Instance`]s, and a [`Slot`] keeps one and replaces it after a failure.
+//! A [`Runtime`] holds the engines and the cache of compiled code. [`Runtime::compile`] reads the manifest, checks the
+//! imports and turns bytes into a [`Compiled`]. [`Runtime::link`] turns that into a [`Plugin`] of one [`World`], with
+//! its configuration and limits. A [`Plugin`] creates [`Instance`]s, and a [`Slot`] holds one and replaces it after a
+//! failure.
 //!
-//! Invariant: nothing that a plugin does panics, blocks or kills the host; it ends in a
-//! [`PluginError`] within its deadline.
+//! Invariant: a plugin cannot panic, block or kill the host. Any misbehaviour results in a [`PluginError`] within the
+//! deadline.
 //!
-//! Which plugins are active, and what happens after failures, is decided above this crate.
+//! Higher crates decide which plugins are active and what happens after a failure.
 
 pub mod admission;
 mod cache;
@@ -37,5 +37,5 @@ pub use limits::Limits;
 pub use manifest::{Kind, Manifest, ManifestError, WorldRef};
 pub use memory::release_memory;
 pub use nearest::{did_you_mean, hinted, nearest};
-pub use observer::{Asked, Exchange, Observer};
+pub use observer::{Exchange, ObservedCall, Observer};
 pub use runtime::{Runtime, RuntimeError, RuntimeOptions};

@@ -1,4 +1,4 @@
-//! What an instance may use.
+//! Resource limits of an instance.
 
 use std::fmt;
 use wasmtime::ResourceLimiter;
@@ -10,7 +10,7 @@ pub struct Limits {
     pub memory_bytes: usize,
     /// Sum of all tables, in elements.
     pub table_elements: usize,
-    /// What one call may return or pass to the host, in bytes.
+    /// The maximum number of bytes that one call may return or pass to the host.
     pub output_bytes: usize,
 }
 
@@ -20,7 +20,7 @@ impl Default for Limits {
     }
 }
 
-/// The error that a growth beyond the limit ends in.
+/// The error for growing a memory or table beyond its limit.
 #[derive(Debug)]
 pub(crate) struct LimitExceeded {
     pub(crate) what: &'static str,
@@ -35,7 +35,7 @@ impl fmt::Display for LimitExceeded {
 
 impl std::error::Error for LimitExceeded {}
 
-/// Counts over all memories and tables of one store.
+/// Enforces limits on the sum of all memories and tables in one store.
 pub(crate) struct Limiter {
     limits: Limits,
     memory: usize,

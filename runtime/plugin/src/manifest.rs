@@ -1,8 +1,7 @@
-//! What a plugin says about itself: JSON in the custom section `orlop:manifest`.
+//! The plugin manifest: JSON in the custom section `orlop:manifest`.
 //!
-//! The parser is strict: unknown fields, unknown kinds, another major version of a world, empty or
-//! over-long names and lists are refused with the path of the fault. A plugin gets no more than what
-//! its manifest declares.
+//! The parser is strict. It rejects unknown fields and kinds, unsupported major versions of a world, and empty or
+//! overlong names and lists, and reports the path of the invalid field. A plugin gets only what its manifest declares.
 
 pub mod admission;
 pub mod cloud;
@@ -23,38 +22,38 @@ use std::time::Duration;
 /// Name of the custom section.
 pub const SECTION: &str = "orlop:manifest";
 
-/// Largest manifest, in bytes.
+/// The maximum size of a manifest in bytes.
 pub const MAX_BYTES: usize = 256 << 10;
 
-/// Longest list anywhere in a manifest.
+/// The maximum length of any list in a manifest.
 pub const MAX_ITEMS: usize = 256;
 
-/// Longest name, pattern or path anywhere in a manifest, in bytes.
+/// The maximum length of any name, pattern or path in a manifest, in bytes.
 pub const MAX_TEXT: usize = 512;
 
-/// Why a manifest is refused. All are final: the author must repair the plugin.
+/// An invalid manifest. No variant is retryable: the author must fix the plugin.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     /// There is no section.
-    #[error("it has no manifest (custom section \"{SECTION}\")")]
+    #[error("the plugin has no manifest (custom section \"{SECTION}\")")]
     Missing,
     /// There is more than one section.
-    #[error("it has more than one manifest (custom section \"{SECTION}\")")]
+    #[error("the plugin has more than one manifest (custom section \"{SECTION}\")")]
     Repeated,
     /// The section is too large.
-    #[error("its manifest has {size} bytes, more than {MAX_BYTES}")]
+    #[error("the manifest is {size} bytes, which exceeds the limit of {MAX_BYTES}")]
     TooLarge {
-        /// Bytes of the section.
+        /// The size of the section in bytes.
         size: usize,
     },
-    /// Not JSON, or a field is unknown, missing or of another type.
-    #[error("its manifest cannot be read: {message}")]
+    /// The JSON is invalid, or a field is unknown, missing or of the wrong type.
+    #[error("the manifest cannot be read: {message}")]
     Syntax {
-        /// What and where.
+        /// The parser's message, with the position.
         message: String,
     },
-    /// A field has a value that it may not have.
-    #[error("its manifest is invalid: {path}: {message}")]
+    /// A field has an invalid value.
+    #[error("the manifest is invalid: {path}: {message}")]
     Field {
         /// Path of the field, such as `admission.rules[0].operations`.
         path: String,
@@ -62,31 +61,31 @@ pub enum ManifestError {
         message: String,
     },
     /// The plugin was built for a world that this host does not serve.
-    #[error("it was built for world {found}, this host serves {served}")]
+    #[error("the plugin was built for world {found}, but this host serves {served}")]
     World {
-        /// What the manifest says.
+        /// The world in the manifest.
         found: String,
-        /// What would be accepted.
+        /// The supported worlds.
         served: String,
     },
 }
 
-/// What a plugin decides about.
+/// The kind of a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Where pods go.
+    /// Chooses nodes for pods.
     Scheduler,
-    /// What is written after a change.
+    /// Plans writes in response to changes.
     Controller,
-    /// What requests may do.
+    /// Mutates and validates API requests.
     Admission,
-    /// What is asked of a provider of machines.
+    /// Calls the API of a cloud provider.
     Cloud,
 }
 
 impl Kind {
-    /// The worlds of this kind that this host serves, the newest minor version of each.
+    /// Returns the supported worlds of this kind, each in its newest minor version.
     #[must_use]
     pub const fn worlds(self) -> &'static [&'static str] {
         match self {
@@ -101,7 +100,7 @@ impl Kind {
         }
     }
 
-    /// As in the manifest.
+    /// Returns the name used in manifests.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -119,7 +118,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// `orlop:admission/admission@1.0.0`
+/// A versioned world name, such as `orlop:admission/admission@1.0.0`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorldRef {
     /// Package and world, such as `orlop:admission/admission`.
@@ -141,8 +140,8 @@ impl WorldRef {
         Some(Self { path: path.to_owned(), version })
     }
 
-    /// Whether a host that serves `self` runs a plugin built for `plugin`: same world, same major,
-    /// and nothing newer than the host knows.
+    /// Whether a host that serves `self` can run a plugin built for `plugin`. The world and major version must match,
+    /// and the plugin's version must not be newer than the host's.
     #[must_use]
     pub fn serves(&self, plugin: &Self) -> bool {
         self.path == plugin.path && self.version.0 == plugin.version.0 && self.version.1 >= plugin.version.1
@@ -155,12 +154,12 @@ impl WorldRef {
 pub struct Manifest {
     /// Always 1.
     pub manifest_version: u32,
-    /// Name, such as `NodeResourcesFit`; what a profile or policy calls it.
+    /// The name by which profiles and policies refer to the plugin, such as `NodeResourcesFit`.
     pub name: String,
-    /// The plugin's own version, for a reader.
+    /// The plugin's own version. Informational.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// One line for a reader.
+    /// A one-line description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// Which of the four sections below is present.
@@ -170,33 +169,33 @@ pub struct Manifest {
     /// Schema of the configuration; without one, only an empty configuration is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_schema: Option<serde_json::Value>,
-    /// What it needs; the operator may give less.
-    #[serde(default, skip_serializing_if = "LimitsWish::is_default")]
-    pub limits: LimitsWish,
-    /// What it needs of WASI, where it imports that.
-    #[serde(default, skip_serializing_if = "WasiWish::is_default")]
-    pub wasi: WasiWish,
-    /// Access that it needs beyond what it is handed; RBAC rules.
+    /// The requested limits. The operator may grant less.
+    #[serde(default, skip_serializing_if = "RequestedLimits::is_default")]
+    pub limits: RequestedLimits,
+    /// The requested WASI features, if the plugin imports WASI.
+    #[serde(default, skip_serializing_if = "RequestedWasi::is_default")]
+    pub wasi: RequestedWasi,
+    /// RBAC rules for access beyond the plugin's declared inputs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<Permission>,
-    /// With kind `scheduler`.
+    /// Present if the kind is `scheduler`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler: Option<SchedulerManifest>,
-    /// With kind `controller`.
+    /// Present if the kind is `controller`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<ControllerManifest>,
-    /// With kind `admission`.
+    /// Present if the kind is `admission`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<AdmissionManifest>,
-    /// With kind `cloud`.
+    /// Present if the kind is `cloud`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<CloudManifest>,
 }
 
-/// What the author thinks the plugin needs.
+/// The limits that the plugin's author requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct LimitsWish {
+pub struct RequestedLimits {
     /// Memory of one instance, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
@@ -205,12 +204,12 @@ pub struct LimitsWish {
     pub deadline_milliseconds: Option<u64>,
 }
 
-impl LimitsWish {
+impl RequestedLimits {
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// With what is not wished at its default.
+    /// Returns the requested limits, with defaults for unset values.
     #[must_use]
     pub fn limits(&self) -> Limits {
         let default = Limits::default();
@@ -219,7 +218,7 @@ impl LimitsWish {
         Limits { memory_bytes, ..default }
     }
 
-    /// The wish, or the default of the kind.
+    /// Returns the requested deadline, or the default for `kind`.
     #[must_use]
     pub fn deadline(&self, kind: Kind) -> Duration {
         let default = match kind {
@@ -231,16 +230,16 @@ impl LimitsWish {
     }
 }
 
-/// What a plugin that imports WASI needs of it, beyond what every one gets.
+/// Optional WASI features that a plugin requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct WasiWish {
-    /// Clocks that run. Without it they stand still, and the same calls give the same answers.
+pub struct RequestedWasi {
+    /// Enables real clocks. By default the clocks are frozen, so the same calls return the same results.
     #[serde(default)]
     pub time: bool,
 }
 
-impl WasiWish {
+impl RequestedWasi {
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -250,7 +249,7 @@ impl WasiWish {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Permission {
-    /// API groups; empty text is the core group.
+    /// API groups. The empty string is the core group.
     pub api_groups: Vec<String>,
     /// Resources, with subresources as `pods/status`.
     pub resources: Vec<String>,
@@ -282,7 +281,7 @@ impl Manifest {
         if self.manifest_version != 1 {
             return Err(field(
                 "manifestVersion",
-                format!("{} is not supported, only 1 is", self.manifest_version),
+                format!("version {} is not supported; it must be 1", self.manifest_version),
             ));
         }
         let name_ok = self.name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
@@ -306,7 +305,7 @@ impl Manifest {
         self.check_kind(major)
     }
 
-    /// The major version of the world.
+    /// Validates the world and returns its major version.
     fn check_world(&self) -> Result<u64, ManifestError> {
         let worlds = self.kind.worlds();
         let wrong = || ManifestError::World { found: cut(&self.world), served: worlds.join(", ") };
@@ -323,7 +322,7 @@ impl Manifest {
             (Kind::Cloud, self.cloud.is_some()),
         ] {
             if present != (kind == self.kind) {
-                let what = if present { "must not be there" } else { "is missing" };
+                let what = if present { "must not be set" } else { "is missing" };
                 return Err(field(kind.as_str(), format!("{what} in a plugin of kind {}", self.kind)));
             }
         }
@@ -335,7 +334,10 @@ impl Manifest {
         }
         if let Some(section) = &self.cloud {
             if !self.permissions.is_empty() {
-                return Err(field("permissions", "a cloud plugin has none: it reads and writes no objects"));
+                return Err(field(
+                    "permissions",
+                    "must be empty, because a cloud plugin does not read or write objects",
+                ));
             }
             section.check()?;
         }
@@ -346,12 +348,12 @@ impl Manifest {
     }
 }
 
-/// For the sections: a fault of one field.
+/// Creates the error for one invalid field.
 pub(crate) fn field(path: impl Into<String>, message: impl Into<String>) -> ManifestError {
     ManifestError::Field { path: path.into(), message: message.into() }
 }
 
-/// For the sections: a text within [`MAX_TEXT`].
+/// Checks that a string has at most [`MAX_TEXT`] bytes.
 pub(crate) fn check_text(path: &str, text: &str) -> Result<(), ManifestError> {
     if text.len() > MAX_TEXT {
         return Err(field(path, format!("has {} bytes, more than {MAX_TEXT}", text.len())));
@@ -359,7 +361,7 @@ pub(crate) fn check_text(path: &str, text: &str) -> Result<(), ManifestError> {
     Ok(())
 }
 
-/// For the sections: a list within [`MAX_ITEMS`].
+/// Checks that a list has at most [`MAX_ITEMS`] items.
 pub(crate) fn check_len(path: &str, len: usize) -> Result<(), ManifestError> {
     if len > MAX_ITEMS {
         return Err(field(path, format!("has {len} items, more than {MAX_ITEMS}")));
@@ -367,7 +369,7 @@ pub(crate) fn check_len(path: &str, len: usize) -> Result<(), ManifestError> {
     Ok(())
 }
 
-/// For the sections: a list of texts.
+/// Checks the length of a list and of each string in it.
 pub(crate) fn check_texts(path: &str, texts: &[String]) -> Result<(), ManifestError> {
     check_len(path, texts.len())?;
     texts.iter().enumerate().try_for_each(|(i, t)| check_text(&format!("{path}[{i}]"), t))
@@ -375,7 +377,9 @@ pub(crate) fn check_texts(path: &str, texts: &[String]) -> Result<(), ManifestEr
 
 fn check_range(path: &str, value: Option<u64>, min: u64, max: u64) -> Result<(), ManifestError> {
     match value {
-        Some(v) if !(min..=max).contains(&v) => Err(field(path, format!("{v} is not within {min} to {max}"))),
+        Some(v) if !(min..=max).contains(&v) => {
+            Err(field(path, format!("{v} is not between {min} and {max}")))
+        }
         _ => Ok(()),
     }
 }

@@ -1,12 +1,12 @@
-//! Gives memory back after start-up.
+//! Releases memory after startup.
 
 use std::fs;
 
-/// Lets go of the pages of program code and constants. What was needed for start-up only stays away, the rest comes
-/// back when it is run, which costs a moment: call it when start-up is over, not under load.
-#[expect(unsafe_code, reason = "a function of the C library")]
+/// Pages out the binary's code and constants. Pages that only startup needed stay out, and the others are faulted back
+/// in on use. That takes a moment, so call this after startup and not under load.
+#[expect(unsafe_code, reason = "calls a C library function")]
 pub fn release_memory() {
-    // Without procfs nothing is released; nothing depends on it.
+    // Without procfs nothing is released, which is harmless.
     let Ok(maps) = fs::read_to_string("/proc/self/maps") else { return };
     for line in maps.lines() {
         let mut fields = line.split_ascii_whitespace();
@@ -16,7 +16,8 @@ pub fn release_memory() {
             Some((usize::from_str_radix(from, 16).ok()?, usize::from_str_radix(to, 16).ok()?))
         });
         let Some((from, to)) = bounds.filter(|_| is_file) else { continue };
-        // SAFETY: paging out changes no contents, whatever is mapped there by now; a range without mapping is refused.
+        // SAFETY: paging out does not change contents, whatever is mapped there by now, and the kernel rejects an
+        // unmapped range.
         let _ =
             unsafe { libc::madvise(from as *mut libc::c_void, to.saturating_sub(from), libc::MADV_PAGEOUT) };
     }

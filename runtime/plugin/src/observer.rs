@@ -1,56 +1,56 @@
-//! Whoever wants to know what instances do: their log, and what calls cost.
+//! Observation of plugin instances: their logs and the cost of their calls.
 
 use crate::admission::{Request, Verdict};
 use crate::compile::Digest;
 use crate::error::PluginError;
 use std::fmt::Debug;
 
-/// Is told of every instance of a runtime, on the thread that calls it. It must be quick and must not panic.
+/// Receives events from all instances of a runtime, on the calling thread. Implementations must be fast and must not
+/// panic.
 pub trait Observer: Debug + Send + Sync {
     /// A line of a plugin's log. `plugin` is the name in its options, `level` as in `orlop:types/log`.
     fn log(&self, plugin: &str, level: u32, message: &str) {
         let _ = (plugin, level, message);
     }
 
-    /// A call ended, well or not. `fuel` is what it burnt, 0 where the runtime does not meter;
-    /// `memory_bytes` is the linear memory that the instance holds now.
+    /// Called when a call ends, successfully or not. `fuel` is the fuel consumed, or 0 without metering. `memory_bytes`
+    /// is the instance's current linear memory.
     fn called(&self, plugin: &str, fuel: u64, memory_bytes: usize) {
         let _ = (plugin, fuel, memory_bytes);
     }
 
-    /// Whether [`Observer::exchanged`] is to be told of a plugin's calls at the moment.
+    /// Whether [`Observer::exchanged`] should currently be called for this plugin.
     fn listens(&self, plugin: &str) -> bool {
         let _ = plugin;
         false
     }
 
-    /// A call of an admission or controller plugin ended, with its whole input and output. Only where
-    /// [`Observer::listens`].
+    /// Called with the full input and output of an admission or controller call, if [`Observer::listens`] is true.
     fn exchanged(&self, exchange: &Exchange<'_>) {
         let _ = exchange;
     }
 }
 
-/// One call with its answer.
+/// One call and its result.
 #[derive(Clone, Copy, Debug)]
 pub struct Exchange<'a> {
     /// Name in the plugin's options.
     pub plugin: &'a str,
-    /// Of the module.
+    /// The digest of the module.
     pub digest: Digest,
-    /// What `init` got.
+    /// The configuration passed to `init`.
     pub config: &'a [u8],
     /// The call.
-    pub call: Asked<'a>,
+    pub call: ObservedCall<'a>,
 }
 
-/// What was asked, and what came of it.
+/// The input and result of a call.
 #[derive(Clone, Copy, Debug)]
-pub enum Asked<'a> {
-    /// Of an admission plugin.
+pub enum ObservedCall<'a> {
+    /// An admission plugin's `mutate`.
     Mutate(&'a [Request], Result<&'a [Verdict], &'a PluginError>),
-    /// Of an admission plugin.
+    /// An admission plugin's `validate`.
     Validate(&'a [Request], Result<&'a [Verdict], &'a PluginError>),
-    /// Of a controller plugin.
+    /// A controller plugin's `reconcile`.
     Reconcile(&'a [u8], Result<&'a [u8], &'a PluginError>),
 }

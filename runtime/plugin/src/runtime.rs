@@ -15,21 +15,21 @@ use std::sync::Arc;
 use wasmtime::component::Component;
 use wasmtime::{Config, Engine, OptLevel};
 
-/// Why a [`Runtime`] could not be made.
+/// An error from creating a [`Runtime`].
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// The machine lacks what compiled code needs. Final.
-    #[error("the WebAssembly engine cannot run on this machine")]
+    /// The host lacks a feature that compiled code needs. Not retryable.
+    #[error("the WebAssembly engine cannot run on this host")]
     Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// No thread could be started.
     #[error("the epoch thread could not be started")]
     Thread(#[source] io::Error),
-    /// The cache folder is not usable; an operator must repair it.
-    #[error("the folder of compiled plugins {} cannot be used", .directory.display())]
+    /// The cache directory is unusable. An operator must fix it.
+    #[error("cannot use the compiled plugin cache {}", .directory.display())]
     Cache {
-        /// The folder.
+        /// The cache directory.
         directory: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -38,15 +38,15 @@ pub enum RuntimeError {
 /// Settings of a [`Runtime`].
 #[derive(Clone, Debug, Default)]
 pub struct RuntimeOptions {
-    /// Folder of compiled code, made with mode 0700 where missing; `None` keeps nothing on disk.
+    /// The directory for compiled code, created with mode 0700 if missing. `None` disables the on-disk cache.
     pub cache: Option<PathBuf>,
-    /// Program and arguments that run [`compile_from_stdin`](crate::compile_from_stdin) with the cache folder as last
-    /// argument. Without it, or without a cache, this process compiles by itself. Not for metered runtimes.
+    /// A command that runs [`compile_from_stdin`](crate::compile_from_stdin), with the cache directory appended as its
+    /// last argument. Without it, or without a cache, compilation runs in-process. Not supported for metered runtimes.
     pub compiler: Option<Vec<OsString>>,
-    /// Deadlines are counted in fuel, so much for a millisecond, and not in time: the same call ends the same
-    /// way on every machine. For tests and replay; it makes code slower.
+    /// If set, deadlines are measured in fuel at this rate instead of in time, so a call has the same outcome on every
+    /// host. This slows code down and is meant for tests and replay.
     pub fuel_per_millisecond: Option<u64>,
-    /// Is told of logs and calls.
+    /// Receives logs and calls.
     pub observer: Option<Arc<dyn Observer>>,
 }
 
@@ -62,7 +62,7 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Makes the engines and starts the epoch thread.
+    /// Creates the engines and starts the epoch thread.
     ///
     /// # Errors
     /// See [`RuntimeError`].
@@ -107,19 +107,19 @@ impl Runtime {
         self.cache.as_ref()?.load(engine, digest)
     }
 
-    /// Has another process compile into the cache, and takes it from there. `None` where this process has to do it.
+    /// Compiles in a child process and loads the result from the cache. Returns `None` if the caller must compile.
     ///
     /// # Errors
-    /// What is wrong with the code.
-    pub(crate) fn compiled_elsewhere(
+    /// Fails if the code is invalid.
+    pub(crate) fn compile_in_child(
         &self,
         engine: &Engine,
         digest: &Digest,
         wasm: &[u8],
     ) -> Result<Option<Component>, PluginError> {
         let (Some(compiler), Some(cache)) = (&self.compiler, &self.cache) else { return Ok(None) };
-        // Masters of one machine, and tests, begin with the same plugins at the same time.
-        let _alone = cache.alone(digest);
+        // Several masters on one host, or parallel tests, load the same plugins at the same time.
+        let _alone = cache.lock_compilation(digest);
         if let Some(component) = cache.load(engine, digest) {
             return Ok(Some(component));
         }
@@ -127,7 +127,7 @@ impl Runtime {
         Ok(if done { cache.load(engine, digest) } else { None })
     }
 
-    /// Puts compiled code on disk, as far as that works, and takes the mapped form of it.
+    /// Caches compiled code on disk if possible, and returns its memory-mapped form.
     pub(crate) fn remember(&self, engine: &Engine, digest: &Digest, component: Component) -> Component {
         let Some(cache) = &self.cache else { return component };
         match cache.store(engine, digest, &component) {
@@ -152,18 +152,18 @@ fn config(metered: bool) -> Config {
         .wasm_memory64(false)
         .cranelift_nan_canonicalization(metered)
         .generate_address_map(false)
-        // For unwinders of others only. Each plugin would register all of its functions with the C library.
+        // Only external unwinders need this, and each plugin would register all its functions with the C library.
         .native_unwind_info(false)
         .max_wasm_stack(512 << 10)
         .parallel_compilation(true);
     if metered {
-        // Fuel is counted the same, and who waits for a golden test waits for the compiler.
+        // Fuel usage is unaffected, and compile time dominates golden tests.
         config.cranelift_opt_level(OptLevel::None);
     }
     config
 }
 
-/// Names the engine's settings and this crate's way of making components.
+/// Returns a key for the engine's settings and for the way this crate builds components.
 fn compatibility(engine: &Engine) -> String {
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);

@@ -1,12 +1,11 @@
-//! Bindings of `orlop:scheduler`, majors 1 and 2, behind one set of calls.
+//! Bindings of `orlop:scheduler`, major versions 1 and 2, behind one API.
 //!
-//! A plugin of either major is called through [`Instance<SchedulerWorld>`], in the terms of 2.0: what 1.0
-//! lacks is never asked of it. What comes back is checked here against all that the interface says and
-//! that can be known without the node table: lengths, ranges, class numbers, reserved bits and codes. An answer that
-//! fails is [`PluginError::BadOutput`] and ends the instance.
+//! Both versions are called through [`Instance<SchedulerWorld>`] in terms of 2.0; functions that 1.0 lacks are never
+//! called on it. Results are validated as far as possible without the node table: lengths, ranges, class numbers,
+//! reserved bits and codes. An invalid result is a [`PluginError::BadOutput`] and discards the instance.
 //!
-//! A scheduler instance keeps a mirror and prepared classes, so it is never replaced behind its
-//! caller's back: after a failure the caller makes a new [`Instance`] and tells it everything again.
+//! A scheduler instance holds a mirror and prepared classes, so it is never replaced implicitly. After a failure, the
+//! caller creates a new [`Instance`] and resends all state.
 
 mod calls;
 mod check;

@@ -1,5 +1,5 @@
-//! The epoch clock: a thread that advances the engines' epochs while a call runs, and sleeps
-//! otherwise, so that an idle host wakes nobody.
+//! The epoch clock: a thread that advances the engines' epochs while a call runs. It sleeps otherwise, so an idle host
+//! has no wakeups.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use wasmtime::Engine;
 /// Resolution of deadlines.
 pub(crate) const TICK: Duration = Duration::from_millis(2);
 
-/// Ticks that go on after the last call, so that a busy host does not wake the thread each time.
+/// The number of ticks after the last call, so that a busy host does not wake the thread for every call.
 const LINGER: u32 = 250;
 
 struct Shared {
@@ -48,7 +48,7 @@ impl Ticker {
         Ok(Self { shared, thread: join.thread().clone(), join: Some(join) })
     }
 
-    /// Marks the begin of a call.
+    /// Marks the start of a call.
     pub(crate) fn running(&self) -> Running<'_> {
         self.shared.calls.fetch_add(1, Ordering::SeqCst);
         if !self.shared.ticking.load(Ordering::SeqCst) {
@@ -75,7 +75,7 @@ impl Drop for Ticker {
         self.shared.stop.store(true, Ordering::SeqCst);
         self.thread.unpark();
         if let Some(join) = self.join.take() {
-            // The thread cannot panic; and if it could, there would be nothing to do about it.
+            // The thread cannot panic, and a panic could not be handled here anyway.
             let _ = join.join();
         }
     }

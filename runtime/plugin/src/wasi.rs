@@ -1,12 +1,12 @@
-//! WASI for toolchains that insist on it: all of its imports are there, and next to nothing behind them.
+//! A stub WASI for toolchains that require it. All imports exist, but almost none does anything.
 //!
-//! No files, no network, no environment, no arguments. What is written to stdout and stderr goes to the plugin's log.
-//! Randomness is a sequence that the plugin's digest determines. Clocks stand still, unless the manifest
-//! declares `"wasi": {"time": true}`. To exit is to trap. Nothing here waits, whatever a plugin asks for.
+//! There are no files, network, environment or arguments. stdout and stderr go to the plugin's log. Random numbers are
+//! derived from the plugin's digest. Clocks are frozen unless the manifest declares `"wasi": {"time": true}`. Exiting
+//! traps. No function ever blocks.
 //!
-//! The few functions that matter are answered by name. All others are answered by their type: with an error
-//! where they can return one, else with nothing, 0 or an empty list. So every 0.2.x and every
-//! interface is covered without a copy of its definition; `docs/internals/rationale/wasi.md` says why.
+//! A few functions are implemented by name. All others are stubbed by their result type: an error if they can return
+//! one, otherwise nothing, 0 or an empty list. This covers every interface of every 0.2.x without a copy of its
+//! definition; see `docs/internals/rationale/wasi.md`.
 
 use crate::compile::Digest;
 use crate::instance::HostState;
@@ -16,29 +16,29 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::types::{ComponentItem, Type};
 use wasmtime::component::{Component, Linker, Resource, ResourceAny, ResourceType, Val};
 
-/// Modules of this name are given the adapter from the WASI before components.
+/// Imports from this module are served by the WASI preview 1 adapter.
 pub(crate) const PREVIEW_1: &str = "wasi_snapshot_preview1";
 
-/// 2000-01-01T00:00:00Z, in seconds: when it is for a plugin that has no clock.
-const STANDSTILL: u64 = 946_684_800;
-/// Most random bytes of one call.
+/// The time that a plugin without a clock sees: 2000-01-01T00:00:00Z, in seconds.
+const FROZEN_TIME: u64 = 946_684_800;
+/// The maximum number of random bytes per call.
 const MAX_RANDOM: u64 = 64 << 10;
-/// What a stream says it can take.
-const STREAM_ROOM: u64 = 64 << 10;
+/// The write capacity that a stream reports.
+const STREAM_CAPACITY: u64 = 64 << 10;
 /// Longest line of output.
 const MAX_LINE: usize = 4096;
 const STDOUT: u32 = 1;
 const STDERR: u32 = 2;
 
-/// Stands for every resource of WASI. Only streams of output are told apart, by their number.
+/// A placeholder for every WASI resource. Only output streams are distinguished, by their number.
 struct Handle;
 
-/// Why a call of WASI ends the instance.
+/// The reason why a WASI call terminates the instance.
 #[derive(Debug)]
 pub(crate) enum Stop {
     /// The plugin exits.
     Exit(String),
-    /// It wants what there is not.
+    /// The plugin called a function that is not available.
     Denied(String),
 }
 
@@ -52,7 +52,7 @@ impl fmt::Display for Stop {
 
 impl std::error::Error for Stop {}
 
-/// What an instance has of WASI.
+/// The WASI state of an instance.
 pub(crate) struct Wasi {
     seed: Digest,
     drawn: u64,
@@ -91,7 +91,7 @@ impl Wasi {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let (seconds, nanoseconds) = match self.begun {
             Some(_) => (since.as_secs(), since.subsec_nanos()),
-            None => (STANDSTILL, 0),
+            None => (FROZEN_TIME, 0),
         };
         record(seconds, nanoseconds)
     }
@@ -101,7 +101,7 @@ impl Wasi {
         u64::try_from(passed).unwrap_or(u64::MAX)
     }
 
-    /// Takes output; returns the lines that are whole.
+    /// Buffers output and returns the complete lines.
     fn write(&mut self, stream: u32, bytes: impl Iterator<Item = u8>) -> Vec<String> {
         let [out, err] = &mut self.lines;
         let line = if stream == STDERR { err } else { out };
@@ -117,7 +117,7 @@ impl Wasi {
         whole
     }
 
-    /// What was written since the last whole lines, by stream.
+    /// Returns the unterminated output of each stream.
     fn rest(&mut self) -> [(u32, String); 2] {
         let [out, err] = &mut self.lines;
         [(STDOUT, text(out)), (STDERR, text(err))]
@@ -139,14 +139,14 @@ fn said(state: &mut HostState, stream: u32, line: &str) {
     if line.trim().is_empty() {
         return;
     }
-    // Levels of `orlop:types/log`: 1 is a warning, 2 for information.
+    // In `orlop:types/log`, level 1 is a warning and level 2 is informational.
     state.log(if stream == STDERR { 1 } else { 2 }, line);
     if stream == STDERR {
-        state.last_words(line);
+        state.trap_context(line);
     }
 }
 
-/// Logs what was written without an end of line.
+/// Logs any unterminated output.
 pub(crate) fn flush(state: &mut HostState) {
     let Some(rest) = state.wasi.as_deref_mut().map(Wasi::rest) else { return };
     for (stream, line) in rest {
@@ -159,7 +159,7 @@ pub(crate) fn is_offered(import: &str) -> bool {
     import.starts_with("wasi:") && import.split_once('@').is_some_and(|(_, v)| v.starts_with("0.2."))
 }
 
-/// Defines every import of WASI that the component has. Tells whether there is one.
+/// Defines every WASI import of the component. Returns whether there is any.
 pub(crate) fn define(linker: &mut Linker<HostState>, component: &Component) -> wasmtime::Result<bool> {
     let engine = linker.engine().clone();
     let mut any = false;
@@ -222,7 +222,7 @@ fn handle(store: &mut StoreContextMut<'_, HostState>, number: u32) -> wasmtime::
     ResourceAny::try_from_resource(Resource::<Handle>::new_own(number), store).map(Val::Resource)
 }
 
-/// Takes over the resources in an argument, as the engine wants it, and gathers their numbers.
+/// Takes ownership of the resources in an argument, as the engine requires, and collects their numbers.
 fn take(
     store: &mut StoreContextMut<'_, HostState>,
     argument: &Val,
@@ -248,7 +248,7 @@ enum Answer {
     Unknown,
 }
 
-/// The functions that matter.
+/// Implements the functions that are not stubbed by type.
 fn known(
     state: &mut HostState,
     (interface, name): (&str, &str),
@@ -280,7 +280,7 @@ fn known(
         ("wasi:io/poll", "[method]pollable.ready") => Val::Bool(true),
         ("wasi:io/poll", "[method]pollable.block") => return Ok(Answer::Nothing),
         ("wasi:io/streams", "[method]output-stream.check-write") => {
-            Val::Result(Ok(Some(Box::new(Val::U64(STREAM_ROOM)))))
+            Val::Result(Ok(Some(Box::new(Val::U64(STREAM_CAPACITY)))))
         }
         (
             "wasi:io/streams",
@@ -302,11 +302,11 @@ fn known(
     Ok(Answer::Value(value))
 }
 
-/// Cases of errors that say best that something is not there, the best first.
+/// The error cases that best express "not available", in order of preference.
 const ERRORS: [&str; 7] =
     ["access-denied", "access", "not-permitted", "not-supported", "unsupported", "closed", "no-entry"];
 
-/// The answer of a function that nobody should need: the failure of its type, else nothing.
+/// Returns the stub result for a type: its error case if it has one, otherwise an empty value.
 fn by_type(result: &Type) -> Option<Val> {
     Some(match result {
         Type::Result(result) => {

@@ -8,7 +8,7 @@ use orlop_plugin_fixtures::{admission, scheduler};
 use std::fs;
 use std::sync::Arc;
 
-/// What this process holds: bytes in memory, and mappings.
+/// Returns this process's resident bytes and number of mappings.
 fn held() -> (usize, usize) {
     let statm = fs::read_to_string("/proc/self/statm").unwrap();
     let pages: usize = statm.split_whitespace().nth(1).unwrap().parse().unwrap();

@@ -1,6 +1,6 @@
 //! The objects that the loops read and write.
 
-use crate::provider::Stop;
+use crate::provider::Incomplete;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
@@ -23,18 +23,10 @@ pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 pub(crate) static SERVICES: Gvr = Gvr::new("", "v1", "services");
 pub(crate) static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
 
-impl From<ApiError> for Stop {
+impl From<ApiError> for Incomplete {
     fn from(error: ApiError) -> Self {
         if error.is_conflict() { Self::Stale } else { Self::Failed(error.to_string()) }
     }
-}
-
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// One field of an object, without reading the others.
@@ -46,7 +38,7 @@ pub(crate) fn has_finalizer(object: &Object, finalizer: &str) -> bool {
     object.meta().finalizers.iter().any(|own| **own == *finalizer)
 }
 
-/// The API, in few words.
+/// A convenience wrapper around the API client.
 #[derive(Clone)]
 pub(crate) struct Api(pub(crate) Arc<dyn ApiClient>);
 
@@ -55,7 +47,8 @@ fn options() -> WriteOptions {
 }
 
 impl Api {
-    /// As it is now, and not as a cache has it: what is done at a provider cannot be refused for being out of date.
+    /// Reads an object bypassing the cache, because a provider cannot reject an operation for being based on stale
+    /// state.
     pub(crate) async fn get(
         &self,
         gvr: &Gvr,
@@ -75,7 +68,7 @@ impl Api {
         self.0.create(at, body.to_string().into(), &options()).await.map(drop)
     }
 
-    /// A merge patch of the object as it was seen.
+    /// Applies a merge patch, provided that the object has not changed since it was read.
     pub(crate) async fn patch(
         &self,
         gvr: &Gvr,
@@ -87,7 +80,7 @@ impl Api {
         self.0.patch(at, PatchType::Merge, patch.to_string().into(), &options()).await
     }
 
-    /// A merge patch of its status, whatever else has changed.
+    /// Applies a merge patch to the status, regardless of other changes.
     pub(crate) async fn set_status(
         &self,
         gvr: &Gvr,
@@ -99,8 +92,8 @@ impl Api {
         self.0.patch(at, PatchType::Merge, patch.to_string().into(), &options()).await
     }
 
-    /// Gives it a finalizer, or takes it away.
-    pub(crate) async fn hold(
+    /// Adds or removes a finalizer.
+    pub(crate) async fn set_finalizer(
         &self,
         gvr: &Gvr,
         object: &Arc<Object>,
@@ -118,7 +111,7 @@ impl Api {
         }
     }
 
-    /// Deletes the very object; its absence is no failure.
+    /// Deletes exactly this object. It is not an error if it no longer exists.
     pub(crate) async fn delete(&self, gvr: &Gvr, object: &Object) -> Result<(), ApiError> {
         let options = DeleteOptions { uid: object.uid().to_owned(), ..DeleteOptions::default() };
         match self.0.delete(ResourceRef::new(gvr, object.namespace(), object.name()), &options).await {

@@ -1,14 +1,16 @@
-//! The one way out of a cloud plugin's sandbox.
+//! The only network access of a cloud plugin.
 //!
-//! Invariants: a request goes to an endpoint of the plugin or nowhere; no redirection is followed and no proxy asked; what the
-//! plugin gets back is bounded, and has none of the credentials that were added.
+//! Invariants: requests go only to the plugin's endpoints. Redirects are not followed and proxies are not used.
+//! Responses are limited in size, and the added credentials are redacted from them.
 
 mod credentials;
+mod error;
 pub(crate) mod tls;
 
 use crate::api::{SECRETS, SYSTEM};
 use crate::endpoint::{self, Endpoint};
-use credentials::{Credentials, redact, replace};
+use credentials::{Credentials, CredentialsError, redact, replace};
+use error::{ClientError, GatewayError, TransferError};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, ResourceRef};
@@ -20,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Stands in a request's body for the token with which a machine joins.
+/// The placeholder in a request body for the join token of a new machine.
 pub(crate) const TOKEN: &str = "{{token}}";
 
 const MAX_REQUEST: usize = 1 << 20;
@@ -28,13 +30,13 @@ const MAX_RESPONSE: usize = 8 << 20;
 const MAX_HEADERS: usize = 32;
 const MAX_HEADER: usize = 8 << 10;
 const MAX_REQUESTS: u32 = 1000;
-const CONNECTING: Duration = Duration::from_secs(5);
-const REQUEST: Duration = Duration::from_secs(30);
-const OPERATION: Duration = Duration::from_secs(120);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Beginnings of the names of headers that say who asks, where a request goes or ends, or have the response come in parts or
-/// packed, in which no secret would be found.
-const OF_THE_HOST: [&str; 20] = [
+/// Prefixes of headers that plugins may not set. They identify the client, change a request's destination or framing,
+/// or request a partial or compressed response in which secrets could not be redacted.
+const RESERVED_HEADERS: [&str; 20] = [
     "accept-charset",
     "accept-encoding",
     "authorization",
@@ -57,124 +59,126 @@ const OF_THE_HOST: [&str; 20] = [
     "x-rewrite-url",
 ];
 
-/// An endpoint, with its connections.
-struct Door {
+/// An endpoint with its HTTPS client.
+struct EndpointClient {
     endpoint: Endpoint,
     base: Url,
-    client: OnceLock<Result<Client, String>>,
+    client: OnceLock<Result<Client, Arc<ClientError>>>,
 }
 
-impl Door {
-    fn client(&self) -> Result<&Client, String> {
+impl EndpointClient {
+    fn client(&self) -> Result<&Client, GatewayError> {
         let make = || {
             Client::builder()
                 .tls_backend_preconfigured(tls::config(&self.endpoint)?)
                 .https_only(true)
                 .no_proxy()
                 .redirect(reqwest::redirect::Policy::none())
-                .connect_timeout(CONNECTING)
+                .connect_timeout(CONNECT_TIMEOUT)
                 .user_agent(concat!("orlop/", env!("CARGO_PKG_VERSION")))
                 .build()
-                .map_err(|e| ErrorChain(&e).to_string())
+                .map_err(ClientError::Http)
         };
-        self.client.get_or_init(make).as_ref().map_err(Clone::clone)
+        self.client
+            .get_or_init(|| make().map_err(Arc::new))
+            .as_ref()
+            .map_err(|error| GatewayError::Client(error.clone()))
     }
 }
 
-/// Says whether this master may still act.
-pub(crate) type Leads = Arc<dyn Fn() -> bool + Send + Sync>;
+/// Returns whether this master is still the leader.
+pub(crate) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The endpoints of one plugin.
 pub(crate) struct Gateway {
-    doors: Vec<Door>,
+    targets: Vec<EndpointClient>,
     api: Arc<dyn ApiClient>,
-    leads: Leads,
+    leads: IsLeader,
 }
 
 impl Gateway {
-    pub(crate) fn new(endpoints: &[Endpoint], api: Arc<dyn ApiClient>, leads: Leads) -> Self {
-        let door = |endpoint: &Endpoint| {
+    pub(crate) fn new(endpoints: &[Endpoint], api: Arc<dyn ApiClient>, leads: IsLeader) -> Self {
+        let target = |endpoint: &Endpoint| {
             let base = endpoint::parse(&endpoint.url).ok()?;
-            Some(Door { endpoint: endpoint.clone(), base, client: OnceLock::new() })
+            Some(EndpointClient { endpoint: endpoint.clone(), base, client: OnceLock::new() })
         };
-        Self { doors: endpoints.iter().filter_map(door).collect(), api, leads }
+        Self { targets: endpoints.iter().filter_map(target).collect(), api, leads }
     }
 
-    /// As the plugin is told them.
+    /// Returns the endpoint URLs in the form that the plugin receives.
     pub(crate) fn urls(&self) -> Vec<&str> {
-        self.doors.iter().map(|door| door.base.as_str().trim_end_matches('/')).collect()
+        self.targets.iter().map(|target| target.base.as_str().trim_end_matches('/')).collect()
     }
 
-    /// The way out for one operation, which runs on a thread that may block.
-    pub(crate) fn open(self: &Arc<Self>, token: Option<String>, cancel: CancellationToken) -> Passage {
-        let until = Instant::now() + OPERATION;
-        Passage { gateway: self.clone(), runtime: Handle::current(), token, cancel, until, sent: 0 }
+    /// Opens a session for one operation, which must run on a thread that may block.
+    pub(crate) fn open(self: &Arc<Self>, token: Option<String>, cancel: CancellationToken) -> Session {
+        let until = Instant::now() + OPERATION_TIMEOUT;
+        Session { gateway: self.clone(), runtime: Handle::current(), token, cancel, until, sent: 0 }
     }
 
-    /// They are read for each request, so that a changed Secret takes effect at once.
-    async fn credentials(&self, door: &Door) -> Result<Option<Credentials>, String> {
-        let name = &door.endpoint.secret_name;
+    /// Reads the credentials for every request, so that a changed Secret takes effect immediately.
+    async fn credentials(&self, target: &EndpointClient) -> Result<Option<Credentials>, GatewayError> {
+        let name = &target.endpoint.secret_name;
         if name.is_empty() {
             return Ok(None);
         }
         let read = match self.api.get(ResourceRef::new(&SECRETS, SYSTEM, name)).await {
-            Ok(secret) => Credentials::read(&secret.to_value(), &door.base),
-            Err(error) if error.is_not_found() => Err("is not there: create it".to_owned()),
-            Err(error) => Err(format!("cannot be read: {error}")),
+            Ok(secret) => Credentials::read(&secret.to_value(), &target.base),
+            Err(error) if error.is_not_found() => Err(CredentialsError::NotFound),
+            Err(error) => Err(CredentialsError::Read(error)),
         };
-        read.map(Some).map_err(|why| format!("the Secret {SYSTEM}/{name} {why}"))
+        read.map(Some).map_err(|source| GatewayError::Secret { name: name.clone(), source })
     }
 
-    async fn exchange(&self, request: Request, token: Option<&str>) -> Result<Response, String> {
-        let url = endpoint::parse(&request.url).map_err(|why| format!("the URL of a request {why}"))?;
+    async fn exchange(&self, request: Request, token: Option<&str>) -> Result<Response, GatewayError> {
+        let url = endpoint::parse(&request.url).map_err(GatewayError::Url)?;
         let origin = url.origin().ascii_serialization();
-        let doors = self.doors.iter().filter(|door| endpoint::covers(&door.base, &url));
-        let door = doors.max_by_key(|door| door.base.path().len()).ok_or_else(|| {
-            format!("{origin:.300}{:.100} is not among spec.endpoints of the Plugin", url.path())
+        let targets = self.targets.iter().filter(|target| endpoint::covers(&target.base, &url));
+        let target = targets.max_by_key(|target| target.base.path().len()).ok_or_else(|| {
+            GatewayError::NotAllowed { origin: origin.clone(), path: url.path().to_owned() }
         })?;
         let allowed = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
         let method = allowed.into_iter().find(|method| *method == *request.method);
-        let method = method.ok_or_else(|| format!("the method {:.20} is not allowed", request.method))?;
+        let method = method.ok_or_else(|| GatewayError::Method(request.method.clone()))?;
         let mut headers = headers(&request.headers)?;
         let (mut body, mut secrets) = (request.body, Vec::new());
         if body.len() > MAX_REQUEST {
-            return Err(format!("the body of a request has more than {MAX_REQUEST} bytes"));
+            return Err(GatewayError::BodyTooLarge);
         }
         if let Some(token) = token {
             body = replace(body, TOKEN, token);
             secrets.push(token.to_owned());
         }
-        if let Some(credentials) = self.credentials(door).await? {
+        if let Some(credentials) = self.credentials(target).await? {
             headers.insert(credentials.name, credentials.value);
             secrets.extend(credentials.secrets);
         }
-        let mut builder = door.client()?.request(method, url).headers(headers);
+        let mut builder = target.client()?.request(method, url).headers(headers);
         if !body.is_empty() {
             builder = builder.body(body);
         }
         if !(self.leads)() {
-            return Err("another master has taken over".to_owned());
+            return Err(GatewayError::NotLeader);
         }
-        receive(builder, &secrets).await.map_err(|why| {
-            let why = String::from_utf8_lossy(&redact(why.into_bytes(), &secrets)).into_owned();
-            let is_stranger = why.contains("invalid peer certificate");
+        receive(builder, &secrets).await.map_err(|error| {
+            let message = ErrorChain(&error).to_string();
+            let redacted = String::from_utf8_lossy(&redact(message.into_bytes(), &secrets)).into_owned();
+            let is_untrusted = redacted.contains("invalid peer certificate");
             let advice =
-                if is_stranger { "; see certificateAuthority and fingerprint of the endpoint" } else { "" };
-            format!("{origin}: {why}{advice}")
+                if is_untrusted { "; see certificateAuthority and fingerprint of the endpoint" } else { "" };
+            GatewayError::Transfer { origin, redacted, advice }
         })
     }
 }
 
-fn headers(given: &[(String, String)]) -> Result<HeaderMap, String> {
+fn headers(given: &[(String, String)]) -> Result<HeaderMap, GatewayError> {
     if given.len() > MAX_HEADERS || given.iter().any(|(name, value)| name.len() + value.len() > MAX_HEADER) {
-        return Err(format!(
-            "a request has more than {MAX_HEADERS} headers, or one of more than {MAX_HEADER} bytes"
-        ));
+        return Err(GatewayError::HeadersTooLarge);
     }
     let one = |(name, value): &(String, String)| {
-        let wrong = || format!("the header {name:.60} is not allowed");
+        let wrong = || GatewayError::Header(name.clone());
         let name: HeaderName = name.parse().map_err(|_| wrong())?;
-        if name == "te" || OF_THE_HOST.iter().any(|own| name.as_str().starts_with(own)) {
+        if name == "te" || RESERVED_HEADERS.iter().any(|own| name.as_str().starts_with(own)) {
             return Err(wrong());
         }
         Ok((name, HeaderValue::from_str(value).map_err(|_| wrong())?))
@@ -182,16 +186,16 @@ fn headers(given: &[(String, String)]) -> Result<HeaderMap, String> {
     given.iter().map(one).collect()
 }
 
-async fn receive(request: reqwest::RequestBuilder, secrets: &[String]) -> Result<Response, String> {
-    let failed = |error: reqwest::Error| ErrorChain(&error.without_url()).to_string();
+async fn receive(request: reqwest::RequestBuilder, secrets: &[String]) -> Result<Response, TransferError> {
+    let failed = |error: reqwest::Error| TransferError::Http(error.without_url());
     let mut response = request.send().await.map_err(failed)?;
     if response.headers().get_all("content-encoding").iter().any(|how| how != "identity") {
-        return Err("the response is packed, which nobody asked for".to_owned());
+        return Err(TransferError::Compressed);
     }
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
         if body.len() + chunk.len() > MAX_RESPONSE {
-            return Err(format!("the response has more than {MAX_RESPONSE} bytes"));
+            return Err(TransferError::TooLarge);
         }
         body.extend_from_slice(&chunk);
     }
@@ -205,8 +209,8 @@ async fn receive(request: reqwest::RequestBuilder, secrets: &[String]) -> Result
     Ok(Response { status: response.status().as_u16(), headers, body: redact(body, secrets) })
 }
 
-/// What one operation has of the gateway.
-pub(crate) struct Passage {
+/// The gateway session of one operation.
+pub(crate) struct Session {
     gateway: Arc<Gateway>,
     runtime: Handle,
     token: Option<String>,
@@ -215,21 +219,26 @@ pub(crate) struct Passage {
     sent: u32,
 }
 
-impl Https for Passage {
+impl Https for Session {
     fn send(&mut self, request: Request) -> Result<Response, String> {
+        self.try_send(request).map_err(|error| ErrorChain(&error).to_string())
+    }
+}
+
+impl Session {
+    fn try_send(&mut self, request: Request) -> Result<Response, GatewayError> {
         self.sent = self.sent.saturating_add(1);
         let left = self.until.saturating_duration_since(Instant::now());
         if self.sent > MAX_REQUESTS || left.is_zero() {
-            return Err(format!("an operation has {MAX_REQUESTS} requests and {OPERATION:?}, and no more"));
+            return Err(GatewayError::OperationLimit);
         }
-        let patience = left.min(REQUEST);
+        let timeout = left.min(REQUEST_TIMEOUT);
         let exchange = self.gateway.exchange(request, self.token.as_deref());
-        let answer =
-            self.cancel.run_until_cancelled(async { tokio::time::timeout(patience, exchange).await });
+        let answer = self.cancel.run_until_cancelled(async { tokio::time::timeout(timeout, exchange).await });
         match self.runtime.block_on(answer) {
             Some(Ok(answer)) => answer,
-            Some(Err(_)) => Err(format!("the provider has not answered within {} s", patience.as_secs())),
-            None => Err("the operation was called off".to_owned()),
+            Some(Err(_)) => Err(GatewayError::Timeout(timeout)),
+            None => Err(GatewayError::Cancelled),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Machines, load balancers, routes and volumes of a provider.
+//! The cloud controller manager: instances, load balancers, routes and volumes.
 //!
-//! A cloud plugin knows the provider's API and nothing of the cluster; the loops here know the cluster and no provider. Between
-//! the plugin and the network stands the gateway. How many machines there shall be is decided by neither, but by the controller
-//! plugin `cluster-autoscaler`, which makes and deletes Instance objects.
+//! A cloud plugin knows the provider's API but not the cluster; the loops here know the cluster but no provider. The
+//! gateway sits between the plugin and the network. The number of machines is decided by the controller plugin
+//! `cluster-autoscaler`, which creates and deletes Instance objects.
 #![forbid(unsafe_code)]
 
 mod api;
@@ -12,9 +12,9 @@ mod loops;
 mod provider;
 mod run;
 
-pub use endpoint::Endpoint;
-pub use provider::{Check, Cloud, Sandbox, check_answer};
+pub use endpoint::{Endpoint, EndpointError, EndpointListError, UrlError};
+pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer};
 pub use run::{Clouds, Options, run};
 
-/// Name of the Lease, and who writes Events and fields.
+/// The name of the Lease, the event source and the field manager.
 const COMPONENT: &str = "cloud-controller-manager";

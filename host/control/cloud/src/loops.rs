@@ -1,7 +1,7 @@
-//! The loops of one cloud: a queue of keys, and workers that bring what a key names to what it should be.
+//! The control loops of one cloud: a queue of keys, and workers that reconcile them.
 //!
-//! Whatever is made at the provider is preceded by a finalizer on the object that it is for, so that nothing is forgotten there
-//! when a master dies between the two.
+//! An object gets a finalizer before anything is created for it at the provider, so nothing leaks if a master dies in
+//! between.
 
 mod balancers;
 mod drain;
@@ -12,8 +12,8 @@ mod volumes;
 mod watches;
 
 use crate::api::{Api, GROUPS, NAMESPACES, PLUGINS, SYSTEM};
-use crate::gateway::{Gateway, Leads};
-use crate::provider::{Cloud, Provider, Stop};
+use crate::gateway::{Gateway, IsLeader};
+use crate::provider::{Cloud, Incomplete, Provider};
 use crate::run::Options;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
@@ -28,22 +28,22 @@ use watches::Caches;
 
 /// Operations of one cloud that run at once.
 const WORKERS: usize = 4;
-/// How often it is looked whether somebody has changed something at the provider.
+/// How often to check for external changes at the provider.
 const RESYNC: Duration = Duration::from_secs(300);
-/// The built-in plugin that decides about NodeGroups.
+/// The built-in plugin that scales NodeGroups.
 const AUTOSCALER: &str = "cluster-autoscaler";
 
-/// Something to look at.
+/// A unit of work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
-    /// Which nodes are which instances.
+    /// The mapping of nodes to instances.
     Nodes,
     Routes,
     /// The load balancers, whose targets have changed.
     Balancers,
-    /// Credentials have changed, so that what has failed may work now.
+    /// Credentials have changed, so failed keys are retried.
     Failures,
-    /// There is a NodeGroup.
+    /// A NodeGroup exists.
     Autoscaler,
     Instance(String),
     Service(String, String),
@@ -52,8 +52,8 @@ enum Key {
     Attachment(String),
 }
 
-/// When to look again, where nothing changes.
-type Again = Result<Option<Duration>, Stop>;
+/// When to reconcile again if nothing changes.
+type Requeue = Result<Option<Duration>, Incomplete>;
 
 /// What the loops share.
 struct Loops {
@@ -67,9 +67,9 @@ struct Loops {
     domain: String,
     /// `cloud.orlop.dev/NAME`: its finalizer, and the class of its load balancers.
     mark: String,
-    /// Held while the provider chooses a machine, until the choice is written down.
+    /// Held from when the provider chooses a machine until the choice is recorded.
     choosing: tokio::sync::Mutex<()>,
-    /// How often in a row each key was not done, and what it waited for; nothing where it failed.
+    /// For each unfinished key, the number of consecutive attempts and what it waited for, or `None` if it failed.
     stopped: Mutex<HashMap<Key, (u32, Option<String>)>>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn run(
     api: Api,
     options: Options,
     cloud: Arc<Cloud>,
-    leads: Leads,
+    leads: IsLeader,
     cancel: CancellationToken,
 ) {
     let cluster = loop {
@@ -87,7 +87,7 @@ pub(crate) async fn run(
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     };
-    tracing::info!(plugin = cloud.name, "working for a cloud");
+    tracing::info!(plugin = cloud.name, "started the cloud controller");
     let source = EventSource { component: crate::COMPONENT.to_owned(), host: String::new() };
     let (events, writing) = EventRecorder::new(api.0.clone(), source);
     let queue = WorkQueue::new(RateLimits::default());
@@ -103,7 +103,7 @@ pub(crate) async fn run(
     tokio::join!(writing, futures::future::join_all((0..WORKERS).map(|_| loops.work())));
 }
 
-/// How long to wait after a key was not done so often in a row.
+/// Returns the backoff after `times` consecutive unfinished attempts.
 fn pause(times: u32, failed: bool) -> Duration {
     let (first, factor, longest) = if failed { (2.0, 2.0_f64, 300.0) } else { (1.0, 1.3, 15.0) };
     Duration::from_secs_f64((first * factor.powf(f64::from(times))).min(longest))
@@ -130,13 +130,13 @@ impl Loops {
         }
     }
 
-    fn back_off(&self, key: &Key, stop: &Stop) -> Duration {
+    fn back_off(&self, key: &Key, stop: &Incomplete) -> Duration {
         let awaited = match stop {
-            Stop::Stale => return Duration::from_millis(50),
-            // Other words are progress.
-            Stop::Wait(what) => Some(what.clone()),
-            Stop::Failed(why) => {
-                tracing::warn!(plugin = self.name(), ?key, why, "the cloud is not as it should be");
+            Incomplete::Stale => return Duration::from_millis(50),
+            // A different message counts as progress.
+            Incomplete::Wait(what) => Some(what.clone()),
+            Incomplete::Failed(cause) => {
+                tracing::warn!(plugin = self.name(), ?key, cause, "cloud reconciliation failed");
                 None
             }
         };
@@ -147,10 +147,10 @@ impl Loops {
         pause
     }
 
-    async fn reconcile(&self, key: &Key) -> Again {
+    async fn reconcile(&self, key: &Key) -> Requeue {
         match key {
-            Key::Nodes => self.of_plugin("ListInstancesFailed", self.nodes().await).await,
-            Key::Routes => self.of_plugin("FailedToCreateRoute", self.routes().await).await,
+            Key::Nodes => self.report_plugin_failure("ListInstancesFailed", self.nodes().await).await,
+            Key::Routes => self.report_plugin_failure("FailedToCreateRoute", self.routes().await).await,
             Key::Balancers => self.balancers(),
             Key::Failures => {
                 self.stopped.lock().drain().for_each(|(key, _)| self.queue.add(key));
@@ -165,8 +165,9 @@ impl Loops {
         }
     }
 
-    /// The autoscaler is loaded once it has something to decide. One that is there, replaced or switched off, stays as it is.
-    async fn autoscaler(&self) -> Again {
+    /// Loads the autoscaler when it is first needed. An existing Plugin is left alone, even if it was replaced or
+    /// disabled.
+    async fn autoscaler(&self) -> Requeue {
         let is_needed =
             !self.api.0.list(&GROUPS, &orlop_client::ListOptions::default()).await?.items.is_empty();
         if is_needed && self.api.get(&PLUGINS, "", AUTOSCALER).await?.is_none() {
@@ -197,26 +198,26 @@ impl Loops {
         });
     }
 
-    /// Passes a result on, and tells of its failure in an Event.
-    fn told<T>(
+    /// Returns the result unchanged, and records an Event if it is a failure.
+    fn report_failure<T>(
         &self,
         about: (&Gvr, &str),
         object: &Object,
         reason: &str,
-        result: Result<T, Stop>,
-    ) -> Result<T, Stop> {
-        if let Err(Stop::Failed(why)) = &result {
-            self.record(about, object, "Warning", reason, why.clone());
+        result: Result<T, Incomplete>,
+    ) -> Result<T, Incomplete> {
+        if let Err(Incomplete::Failed(cause)) = &result {
+            self.record(about, object, "Warning", reason, cause.clone());
         }
         result
     }
 
-    /// The same for what has no object but the plugin's.
-    async fn of_plugin(&self, reason: &str, result: Again) -> Again {
-        if matches!(result, Err(Stop::Failed(_)))
+    /// Like [`Self::report_failure`], with the Plugin as the Event's object.
+    async fn report_plugin_failure(&self, reason: &str, result: Requeue) -> Requeue {
+        if matches!(result, Err(Incomplete::Failed(_)))
             && let Some(plugin) = self.api.get(&PLUGINS, "", self.name()).await?
         {
-            return self.told((&PLUGINS, "Plugin"), &plugin, reason, result);
+            return self.report_failure((&PLUGINS, "Plugin"), &plugin, reason, result);
         }
         result
     }

@@ -1,8 +1,9 @@
-//! A cloud plugin as the loops see it: operations, and what they may answer. `wit/cloud/cloud.wit` describes both.
+//! The operations of a cloud plugin and their valid responses, as described in `wit/cloud/cloud.wit`.
 
 use crate::endpoint::Endpoint;
 use crate::gateway::Gateway;
-use orlop_apimachinery::names;
+use orlop_apimachinery::{ErrorChain, names};
+use orlop_plugin::PluginError;
 use orlop_plugin::cloud::Https;
 use orlop_plugin::manifest::cloud::Feature;
 use serde::de::DeserializeOwned;
@@ -12,39 +13,81 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Longest text of a plugin that is passed on to users, in characters.
-const MAX_SAID: usize = 600;
+/// The maximum length, in characters, of a plugin's message that is shown to users.
+const MAX_MESSAGE_CHARS: usize = 600;
 
-/// Looks at an answer, and says what is wrong with it.
-pub type Check<'a> = &'a dyn Fn(&[u8]) -> Result<(), String>;
+/// A plugin's response violates the cloud interface. The plugin's author must fix it.
+#[derive(Debug, thiserror::Error)]
+pub enum ResponseError {
+    /// The JSON is invalid or has the wrong shape. The message can quote the plugin, so it is truncated.
+    #[error("{:.MAX_MESSAGE_CHARS$}", .0.to_string())]
+    Json(serde_json::Error),
+    /// A field has an invalid value.
+    #[error("{value:.100} is not a valid {expected}")]
+    Field {
+        /// What the field must contain.
+        expected: &'static str,
+        /// The value in the response.
+        value: String,
+    },
+    /// A load balancer ingress has no address.
+    #[error("a load balancer ingress must have an ip or a hostname")]
+    EmptyIngress,
+}
+
+/// A plugin could not complete an operation. The loops retry with backoff.
+#[derive(Debug, thiserror::Error)]
+pub enum SandboxError {
+    /// The plugin was not called because it is suspended.
+    #[error("it is suspended after repeated failures; see `orlop plugin status`")]
+    Suspended,
+    /// The call failed.
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+    /// The response is invalid.
+    #[error(transparent)]
+    Response(#[from] ResponseError),
+    /// The thread that ran the plugin panicked or was cancelled.
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
+
+/// Validates a plugin's response.
+pub type Check<'a> = &'a dyn Fn(&[u8]) -> Result<(), ResponseError>;
 
 /// Runs the code of a plugin.
 pub trait Sandbox: Send + Sync + 'static {
-    /// Does one operation in an instance of its own; blocks. What `check` refuses is a failure of the plugin.
+    /// Runs one operation in a fresh instance and blocks until it ends.
     ///
     /// # Errors
-    /// How the plugin failed.
-    fn perform(&self, request: &[u8], https: Box<dyn Https>, check: Check<'_>) -> Result<Vec<u8>, String>;
+    /// Fails if the plugin is suspended, if the call fails, or if `check` rejects the response.
+    fn perform(
+        &self,
+        request: &[u8],
+        https: Box<dyn Https>,
+        check: Check<'_>,
+    ) -> Result<Vec<u8>, SandboxError>;
 }
 
 /// The active revision of a cloud plugin.
 pub struct Cloud {
-    /// Of its Plugin object.
+    /// The name of its Plugin object.
     pub name: String,
-    /// What it can do.
+    /// The features that it implements.
     pub features: Vec<Feature>,
-    /// Where its requests may go.
+    /// The endpoints that it may call.
     pub endpoints: Vec<Endpoint>,
     /// Its code.
     pub sandbox: Box<dyn Sandbox>,
 }
 
-/// Why something is not done yet.
+/// Why a reconcile did not complete.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// Somebody is at work.
+pub(crate) enum Incomplete {
+    /// Work is in progress elsewhere. Holds a progress message for the user.
     Wait(String),
-    /// The user should know.
+    /// The reconcile failed. Holds the message for the status or Event, which usually comes from the plugin or the API
+    /// server.
     Failed(String),
     /// An object has changed since it was read.
     Stale,
@@ -60,8 +103,8 @@ enum Answer<T> {
 
 /// The result of an operation.
 pub(crate) trait Outcome: DeserializeOwned + Send + 'static {
-    /// What is wrong with it, beyond its form.
-    fn check(&self) -> Result<(), String> {
+    /// Validates the result beyond its JSON shape.
+    fn check(&self) -> Result<(), ResponseError> {
         Ok(())
     }
 }
@@ -69,19 +112,19 @@ pub(crate) trait Outcome: DeserializeOwned + Send + 'static {
 impl Outcome for () {}
 
 impl<T: Outcome> Outcome for Vec<T> {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ResponseError> {
         self.iter().try_for_each(T::check)
     }
 }
 
 impl<T: Outcome> Outcome for Option<T> {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ResponseError> {
         self.iter().try_for_each(T::check)
     }
 }
 
-fn ensure(holds: bool, what: &str, value: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(format!("{value:.100} is no {what}")) }
+fn ensure(holds: bool, expected: &'static str, value: &str) -> Result<(), ResponseError> {
+    if holds { Ok(()) } else { Err(ResponseError::Field { expected, value: value.to_owned() }) }
 }
 
 fn is_id(id: &str) -> bool {
@@ -111,7 +154,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// What its Node gets.
+    /// Returns the labels for its Node.
     pub(crate) fn labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("node.kubernetes.io/instance-type", self.kind.as_str()),
@@ -123,13 +166,13 @@ impl Machine {
 }
 
 impl Outcome for Machine {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ResponseError> {
         ensure(is_id(&self.id) && self.id.contains("://"), "id of the form SCHEME://ANYTHING", &self.id)?;
-        ensure((1..=253).contains(&self.name.len()), "name of a node", &self.name)
+        ensure((1..=253).contains(&self.name.len()), "node name", &self.name)
     }
 }
 
-/// Where a load balancer is reached.
+/// The address of a load balancer.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Ingress {
@@ -142,8 +185,8 @@ pub(crate) struct Ingress {
 }
 
 impl Outcome for Ingress {
-    fn check(&self) -> Result<(), String> {
-        ensure(self.ip.is_some() || self.hostname.is_some(), "ingress", "what has neither ip nor hostname")
+    fn check(&self) -> Result<(), ResponseError> {
+        if self.ip.is_some() || self.hostname.is_some() { Ok(()) } else { Err(ResponseError::EmptyIngress) }
     }
 }
 
@@ -157,38 +200,38 @@ pub(crate) struct Disk {
 }
 
 impl Outcome for Disk {
-    fn check(&self) -> Result<(), String> {
-        ensure(is_id(&self.id), "id of a volume", &self.id)
+    fn check(&self) -> Result<(), ResponseError> {
+        ensure(is_id(&self.id), "volume id", &self.id)
     }
 }
 
-/// Where an instance has a volume.
+/// The device at which a volume is attached.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Attached {
     pub(crate) device: String,
 }
 
 impl Outcome for Attached {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ResponseError> {
         let device = &self.device;
         ensure(is_id(device) && device.starts_with("/dev/") && !device.contains(".."), "device", device)
     }
 }
 
-fn read<T: Outcome>(answer: &[u8]) -> Result<Result<T, Stop>, String> {
-    let cut = |said: String| said.chars().take(MAX_SAID).collect::<String>();
-    Ok(match serde_json::from_slice::<Answer<T>>(answer).map_err(|e| cut(e.to_string()))? {
+fn read<T: Outcome>(answer: &[u8]) -> Result<Result<T, Incomplete>, ResponseError> {
+    let cut = |message: String| message.chars().take(MAX_MESSAGE_CHARS).collect::<String>();
+    Ok(match serde_json::from_slice::<Answer<T>>(answer).map_err(ResponseError::Json)? {
         Answer::Done(result) => result.check().map(|()| Ok(result))?,
-        Answer::Wait(why) => Err(Stop::Wait(cut(why))),
-        Answer::Error(why) => Err(Stop::Failed(cut(why))),
+        Answer::Wait(reason) => Err(Incomplete::Wait(cut(reason))),
+        Answer::Error(reason) => Err(Incomplete::Failed(cut(reason))),
     })
 }
 
-/// Whether a cluster would take this answer to an operation.
+/// Validates a response to an operation as a cluster would.
 ///
 /// # Errors
-/// What is wrong with it.
-pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), String> {
+/// See [`ResponseError`].
+pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), ResponseError> {
     match operation {
         "listInstances" => read::<Vec<Machine>>(answer).map(drop),
         "getInstance" => read::<Option<Machine>>(answer).map(drop),
@@ -200,39 +243,42 @@ pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), String> {
     }
 }
 
-/// A plugin with its way out.
+/// A plugin with its gateway.
 pub(crate) struct Provider {
     pub(crate) cloud: Arc<Cloud>,
     pub(crate) gateway: Arc<Gateway>,
-    /// What the cluster is called at providers.
+    /// The cluster's name at the provider.
     pub(crate) cluster: String,
 }
 
 impl Provider {
-    /// Cancel-safe: no further request leaves once it is dropped.
-    pub(crate) async fn ask<T: Outcome>(&self, operation: &str, fields: Value) -> Result<T, Stop> {
-        self.ask_with(operation, fields, None).await
+    /// Runs an operation. Cancel-safe: no further request is sent once the future is dropped.
+    pub(crate) async fn call<T: Outcome>(&self, operation: &str, fields: Value) -> Result<T, Incomplete> {
+        self.call_with_token(operation, fields, None).await
     }
 
-    /// The same, with the token of a new machine.
-    pub(crate) async fn ask_with<T: Outcome>(
+    /// Like [`Self::call`], with the join token of a new machine.
+    pub(crate) async fn call_with_token<T: Outcome>(
         &self,
         operation: &str,
         mut fields: Value,
         token: Option<String>,
-    ) -> Result<T, Stop> {
+    ) -> Result<T, Incomplete> {
         fields["operation"] = operation.into();
         fields["cluster"] = self.cluster.as_str().into();
         fields["endpoints"] = self.gateway.urls().into();
         let cancel = CancellationToken::new();
         let (cloud, https) = (self.cloud.clone(), Box::new(self.gateway.open(token, cancel.clone())));
-        let _call_off = cancel.drop_guard();
+        let _cancel_on_drop = cancel.drop_guard();
         let perform = move || {
             let check = |answer: &[u8]| read::<T>(answer).map(drop);
-            read::<T>(&cloud.sandbox.perform(fields.to_string().as_bytes(), https, &check)?)
+            let response = cloud.sandbox.perform(fields.to_string().as_bytes(), https, &check)?;
+            read::<T>(&response).map_err(SandboxError::from)
         };
-        let answer = tokio::task::spawn_blocking(perform).await.unwrap_or_else(|e| Err(e.to_string()));
-        answer.map_err(|why| Stop::Failed(format!("the plugin {} failed: {why}", self.cloud.name)))?
+        let answer = tokio::task::spawn_blocking(perform).await.unwrap_or_else(|e| Err(e.into()));
+        answer.map_err(|error| {
+            Incomplete::Failed(format!("the plugin {} failed: {}", self.cloud.name, ErrorChain(&error)))
+        })?
     }
 }
 
@@ -242,7 +288,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn silence_is_not_absence() {
+    fn a_missing_result_is_not_treated_as_null() {
         assert!(matches!(read::<Option<Machine>>(br#"{"done": null}"#), Ok(Ok(None))));
         for answer in ["{}", "null", "", r#"{"done": {}}"#, r#"{"done": null, "error": "x"}"#] {
             assert!(read::<Option<Machine>>(answer.as_bytes()).is_err(), "{answer}");
@@ -260,7 +306,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_answer_panics(answer in r#"\{"(done|wait|error)":(\[|\]|\{|\}|"id":|"name":|"state":|"running"|"\PC{0,9}"|1|,|null){0,14}\}"#) {
+        fn no_response_causes_a_panic(answer in r#"\{"(done|wait|error)":(\[|\]|\{|\}|"id":|"name":|"state":|"running"|"\PC{0,9}"|1|,|null){0,14}\}"#) {
             for operation in ["listInstances", "getInstance", "ensureLoadBalancer", "createVolume", "attachVolume", ""] {
                 let _ = check_answer(operation, answer.as_bytes());
             }

@@ -1,7 +1,7 @@
-//! Which master works for the clouds, and for which of them.
+//! Elects the master that runs the cloud loops, and starts them for each active plugin.
 
 use crate::api::Api;
-use crate::gateway::Leads;
+use crate::gateway::IsLeader;
 use crate::loops;
 use crate::provider::Cloud;
 use orlop_client::{ApiClient, LeaderConfig, LeaderElector};
@@ -11,21 +11,21 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// The active cloud plugins by name. A revision that stays is the same `Arc`.
+/// The active cloud plugins by name. An unchanged revision keeps its `Arc`.
 pub type Clouds = watch::Receiver<BTreeMap<String, Arc<Cloud>>>;
 
-/// What the loops have to know of the cluster.
+/// The cluster settings that the loops need.
 #[derive(Clone)]
 pub struct Options {
-    /// The API, with all rights.
+    /// An API client with full permissions.
     pub client: Arc<dyn ApiClient>,
-    /// Identity and times in the election; the name of the Lease is upstream's, whatever it says.
+    /// The identity and timing for leader election. Its Lease name is overridden with upstream's.
     pub election: LeaderConfig,
-    /// Where new machines reach the cluster.
+    /// The URL at which new machines reach the cluster.
     pub url: String,
-    /// The addresses of all pods, where it is left to the provider to route them.
+    /// The cluster's pod CIDR, if the provider routes pod traffic.
     pub routed: Option<String>,
-    /// What runs is tracked here.
+    /// Tracks the spawned tasks.
     pub tasks: TaskTracker,
 }
 
@@ -54,7 +54,7 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
             for (name, cloud) in wanted {
                 running.entry(name).or_insert_with(|| {
                     let (leader, own) = (leader.clone(), cancel.child_token());
-                    let leads: Leads = Arc::new(move || leader.holds(fence));
+                    let leads: IsLeader = Arc::new(move || leader.holds(fence));
                     let api = Api(options.client.clone());
                     let work = loops::run(api, options.clone(), cloud.clone(), leads, own.clone());
                     options.tasks.spawn(own.clone().run_until_cancelled_owned(work));
@@ -62,7 +62,7 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
                 });
             }
         }
-        // A term may lapse and be renewed without a word.
+        // A term can lapse and be renewed without any notification.
         let changed = tokio::select! {
             () = cancel.cancelled() => return,
             () = tokio::time::sleep(options.election.retry_period) => Ok(()),
@@ -87,11 +87,16 @@ mod tests {
     use serde_json::{Value, json};
     use std::time::Duration;
 
-    /// Notes on which master it was asked for a machine, and with which id; the machine never runs.
-    struct Noting(&'static str, Arc<Mutex<Vec<(&'static str, Value)>>>);
+    /// Records which master requested a machine, and with which ID. The machine never starts.
+    struct Recorder(&'static str, Arc<Mutex<Vec<(&'static str, Value)>>>);
 
-    impl Sandbox for Noting {
-        fn perform(&self, request: &[u8], _: Box<dyn Https>, _: Check<'_>) -> Result<Vec<u8>, String> {
+    impl Sandbox for Recorder {
+        fn perform(
+            &self,
+            request: &[u8],
+            _: Box<dyn Https>,
+            _: Check<'_>,
+        ) -> Result<Vec<u8>, crate::SandboxError> {
             let request: Value = serde_json::from_slice(request).unwrap();
             if request["operation"] == "listInstances" {
                 return Ok(br#"{"done": []}"#.to_vec());
@@ -102,12 +107,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_master_works_and_the_next_goes_on_where_it_was() {
+    async fn the_next_leader_continues_the_work_of_the_previous_one() {
         let (api, asked) = (MemoryApi::new(), Arc::<Mutex<Vec<_>>>::default());
         api.put(&NAMESPACES, json!({ "metadata": { "name": SYSTEM } })).unwrap();
         api.put(&INSTANCES, json!({ "metadata": { "name": "one" }, "spec": { "cloud": "c" } })).unwrap();
         let start = |name| {
-            let sandbox = Box::new(Noting(name, asked.clone()));
+            let sandbox = Box::new(Recorder(name, asked.clone()));
             let cloud = Cloud {
                 name: "c".into(),
                 features: vec![Feature::Instances],

@@ -7,7 +7,8 @@ use crate::live::{message, no_matches, within_timeout};
 use crate::paths;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::names::path_segment;
-use orlop_apimachinery::{Gvr, Object, Quantity, Selector};
+use orlop_apimachinery::selector::SelectorError;
+use orlop_apimachinery::{ErrorChain, Gvr, Object, Quantity, Selector};
 use orlop_client::ResourceRef;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,6 +20,26 @@ const CUSTOM_VERSIONS: [&str; 2] = ["v1beta1", "v1beta2"];
 const EXTERNAL: &str = "external.metrics.k8s.io/v1beta1";
 /// Metrics of one object that are queried at the same time.
 const MAX_CONCURRENT: usize = 16;
+
+/// A metric could not be read. The autoscaler plugin receives the text and reports it in its conditions.
+#[derive(Debug, thiserror::Error)]
+enum MetricError {
+    #[error("the scale target has no selector")]
+    NoSelector,
+    #[error(transparent)]
+    Selector(SelectorError),
+    #[error("a name may not be empty")]
+    EmptyName,
+    #[error("invalid name {name:?}: {reason}")]
+    InvalidName { name: String, reason: String },
+    #[error("no custom metrics API ({CUSTOM}) registered")]
+    NoCustomApi,
+    /// The message of the API server or the adapter, passed on unchanged.
+    #[error("{0}")]
+    Api(String),
+    #[error("invalid response from the adapter")]
+    Response(#[source] serde_json::Error),
+}
 
 /// The fields that MetricValueList and ExternalMetricValueList have in common.
 #[derive(Deserialize)]
@@ -69,12 +90,15 @@ impl Adapters<'_> {
             Some("External") => self.external(&spec["external"]).await,
             _ => return json!({}),
         };
-        items.map_or_else(|error| json!({"error": error}), |items| json!({"items": items}))
+        items.map_or_else(
+            |error| json!({"error": ErrorChain(&error).to_string()}),
+            |items| json!({"items": items}),
+        )
     }
 
-    async fn of_pods(&self, source: &Value) -> Result<Vec<Value>, String> {
+    async fn of_pods(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
         if self.pods.is_empty() {
-            return Err("the scale target has no selector".to_owned());
+            return Err(MetricError::NoSelector);
         }
         let (metric, selector) = identifier(source)?;
         let gvr = self.custom("pods")?;
@@ -82,7 +106,7 @@ impl Adapters<'_> {
         self.query(at, &[("labelSelector", self.pods), ("metricLabelSelector", &selector)]).await
     }
 
-    async fn of_object(&self, source: &Value) -> Result<Vec<Value>, String> {
+    async fn of_object(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
         let (metric, selector) = identifier(source)?;
         let described = &source["describedObject"];
         let part = |key: &str| described[key].as_str().unwrap_or_default();
@@ -93,12 +117,13 @@ impl Adapters<'_> {
             return self.query(ResourceRef::new(&gvr, self.namespace, metric), &parameters).await;
         }
         let resource = self.caches.served().by_kind(api_version, kind).map(|r| r.gvr.group_resource());
-        let gvr = self.custom(&resource.ok_or_else(|| no_matches(api_version, kind).message)?)?;
+        let gvr =
+            self.custom(&resource.ok_or_else(|| MetricError::Api(no_matches(api_version, kind).message))?)?;
         let at = ResourceRef::new(&gvr, self.namespace, segment(part("name"))?).subresource(metric);
         self.query(at, &parameters).await
     }
 
-    async fn external(&self, source: &Value) -> Result<Vec<Value>, String> {
+    async fn external(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
         let (metric, selector) = identifier(source)?;
         // The metric stands in the place of a resource, which client-go sends in lower case.
         let gvr = Gvr::from_api_version(EXTERNAL, &metric.to_lowercase());
@@ -106,7 +131,7 @@ impl Adapters<'_> {
     }
 
     /// A resource of the custom metrics API, in the available version with the highest priority.
-    fn custom(&self, resource: &str) -> Result<Gvr, String> {
+    fn custom(&self, resource: &str) -> Result<Gvr, MetricError> {
         let services = self.caches.existing(&API_SERVICES);
         let ranked = CUSTOM_VERSIONS.into_iter().filter_map(|version| {
             let service = services.as_ref()?.cache.get("", &format!("{version}.{CUSTOM}"))?.to_value();
@@ -116,16 +141,19 @@ impl Adapters<'_> {
             let is_available = conditions.any(|c| c["type"] == "Available" && c["status"] == "True");
             Some(((is_available, service["spec"]["versionPriority"].as_i64()), version))
         });
-        let (_, version) = ranked
-            .max_by_key(|(rank, _)| *rank)
-            .ok_or_else(|| format!("no custom metrics API ({CUSTOM}) registered"))?;
+        let (_, version) = ranked.max_by_key(|(rank, _)| *rank).ok_or(MetricError::NoCustomApi)?;
         Ok(Gvr::from_api_version(&format!("{CUSTOM}/{version}"), resource))
     }
 
-    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Vec<Value>, String> {
-        let body = within_timeout(self.caches.client.query(at, parameters)).await.map_err(message)?;
-        let list: ValueList =
-            serde_json::from_slice(&body).map_err(|e| format!("invalid response from the adapter: {e}"))?;
+    async fn query(
+        &self,
+        at: ResourceRef<'_>,
+        parameters: &[(&str, &str)],
+    ) -> Result<Vec<Value>, MetricError> {
+        let body = within_timeout(self.caches.client.query(at, parameters))
+            .await
+            .map_err(|e| MetricError::Api(message(e)))?;
+        let list: ValueList = serde_json::from_slice(&body).map_err(MetricError::Response)?;
         let item = |item: MetricValue| {
             let name = item.described_object.and_then(|object| object.name).unwrap_or_default();
             json!({"name": name, "value": item.value.to_string()})
@@ -135,17 +163,17 @@ impl Adapters<'_> {
 }
 
 /// The name of a source's metric, and its selector as a query parameter.
-fn identifier(source: &Value) -> Result<(&str, String), String> {
+fn identifier(source: &Value) -> Result<(&str, String), MetricError> {
     let metric = &source["metric"];
-    let selector = Selector::from_label_selector(&metric["selector"]).map_err(|e| e.to_string())?;
+    let selector = Selector::from_label_selector(&metric["selector"]).map_err(MetricError::Selector)?;
     Ok((segment(metric["name"].as_str().unwrap_or_default())?, selector.to_string()))
 }
 
 /// Rejects a name that would lead to another path.
-fn segment(name: &str) -> Result<&str, String> {
+fn segment(name: &str) -> Result<&str, MetricError> {
     match path_segment(name).first() {
-        _ if name.is_empty() => Err("a name may not be empty".to_owned()),
-        Some(error) => Err(format!("invalid name {name:?}: {error}")),
+        _ if name.is_empty() => Err(MetricError::EmptyName),
+        Some(error) => Err(MetricError::InvalidName { name: name.to_owned(), reason: error.clone() }),
         None => Ok(name),
     }
 }

@@ -1,8 +1,8 @@
-//! Applies plans: checks each write against the plugin's grants and the leader's term, performs it
-//! as the plugin's user, and waits until it is visible in the cache.
+//! Applies plans: checks each write against the plugin's grants and the leader's term, performs it as the plugin's
+//! user, and waits until it is visible in the cache.
 //!
-//! Invariant: a plan takes no memory beyond its answer but for what it has written, and ends soon after its
-//! controller is stopped, however long it is.
+//! Invariant: apart from the response itself, a plan uses memory only for completed writes. However long it is, it ends
+//! soon after its controller stops.
 
 use crate::cache::Caches;
 use crate::declaration::Grant;
@@ -18,28 +18,28 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Writes of one controller that are under way at the same time.
-const PARALLEL: usize = 32;
-/// Most writes of one batch. A plan is stopped between two batches.
+/// The maximum number of concurrent writes per controller.
+const MAX_CONCURRENT_WRITES: usize = 32;
+/// The maximum number of writes per batch. A plan can be stopped between batches.
 const BATCH: usize = 256;
-/// How long a key is held for its writes to become visible. A watch that lags more is broken, and
-/// the informer restores it; the key is then looked at again, which is safe, if early.
-const VISIBLE: Duration = Duration::from_secs(30);
+/// How long a key is held until its writes become visible. A watch that lags more is broken, and the informer restores
+/// it. The key is then reconciled early, which is safe.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A write that happened.
+/// A completed write.
 struct Written {
     gvr: Gvr,
     namespace: String,
     name: String,
-    /// Its revision; `None` for a deletion, with the uid of what was deleted (or empty).
+    /// The resulting revision. For a deletion it is `None`, and the deleted object's UID is recorded if known.
     revision: Option<u64>,
     uid: String,
 }
 
-/// How long a controller may write.
-pub(crate) struct Tenure {
+/// The conditions under which a controller may write.
+pub(crate) struct WriteGuard {
     pub(crate) leader: Leader,
-    /// The term of the leader in which it was started.
+    /// The leader's term in which the controller was started.
     pub(crate) fence: Fence,
     /// Cancelled when the controller is stopped.
     pub(crate) stopped: CancellationToken,
@@ -51,15 +51,15 @@ pub(crate) struct Applier {
     grants: Vec<Grant>,
     events: EventRecorder,
     caches: Arc<Caches>,
-    tenure: Tenure,
+    tenure: WriteGuard,
     manager: String,
     permits: Semaphore,
 }
 
-/// How a plan ended.
+/// The result of applying a plan.
 pub(crate) struct Outcome {
     pub(crate) failure: Option<Failure>,
-    /// The failure can be cured only by time or by somebody else.
+    /// Whether the failure is a conflict, which only time or another client can resolve.
     pub(crate) conflict: bool,
     pub(crate) writes: usize,
 }
@@ -70,14 +70,22 @@ impl Applier {
         grants: Vec<Grant>,
         events: EventRecorder,
         caches: Arc<Caches>,
-        tenure: Tenure,
+        tenure: WriteGuard,
         manager: String,
     ) -> Self {
-        Self { client, grants, events, caches, tenure, manager, permits: Semaphore::new(PARALLEL) }
+        Self {
+            client,
+            grants,
+            events,
+            caches,
+            tenure,
+            manager,
+            permits: Semaphore::new(MAX_CONCURRENT_WRITES),
+        }
     }
 
-    /// Applies the writes of one plan in order, and waits until they are visible. Ends between two batches where the
-    /// controller is stopped; whoever comes after it decides anew.
+    /// Applies the writes of one plan in order and waits until they are visible. If the controller is stopped, this
+    /// ends between two batches and its successor reconciles again.
     pub(crate) async fn apply(&self, about: Option<&Object>, writes: Vec<Write>) -> Outcome {
         let mut written = Vec::new();
         let mut outcome = Outcome { failure: None, conflict: false, writes: 0 };
@@ -93,7 +101,7 @@ impl Applier {
             }
         }
         outcome.writes = written.len();
-        let until = Instant::now() + VISIBLE;
+        let until = Instant::now() + VISIBILITY_TIMEOUT;
         for write in &written {
             if !self.visible(write, until).await {
                 break;
@@ -102,15 +110,15 @@ impl Applier {
         outcome
     }
 
-    /// One write, or many with a slow start: 1, 2, 4 … at a time, ending at the first batch with a
-    /// failure, so that a quota that is used up is not hammered.
+    /// Performs a group of writes with slow start, in batches of 1, 2, 4 and so on. It stops at the first batch with a
+    /// failure, so that an exhausted quota is not hammered.
     async fn group(
         &self,
         about: Option<&Object>,
         group: &[Write],
         written: &mut Vec<Written>,
     ) -> Result<(), (Op, String, ApiError)> {
-        let mut each = Each { rest: group, done: 0 };
+        let mut each = RepeatedWrites { rest: group, done: 0 };
         let mut size = 1;
         loop {
             let batch: Vec<&Write> = each.by_ref().take(size).collect();
@@ -159,7 +167,7 @@ impl Applier {
         self.check(write, &gvr)?;
         let _permit = self.permits.acquire().await;
         if !self.tenure.leader.holds(self.tenure.fence) {
-            return Err(Status::conflict(&gvr, &write.name, "this process is not the leader any more").into());
+            return Err(Status::conflict(&gvr, &write.name, "this process is no longer the leader").into());
         }
         if write.op == Op::DeleteCollection {
             return self.delete_collection(&gvr, write).await;
@@ -194,7 +202,7 @@ impl Applier {
         let list = self.client.list(gvr, &options).await?;
         let going: Vec<_> = list.items.iter().filter(|o| !o.is_being_deleted()).collect();
         let mut done = Vec::with_capacity(going.len());
-        for batch in going.chunks(PARALLEL) {
+        for batch in going.chunks(MAX_CONCURRENT_WRITES) {
             if self.tenure.stopped.is_cancelled() {
                 break;
             }
@@ -230,7 +238,7 @@ impl Applier {
         });
     }
 
-    /// Waits until the cache shows a write, if anybody watches its resource. `false` where it does not in time.
+    /// Waits until the cache shows a write, if its resource is watched. Returns `false` on timeout.
     async fn visible(&self, written: &Written, until: Instant) -> bool {
         let Some(shared) = self.caches.existing(&written.gvr) else { return true };
         let cache = &shared.cache;
@@ -261,14 +269,14 @@ impl Applier {
     }
 }
 
-/// Every write as often as it is done.
-struct Each<'w> {
+/// Iterates over writes, repeating each according to its count.
+struct RepeatedWrites<'w> {
     rest: &'w [Write],
-    /// How often the first of the rest was there.
+    /// How many times the first remaining write was already returned.
     done: usize,
 }
 
-impl<'w> Iterator for Each<'w> {
+impl<'w> Iterator for RepeatedWrites<'w> {
     type Item = &'w Write;
 
     fn next(&mut self) -> Option<&'w Write> {
@@ -317,14 +325,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_are_there_as_often_as_they_are_done() {
+    fn writes_are_repeated_by_their_count() {
         let write = |name: &str, count: Option<usize>| -> Write {
             let write = serde_json::json!({ "op": "create", "name": name, "count": count });
             serde_json::from_value(write).unwrap()
         };
         let group =
             [write("a", Some(2)), write("b", Some(0)), write("c", None), write("d", Some(usize::MAX))];
-        let mut each = Each { rest: &group, done: 0 };
+        let mut each = RepeatedWrites { rest: &group, done: 0 };
         let names: Vec<&str> = each.by_ref().take(4).map(|w| w.name.as_str()).collect();
         assert_eq!(names, ["a", "a", "c", "d"]);
         assert_eq!(each.count(), 9_999);

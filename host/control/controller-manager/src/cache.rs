@@ -1,7 +1,7 @@
-//! One informer per resource for all controllers, with indexes and subscribers that come and go.
+//! One shared informer per resource, with dynamic indexes and subscribers.
 //!
-//! Invariant: when [`Shared::cache`] reports a revision as reached, indexes and subscribers have
-//! seen everything up to it, because the informer advances only after its handlers ran.
+//! Invariant: when [`Shared::cache`] reports a revision as reached, indexes and subscribers have seen everything up to
+//! it, because the informer advances only after its handlers ran.
 
 use crate::names::{self, Name};
 use crate::paths;
@@ -24,23 +24,23 @@ use tokio_util::task::TaskTracker;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
-/// Labels by which the objects of one resource are indexed for the sake of selectors.
+/// The maximum number of label indexes per resource. They speed up selectors.
 const MAX_LABELS: usize = 8;
 
-/// What an index finds objects by.
+/// The key of an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IndexKind {
     /// Namespace.
     Namespace,
-    /// Uid of the managing owner.
+    /// The UID of the controller owner.
     Controller,
-    /// Namespace, for objects without a managing owner.
+    /// The namespace, for objects without a controller owner.
     Orphans,
     /// Uid of any owner.
     Owners,
     /// `namespace/value` of a label.
     Label(String),
-    /// What it names at a path; as `namespace/name` where `namespaced`.
+    /// The names at a path, as `namespace/name` if `namespaced`.
     Field { path: String, namespaced: bool },
 }
 
@@ -66,7 +66,7 @@ impl IndexKind {
     }
 }
 
-/// All indexes that an object enters at once share its key.
+/// An object's key is shared by all indexes that it is added to at the same time.
 type Index = HashMap<String, BTreeSet<Arc<ObjectKey>>>;
 type Selectors = HashMap<ObjectKey, (u64, Arc<Selector>)>;
 type Subscriber = Arc<dyn Fn(&Delta) + Send + Sync>;
@@ -77,7 +77,7 @@ struct Hub {
     subscribers: RwLock<Arc<Vec<(u64, Subscriber)>>>,
     /// Parsed selectors by path, then object; valid for one resourceVersion.
     selectors: Mutex<HashMap<String, Selectors>>,
-    /// The managing owners of objects that went, by uid, where somebody wants to know.
+    /// The controller owners of recently deleted objects, by UID. `None` unless a watch needs them.
     gone: Mutex<Option<Recent<Arc<str>, OwnerReference>>>,
     serial: AtomicU64,
 }
@@ -97,7 +97,7 @@ impl Hub {
                 gone.add(latest.uid().into(), owner.clone());
             }
         }
-        // Whoever is told may subscribe.
+        // Clone the list, because a subscriber may subscribe again.
         let subscribers = self.subscribers.read().clone();
         for (_, subscriber) in subscribers.iter() {
             subscriber(delta);
@@ -128,7 +128,7 @@ fn reindex(
             }
         }
     }
-    // Where an object stood and stands it is already: most changes leave all indexes as they are.
+    // Skip unchanged values. Most updates change no index.
     for value in after.into_iter().filter(|v| !before.contains(v)) {
         index.entry(value.into_owned()).or_default().insert(key.clone());
     }
@@ -138,12 +138,12 @@ pub(crate) fn object_key(object: &Object) -> ObjectKey {
     (object.namespace().into(), object.name().into())
 }
 
-/// One resource.
+/// The shared cache of one resource.
 pub(crate) struct Shared {
     pub(crate) gvr: Gvr,
     pub(crate) cache: Cache,
     hub: Arc<Hub>,
-    /// Ends its informer.
+    /// Stops the informer.
     cancel: CancellationToken,
 }
 
@@ -160,7 +160,7 @@ impl Drop for Subscription {
 }
 
 impl Shared {
-    /// Builds an index where there is none yet.
+    /// Builds the index if it does not exist.
     pub(crate) fn ensure_index(&self, kind: &IndexKind) {
         let mut indexes = self.hub.indexes.write();
         if indexes.iter().any(|(k, _)| k == kind) {
@@ -173,25 +173,25 @@ impl Shared {
         indexes.push((kind.clone(), index));
     }
 
-    /// The type has gone, and so have all its objects, also those whose end was not heard of.
-    pub(crate) fn type_went(&self) {
+    /// Treats all objects as deleted after their type was removed, including those whose deletion was not observed.
+    pub(crate) fn type_removed(&self) {
         for object in self.cache.list() {
             self.hub.change(&Delta { old: Some(object), new: None });
         }
     }
 
-    /// Remembers from now on whose the objects were that went lately.
-    pub(crate) fn remember_gone(&self) {
+    /// Starts recording the controller owners of deleted objects.
+    pub(crate) fn track_deleted(&self) {
         self.hub.gone.lock().get_or_insert_default();
     }
 
-    /// The managing owner of an object that went lately. Its dependents may go after it, and whoever waits for them is
-    /// told of them through it.
-    pub(crate) fn controller_of_gone(&self, uid: &str) -> Option<OwnerReference> {
+    /// Returns the controller owner of a recently deleted object. The object's dependents may be deleted later, and
+    /// their events must still reach that owner.
+    pub(crate) fn controller_of_deleted(&self, uid: &str) -> Option<OwnerReference> {
         self.hub.gone.lock().as_ref()?.get(uid).cloned()
     }
 
-    /// The objects that an index finds; empty where the index was never asked for.
+    /// Returns the objects with this index value, or none if the index was never built.
     pub(crate) fn by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<Object>> {
         let keys: Vec<Arc<ObjectKey>> = {
             let indexes = self.hub.indexes.read();
@@ -201,8 +201,8 @@ impl Shared {
         keys.iter().filter_map(|key| self.cache.get(&key.0, &key.1)).collect()
     }
 
-    /// The objects of a namespace that a selector selects. Where it asks for the value of a label, only those with that value
-    /// are looked at.
+    /// Returns the objects in a namespace that match a selector. If it requires a label value, only objects with that
+    /// value are scanned.
     pub(crate) fn selected(&self, namespace: &str, selector: &Selector) -> Vec<Arc<Object>> {
         if selector.is_nothing() {
             return Vec::new();
@@ -223,22 +223,22 @@ impl Shared {
         found
     }
 
-    /// Whether there is this index of a label; it is made where there is room for one more.
+    /// Whether this label index exists. It is created if the limit allows.
     fn indexes_label(&self, kind: &IndexKind) -> bool {
         let indexes = self.hub.indexes.read();
         if indexes.iter().any(|(known, _)| known == kind) {
             return true;
         }
-        let has_room =
+        let has_capacity =
             indexes.iter().filter(|(known, _)| matches!(known, IndexKind::Label(_))).count() < MAX_LABELS;
         drop(indexes);
-        if has_room {
+        if has_capacity {
             self.ensure_index(kind);
         }
-        has_room
+        has_capacity
     }
 
-    /// The object of this name, whether the resource has namespaces or not.
+    /// Returns the object with this name, whether or not the resource is namespaced.
     pub(crate) fn named(&self, name: &Name) -> Option<Arc<Object>> {
         self.cache.get("", &name.name).or_else(|| self.cache.get(&name.namespace, &name.name))
     }
@@ -267,7 +267,7 @@ impl Shared {
         index.and_then(|i| i.get(value)).map_or(0, BTreeSet::len)
     }
 
-    /// Calls `f` for every change from now on, and once for every object that there is.
+    /// Calls `f` once for every existing object, and then for every change.
     pub(crate) async fn subscribe(&self, f: impl Fn(&Delta) + Send + Sync + 'static) -> Subscription {
         let subscriber: Subscriber = Arc::new(f);
         let id = self.hub.serial.fetch_add(1, Ordering::Relaxed);
@@ -275,14 +275,14 @@ impl Shared {
         let subscription = Subscription { hub: self.hub.clone(), id };
         for object in self.cache.list() {
             subscriber(&Delta { old: None, new: Some(object) });
-            // A large cluster takes seconds, in which Leases are to be renewed on the same threads.
+            // This takes seconds in a large cluster, and the same threads must renew Leases meanwhile.
             tokio::task::coop::consume_budget().await;
         }
         subscription
     }
 
-    /// The selector of one of this resource's objects at `path`, parsed once per revision; selects
-    /// nothing where it is absent or malformed.
+    /// Returns the object's selector at `path`, parsed once per revision. A missing or malformed selector matches
+    /// nothing.
     pub(crate) fn selector(&self, object: &Object, path: &str) -> Arc<Selector> {
         let version = object.meta().resource_version;
         let key = object_key(object);
@@ -298,7 +298,7 @@ impl Shared {
     }
 }
 
-/// The core group has plain maps (an empty one selects nothing), the others `LabelSelector`s.
+/// The core group uses plain maps, of which an empty one matches nothing. Other groups use `LabelSelector`s.
 fn parse_selector(gvr: &Gvr, selector: Option<Value>) -> Selector {
     match selector {
         Some(Value::Object(map)) if gvr.group.is_empty() && map.is_empty() => Selector::nothing(),
@@ -314,7 +314,7 @@ fn owner_key(group: &str, kind: &str, uid: &str) -> String {
     format!("{group}/{kind}/{uid}")
 }
 
-/// What was added last, up to a number.
+/// A bounded map of the most recently added entries.
 struct Recent<K, V> {
     all: HashMap<K, V>,
     order: VecDeque<K>,
@@ -327,14 +327,14 @@ impl<K, V> Default for Recent<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V> Recent<K, V> {
-    const MOST: usize = 4096;
+    const MAX_ENTRIES: usize = 4096;
 
     fn add(&mut self, key: K, value: V) {
         if self.all.insert(key.clone(), value).is_some() {
             return;
         }
         self.order.push_back(key);
-        if self.order.len() > Self::MOST
+        if self.order.len() > Self::MAX_ENTRIES
             && let Some(oldest) = self.order.pop_front()
         {
             self.all.remove(&oldest);
@@ -353,10 +353,10 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
 pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
     served: watch::Sender<Arc<Served>>,
-    /// Kinds of what is not served any more: the end of its last objects may be heard of later.
+    /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
     former: Mutex<HashMap<Gvr, String>>,
     shared: Mutex<HashMap<Gvr, Arc<Shared>>>,
-    /// Owners that went.
+    /// Recently deleted owners.
     gone: Mutex<Recent<Arc<str>, ()>>,
     tasks: TaskTracker,
     cancel: CancellationToken,
@@ -374,7 +374,7 @@ impl Caches {
         Self { client, served, former, shared, gone, tasks, cancel }
     }
 
-    /// The cache of a resource; its informer is started where there is none.
+    /// Returns the cache of a resource, starting its informer if necessary.
     pub(crate) fn resource(&self, gvr: &Gvr) -> Arc<Shared> {
         let mut all = self.shared.lock();
         if let Some(shared) = all.get(gvr) {
@@ -392,22 +392,22 @@ impl Caches {
         shared
     }
 
-    /// The cache of a resource where there is one.
+    /// Returns the cache of a resource if it exists.
     pub(crate) fn existing(&self, gvr: &Gvr) -> Option<Arc<Shared>> {
         self.shared.lock().get(gvr).cloned()
     }
 
-    /// What the API serves now.
+    /// Returns the currently served resources.
     pub(crate) fn served(&self) -> Arc<Served> {
         self.served.borrow().clone()
     }
 
-    /// Tells of every change of [`Self::served`] from now on.
+    /// Subscribes to changes of [`Self::served`].
     pub(crate) fn changes(&self) -> watch::Receiver<Arc<Served>> {
         self.served.subscribe()
     }
 
-    /// The API serves this now.
+    /// Sets the currently served resources.
     pub(crate) fn serve(&self, resources: Vec<ApiResource>) {
         self.served.send_if_modified(|served| {
             let differs = served.all() != resources;
@@ -423,7 +423,7 @@ impl Caches {
         });
     }
 
-    /// Ends the informers of what is not served any more and used by nobody.
+    /// Stops the informers of resources that are neither served nor used.
     pub(crate) fn sweep(&self) {
         let served = self.served();
         self.shared.lock().retain(|gvr, shared| {
@@ -435,22 +435,22 @@ impl Caches {
         });
     }
 
-    /// Whether an owner was seen to go. Its type may have gone since, and then nobody else can say.
+    /// Whether the owner's deletion was observed. If its type was removed since, the API can no longer confirm that.
     pub(crate) fn is_gone(&self, owner: &OwnerReference) -> bool {
         let (group, _) = split_api_version(&owner.api_version);
         self.gone.lock().get(owner_key(group, &owner.kind, &owner.uid).as_str()).is_some()
     }
 
-    /// Remembers that an owner went.
-    pub(crate) fn owner_went(&self, gvr: &Gvr, uid: &str) {
+    /// Records that an owner was deleted.
+    pub(crate) fn owner_deleted(&self, gvr: &Gvr, uid: &str) {
         let kind = self.served().kind_of(gvr).map(str::to_owned);
         if let Some(kind) = kind.or_else(|| self.former.lock().get(gvr).cloned()) {
             self.gone.lock().add(owner_key(&gvr.group, &kind, uid).into(), ());
         }
     }
 
-    /// Where an owner lives: its resource, and its namespace as seen from the dependent's.
-    /// `None` for a kind that the API does not serve, and for a namespaced owner of a cluster-scoped object.
+    /// Returns an owner's resource and namespace, given the dependent's namespace. Returns `None` if the kind is not
+    /// served, or for a namespaced owner of a cluster-scoped object.
     pub(crate) fn locate(&self, owner: &OwnerReference, namespace: &str) -> Option<(Gvr, String)> {
         let served = self.served();
         let resource = served.by_kind(&owner.api_version, &owner.kind)?;
@@ -460,8 +460,8 @@ impl Caches {
         (!namespace.is_empty()).then(|| (resource.gvr.clone(), namespace.to_owned()))
     }
 
-    /// Whether an owner that is not where its dependent may have one is in another namespace. Of owners that were seen
-    /// to go, of which there may be many dependents, nothing is looked up.
+    /// Whether an owner that was not found in its dependent's scope is in another namespace. The lookup is skipped for
+    /// owners known to be deleted, which may have many dependents.
     pub(crate) fn is_elsewhere(&self, owner: &OwnerReference, namespace: &str) -> bool {
         let served = self.served();
         let Some(resource) = served.by_kind(&owner.api_version, &owner.kind).filter(|r| r.namespaced) else {
@@ -486,7 +486,7 @@ impl Caches {
         namespaces.cache.list().into_iter().any(is_in)
     }
 
-    /// An owner as the caches know it, with the right uid.
+    /// Returns the cached owner if its UID matches.
     pub(crate) fn cached_owner(&self, owner: &OwnerReference, namespace: &str) -> Option<Arc<Object>> {
         let (gvr, namespace) = self.locate(owner, namespace)?;
         let found = self.existing(&gvr)?.cache.get(&namespace, &owner.name)?;
@@ -499,7 +499,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_neither_served_nor_used_is_not_watched() {
+    async fn resources_neither_served_nor_used_are_not_watched() {
         static WIDGETS: Gvr = Gvr::new("example.com", "v1", "widgets");
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let client = orlop_testkit::MemoryApi::new().client();
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn selectors_find_the_same_with_an_index_of_a_label_and_without() {
+    async fn selectors_match_the_same_objects_with_and_without_a_label_index() {
         static PODS: Gvr = Gvr::new("", "v1", "pods");
         let api = orlop_testkit::MemoryApi::new();
         let put = |namespace: &str, name: &str, value: &str| {

@@ -1,13 +1,13 @@
-//! The loop of one controller: take keys, gather their inputs, ask the plugin, apply its plans.
+//! The loop of one controller: take keys, gather their inputs, call the plugin, and apply its plans.
 
-use crate::apply::{Applier, Outcome, Tenure};
+use crate::apply::{Applier, Outcome, WriteGuard};
 use crate::cache::Caches;
 use crate::declaration::Declaration;
 use crate::framework::{ControllerSpec, Memo, PluginFailure};
-use crate::inputs::{self, Asked, GatherError, Item};
+use crate::inputs::{self, GatherError, Item, PendingKey};
+use crate::key_state::KeyStates;
 use crate::keys::Key;
 use crate::manager::{Clock, StatusHandle};
-use crate::notes::Notes;
 use crate::plan::{Plan, Response};
 use crate::thread::PluginThread;
 use crate::watches::Watches;
@@ -24,29 +24,29 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Keys whose plans are being applied at the same time.
-const KEYS: usize = 64;
+/// The maximum number of keys whose plans are applied concurrently.
+const MAX_CONCURRENT_KEYS: usize = 64;
 /// Keys that may wait for remote inputs at the same time.
 const MAX_WAITING: usize = 256;
-/// Bytes of one request, unless a single key needs more.
+/// The maximum size of a request in bytes, unless a single key needs more.
 const REQUEST: usize = 4 << 20;
-/// Failures in a row after which the plugin is asked more slowly.
-const TIMEOUT: u32 = 3;
-/// Longest pause between two calls of a plugin that fails.
+/// The number of consecutive failures after which calls to the plugin are throttled.
+const THROTTLE_AFTER_FAILURES: u32 = 3;
+/// The maximum pause between two calls of a failing plugin.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// A key with inputs of more bytes than this is not looked at again at once, so that its next look covers several changes:
-/// each look at a workload reads all its pods.
-const LARGE: usize = 32 << 10;
-/// How long it rests for each byte, and at most.
-const REST_PER_BYTE: Duration = Duration::from_micros(4);
-const MAX_REST: Duration = Duration::from_millis(500);
+/// A key whose inputs exceed this many bytes gets a cooldown, so that its next reconcile covers several changes. Every
+/// reconcile of a workload reads all its pods.
+const LARGE_INPUT_BYTES: usize = 32 << 10;
+/// The cooldown per byte of input. The next constant is its maximum.
+const COOLDOWN_PER_BYTE: Duration = Duration::from_micros(4);
+const MAX_COOLDOWN: Duration = Duration::from_millis(500);
 
-/// How long events are still written once the controller ends.
-const LAST_EVENTS: Duration = Duration::from_secs(2);
+/// How long events are still written after the controller stops.
+const EVENT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A key with its inputs; `None` if they were not read because the request is full.
-type Gathered = (Asked, Option<Result<Option<Item>, GatherError>>);
+type Gathered = (PendingKey, Option<Result<Option<Item>, GatherError>>);
 
 /// One running controller.
 pub(crate) struct Controller {
@@ -54,15 +54,18 @@ pub(crate) struct Controller {
     spec: ControllerSpec,
     caches: Arc<Caches>,
     queue: WorkQueue<Key>,
-    notes: Mutex<Notes>,
+    notes: Mutex<KeyStates>,
     applier: Applier,
     status: StatusHandle,
     clock: Clock,
 }
 
 impl Controller {
-    /// Runs until `cancel`; returns when the plans that were begun have ended, which is soon.
-    #[expect(clippy::too_many_arguments, reason = "one value of each kind, named at the single call")]
+    /// Runs until `cancel` fires, then waits for the plans in progress, which end quickly.
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "the arguments have distinct types and there is only one caller"
+    )]
     pub(crate) async fn run(
         spec: ControllerSpec,
         client: Arc<dyn ApiClient>,
@@ -86,12 +89,12 @@ impl Controller {
                 let mut write_events = std::pin::pin!(write_events);
                 tokio::select! {
                     () = &mut write_events => {}
-                    // Who stops does not wait for thousands of them.
-                    () = async { stopped.cancelled().await; tokio::time::sleep(LAST_EVENTS).await } => {}
+                    // Shutdown must not wait for thousands of events.
+                    () = async { stopped.cancelled().await; tokio::time::sleep(EVENT_FLUSH_TIMEOUT).await } => {}
                 }
             }
         });
-        let tenure = Tenure { leader, fence, stopped: cancel.clone() };
+        let tenure = WriteGuard { leader, fence, stopped: cancel.clone() };
         let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller =
@@ -114,8 +117,8 @@ impl Controller {
         let thread = match PluginThread::start(self.spec.plugin.clone()) {
             Ok(thread) => thread,
             Err(error) => {
-                tracing::error!(plugin = %self.name, %error, "no thread for the controller");
-                self.status.update(|s| s.last_failure = format!("no thread: {error}"));
+                tracing::error!(plugin = %self.name, %error, "cannot start the controller's thread");
+                self.status.update(|s| s.last_failure = format!("cannot start a thread: {error}"));
                 return;
             }
         };
@@ -123,7 +126,7 @@ impl Controller {
             Watches::start(&self.name, self.spec.plugin.clone(), self.caches.clone(), self.queue.clone());
         let Some(mut watches) = watches.await else { return };
         tracing::info!(plugin = %self.name, "started controller");
-        let permits = Arc::new(Semaphore::new(KEYS));
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_KEYS));
         let mut failures = 0;
         let batch = self.declaration().batch;
         // Each key waits for its own remote inputs, so that a server that hangs delays only the keys that need it.
@@ -159,13 +162,13 @@ impl Controller {
             };
             let (asked, items) = self.ready(gathered, &mut failures).await;
             if items.is_empty() {
-                // Keys about which the plugin is not asked wait for nothing, and there may be one for each pod.
+                // Skipped keys never await anything, and there may be one per pod, so yield explicitly.
                 tokio::task::yield_now().await;
             }
             let mut rest = asked.into_iter().zip(items).peekable();
             while rest.peek().is_some() {
                 let mut size = 0;
-                let fits = |(_, item): &(Asked, Item)| {
+                let fits = |(_, item): &(PendingKey, Item)| {
                     let first = size == 0;
                     size += item.json.len();
                     first || size <= REQUEST
@@ -180,13 +183,13 @@ impl Controller {
         }
     }
 
-    /// One call of the plugin, and what follows from it.
+    /// Calls the plugin once and handles the result.
     async fn batch(
         self: &Arc<Self>,
         tasks: &TaskTracker,
         thread: &PluginThread,
         permits: &Arc<Semaphore>,
-        asked: Vec<Asked>,
+        asked: Vec<PendingKey>,
         items: Vec<Item>,
         failures: &mut u32,
     ) {
@@ -194,11 +197,11 @@ impl Controller {
             Ok(plans) => {
                 *failures = 0;
                 for ((asked, item), plan) in asked.into_iter().zip(items).zip(plans) {
-                    self.carry_out(tasks, permits, asked, item, plan).await;
+                    self.apply_plans(tasks, permits, asked, item, plan).await;
                 }
             }
             Err(failure) if items.len() == 1 => self.failed(&asked, &failure, failures).await,
-            // One of them is poison: find out which, so that the others go on.
+            // Find the key that causes the failure, so that the others can proceed.
             Err(_) => {
                 for (asked, item) in asked.into_iter().zip(items) {
                     let item = [item];
@@ -206,7 +209,7 @@ impl Controller {
                         Ok(plans) => {
                             *failures = 0;
                             if let Some((plan, item)) = plans.into_iter().zip(item).next() {
-                                self.carry_out(tasks, permits, asked, item, plan).await;
+                                self.apply_plans(tasks, permits, asked, item, plan).await;
                             }
                         }
                         Err(failure) => self.failed(&[asked], &failure, failures).await,
@@ -216,24 +219,24 @@ impl Controller {
         }
     }
 
-    /// The inputs of keys. Those for which one request has no room wait for the next one, so that no more is held than that.
+    /// Gathers the inputs of keys. Keys that do not fit in one request wait for the next, which bounds memory use.
     async fn gather(&self, keys: Vec<Key>) -> Vec<Gathered> {
-        let asked: Vec<Asked> = {
+        let asked: Vec<PendingKey> = {
             let notes = self.notes.lock();
             keys.into_iter()
                 .map(|key| {
                     let (memo, failure) = notes.of(&key);
-                    Asked { attempt: self.queue.num_requeues(&key), memo, failure, key }
+                    PendingKey { attempt: self.queue.num_requeues(&key), memo, failure, key }
                 })
                 .collect()
         };
-        let (most, held) = (self.spec.plugin.room(), AtomicUsize::new(0));
+        let (limit, held) = (self.spec.plugin.max_input_bytes(), AtomicUsize::new(0));
         let (held, turn) = (&held, &tokio::sync::Mutex::new(0));
         let gathering = asked.iter().map(|asked| async move {
             {
-                // Requests get the thread in between: a workload of a hundred pods takes a millisecond.
+                // Yield regularly to API requests, because a workload of a hundred pods takes a millisecond.
                 let (mut at_last_pause, bytes) = (turn.lock().await, held.load(Ordering::Relaxed));
-                if bytes - *at_last_pause > LARGE {
+                if bytes - *at_last_pause > LARGE_INPUT_BYTES {
                     *at_last_pause = bytes;
                     tokio::task::yield_now().await;
                 }
@@ -241,7 +244,7 @@ impl Controller {
             if held.load(Ordering::Relaxed) > REQUEST {
                 return None;
             }
-            let item = inputs::gather(self.declaration(), &self.caches, asked, most).await;
+            let item = inputs::gather(self.declaration(), &self.caches, asked, limit).await;
             if let Ok(Some(item)) = &item {
                 held.fetch_add(item.json.len(), Ordering::Relaxed);
             }
@@ -252,7 +255,7 @@ impl Controller {
     }
 
     /// Returns the keys to call the plugin with, and hands the others back to the queue.
-    async fn ready(&self, gathered: Vec<Gathered>, failures: &mut u32) -> (Vec<Asked>, Vec<Item>) {
+    async fn ready(&self, gathered: Vec<Gathered>, failures: &mut u32) -> (Vec<PendingKey>, Vec<Item>) {
         let mut ready = (Vec::new(), Vec::new());
         for (asked, item) in gathered {
             let Some(item) = item else {
@@ -270,7 +273,7 @@ impl Controller {
                     ready.1.push(item);
                 }
                 Err(error @ GatherError::TooLarge { .. }) => {
-                    let failure = PluginFailure::Overfed(error.to_string());
+                    let failure = PluginFailure::InputTooLarge(error.to_string());
                     self.spec.plugin.failed(&failure);
                     self.failed(&[asked], &failure, failures).await;
                 }
@@ -307,8 +310,8 @@ impl Controller {
         Ok(response.plans)
     }
 
-    /// A call failed: its keys wait, each longer each time; and so does a plugin that fails on every key.
-    async fn failed(&self, asked: &[Asked], failure: &PluginFailure, failures: &mut u32) {
+    /// Handles a failed call. Its keys back off exponentially, and so does the plugin if it fails on every key.
+    async fn failed(&self, asked: &[PendingKey], failure: &PluginFailure, failures: &mut u32) {
         *failures += 1;
         for asked in asked {
             tracing::warn!(plugin = %self.name, key = %asked.key, %failure, "the controller plugin failed");
@@ -321,17 +324,17 @@ impl Controller {
             s.failures_in_a_row = in_a_row;
             s.last_failure = failure.to_string();
         });
-        if in_a_row > TIMEOUT && self.spec.plugin.is_broken() {
-            let doubled = 1u32 << (in_a_row - TIMEOUT).min(16);
+        if in_a_row > THROTTLE_AFTER_FAILURES && self.spec.plugin.is_broken() {
+            let doubled = 1u32 << (in_a_row - THROTTLE_AFTER_FAILURES).min(16);
             tokio::time::sleep((Duration::from_millis(100) * doubled).min(MAX_PAUSE)).await;
         }
     }
 
-    async fn carry_out(
+    async fn apply_plans(
         self: &Arc<Self>,
         tasks: &TaskTracker,
         permits: &Arc<Semaphore>,
-        asked: Asked,
+        asked: PendingKey,
         item: Item,
         plan: Plan,
     ) {
@@ -361,16 +364,16 @@ impl Controller {
         });
     }
 
-    /// Whether an object comes and goes with the key. Names that the declaration fixes are few, and stay.
+    /// Whether the key's lifetime is tied to an object. Fixed keys from the declaration are few and are never dropped.
     fn names_an_object(&self, key: &Key) -> bool {
         let declaration = self.declaration();
-        key.resource.is_some() || declaration.primary.is_some() && !declaration.fixes(&key.name)
+        key.resource.is_some() || declaration.primary.is_some() && !declaration.is_fixed_key(&key.name)
     }
 
-    /// Ends the work on a key, whose object may be gone: what is remembered, and when it is looked at again.
+    /// Finishes a key, whose object may be deleted: stores its memo and schedules its next reconcile.
     fn settle(
         &self,
-        asked: &Asked,
+        asked: &PendingKey,
         gone: bool,
         memo: Memo,
         after: Option<u64>,
@@ -384,35 +387,37 @@ impl Controller {
         if let Some(failure) = &failure {
             let conflict = outcome.as_ref().is_some_and(|o| o.conflict);
             if conflict {
-                tracing::debug!(plugin = %self.name, %key, error = %failure.message, "decided on old state, retrying");
+                tracing::debug!(plugin = %self.name, %key, error = %failure.message, "the plan was based on stale state, retrying");
             } else {
                 tracing::warn!(plugin = %self.name, %key, error = %failure.message, "a write failed, retrying");
             }
         } else if !error.is_empty() {
-            tracing::warn!(plugin = %self.name, %key, error, "no decision, retrying");
+            tracing::warn!(plugin = %self.name, %key, error, "the plugin returned an error for the key, retrying");
         }
         let refused = failure.is_some();
         let again = refused || !error.is_empty();
-        // A conflict says nothing that a plugin could decide on.
+        // Conflicts are not passed to the plugin, which could not act on them.
         let failure = failure.filter(|_| !outcome.as_ref().is_some_and(|o| o.conflict));
-        // Nobody would ever look at it again.
+        // The key will never be reconciled again, so drop its memo.
         let memo = if gone && after.is_none() && !again { Value::Null } else { memo };
         if !self.notes.lock().keep(key, memo, failure) {
-            tracing::warn!(plugin = %self.name, %key, "the controller's memos are too many, one is lost");
+            tracing::warn!(plugin = %self.name, %key, "the controller's memos exceed their total size limit; dropping one");
         }
         if again {
             self.queue.add_rate_limited(key.clone());
         } else {
             self.queue.forget(key);
         }
-        // A refused write would be repeated at that pace for ever: it waits for as long as its failures ask for.
+        // After a rejected write, use the failure backoff. Otherwise the write would repeat at the plugin's pace
+        // forever.
         if let Some(after) = after.filter(|_| !refused) {
             self.queue.add_after(key.clone(), Duration::from_millis(after));
         }
     }
 }
 
-/// How long a key rests whose inputs had so many bytes.
+/// Returns the cooldown of a key whose inputs had this many bytes.
 fn rest(bytes: usize) -> Option<Duration> {
-    (bytes > LARGE).then(|| (REST_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(MAX_REST))
+    (bytes > LARGE_INPUT_BYTES)
+        .then(|| (COOLDOWN_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(MAX_COOLDOWN))
 }

@@ -1,6 +1,6 @@
-//! What a controller plugin declares: watches, keys and inputs. The `controller` object of the manifest.
+//! The `controller` section of a manifest: watches, keys and inputs.
 //!
-//! The words are documented for authors in `wit/controller/controller.wit`.
+//! `wit/controller/controller.wit` documents the fields for plugin authors.
 
 mod input;
 mod watch;
@@ -12,10 +12,10 @@ use orlop_apimachinery::Gvr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The path at which a pod names its PersistentVolumeClaims, those of generic ephemeral volumes too.
+/// The path at which a pod lists its PersistentVolumeClaims, including those of generic ephemeral volumes.
 pub const REQUESTED_CLAIMS: &str = "computed.requestedClaims";
 
-/// Why a declaration is refused. Final: the author must repair the plugin.
+/// An invalid declaration. Not retryable: the author must fix the plugin.
 #[derive(Debug, thiserror::Error)]
 pub enum DeclarationError {
     /// Unknown or missing fields, or wrong types.
@@ -23,10 +23,10 @@ pub enum DeclarationError {
     Syntax {
         /// Path within the section, as far as it is known; `.` stands for the section.
         path: String,
-        /// What the parser says.
+        /// The parser's message.
         message: String,
     },
-    /// A field has a value that it may not have.
+    /// A field has an invalid value.
     #[error("the controller section of the manifest is invalid: {path}: {message}")]
     Field {
         /// Path within the section.
@@ -40,11 +40,11 @@ pub enum DeclarationError {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Grant {
-    /// API groups; empty text is the core group, `*` all.
+    /// API groups. The empty string is the core group, and `*` matches all.
     pub api_groups: Vec<String>,
-    /// Resources, with subresources as `pods/status`; `*` all.
+    /// Resources, with subresources as `pods/status`. `*` matches all.
     pub resources: Vec<String>,
-    /// `create`, `update`, `patch`, `delete`; `*` all.
+    /// `create`, `update`, `patch` or `delete`. `*` matches all.
     pub verbs: Vec<String>,
 }
 
@@ -68,24 +68,24 @@ impl Grant {
 pub struct Declaration {
     /// Upstream's controller name, such as `replicaset-controller`.
     pub name: String,
-    /// Service account in kube-system as which it writes; `name` by default.
+    /// The service account in kube-system that is used for writes. Defaults to `name`.
     #[serde(default)]
     pub service_account: String,
     /// Component in its Events; `name` by default.
     #[serde(default)]
     pub event_source: String,
-    /// What a key names: an object of this resource. Without it keys name nothing.
+    /// The resource whose objects the keys refer to. Without it, keys are plain names.
     #[serde(default)]
     pub primary: Option<Resource>,
-    /// What makes keys.
+    /// The watches that produce keys.
     pub watches: Vec<Watch>,
-    /// What a key is handed beside its own object.
+    /// The inputs that are passed with each key, in addition to its own object.
     #[serde(default)]
     pub inputs: Vec<Input>,
-    /// When there is nothing to decide about a key.
+    /// The condition under which a key is skipped.
     #[serde(default)]
     pub idle: Option<Idle>,
-    /// Keys that are looked at once when the controller starts.
+    /// Keys that are reconciled once when the controller starts.
     #[serde(default)]
     pub start: Vec<String>,
     /// Read the key's own object from the API, not from the cache.
@@ -100,13 +100,13 @@ const fn default_batch() -> usize {
     16
 }
 
-/// A key without memo and failure is passed over while an input has objects, and all of them lack some fields.
+/// Skips a key without a memo or failure while an input is non-empty and all its objects lack certain fields.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Idle {
     /// Name of the input.
     pub input: String,
-    /// Paths at which none of its objects has a field.
+    /// The paths at which no object may have a field.
     pub lacks: Vec<String>,
 }
 
@@ -141,8 +141,8 @@ impl Declaration {
         Ok(parsed)
     }
 
-    /// Whether a key of this name is there whatever objects there are.
-    pub(crate) fn fixes(&self, name: &str) -> bool {
+    /// Whether a key with this name exists independently of any object.
+    pub(crate) fn is_fixed_key(&self, name: &str) -> bool {
         let fixed = |rule: &KeyRule| matches!(rule, KeyRule::Fixed { name: fixed, .. } if fixed == name);
         self.start.iter().any(|key| key == name) || self.watches.iter().flat_map(|w| &w.keys).any(fixed)
     }
@@ -163,7 +163,7 @@ impl Declaration {
                 if needs_all != watch.resource.is_empty() {
                     return fault(
                         format!("watches[{i}].keys[{k}]"),
-                        "a watch of all resources and the rule ownership need each other",
+                        "a watch of all resources and the key rule `ownership` must be used together",
                     );
                 }
                 let needs_primary = matches!(
@@ -171,7 +171,7 @@ impl Declaration {
                     KeyRule::Selectors { .. } | KeyRule::References { .. } | KeyRule::Primaries { .. }
                 );
                 if needs_primary && self.primary.is_none() {
-                    return fault(format!("watches[{i}].keys[{k}]"), "needs a primary");
+                    return fault(format!("watches[{i}].keys[{k}]"), "requires `primary` to be set");
                 }
                 if let Some(link) = rule.link()
                     && !self
@@ -188,10 +188,10 @@ impl Declaration {
         }
         for (i, input) in self.inputs.iter().enumerate() {
             if self.inputs.iter().take(i).any(|other| other.name == input.name) {
-                return fault(format!("inputs[{i}].name"), "is there twice");
+                return fault(format!("inputs[{i}].name"), "is listed twice");
             }
             if input.by.has_no_resource() != input.resource.is_empty() {
-                return fault(format!("inputs[{i}].resource"), "is missing, or there but not used");
+                return fault(format!("inputs[{i}].resource"), "is either missing, or set but not used");
             }
             let other = match &input.by {
                 InputRule::OwnedByInput { input }
@@ -208,7 +208,7 @@ impl Declaration {
             if let Some(other) = other
                 && !self.inputs.iter().take(i).any(|x| x.name == *other)
             {
-                return fault(format!("inputs[{i}].input"), "names no input that stands before it");
+                return fault(format!("inputs[{i}].input"), "must name an earlier input");
             }
             if let InputRule::ControllerScales { except, .. } = &input.by
                 && !except.iter().all(|other| self.inputs.iter().take(i).any(|x| x.name == *other))
@@ -222,13 +222,13 @@ impl Declaration {
                     .take(i)
                     .any(|x| x.name == *input && matches!(x.by, InputRule::Scale { .. }))
             {
-                return fault(format!("inputs[{i}].input"), "names no input `scale` that stands before it");
+                return fault(format!("inputs[{i}].input"), "must name an earlier `scale` input");
             }
         }
         if let Some(idle) = &self.idle
             && !self.inputs.iter().any(|input| input.name == idle.input && !input.resource.is_empty())
         {
-            return fault("idle.input".into(), "names no input with a resource");
+            return fault("idle.input".into(), "must name an input that has a resource");
         }
         Ok(())
     }

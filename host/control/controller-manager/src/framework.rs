@@ -1,30 +1,30 @@
-//! What the controller manager asks of the world around it.
+//! The traits through which the controller manager uses plugins and API clients.
 
 use crate::declaration::{Declaration, Grant};
 use orlop_client::ApiClient;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Why a call of a plugin gave no answer. The instance is not used again.
+/// A failed plugin call. The instance is not used again.
 #[derive(Debug, thiserror::Error)]
 pub enum PluginFailure {
-    /// The code stopped itself. Retried with back-off on a new instance.
+    /// The code trapped, with the runtime's message. Retried with backoff on a new instance.
     #[error("trapped: {0}")]
     Trap(String),
-    /// The call took longer than it may. Retried with back-off on a new instance.
+    /// The call missed its deadline. Retried with backoff on a new instance.
     #[error("missed its deadline")]
     Deadline,
-    /// It asked for more memory than it may have. Retried with back-off on a new instance.
+    /// The plugin exceeded its memory limit. Retried with backoff on a new instance.
     #[error("exceeded its memory limit")]
     MemoryLimit,
-    /// It may not do what it asked for; the operator must grant it or the author must repair it.
+    /// The plugin lacks a permission. The operator must grant it, or the author must fix the plugin.
     #[error("denied: {0}")]
     Denied(String),
-    /// The inputs of a key find no room in it. The author must ask for less, or for more memory.
+    /// The inputs of a key do not fit in the plugin's memory. The author must request fewer inputs or more memory.
     #[error("{0}")]
-    Overfed(String),
-    /// Its answer is no list of plans, or it could not be started. The author must repair it.
-    #[error("gave an invalid answer: {0}")]
+    InputTooLarge(String),
+    /// The response is not a list of plans, or the plugin could not start. The author must fix it.
+    #[error("returned an invalid response: {0}")]
     Invalid(String),
 }
 
@@ -33,18 +33,18 @@ pub trait ControllerPlugin: Send + Sync + 'static {
     /// What it watches and reads.
     fn declaration(&self) -> &Declaration;
 
-    /// Makes an instance. Called on the plugin's own thread, which alone uses the instance.
+    /// Creates an instance. Called on the plugin's own thread, which is the only one to use the instance.
     ///
     /// # Errors
     /// See [`PluginFailure`].
     fn instantiate(&self) -> Result<Box<dyn ControllerInstance>, PluginFailure>;
 
-    /// Bytes that the inputs of one key may have.
-    fn room(&self) -> usize {
+    /// Returns the maximum size of one key's inputs in bytes.
+    fn max_input_bytes(&self) -> usize {
         usize::MAX
     }
 
-    /// Tells of a failure that no instance was part of.
+    /// Reports a failure that did not involve an instance.
     fn failed(&self, _failure: &PluginFailure) {}
 
     /// After a failure: whether the plugin fails on ordinary input too. Otherwise only the failing keys wait.
@@ -55,16 +55,17 @@ pub trait ControllerPlugin: Send + Sync + 'static {
 
 /// An instance. After an error it is dropped.
 pub trait ControllerInstance {
-    /// Answers a request (JSON, see `wit/controller/controller.wit`) with as many plans as it has items, which are `items`.
+    /// Handles a JSON request (see `wit/controller/controller.wit`) with `items` items, and returns one plan per item.
     ///
-    /// Obligation: returns within the plugin's deadline, and nothing that [`crate::plan::Response::parse`] refuses.
+    /// Implementations must return within the plugin's deadline, and only responses that
+    /// [`crate::plan::Response::parse`] accepts.
     ///
     /// # Errors
     /// See [`PluginFailure`].
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginFailure>;
 }
 
-/// A plugin as the operator admits it.
+/// A plugin with its user and grants.
 #[derive(Clone)]
 pub struct ControllerSpec {
     /// The code.
@@ -76,7 +77,7 @@ pub struct ControllerSpec {
 }
 
 impl ControllerSpec {
-    /// With upstream's identity, `system:serviceaccount:kube-system:<service account>`.
+    /// Creates a spec with upstream's identity, `system:serviceaccount:kube-system:<service account>`.
     #[must_use]
     pub fn new(plugin: Arc<dyn ControllerPlugin>, grants: Vec<Grant>) -> Self {
         let declaration = plugin.declaration();
@@ -90,7 +91,7 @@ impl ControllerSpec {
     }
 }
 
-/// Gives out API clients that act as a given user.
+/// Creates API clients that act as a given user.
 pub trait Clients: Send + Sync + 'static {
     /// A client whose requests are authorized and audited as those of `user`.
     fn acting_as(&self, user: &str) -> Arc<dyn ApiClient>;
@@ -102,5 +103,5 @@ impl<F: Fn(&str) -> Arc<dyn ApiClient> + Send + Sync + 'static> Clients for F {
     }
 }
 
-/// What one controller remembers about a key between two calls, in the plugin's own words.
+/// Opaque data that a plugin stores for a key between two calls.
 pub(crate) type Memo = Value;

@@ -1,4 +1,4 @@
-//! Gathers what a key declared, and writes it as the JSON of a request.
+//! Gathers the declared inputs of a key and serializes them as a JSON request.
 
 mod collectors;
 
@@ -17,12 +17,12 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What tells an object from others; handed over with whatever fields an input declares.
+/// The fields that identify an object. They are always passed, whichever fields an input declares.
 const IDENTITY: [&str; 4] =
     ["metadata.name", "metadata.namespace", "metadata.resourceVersion", "metadata.uid"];
 
-/// A key with what the host remembers about it.
-pub(crate) struct Asked {
+/// A key with its stored memo and last failure.
+pub(crate) struct PendingKey {
     pub(crate) key: Key,
     pub(crate) attempt: u32,
     pub(crate) memo: Value,
@@ -35,7 +35,7 @@ pub(crate) struct Item {
     pub(crate) object: Option<Arc<Object>>,
 }
 
-/// Starts the informers and indexes that the inputs are read from, but those of [`reads_everything`].
+/// Starts the informers and indexes for the inputs, except those for [`reads_everything`].
 pub(crate) fn prepare(declaration: &Declaration, caches: &Caches) -> Vec<Arc<Shared>> {
     let mut used: Vec<Arc<Shared>> = declaration.primary.iter().map(|p| caches.resource(&p.gvr())).collect();
     for input in &declaration.inputs {
@@ -63,7 +63,7 @@ pub(crate) fn prepare(declaration: &Declaration, caches: &Caches) -> Vec<Arc<Sha
     used
 }
 
-/// Whether the dependents of any object are asked for, of whatever resource they are.
+/// Whether an input needs an object's dependents across all resources.
 pub(crate) fn reads_everything(declaration: &Declaration) -> bool {
     declaration.inputs.iter().any(|i| matches!(i.by, InputRule::Dependents {}))
 }
@@ -75,33 +75,33 @@ fn gvr_of(input: &Input) -> orlop_apimachinery::Gvr {
 /// Why the inputs of a key could not be gathered.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GatherError {
-    /// Something had to be read from the API and could not be. Retried with back-off.
+    /// A read from the API failed. Retried with backoff.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// There is more than an instance of the plugin has room for. The author must ask for less, or for more memory.
+    /// The inputs do not fit in an instance's memory. The author must request fewer inputs or more memory.
     #[error(
-        "the inputs of the key {key} have more than {most} bytes with `{input}`, and the plugin has no more memory: narrow that \
-         input, or ask for more by `limits.memoryBytes` in the manifest"
+        "the inputs of the key {key} have more than {limit} bytes with `{input}` and do not fit in the \
+         plugin's memory: narrow that input, or raise `limits.memoryBytes` in the manifest"
     )]
     TooLarge {
         /// The key.
         key: String,
-        /// The input that found no room.
+        /// The input that exceeded the limit.
         input: String,
-        /// Bytes that there may be.
-        most: usize,
+        /// The limit in bytes.
+        limit: usize,
     },
 }
 
-/// Gathers one item of at most `most` bytes; `None` where the declaration says that there is nothing to decide.
+/// Gathers one item of at most `limit` bytes. Returns `None` if the declaration says to skip the key.
 ///
 /// # Errors
 /// See [`GatherError`].
 pub(crate) async fn gather(
     declaration: &Declaration,
     caches: &Caches,
-    asked: &Asked,
-    most: usize,
+    asked: &PendingKey,
+    limit: usize,
 ) -> Result<Option<Item>, GatherError> {
     let key = &asked.key;
     let gvr = key.resource.clone().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
@@ -142,12 +142,12 @@ pub(crate) async fn gather(
             || (!input.having.is_empty()
                 && !object.as_ref().is_some_and(|o| paths::has_any(o, &input.having)))
             || input.only_if.as_ref().is_some_and(|only| !holds(&only.path, &only.is));
-        let too_large = || GatherError::TooLarge { key: key.to_string(), input: input.name.clone(), most };
+        let too_large = || GatherError::TooLarge { key: key.to_string(), input: input.name.clone(), limit };
         let list = if skipped {
             Vec::new()
         } else if input.resource.is_empty() {
             let values = special(input, caches, object.as_deref(), &key.name, &lists, &answers).await?;
-            join(&mut json, values.iter().map(Value::to_string), most).ok_or_else(too_large)?;
+            join(&mut json, values.iter().map(Value::to_string), limit).ok_or_else(too_large)?;
             if let InputRule::Scale { .. } = input.by {
                 answers.push((&input.name, values));
             }
@@ -167,7 +167,7 @@ pub(crate) async fn gather(
             Some(fields) => fields.pick(o).into(),
             None => o.bytes(),
         });
-        join(&mut json, texts, most).ok_or_else(too_large)?;
+        join(&mut json, texts, limit).ok_or_else(too_large)?;
         json.push(b']');
         lists.push((&input.name, list));
     }
@@ -200,7 +200,7 @@ fn earlier<'l>(lists: &'l [(&str, Vec<Arc<Object>>)], name: &str) -> &'l [Arc<Ob
     lists.iter().find(|(n, _)| *n == name).map(|(_, l)| l.as_slice()).unwrap_or_default()
 }
 
-/// The names that an input looks up; `None` for one with another rule.
+/// Returns the names that an input looks up, or `None` if its rule does not use names.
 fn named(
     input: &Input,
     object: &[Arc<Object>],
@@ -220,7 +220,8 @@ fn named(
     }
 }
 
-/// The objects of these names, each once. With `live` those that the cache lacks, or has with another uid, are read from the API.
+/// Returns the distinct objects with these names. With `live`, objects that are not cached or have another UID are read
+/// from the API.
 async fn look_up(
     caches: &Caches,
     gvr: &orlop_apimachinery::Gvr,
@@ -248,14 +249,14 @@ async fn look_up(
     Ok(found.into_values().collect())
 }
 
-/// `None` where there would be more than `most` bytes.
-fn join(json: &mut Vec<u8>, items: impl Iterator<Item = impl AsRef<[u8]>>, most: usize) -> Option<()> {
+/// Appends the items. Returns `None` if the result would exceed `limit` bytes.
+fn join(json: &mut Vec<u8>, items: impl Iterator<Item = impl AsRef<[u8]>>, limit: usize) -> Option<()> {
     for (i, item) in items.enumerate() {
         if i > 0 {
             json.push(b',');
         }
         let item = item.as_ref();
-        if json.len().saturating_add(item.len()) > most {
+        if json.len().saturating_add(item.len()) > limit {
             return None;
         }
         json.extend_from_slice(item);
@@ -343,7 +344,7 @@ fn cached(
     }
 }
 
-/// The managing owners of `objects` that are in the resource, each once.
+/// Returns the distinct controller owners of `objects` that belong to the resource.
 fn controllers(caches: &Caches, gvr: &orlop_apimachinery::Gvr, objects: &[Arc<Object>]) -> Vec<Arc<Object>> {
     let mut seen = BTreeSet::new();
     let mut found = Vec::new();

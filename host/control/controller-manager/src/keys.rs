@@ -1,7 +1,7 @@
-//! Turns changes of objects into keys.
+//! Maps object changes to keys.
 //!
-//! Invariant: an object wakes the keys that it matched before a change and those that it matches after it, so that what is
-//! deleted, or matches no longer, is told of too.
+//! Invariant: a change enqueues the keys that the object matched both before and after it, so controllers also learn of
+//! objects that were deleted or no longer match.
 
 use crate::cache::{Caches, IndexKind, Shared};
 use crate::declaration::{Declaration, KeyRule, Link, Then, Watch};
@@ -12,8 +12,8 @@ use orlop_client::{Delta, WorkQueue};
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-/// What a controller works on: one object of its primary resource, or, for a controller over all
-/// resources, of `resource`; or just a name.
+/// The unit of a controller's work: an object of its primary resource, an object of `resource` for a controller over
+/// all resources, or just a name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
     pub(crate) resource: Option<Gvr>,
@@ -43,17 +43,17 @@ impl std::fmt::Display for Key {
     }
 }
 
-/// One change, as the rules of one watch look at it.
+/// One change, as seen by the rules of one watch.
 struct Change<'c> {
     delta: &'c Delta,
-    /// Of [`Watch::changed`].
+    /// The parsed [`Watch::changed`].
     changed: Option<&'c Paths>,
     counts: OnceCell<bool>,
 }
 
 impl Change<'_> {
-    /// Whether one of the declared fields changed. Asked last, because both states are read for it and most
-    /// changes make no key whatever they say: found out once.
+    /// Whether any declared field changed. This reads both versions, and most changes produce no key anyway, so it is
+    /// evaluated last and only once.
     fn counts(&self) -> bool {
         *self.counts.get_or_init(|| match (self.changed, &self.delta.old, &self.delta.new) {
             (Some(paths), Some(old), Some(new)) if old.uid() == new.uid() => paths.differ(old, new),
@@ -62,14 +62,14 @@ impl Change<'_> {
     }
 }
 
-/// The keys of one watched resource.
+/// Maps the changes of one watched resource to keys.
 pub(crate) struct Mapper {
     watched: Gvr,
     rules: Vec<KeyRule>,
     changed: Option<Paths>,
     namespace: String,
     primary: Option<Arc<Shared>>,
-    /// Of the first step of rules that have two.
+    /// The caches of the intermediate objects of two-step rules.
     between: Vec<Arc<Shared>>,
     caches: Arc<Caches>,
     queue: WorkQueue<Key>,
@@ -100,7 +100,7 @@ impl Mapper {
                 }
                 (KeyRule::Controller { then: Some(then), .. }, _) => {
                     let shared = caches.resource(&Gvr::from_api_version(&then.api_version, &then.resource));
-                    shared.remember_gone();
+                    shared.track_deleted();
                     between.push(shared);
                 }
                 (KeyRule::Ownership {}, _) => caches.resource(&watched).ensure_index(&IndexKind::Owners),
@@ -251,7 +251,7 @@ impl Mapper {
         self.between.iter().find(|shared| shared.gvr == gvr)
     }
 
-    /// The key of an object's managing owner, or of that one's.
+    /// Returns the key of an object's controller owner, or with `then` of that owner's controller.
     fn controller(&self, object: &Object, group: &str, kind: &str, then: Option<&Then>) -> Option<Key> {
         let owner = object.controller_ref()?;
         let (owner_group, _) = orlop_apimachinery::gvk::split_api_version(&owner.api_version);
@@ -263,14 +263,14 @@ impl Mapper {
         let between = self.between.iter().find(|s| s.gvr == gvr)?;
         let owner = match between.cache.get(object.namespace(), &owner.name) {
             Some(between) => between.controller_ref().cloned(),
-            None => between.controller_of_gone(&owner.uid),
+            None => between.controller_of_deleted(&owner.uid),
         };
         let owner = owner.filter(|owner| *owner.kind == *then.kind)?;
         Some(Key::new(object.namespace(), &owner.name))
     }
 
-    /// As upstream's graph builder: objects with an absent owner, dependents of what went, what is being
-    /// deleted with a collector's finalizer, and owners that wait for a dependent.
+    /// Like upstream's graph builder, enqueues objects with a missing owner, dependents of deleted objects, objects
+    /// being deleted with a garbage collector finalizer, and owners that wait for a dependent.
     fn ownership(&self, delta: &Delta) {
         if let Some(new) = &delta.new {
             let meta = new.meta();
@@ -284,7 +284,7 @@ impl Mapper {
             if finalizing || absent() {
                 self.queue.add(key_of(&self.watched, new));
             }
-            // Its dependents go first, or are set free.
+            // Its dependents must first be deleted or orphaned.
             let began = !delta.old.as_ref().is_some_and(|o| o.is_being_deleted());
             if finalizing && began {
                 self.dependents(new);
@@ -292,7 +292,7 @@ impl Mapper {
         } else if let Some(old) = &delta.old
             && self.dependents(old)
         {
-            self.caches.owner_went(&self.watched, old.uid());
+            self.caches.owner_deleted(&self.watched, old.uid());
         }
         for object in delta.old.iter().chain(&delta.new) {
             for owner in &object.meta().owner_references {
@@ -302,7 +302,7 @@ impl Mapper {
                     && let Some((gvr, _)) = self.caches.locate(owner, object.namespace())
                 {
                     self.queue.add(key_of(&gvr, &found));
-                    // Where the owner's foreground deletion began after this dependent was looked at.
+                    // The owner's foreground deletion may have begun after this dependent was reconciled.
                     if let Some(new) = &delta.new {
                         self.queue.add(key_of(&self.watched, new));
                     }
@@ -311,7 +311,7 @@ impl Mapper {
         }
     }
 
-    /// Whether there are any.
+    /// Enqueues the owner's dependents and returns whether there are any.
     fn dependents(&self, owner: &Object) -> bool {
         let mut any = false;
         for resource in self.caches.served().collectable() {

@@ -1,35 +1,34 @@
-//! Runs controller plugins: watches, queues, plans, fencing.
+//! Runs controller plugins: watches, queues, plans and fencing.
 //!
-//! A controller plugin is a function from a batch of keys, with the objects that each key declared,
-//! to plans: lists of writes. Everything else is here: one informer per resource for all
-//! controllers, indexes, deduplicating queues with per-key serialisation and back-off, the leader
-//! Lease, the checks of what a plugin may write, and the writes themselves.
+//! A controller plugin is a function from a batch of keys, each with its declared inputs, to plans, which are lists of
+//! writes. This crate does everything else: shared informers, indexes, deduplicating queues with per-key serialization
+//! and backoff, the leader Lease, permission checks, and the writes themselves.
 //!
 //! Invariants:
-//! - A key is worked on by one call at a time, and not again before its own writes are visible in
-//!   the cache. So a plugin needs no expectations.
-//! - A write is applied only while the term of the leader in which it was decided still runs.
-//! - A plugin that fails, hangs or lies delays only its own keys.
+//! - A key is reconciled by one call at a time, and not again until its own writes are visible in the cache. Plugins
+//!   therefore need no expectations.
+//! - A write is applied only during the leader term in which it was planned.
+//! - A plugin that fails, hangs or returns invalid plans delays only its own keys.
 //!
-//! Left out: loading WebAssembly. [`framework::ControllerPlugin`] is implemented by an adapter over
-//! the plugin runtime, and natively in tests.
+//! This crate does not load WebAssembly. [`framework::ControllerPlugin`] is implemented by an adapter over the plugin
+//! runtime, and natively in tests.
 #![forbid(unsafe_code)]
 
 pub mod declaration;
 pub mod framework;
 pub mod plan;
-pub mod rehearsal;
+pub mod simulation;
 
 mod adapters;
 mod apply;
 mod cache;
 mod controller;
 mod inputs;
+mod key_state;
 mod keys;
 mod live;
 mod manager;
 mod names;
-mod notes;
 mod paths;
 mod served;
 mod thread;

@@ -1,6 +1,6 @@
-//! Inputs that no cache has: the scale of an object, and what cannot be watched.
+//! Inputs that are read from the API instead of a cache: scales and unwatchable resources.
 //!
-//! What the API answers is handed over, a refusal too: what follows from it is the plugin's to decide.
+//! Error responses are passed to the plugin too, which decides how to handle them.
 
 use crate::cache::{Caches, IndexKind, Shared};
 use crate::declaration::Resource;
@@ -13,23 +13,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Objects that are read at a time.
-const AT_ONCE: usize = 16;
+/// The maximum number of concurrent reads.
+const MAX_CONCURRENT_READS: usize = 16;
 /// How long one request may take. An autoscaler is reconciled every 15 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The entries of earlier inputs that were read from the API, by the input's name.
 pub(crate) type Answers<'d> = Vec<(&'d str, Vec<Value>)>;
 
-/// The text at `path` in the first entry of an earlier input; empty where there is none.
+/// Returns the string at `path` in the first entry of an earlier input, or an empty string.
 pub(crate) fn text<'a>(answers: &'a Answers<'_>, input: &str, path: &str) -> &'a str {
     let entry = answers.iter().find(|(name, _)| *name == input).and_then(|(_, entries)| entries.first());
     let found = entry.and_then(|entry| path.split('.').try_fold(entry, |value, key| value.get(key)));
     found.and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The cached objects of a namespace that a selector in the form of the API's query parameter selects. An empty one, or one
-/// that cannot be read, selects nothing.
+/// Returns the cached objects in a namespace that match a selector in query parameter syntax. An empty or invalid
+/// selector matches nothing.
 pub(crate) fn selected(shared: &Shared, namespace: &str, selector: &str) -> Vec<Arc<Object>> {
     let Some(selector) = Some(selector).filter(|s| !s.is_empty()).and_then(|s| Selector::parse(s).ok())
     else {
@@ -80,7 +80,7 @@ pub(crate) async fn controller_scales<'o>(
         }
     }
     let mut entries = Vec::with_capacity(owners.len());
-    for batch in owners.chunks(AT_ONCE) {
+    for batch in owners.chunks(MAX_CONCURRENT_READS) {
         let mut reads = Vec::new();
         for (uid, target) in batch {
             reads.push(target.scale_of_owner(caches, uid));
@@ -171,8 +171,8 @@ pub(crate) fn message(error: ApiError) -> String {
     }
 }
 
-/// The objects of a resource that are named as others of their namespace, each read from the API. One that is not there is left
-/// out.
+/// Reads the objects of a resource that have the same namespace and name as the given ones. Missing objects are
+/// omitted.
 pub(crate) async fn namesakes(
     caches: &Caches,
     of: &Resource,
@@ -180,7 +180,7 @@ pub(crate) async fn namesakes(
 ) -> Result<Vec<Value>, ApiError> {
     let gvr = &of.gvr();
     let mut items = Vec::with_capacity(others.len());
-    for batch in others.chunks(AT_ONCE) {
+    for batch in others.chunks(MAX_CONCURRENT_READS) {
         let mut reads = Vec::new();
         for other in batch {
             let at = ResourceRef::new(gvr, other.namespace(), other.name());
@@ -197,7 +197,7 @@ pub(crate) async fn namesakes(
     Ok(vec![json!({"items": items})])
 }
 
-/// A refusal becomes an entry; where nobody answered there is nothing to decide on.
+/// Turns an error response into an entry. A transport error stays an error, because the plugin could not act on it.
 fn answered(answer: Result<Value, ApiError>) -> Result<Value, ApiError> {
     match answer {
         Err(ApiError::Status(status)) => Ok(json!({"error": status.message})),

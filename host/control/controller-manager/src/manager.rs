@@ -1,8 +1,8 @@
-//! The leader's loop: while this process leads, every admitted controller runs.
+//! The leader's loop, which runs all controllers while this process holds the Lease.
 //!
-//! A controller can be added, replaced and removed at any time. Replacing one ends the plans that were begun, each
-//! after the batch of writes that is under way, waits until these are visible, then starts the new revision
-//! on a new queue with every object as a key: a plugin has no state to migrate. Nobody else waits meanwhile.
+//! A controller can be added, replaced or removed at any time. On replacement, plans in progress stop after their
+//! current batch of writes. Once those are visible, the new revision starts on a new queue with every object as a key,
+//! so there is no state to migrate. Other controllers are not delayed.
 
 use crate::cache::{Caches, Shared, Subscription};
 use crate::controller::Controller;
@@ -19,26 +19,26 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Milliseconds since 1970, handed to plugins as their only clock.
+/// Returns milliseconds since the Unix epoch. This is the only clock that plugins see.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
-/// How long discovery that failed rests.
+/// The delay before failed discovery is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How the manager runs.
+/// The manager's settings.
 #[derive(Clone)]
 pub struct ManagerOptions {
-    /// The Lease; upstream's is `kube-controller-manager` in `kube-system`. Give a process that
-    /// comes back the identity it had, so that it goes on at once.
+    /// The Lease; upstream's is `kube-controller-manager` in `kube-system`. A restarted process should reuse its
+    /// identity, so that it resumes immediately.
     pub lease: LeaderConfig,
     /// User for lists and watches; upstream's is `system:kube-controller-manager`.
     pub user: String,
-    /// Time for plugins.
+    /// The clock for plugins.
     pub clock: Clock,
 }
 
 impl ManagerOptions {
-    /// Upstream's Lease and user, the system's clock.
+    /// Creates options with upstream's Lease and user, and the system clock.
     #[must_use]
     pub fn new(identity: &str) -> Self {
         Self {
@@ -60,15 +60,15 @@ pub struct ControllerStatus {
     pub writes: u64,
     /// Calls that failed.
     pub failures: u64,
-    /// Calls that failed since the last one that did not.
+    /// The number of consecutive failed calls.
     pub failures_in_a_row: u32,
-    /// The last failure of a call, for a reader; empty where there was none.
+    /// The message of the last failed call, or empty if there was none.
     pub last_failure: String,
 }
 
 type Statuses = Arc<Mutex<BTreeMap<String, ControllerStatus>>>;
 
-/// Lets a controller report.
+/// A handle through which a controller updates its status.
 #[derive(Clone)]
 pub(crate) struct StatusHandle {
     name: String,
@@ -135,8 +135,8 @@ impl ControllerManager {
         self.statuses.lock().clone()
     }
 
-    /// Takes part in the election and runs the controllers while leading. Ends some time after
-    /// `cancel`: first the plans under way end, then the Lease is released.
+    /// Takes part in leader election and runs the controllers while leading. After `cancel`, it ends the plans in
+    /// progress and then releases the Lease.
     pub async fn run(self, cancel: CancellationToken) {
         let client = self.clients.acting_as(&self.options.user);
         let tasks = TaskTracker::new();
@@ -220,7 +220,7 @@ impl ControllerManager {
             let end = self.stop(name.clone(), old, &shared);
             ending.insert(name, end);
         }
-        // They wait for what the caches show.
+        // Stopping controllers wait for their writes to become visible, so the caches must still run.
         for (name, end) in ending {
             finished(&name, end).await;
         }
@@ -229,7 +229,7 @@ impl ControllerManager {
         tasks.wait().await;
     }
 
-    /// Starts a controller when the one `before` it has ended.
+    /// Starts a controller once its predecessor `before` has stopped.
     fn start(
         &self,
         name: &str,
@@ -262,7 +262,7 @@ impl ControllerManager {
         Running { spec, cancel, task }
     }
 
-    /// Stops a controller. What is returned ends when it has ended.
+    /// Stops a controller. The returned task completes when it has stopped.
     fn stop(&self, name: String, controller: Running, term: &Term<'_>) -> JoinHandle<()> {
         controller.cancel.cancel();
         let status = StatusHandle { name, all: self.statuses.clone() };
@@ -282,7 +282,7 @@ async fn finished(name: &str, task: JoinHandle<()>) {
     }
 }
 
-/// What the API serves, asked for until it answers.
+/// Discovers the served resources, retrying until it succeeds.
 async fn discover(client: &dyn ApiClient) -> Vec<ApiResource> {
     loop {
         match client.resources().await {
@@ -295,8 +295,8 @@ async fn discover(client: &dyn ApiClient) -> Vec<ApiResource> {
     }
 }
 
-/// Discovers again after every change of a CustomResourceDefinition or an APIService, and twice a minute: other servers do not
-/// say when they get new types.
+/// Repeats discovery after every change of a CustomResourceDefinition or an APIService, and twice a minute, because
+/// aggregated API servers do not announce new types.
 async fn definitions(
     caches: &Arc<Caches>,
     client: Arc<dyn ApiClient>,

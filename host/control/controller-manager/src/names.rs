@@ -1,31 +1,31 @@
-//! Which other objects an object names at a path: by a text, by an object reference, or by several in a list.
+//! References from one object to others at a path: a name, an object reference, or a list of them.
 
 use crate::declaration::REQUESTED_CLAIMS;
 use orlop_apimachinery::{Object, raw};
 
-/// An object that another one names.
+/// A reference to an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
-    /// What the reference says, else the namespace of the object that has it.
+    /// The namespace in the reference, or otherwise that of the referring object.
     pub(crate) namespace: String,
     pub(crate) name: String,
-    /// Empty where the reference has none.
+    /// Empty if the reference has none.
     pub(crate) uid: String,
 }
 
 impl Name {
-    /// What an index has it under.
+    /// Returns the index value for this reference.
     pub(crate) fn indexed(self, namespaced: bool) -> String {
         if namespaced { format!("{}/{}", self.namespace, self.name) } else { self.name }
     }
 }
 
-/// Whether a path leads to one field at most, which the object has as it is.
+/// Whether a path refers to at most one field, which is stored rather than computed.
 pub(crate) fn is_plain(path: &str) -> bool {
     !path.contains('[') && path != REQUESTED_CLAIMS
 }
 
-/// The fields at a path, in which `[]` goes through the items of a list. `text` is the object's.
+/// Returns the fields at a path, where `[]` selects the items of a list. `text` is the object's JSON.
 pub(crate) fn fields<'o>(object: &Object, text: &'o [u8], path: &str) -> Vec<&'o [u8]> {
     let mut found = Vec::new();
     if mentions(text, path.rsplit('.').next().unwrap_or(path).trim_end_matches("[]")) {
@@ -34,8 +34,8 @@ pub(crate) fn fields<'o>(object: &Object, text: &'o [u8], path: &str) -> Vec<&'o
     found
 }
 
-/// Every change of a pod is asked for a dozen fields that few pods have: to search for a key is many times quicker than to walk
-/// to where it would be.
+/// A quick pre-check. Every pod update is checked for a dozen fields that few pods have, and a substring search is much
+/// faster than walking the JSON.
 fn mentions(text: &[u8], key: &str) -> bool {
     memchr::memmem::find(text, key.as_bytes()).is_some()
 }
@@ -55,7 +55,7 @@ fn text(written: Option<&[u8]>) -> Option<String> {
     serde_json::from_slice(written?).ok().filter(|text: &String| !text.is_empty())
 }
 
-/// What an object names at `path`; itself where that is empty.
+/// Returns the references at `path`, or a reference to the object itself if `path` is empty.
 pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
     let here = |name| Name { namespace: object.namespace().to_owned(), name, uid: String::new() };
     let claim = |volume: &[u8]| match raw::member(volume, "persistentVolumeClaim") {
@@ -92,7 +92,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_are_texts_references_and_items_of_lists() {
+    fn names_come_from_strings_references_and_list_items() {
         let pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {
             "nodeName": "a", "none": [], "mixed": [1, null, "", "x,]", [], {"name": "y"}, {}],
             "ref": {"namespace": "m", "name": "r", "uid": "u"},

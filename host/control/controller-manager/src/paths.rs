@@ -1,5 +1,5 @@
-//! Reads single fields out of an object's canonical JSON, without building a tree: keys are sorted, so that
-//! what comes after the last field is not looked at.
+//! Reads individual fields from an object's canonical JSON without building a tree. Keys are sorted, so scanning stops
+//! after the last requested field.
 
 use orlop_apimachinery::{Object, raw};
 use serde_json::Value;
@@ -11,11 +11,11 @@ pub(crate) struct Paths {
     steps: Vec<Step>,
 }
 
-/// A field on the way of some paths.
+/// A node in the tree of paths.
 #[derive(Clone, Debug)]
 struct Step {
     name: String,
-    /// Places of the paths that end here.
+    /// The positions of the paths that end here.
     ends: Vec<usize>,
     /// Sorted by name.
     below: Vec<Step>,
@@ -30,7 +30,7 @@ impl Paths {
         Self { count: paths.len(), steps }
     }
 
-    /// The text of each field as it stands, `None` where it is absent.
+    /// Returns the raw JSON of each field, or `None` if it is absent.
     fn read<'o>(&self, object: &Object, text: &'o [u8]) -> Vec<Option<&'o [u8]>> {
         let mut found = vec![None; self.count];
         for step in &self.steps {
@@ -41,7 +41,7 @@ impl Paths {
         found
     }
 
-    /// The object with nothing but these fields.
+    /// Returns the object with only these fields.
     pub(crate) fn pick(&self, object: &Object) -> Vec<u8> {
         let (text, mut out) = (object.bytes(), vec![b'{']);
         for step in &self.steps {
@@ -73,7 +73,7 @@ fn insert(steps: &mut Vec<Step>, path: &str, at: usize) {
 }
 
 impl Step {
-    /// Writes what the paths through here find in this field, whose key stands in the object as given.
+    /// Writes the selected parts of this field. `key` is its raw key in the object.
     fn pick(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
         let is_whole = !self.ends.is_empty();
         if !is_whole && !value.starts_with(b"{") {
@@ -98,7 +98,7 @@ impl Step {
         out.push(b'}');
     }
 
-    /// Takes what the paths through here find in this field's value.
+    /// Collects the selected parts of this field's value.
     fn take<'t>(&self, value: &'t [u8], found: &mut [Option<&'t [u8]>]) {
         for at in &self.ends {
             if let Some(found) = found.get_mut(*at) {
@@ -128,12 +128,12 @@ pub(crate) fn has_any(object: &Object, paths: &[String]) -> bool {
     paths.iter().any(|path| !crate::names::fields(object, &text, path).is_empty())
 }
 
-/// One field of an object; `None` where it is absent.
+/// Returns one field of an object, if it is present.
 pub(crate) fn field(object: &Object, path: &str) -> Option<Value> {
     serde_json::from_slice(&object.written(path)?).ok()
 }
 
-/// One text field of an object; empty where it is absent or no text.
+/// Returns one string field of an object, or an empty string if it is absent or not a string.
 pub(crate) fn text(object: &Object, path: &str) -> String {
     match field(object, path) {
         Some(Value::String(s)) => s,
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_a_parser_reads() {
+    fn results_match_a_json_parser() {
         let objects = [
             json!({}),
             json!({"a": {}, "b": [], "c": "", "d": null, "e": -1.5e3}),

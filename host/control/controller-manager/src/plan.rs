@@ -1,4 +1,4 @@
-//! What a plugin answers: plans, as documented in `wit/controller/controller.wit`.
+//! A plugin's response: plans, as documented in `wit/controller/controller.wit`.
 
 use crate::framework::PluginFailure;
 pub use orlop_client::write::{Event, Op, Reference, Write};
@@ -10,37 +10,37 @@ use std::fmt;
 use std::io;
 use std::marker::PhantomData;
 
-/// Most plans of one answer: no request has more items.
+/// The maximum number of plans in a response. No request has more items.
 const MAX_PLANS: usize = 256;
-/// Most writes of one answer; a write with a `count` is so many.
+/// The maximum number of writes in a response. A write with a `count` counts that many times.
 const MAX_WRITES: usize = 100_000;
-/// Largest `count` of one creation; of a larger one so many are made.
+/// The maximum `count` of one create. Larger counts are clamped.
 const MAX_COUNT: usize = 10_000;
-/// Longest memo, in bytes of JSON: the host keeps one for each key.
+/// The maximum size of a memo in bytes of JSON. The host keeps one per key.
 const MAX_MEMO: usize = 64 << 10;
 
-/// The answer to one request: one plan per item, in the same order.
+/// The response to one request: one plan per item, in the same order.
 #[derive(Debug)]
 pub struct Response {
     /// The plans.
     pub plans: Vec<Plan>,
 }
 
-/// The plans as they were written.
+/// The plans as raw JSON.
 #[derive(Deserialize)]
-struct Unread<'a> {
+struct RawResponse<'a> {
     #[serde(borrow, deserialize_with = "at_most::<MAX_PLANS, _, _>")]
     plans: Vec<&'a RawValue>,
 }
 
 impl Response {
-    /// Reads the answer to a request with so many items.
+    /// Parses the response to a request with `items` items.
     ///
     /// # Errors
-    /// [`PluginFailure::Invalid`] where it is no list of plans, not one for each item, or asks for too much.
+    /// [`PluginFailure::Invalid`] if it is not a list with one plan per item, or exceeds a limit.
     pub fn parse(answer: &[u8], items: usize) -> Result<Self, PluginFailure> {
         let invalid = |message: String| Err(PluginFailure::Invalid(message));
-        let unread: Unread<'_> =
+        let unread: RawResponse<'_> =
             serde_json::from_slice(answer).map_err(|e| PluginFailure::Invalid(e.to_string()))?;
         if unread.plans.len() != items {
             return invalid(format!("{} plans for {items} keys", unread.plans.len()));
@@ -63,53 +63,53 @@ impl Response {
     }
 }
 
-/// How often a write is done.
+/// Returns how many times a write is performed.
 pub(crate) fn times(write: &Write) -> usize {
     write.count.unwrap_or(1).min(MAX_COUNT)
 }
 
-/// The length of a value's JSON; `None` where it is more than `most`.
-pub(crate) fn measure(value: &Value, most: usize) -> Option<usize> {
-    let mut room = Room(most);
-    serde_json::to_writer(&mut room, value).ok()?;
-    Some(most - room.0)
+/// Returns the length of a value's JSON, or `None` if it exceeds `limit`.
+pub(crate) fn measure(value: &Value, limit: usize) -> Option<usize> {
+    let mut max_input_bytes = ByteCounter(limit);
+    serde_json::to_writer(&mut max_input_bytes, value).ok()?;
+    Some(limit - max_input_bytes.0)
 }
 
-/// What shall happen for one key.
+/// The actions for one key.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Plan {
-    /// In this order; the first failure ends the plan.
+    /// The writes, in order. The first failure ends the plan.
     #[serde(deserialize_with = "at_most::<MAX_WRITES, _, _>")]
     pub writes: Vec<Write>,
-    /// Look again when so much time has passed, even where nothing changed.
+    /// Reconcile again after this time, even if nothing changed.
     pub after_milliseconds: Option<u64>,
-    /// What the plugin could not decide; the key is retried with back-off.
+    /// The plugin's error for this key, which is then retried with backoff.
     pub error: String,
-    /// Handed back with the key's next request; `null` forgets it.
+    /// Passed back with the key's next request. `null` deletes it.
     pub memo: Value,
 }
 
-/// Reads a list of at most `MOST` items; a longer one is an error before it takes the memory that it asks for.
-fn at_most<'de, const MOST: usize, T, D>(from: D) -> Result<Vec<T>, D::Error>
+/// Deserializes a list of at most `LIMIT` items. A longer one fails before its memory is allocated.
+fn at_most<'de, const LIMIT: usize, T, D>(from: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    struct Items<const MOST: usize, T>(PhantomData<T>);
+    struct Items<const LIMIT: usize, T>(PhantomData<T>);
 
-    impl<'de, const MOST: usize, T: Deserialize<'de>> Visitor<'de> for Items<MOST, T> {
+    impl<'de, const LIMIT: usize, T: Deserialize<'de>> Visitor<'de> for Items<LIMIT, T> {
         type Value = Vec<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            write!(f, "a list of at most {MOST}")
+            write!(f, "a list of at most {LIMIT}")
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<Vec<T>, A::Error> {
             let mut items = Vec::new();
             while let Some(item) = from.next_element()? {
-                if items.len() == MOST {
-                    return Err(A::Error::custom(format_args!("a list of more than {MOST}")));
+                if items.len() == LIMIT {
+                    return Err(A::Error::custom(format_args!("a list of more than {LIMIT}")));
                 }
                 items.push(item);
             }
@@ -117,13 +117,13 @@ where
         }
     }
 
-    from.deserialize_seq(Items::<MOST, T>(PhantomData))
+    from.deserialize_seq(Items::<LIMIT, T>(PhantomData))
 }
 
-/// Counts bytes, and takes no more than there is room for.
-struct Room(usize);
+/// A writer that only counts bytes and fails beyond a limit.
+struct ByteCounter(usize);
 
-impl io::Write for Room {
+impl io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 = self.0.checked_sub(bytes.len()).ok_or(io::ErrorKind::FileTooLarge)?;
         Ok(bytes.len())
@@ -134,7 +134,7 @@ impl io::Write for Room {
     }
 }
 
-/// How the last plan of a key failed; handed to the plugin with the key's next request.
+/// How the last plan of a key failed. It is passed to the plugin with the key's next request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failure {
@@ -142,9 +142,9 @@ pub struct Failure {
     pub op: &'static str,
     /// Plural name of the resource.
     pub resource: String,
-    /// `Status.reason`; empty where the API could not be reached.
+    /// `Status.reason`, or empty if the API could not be reached.
     pub reason: String,
-    /// For a reader.
+    /// The human-readable message.
     pub message: String,
 }
 
@@ -167,10 +167,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_fills_the_memory_by_an_answer() {
+    fn a_response_cannot_exhaust_memory() {
         let many = |item: &str, count| vec![item; count].join(",");
-        let said = refused(&format!(r#"{{"plans": [{}]}}"#, many("{}", 257)));
-        assert!(said.contains("a list of more than 256"), "{said}");
+        let text = refused(&format!(r#"{{"plans": [{}]}}"#, many("{}", 257)));
+        assert!(text.contains("a list of more than 256"), "{text}");
         let write = r#"{"op": "delete", "apiVersion": "v1", "resource": "pods", "name": "p"}"#;
         let plan = |count| format!(r#"{{"plans": [{{"writes": [{}]}}]}}"#, many(write, count));
         assert_eq!(Response::parse(plan(100_000).as_bytes(), 1).unwrap().plans[0].writes.len(), 100_000);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_counted_over_the_whole_answer_and_by_what_they_make() {
+    fn the_write_limit_covers_the_whole_response_and_includes_counts() {
         let plan = |count: u64, writes| {
             let write =
                 format!(r#"{{"op": "create", "apiVersion": "v1", "resource": "pods", "count": {count}}}"#);
@@ -189,16 +189,16 @@ mod tests {
         };
         let answer = |plans: &[String]| format!(r#"{{"plans": [{}]}}"#, plans.join(","));
         let parse = |plans: &[String]| Response::parse(answer(plans).as_bytes(), plans.len());
-        // One large number is as good as the largest that is done at once.
+        // A large count is clamped to the maximum.
         assert_eq!(times(&parse(&[plan(u64::MAX, 1)]).unwrap().plans[0].writes[0]), 10_000);
         assert!(parse(&[plan(10_000, 10)]).is_ok());
         for plans in [vec![plan(10_000, 11)], vec![plan(u64::MAX, 11)], vec![plan(10_000, 4); 3]] {
             assert_eq!(
                 parse(&plans).unwrap_err().to_string(),
-                "gave an invalid answer: more than 100000 writes"
+                "returned an invalid response: more than 100000 writes"
             );
         }
-        let said = parse(&[plan(1, 1), r#"{"writes": [{"op": "explode"}]}"#.to_owned()]).unwrap_err();
-        assert!(said.to_string().contains("plan 1: unknown variant `explode`"), "{said}");
+        let text = parse(&[plan(1, 1), r#"{"writes": [{"op": "explode"}]}"#.to_owned()]).unwrap_err();
+        assert!(text.to_string().contains("plan 1: unknown variant `explode`"), "{text}");
     }
 }

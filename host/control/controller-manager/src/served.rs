@@ -1,11 +1,11 @@
-//! What the API serves now: it changes where types are defined at run time.
+//! The resources that the API currently serves. They change as types are defined at runtime.
 
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_client::ApiResource;
 use std::collections::{HashMap, HashSet};
 
-/// The resources of one moment.
+/// A snapshot of the served resources.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     list: Vec<ApiResource>,
@@ -34,7 +34,7 @@ impl Served {
         self.list.iter().filter(|r| is_deletable(r))
     }
 
-    /// The resources whose objects own and are owned; as upstream, all but events.
+    /// The resources that take part in garbage collection: as upstream, all deletable ones except events.
     pub(crate) fn collectable(&self) -> impl Iterator<Item = &ApiResource> {
         self.list.iter().filter(|r| is_collectable(r))
     }

@@ -1,7 +1,7 @@
 //! The thread on which a plugin's calls run.
 //!
-//! One per controller, asleep while nothing is asked. Its instance is made when first needed,
-//! dropped after a failure, and dropped when it was idle for a minute.
+//! Each controller has one, which sleeps between calls. Its instance is created on demand, and dropped after a failure
+//! or a minute without calls.
 
 use crate::framework::{ControllerPlugin, PluginFailure};
 use std::sync::Arc;
@@ -9,20 +9,20 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// An instance that was not called for so long gives its memory back.
+/// An instance that is idle for this long is dropped to free its memory.
 const IDLE: Duration = Duration::from_secs(60);
 
 type Answer = Result<Vec<u8>, PluginFailure>;
 
-struct Question {
+struct Call {
     request: Vec<u8>,
     items: usize,
     answer: oneshot::Sender<Answer>,
 }
 
-/// Asks a plugin on its thread. The thread ends when this is dropped and the current call is over.
+/// Calls a plugin on its thread. The thread exits after this is dropped and the current call returns.
 pub(crate) struct PluginThread {
-    questions: SyncSender<Question>,
+    questions: SyncSender<Call>,
 }
 
 impl PluginThread {
@@ -33,16 +33,16 @@ impl PluginThread {
         Ok(Self { questions })
     }
 
-    /// Asks about so many items and waits. One question at a time.
+    /// Sends a request with `items` items and waits for the response. Calls run one at a time.
     pub(crate) async fn ask(&self, request: Vec<u8>, items: usize) -> Answer {
         let (answer, answered) = oneshot::channel();
-        let lost = || PluginFailure::Trap("its thread ended".into());
-        self.questions.try_send(Question { request, items, answer }).map_err(|_| lost())?;
+        let lost = || PluginFailure::Trap("the plugin's thread exited".into());
+        self.questions.try_send(Call { request, items, answer }).map_err(|_| lost())?;
         answered.await.unwrap_or_else(|_| Err(lost()))
     }
 }
 
-fn serve(plugin: &dyn ControllerPlugin, inbox: &Receiver<Question>) {
+fn serve(plugin: &dyn ControllerPlugin, inbox: &Receiver<Call>) {
     let mut instance = None;
     loop {
         let question = if instance.is_some() {

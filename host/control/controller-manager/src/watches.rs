@@ -1,7 +1,6 @@
-//! What one controller watches: the resources that it names, and, where it is over everything,
-//! whatever the API serves at the moment.
+//! The watches of one controller: the resources that it names, or all currently served resources.
 //!
-//! A controller starts when all that it names is served and read; a resource may be served only later.
+//! A controller starts once all its named resources are served and synced. A resource may become served later.
 
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
 use crate::declaration::{Declaration, Watch};
@@ -16,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How often a controller that waits says so.
-const REMINDER: Duration = Duration::from_secs(10);
+/// How often a waiting controller logs a reminder.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A resource whose changes become keys, until this is dropped.
+/// A subscription that maps a resource's changes to keys until it is dropped.
 struct Watched {
     _subscriptions: Vec<Subscription>,
     shared: Arc<Shared>,
@@ -33,13 +32,13 @@ pub(crate) struct Watches {
     queue: WorkQueue<Key>,
     changes: watch::Receiver<Arc<Served>>,
     named: Vec<Watched>,
-    /// With whether another server answers for it.
+    /// The watches of all resources, each with whether an aggregated API server serves it.
     everything: HashMap<Gvr, (Watched, bool)>,
 }
 
 impl Watches {
-    /// Starts all informers and indexes, waits for them, then lets changes become keys. `None` where
-    /// the term ended first.
+    /// Starts all informers and indexes, waits for them to sync, and subscribes. Returns `None` if the term ended
+    /// first.
     pub(crate) async fn start(
         name: &str,
         plugin: Arc<dyn ControllerPlugin>,
@@ -64,7 +63,7 @@ impl Watches {
             let shared = watches.caches.resource(&gvr);
             mapped.push((shared, vec![watches.mapper(watch, gvr)]));
         }
-        if watches.is_over_everything() {
+        if watches.watches_all_resources() {
             for resource in watches.caches.served().collectable() {
                 watches.caches.resource(&resource.gvr);
             }
@@ -85,16 +84,16 @@ impl Watches {
         watches.follow().await.then_some(watches)
     }
 
-    /// Waits until something else is served, where that matters. Cancel-safe.
+    /// Waits until the served resources change, if that affects these watches. Cancel-safe.
     pub(crate) async fn changed(&mut self) {
-        if !self.is_over_everything() || self.changes.changed().await.is_err() {
+        if !self.watches_all_resources() || self.changes.changed().await.is_err() {
             std::future::pending().await
         }
     }
 
-    /// Watches what is served now; `false` where the term ended first.
+    /// Updates the watches to the served resources. Returns `false` if the term ended first.
     pub(crate) async fn follow(&mut self) -> bool {
-        if !self.is_over_everything() {
+        if !self.watches_all_resources() {
             return true;
         }
         loop {
@@ -102,7 +101,7 @@ impl Watches {
             for (gvr, (watched, aggregated)) in self.everything.extract_if(|gvr, _| !served.collects(gvr)) {
                 // Another version may be the preferred one now.
                 if !aggregated && !served.serves_any_version(&gvr) {
-                    watched.shared.type_went();
+                    watched.shared.type_removed();
                 }
             }
             let mut fresh = Vec::new();
@@ -117,7 +116,7 @@ impl Watches {
                 let watches = self.plugin.declaration().watches.iter().filter(|w| w.resource.is_empty());
                 let mappers: Vec<Mapper> = watches.map(|w| self.mapper(w, resource.gvr.clone())).collect();
                 if resource.aggregated {
-                    // A server that is away does not stop the work on all other types.
+                    // An unavailable aggregated API server must not block work on other types.
                     self.everything.insert(resource.gvr.clone(), (subscribe(shared, mappers).await, true));
                     continue;
                 }
@@ -134,7 +133,7 @@ impl Watches {
             };
             tokio::select! {
                 read = read => if !read { return false },
-                // A type that goes again can never be read.
+                // A type that is removed meanwhile would never sync.
                 Ok(()) = changes.changed() => continue,
             }
             for (gvr, shared, mappers) in fresh {
@@ -145,7 +144,7 @@ impl Watches {
         }
     }
 
-    fn is_over_everything(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         let declaration: &Declaration = self.plugin.declaration();
         inputs::reads_everything(declaration) || declaration.watches.iter().any(|w| w.resource.is_empty())
     }
@@ -157,16 +156,16 @@ impl Watches {
     /// Waits for the first list.
     async fn read(&self, shared: &Shared) -> bool {
         let mut first = std::pin::pin!(shared.cache.synced());
-        let mut told = false;
+        let mut reported = false;
         loop {
-            if let Ok(read) = tokio::time::timeout(REMINDER, &mut first).await {
+            if let Ok(read) = tokio::time::timeout(REMINDER_INTERVAL, &mut first).await {
                 return read;
             }
             if self.caches.served().serves(&shared.gvr) {
                 tracing::warn!(plugin = %self.name, gvk = %shared.gvr, "still waiting for the cache");
-            } else if !told {
+            } else if !reported {
                 tracing::info!(plugin = %self.name, gvk = %shared.gvr, "the controller waits for a resource that is not served");
-                told = true;
+                reported = true;
             }
         }
     }

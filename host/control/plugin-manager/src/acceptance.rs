@@ -1,4 +1,4 @@
-//! Objects that configure the plugin system, and what their authors are told: a status and Events.
+//! Watches the objects that configure the plugin system, and reports the outcome in their status and in Events.
 
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
@@ -14,29 +14,29 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 const COMPONENT: &str = "orlop-plugin-manager";
-/// How often files are looked at, and statuses that could not be written.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often files are checked for changes and failed status writes are retried.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What became of a spec.
+/// The outcome of applying a spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Acceptance {
     InForce,
-    /// With what has no effect.
+    /// The spec is applied, except for the settings that the message lists.
     PartlyInForce(String),
-    /// A file decides in its place.
+    /// A file takes precedence over the spec.
     Overridden(String),
     Refused(String),
 }
 
-/// The spec of an object, and the last one that was accepted.
+/// Returns an object's current spec and its last accepted one.
 pub(crate) fn specs(object: &Object) -> (Value, Option<Value>) {
     let value = object.to_value();
     let at = |pointer| value.pointer(pointer).filter(|spec| spec.is_object()).cloned();
     (at("/spec").unwrap_or_else(|| json!({})), at("/status/accepted"))
 }
 
-/// All objects of one kind.
-pub(crate) struct Followed {
+/// A watch of all objects of one kind.
+pub(crate) struct Watched {
     pub(crate) cache: Cache,
     gvr: Gvr,
     kind: &'static str,
@@ -46,8 +46,8 @@ pub(crate) struct Followed {
     cancel: CancellationToken,
 }
 
-impl Followed {
-    /// Returns once they are known; `None` where `cancel` came first.
+impl Watched {
+    /// Starts the watch and waits for it to sync. Returns `None` if `cancel` fires first.
     pub(crate) async fn start(
         client: Arc<dyn ApiClient>,
         kind: &'static str,
@@ -67,20 +67,23 @@ impl Followed {
         cache.synced().await.then_some(Self { cache, gvr, kind, client, events, changed, cancel })
     }
 
-    /// Waits for a change or for the next look; `false` at the end.
+    /// Waits for a change or the next poll. Returns `false` at shutdown.
     pub(crate) async fn next(&self) -> bool {
-        self.cancel.run_until_cancelled(tokio::time::timeout(LOOK, self.changed.notified())).await.is_some()
+        self.cancel
+            .run_until_cancelled(tokio::time::timeout(POLL_INTERVAL, self.changed.notified()))
+            .await
+            .is_some()
     }
 
-    /// Writes a status and an Event, unless the object says the same.
+    /// Writes a status and an Event, unless the object already has that status.
     pub(crate) async fn tell(&self, object: &Object, acceptance: &Acceptance) {
         let (spec, before) = specs(object);
         let (status, reason, message, accepted) = match acceptance {
             Acceptance::InForce => ("True", "InForce", "in force".to_owned(), Some(spec)),
-            Acceptance::PartlyInForce(why) => ("True", "PartlyInForce", why.clone(), Some(spec)),
-            Acceptance::Overridden(why) => ("False", "Overridden", why.clone(), before),
-            Acceptance::Refused(why) => {
-                ("False", "Refused", format!("{why}; what was in force stays"), before)
+            Acceptance::PartlyInForce(cause) => ("True", "PartlyInForce", cause.clone(), Some(spec)),
+            Acceptance::Overridden(cause) => ("False", "Overridden", cause.clone(), before),
+            Acceptance::Refused(cause) => {
+                ("False", "Refused", format!("{cause}; the previous configuration remains in effect"), before)
             }
         };
         let (mut value, generation) = (object.to_value(), object.meta().generation);
@@ -100,11 +103,11 @@ impl Followed {
         let options = WriteOptions { field_manager: COMPONENT.to_owned(), ..WriteOptions::default() };
         match self.client.update(at, value.to_string().into(), &options).await {
             Ok(_) => self.announce(object.name(), reason, message),
-            Err(error) => tracing::debug!(%error, kind = self.kind, "a status is left for the next look"),
+            Err(error) => tracing::debug!(%error, kind = self.kind, "failed to write a status; will retry"),
         }
     }
 
-    /// An Event about the object of this name, which need not exist.
+    /// Records an Event about the object with this name, which need not exist.
     pub(crate) fn announce(&self, name: &str, reason: &str, message: String) {
         self.events.record(Occurrence {
             about: Reference {

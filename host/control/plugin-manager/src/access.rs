@@ -1,12 +1,11 @@
-//! Who a plugin is, and what it may see and write.
+//! The identity and permissions of plugins.
 //!
-//! A user's plugin acts as `system:plugin:<object>` in the groups `system:plugins` and
-//! `system:authenticated`. It may do what its manifest asks for *and* what `spec.grants` or a role of RBAC
-//! gives that user; neither is enough alone. What it watches and looks up is checked when it is
-//! staged, what it writes is checked write by write, by the host and again by the API server.
+//! A user plugin acts as `system:plugin:<object>` in the groups `system:plugins` and `system:authenticated`. An action
+//! is allowed only if the manifest requests it *and* `spec.grants` or an RBAC role grants it to that user. Watches and
+//! lookups are checked during staging. Each write is checked by the host and again by the API server.
 //!
-//! Built-in plugins come with the program, as do their manifests: for them `spec.grants` is what the
-//! manifest asks for unless it is given, and built-in controllers keep upstream's service accounts.
+//! Built-in plugins and their manifests are part of the binary. For them, `spec.grants` defaults to the manifest's
+//! permissions, and built-in controllers keep upstream's service accounts.
 
 use super::object::StageError;
 use super::set::PluginSets;
@@ -27,8 +26,8 @@ mod review;
 
 pub(crate) use review::Reviews;
 
-/// A user by name, with the groups that go with it: `system:plugin:…` with those of a plugin, `system:serviceaccount:…` with
-/// those of a service account; others are the host's own parts.
+/// Returns the user with this name and its groups: plugin groups for `system:plugin:…` and service account groups for
+/// `system:serviceaccount:…`. Other names are the host's own components.
 #[must_use]
 pub fn user_info(name: &str) -> UserInfo {
     if let Some(object) = name.strip_prefix(PLUGIN_PREFIX) {
@@ -45,14 +44,14 @@ pub fn user_info(name: &str) -> UserInfo {
     }
 }
 
-/// What is decided by the API server's authorizer.
+/// Authorization decisions of the API server.
 #[async_trait]
 pub(crate) trait Access: Send + Sync + 'static {
     /// Whether `user` may `verb` objects of `gvr` in all namespaces.
     async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> bool;
 }
 
-/// Gives nothing: only `spec.grants` count.
+/// Allows nothing, so that only `spec.grants` apply.
 #[cfg(test)]
 pub(crate) struct GrantsOnly;
 
@@ -64,7 +63,7 @@ impl Access for GrantsOnly {
     }
 }
 
-/// In the controller manager's terms.
+/// Converts permissions to the controller manager's type.
 pub fn grants(permissions: &[Permission]) -> Vec<Grant> {
     let grant = |p: &Permission| Grant {
         api_groups: p.api_groups.clone(),
@@ -74,8 +73,8 @@ pub fn grants(permissions: &[Permission]) -> Vec<Grant> {
     permissions.iter().map(grant).collect()
 }
 
-/// Why a plugin whose manifest asks for this may not do a write, where it may not.
-pub fn unasked_write(asked: &[Grant], write: &Write) -> Option<String> {
+/// Returns an error message if the manifest's permissions `asked` do not cover the write.
+pub fn unrequested_write(asked: &[Grant], write: &Write) -> Option<String> {
     let (verb, gvr) = (write.op.verb(), write.gvr());
     let is_asked = |a: &Grant| a.allows(verb, &gvr.group, &gvr.resource, &write.subresource);
     if write.op == Op::Event || asked.iter().any(is_asked) {
@@ -86,20 +85,20 @@ pub fn unasked_write(asked: &[Grant], write: &Write) -> Option<String> {
         resource = format!("{resource}/{}", write.subresource);
     }
     Some(format!(
-        "the plugin wants to {verb} {resource} of API group \"{}\", which its manifest does not ask for in permissions",
+        "the plugin tried to {verb} {resource} of API group \"{}\", which its manifest does not request in permissions",
         gvr.group
     ))
 }
 
-/// The same of a write in JSON, as scheduler plugins answer it.
+/// Like [`unrequested_write`], for the JSON writes that scheduler plugins return.
 pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
     match serde_json::from_slice(write) {
-        Ok(write) => unasked_write(asked, &write),
-        Err(error) => Some(format!("the plugin asks for a malformed write: {error}")),
+        Ok(write) => unrequested_write(asked, &write),
+        Err(error) => Some(format!("the plugin requested a malformed write: {error}")),
     }
 }
 
-/// The resources that a plugin is shown, as its manifest declares them.
+/// Returns the resources that a plugin reads, according to its manifest.
 fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
     let mut all = BTreeSet::new();
     let mut add = |api_version: &str, resource: &str| {
@@ -131,7 +130,7 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
     Ok(all)
 }
 
-/// All rights that a plugin needs: to be shown what it declares, and to write what it asks for.
+/// Returns all permissions that a plugin needs, for its declared reads and its requested writes.
 #[must_use]
 pub fn needs(manifest: &Manifest) -> Vec<Permission> {
     let read = |gvr: Gvr| Permission {
@@ -142,8 +141,8 @@ pub fn needs(manifest: &Manifest) -> Vec<Permission> {
     shown(manifest).into_iter().flatten().map(read).chain(manifest.permissions.iter().cloned()).collect()
 }
 
-/// Checks what a user's plugin wants to be shown.
-pub(crate) async fn check_shown(
+/// Checks that a user plugin may read the resources that it declares.
+pub(crate) async fn check_reads(
     access: &dyn Access,
     object: &str,
     manifest: &Manifest,
@@ -154,19 +153,19 @@ pub(crate) async fn check_shown(
         for verb in ["list", "watch"] {
             let granted = grants.iter().any(|g| g.allows(verb, &gvr.group, &gvr.resource, ""));
             if !granted && !access.allows(&user, verb, &gvr).await {
-                let message = format!(
-                    "it wants to be shown {} of API group \"{}\", which {} may not {verb}; give it that in spec.grants \
-                     ({{apiGroups: [\"{}\"], resources: [{}], verbs: [list, watch]}}), by a role, or by `orlop plugin grant {object}`",
-                    gvr.resource, gvr.group, user.name, gvr.group, gvr.resource
-                );
-                return Err(StageError::Forbidden { message });
+                return Err(StageError::Forbidden {
+                    object: object.to_owned(),
+                    user: user.name,
+                    verb,
+                    gvr: Box::new(gvr),
+                });
             }
         }
     }
     Ok(())
 }
 
-/// Tells the API server what `spec.grants` give to users' plugins that run.
+/// Authorizes running user plugins according to their `spec.grants`.
 pub(crate) struct PluginAuthorizer {
     sets: PluginSets,
 }
@@ -235,9 +234,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_shown_that_was_not_given() {
+    async fn reading_a_resource_requires_a_grant() {
         let manifest = manifest();
-        let none = check_shown(&GrantsOnly, "mine", &manifest, &[]).await.unwrap_err();
+        let none = check_reads(&GrantsOnly, "mine", &manifest, &[]).await.unwrap_err();
         assert_eq!(none.reason(), "Forbidden");
         let text = none.to_string();
         assert!(
@@ -245,9 +244,9 @@ mod tests {
             "{text}"
         );
         let half = [permission("deployments", &["list"])];
-        assert!(check_shown(&GrantsOnly, "mine", &manifest, &half).await.is_err());
+        assert!(check_reads(&GrantsOnly, "mine", &manifest, &half).await.is_err());
         let whole = [permission("deployments", &["list", "watch"])];
-        assert!(check_shown(&GrantsOnly, "mine", &manifest, &whole).await.is_ok());
+        assert!(check_reads(&GrantsOnly, "mine", &manifest, &whole).await.is_ok());
 
         struct Role;
         #[async_trait]
@@ -258,7 +257,7 @@ mod tests {
                     && gvr.resource == "deployments"
             }
         }
-        assert!(check_shown(&Role, "mine", &manifest, &[]).await.is_ok());
-        assert!(check_shown(&Role, "other", &manifest, &[]).await.is_err());
+        assert!(check_reads(&Role, "mine", &manifest, &[]).await.is_ok());
+        assert!(check_reads(&Role, "other", &manifest, &[]).await.is_err());
     }
 }

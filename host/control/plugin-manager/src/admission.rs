@@ -1,11 +1,11 @@
-//! Admission plugins behind the API server's door.
+//! Runs admission plugins for the API server.
 //!
-//! A request is matched against the rules of the active plugins, the context objects that they
-//! declare are looked up, and the request goes to a worker thread, which takes whatever waits at that moment
-//! as one batch through the chain. Async threads never run plugin code.
+//! A request is matched against the rules of the active plugins, their context objects are looked up, and the request
+//! is queued for a worker thread. The worker takes all waiting requests through the chain as one batch. Async threads
+//! never run plugin code.
 //!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
-//! keep a cluster repairable. The same holds while a plugin that decided before a restart is still being loaded.
+//! keep a cluster repairable. The same holds while a plugin that was active before a restart is still loading.
 
 mod chain;
 mod context;
@@ -41,10 +41,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use worker::Case;
 
-/// How long a request waits for users' plugins after the start.
-const START_UP: Duration = Duration::from_secs(10);
+/// How long a request waits for user plugins after startup.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The admission chain and its worker threads.
 pub(crate) struct PluginAdmission {
     runtime: Arc<Runtime>,
     sets: PluginSets,
@@ -60,7 +60,7 @@ impl PluginAdmission {
     /// Starts the worker threads. `client` reads context objects.
     ///
     /// # Errors
-    /// Where no thread can be started.
+    /// Fails if a thread cannot be started.
     pub(crate) fn start(
         runtime: Arc<Runtime>,
         manager: &PluginManager,
@@ -134,7 +134,7 @@ impl PluginAdmission {
         }
     }
 
-    /// Waits for the plugins that the requests must not pass without. Returns the verdicts if they are not there.
+    /// Waits for the mandatory plugins to load. Returns the verdicts to use if they are still missing.
     async fn gate(&self, requests: &[AdmissionRequest]) -> Option<Vec<Verdict>> {
         for request in requests {
             let refusal = match Role::of(request) {
@@ -150,10 +150,10 @@ impl PluginAdmission {
         None
     }
 
-    /// The refusal, while a plugin that must be asked is still being loaded.
+    /// Returns the denial to use while a mandatory plugin is still loading.
     fn awaited(&self) -> Option<Verdict> {
         let set = self.sets.borrow();
-        let error = "it is still being loaded after a restart";
+        let error = "the plugin is still loading after a restart";
         let message = failure::message(set.awaited.first()?, &error);
         Some(Verdict::deny(Status::internal(message)))
     }
@@ -169,21 +169,21 @@ async fn wait_for(loaded: &watch::Receiver<bool>) -> Result<(), Verdict> {
         return Ok(());
     }
     let mut loaded = loaded.clone();
-    let waited = tokio::time::timeout(START_UP, loaded.wait_for(|loaded| *loaded)).await;
+    let waited = tokio::time::timeout(STARTUP_TIMEOUT, loaded.wait_for(|loaded| *loaded)).await;
     if waited.is_ok_and(|result| result.is_ok()) { Ok(()) } else { Err(unavailable()) }
 }
 
 #[async_trait]
 impl Admission for PluginAdmission {
     fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
-        // While plugins are loaded nobody knows what they would ask to see.
+        // While plugins are loading, their rules are unknown.
         let is_known = *self.users_loaded.borrow() && self.sets.borrow().awaited.is_empty();
         !is_known || self.chain().handles(operation, gvr, subresource)
     }
 
     fn grounds(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> Option<Arc<dyn Grounds>> {
         let is_known = *self.users_loaded.borrow() && self.sets.borrow().awaited.is_empty();
-        let standing = is_known.then(|| grounds::Standing::now(self, operation, gvr, subresource))??;
+        let standing = is_known.then(|| grounds::Snapshot::now(self, operation, gvr, subresource))??;
         Some(Arc::new(standing))
     }
 

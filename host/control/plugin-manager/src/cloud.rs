@@ -1,10 +1,10 @@
-//! The adapter of cloud plugins: the active revisions, as the loops of `orlop-cloud` ask them.
+//! The adapter that provides active cloud plugins to the loops of `orlop-cloud`.
 //!
-//! Each operation gets an instance of its own, so that a plugin holds no memory while nothing happens.
+//! Each operation gets its own instance, so an idle plugin holds no memory.
 
 use crate::health::{Health, MemoryUse, PROBE_BYTES};
 use crate::set::{ActivePlugin, PluginSets};
-use orlop_cloud::{Check, Cloud, Sandbox};
+use orlop_cloud::{Check, Cloud, Sandbox, SandboxError};
 use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
 use std::collections::BTreeMap;
@@ -29,7 +29,8 @@ impl Https for Offline {
 }
 
 impl Wasm {
-    /// Whether it still handles a request that it handled before, so that a failure was that of one object.
+    /// Whether the plugin still handles a request that it handled before, in which case a failure was specific to one
+    /// object.
     fn passes_probe(&self) -> bool {
         let Some(request) = self.known_good.get() else { return false };
         self.plugin
@@ -40,15 +41,20 @@ impl Wasm {
 }
 
 impl Sandbox for Wasm {
-    fn perform(&self, request: &[u8], https: Box<dyn Https>, check: Check<'_>) -> Result<Vec<u8>, String> {
+    fn perform(
+        &self,
+        request: &[u8],
+        https: Box<dyn Https>,
+        check: Check<'_>,
+    ) -> Result<Vec<u8>, SandboxError> {
         if !self.health.admits(Instant::now()) {
-            return Err("it is suspended after repeated failures; see `orlop plugin status`".to_owned());
+            return Err(SandboxError::Suspended);
         }
         let mut memory = MemoryUse::new(self.health.clone());
         let result = self.plugin.instantiate().and_then(|mut instance| {
             memory.set(instance.memory_bytes());
             let answer = instance.perform(request, https)?;
-            check(&answer).map_err(PluginError::bad_output)?;
+            check(&answer).map_err(|error| PluginError::bad_output(error.to_string()))?;
             Ok(answer)
         });
         match &result {
@@ -61,7 +67,7 @@ impl Sandbox for Wasm {
             Err(error) if self.passes_probe() => self.health.count(error, None),
             Err(error) => _ = self.health.failed(Instant::now(), error),
         }
-        result.map_err(|error| error.to_string())
+        result.map_err(SandboxError::Plugin)
     }
 }
 
@@ -76,7 +82,7 @@ fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {
     })
 }
 
-/// Tells of the active cloud plugins until the sets end.
+/// Publishes the active cloud plugins until the channel of sets closes.
 pub(crate) async fn follow(
     runtime: Arc<Runtime>,
     mut sets: PluginSets,

@@ -1,14 +1,13 @@
-//! What a candidate revision does, beside the active one: numbers, and examples of what differs.
+//! Compares a candidate revision with the active one: counters, and examples of differences.
 //!
-//! Whoever asks plugins (an adapter) looks for a [`Candidate`] of each plugin in the set:
-//! - in [`Mode::Shadow`] the active revision decides; the same input goes to the candidate off the hot
-//!   path, and the two answers are told to [`Comparison`]. Where the worker lags, the input is
-//!   dropped and counted.
-//! - in [`Mode::Canary`] the candidate decides what [`Candidate::decides`] says by the key of the
-//!   request, work item or pod class; where it fails, the active revision is asked.
+//! Each adapter looks up the [`Candidate`] of its plugins in the set:
+//! - In [`Mode::Shadow`], the active revision decides. The same input goes to the candidate off the hot path, and both
+//!   results are reported to [`Comparison`]. If the worker lags, the input is dropped and counted.
+//! - In [`Mode::Canary`], the candidate decides the requests, work items or pod classes whose keys
+//!   [`Candidate::decides`] selects. If it fails, the active revision is called.
 //!
-//! Failures of the candidate go to the [`Health`](super::health::Health) of its own revision. Nobody but
-//! the manager promotes or ends a candidate; it looks at these numbers about twice a second.
+//! The candidate's failures go to the [`Health`](super::health::Health) of its own revision. Only the manager promotes
+//! or abandons a candidate; it reads these counters about twice a second.
 
 use super::latency::Latency;
 use super::set::ActivePlugin;
@@ -18,38 +17,37 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Examples that are kept of one comparison.
+/// The maximum number of examples per comparison.
 const EXAMPLES: usize = 10;
-/// Longest text of an example, in bytes.
+/// The maximum length of an example's text in bytes.
 const TEXT: usize = 400;
 
-/// What a candidate may do.
+/// The rollout mode of a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// It is asked, and its answers are only compared.
+    /// The candidate is called, but its results are only compared.
     Shadow,
-    /// It decides about this share of the keys, 0 to 100.
+    /// The candidate decides a share of the keys.
     Canary {
-        /// Of all keys.
+        /// The share in percent, from 0 to 100.
         percent: u8,
     },
 }
 
-/// A revision on its way to become active.
+/// A revision that is being rolled out.
 pub(crate) struct Candidate {
     /// The revision.
     pub(crate) plugin: Arc<ActivePlugin>,
-    /// What it may do.
+    /// Its current mode.
     pub(crate) mode: Mode,
-    /// Where adapters report; a new one for each mode.
+    /// The comparison that adapters report to. Each mode gets a new one.
     pub(crate) comparison: Arc<Comparison>,
-    /// Counts the modes of all candidates of this process; unique.
+    /// A number that is unique among all modes of all candidates in this process.
     pub(crate) serial: u64,
 }
 
 impl Candidate {
-    /// Whether the candidate decides about `key`. The same key always gets the same answer, in every
-    /// process.
+    /// Whether the candidate decides `key`. The result is the same in every process.
     pub(crate) fn decides(&self, key: &str) -> bool {
         match self.mode {
             Mode::Shadow => false,
@@ -58,7 +56,7 @@ impl Candidate {
     }
 }
 
-/// FNV-1a with a final mix, so that near keys fall far apart.
+/// FNV-1a with a final mix, so that similar keys are spread evenly.
 fn spread(key: &str) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for byte in key.bytes() {
@@ -68,18 +66,18 @@ fn spread(key: &str) -> u64 {
     hash ^ (hash >> 33)
 }
 
-/// One input that was decided otherwise.
+/// An input on which the two revisions differed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Example {
-    /// What it was about, such as `create pods default/web-1`.
+    /// The input, such as `create pods default/web-1`.
     pub(crate) key: String,
-    /// What the active revision said, for a reader.
+    /// A description of the active revision's result.
     pub(crate) active: String,
-    /// What the candidate said.
+    /// A description of the candidate's result.
     pub(crate) candidate: String,
 }
 
-/// The numbers of one mode of one candidate. All methods are cheap and may be called from any thread.
+/// The counters for one mode of one candidate. All methods are cheap and may be called from any thread.
 pub(crate) struct Comparison {
     began: Instant,
     compared: AtomicU64,
@@ -87,20 +85,20 @@ pub(crate) struct Comparison {
     dropped: AtomicU64,
     /// No revision is active: the candidate is compared with its absence.
     alone: bool,
-    /// Durations of the active revision's answers, as far as they were compared.
+    /// The durations of the active revision's calls that were compared.
     pub(crate) active: Latency,
-    /// Durations of the candidate's answers.
+    /// The durations of the candidate's calls.
     pub(crate) candidate: Latency,
     by_hook: Mutex<BTreeMap<String, Differences>>,
     examples: Mutex<Vec<Example>>,
 }
 
-/// Of one hook.
+/// The differences at one hook.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Differences {
-    /// Inputs that were decided otherwise.
+    /// The number of inputs with different results.
     pub(crate) inputs: u64,
-    /// Nodes about which they were, where the hook is about nodes.
+    /// The number of affected nodes, for hooks that are about nodes.
     pub(crate) nodes: u64,
 }
 
@@ -121,29 +119,29 @@ impl Default for Comparison {
 }
 
 impl Comparison {
-    /// With the absence of the plugin.
-    pub(crate) fn with_nothing() -> Self {
+    /// Creates a comparison for a plugin without an active revision.
+    pub(crate) fn without_active() -> Self {
         Self { alone: true, ..Self::default() }
     }
 
     /// Whether no revision is active.
-    pub(crate) const fn is_with_nothing(&self) -> bool {
+    pub(crate) const fn is_without_active(&self) -> bool {
         self.alone
     }
 
-    /// The active revision answered; its absence answers in no time that would be worth a comparison.
+    /// Records the duration of an active revision's call. It is ignored if no revision is active.
     pub(crate) fn time_active(&self, took: Duration) {
         if !self.alone {
             self.active.add(took);
         }
     }
 
-    /// Both answered, and alike.
+    /// Records equal results.
     pub(crate) fn same(&self) {
         self.compared.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// As [`Comparison::differs`], and counts that it was at this hook, about so many nodes.
+    /// Like [`Comparison::differs`], and also counts the hook and the number of affected nodes.
     pub(crate) fn differs_at(&self, hook: &str, nodes: u64, example: impl FnOnce() -> Example) {
         {
             let mut by_hook = self.by_hook.lock();
@@ -158,7 +156,7 @@ impl Comparison {
         self.differs(example);
     }
 
-    /// Both answered, and not alike. `example` is called only while there is room for examples.
+    /// Records different results. `example` is called only until the limit of examples is reached.
     pub(crate) fn differs(&self, example: impl FnOnce() -> Example) {
         self.compared.fetch_add(1, Ordering::Relaxed);
         if self.different.fetch_add(1, Ordering::Relaxed) >= EXAMPLES as u64 {
@@ -176,7 +174,7 @@ impl Comparison {
         self.dropped.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The numbers so far.
+    /// Returns the current counters.
     pub(crate) fn numbers(&self) -> Numbers {
         Numbers {
             elapsed: self.began.elapsed(),
@@ -188,12 +186,12 @@ impl Comparison {
         }
     }
 
-    /// What was decided otherwise, by hook, where adapters tell it.
+    /// Returns the differences by hook, if the adapter reports them.
     pub(crate) fn by_hook(&self) -> BTreeMap<String, Differences> {
         self.by_hook.lock().clone()
     }
 
-    /// The first inputs that were decided otherwise.
+    /// Returns the first inputs with different results.
     pub(crate) fn examples(&self) -> Vec<Example> {
         self.examples.lock().clone()
     }
@@ -204,15 +202,15 @@ impl Comparison {
 pub(crate) struct Numbers {
     /// Since the mode began.
     pub(crate) elapsed: Duration,
-    /// Inputs that both answered.
+    /// The number of inputs that both revisions handled.
     pub(crate) compared: u64,
-    /// Of these, decided otherwise.
+    /// The number of those with different results.
     pub(crate) different: u64,
-    /// Inputs that the worker had no room for.
+    /// The number of inputs that were dropped because the queue was full.
     pub(crate) dropped: u64,
-    /// Of the active revision.
+    /// The active revision's latency.
     pub(crate) active: Times,
-    /// Of the candidate; its count is that of its answers.
+    /// The candidate's latency. Its count is the number of the candidate's results.
     pub(crate) candidate: Times,
 }
 
@@ -246,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_spread_evenly_and_always_alike() {
+    fn keys_are_spread_evenly_and_deterministically() {
         let share = |percent: u64| {
             (0..10_000).filter(|i| spread(&format!("pods/default/web-{i}")) % 100 < percent).count()
         };
@@ -281,8 +279,8 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_timed_who_is_not_there() {
-        let (with, without) = (Comparison::default(), Comparison::with_nothing());
+    fn an_absent_revision_is_not_timed() {
+        let (with, without) = (Comparison::default(), Comparison::without_active());
         for comparison in [&with, &without] {
             comparison.time_active(Duration::from_micros(5));
         }

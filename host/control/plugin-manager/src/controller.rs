@@ -1,8 +1,8 @@
-//! Gives the controller manager its plugins: whatever controllers the set of active plugins holds.
+//! The adapter that provides active controller plugins to the controller manager.
 //!
-//! A candidate is asked through the controller that runs: its inputs are those of the active revision, so
-//! a candidate that declares other watches or inputs is not let in here (see the manager). A new plugin
-//! that begins in shadow runs with empty plans in place of those of an active revision.
+//! A candidate is called through the running controller and gets the active revision's inputs, so the manager refuses a
+//! candidate that declares other watches or inputs. For a new plugin that starts in shadow, empty plans take the place
+//! of the active revision's.
 
 mod probe;
 mod trial;
@@ -40,14 +40,14 @@ struct Linked {
 /// A linked plugin, behind the controller manager's trait.
 struct WasmController {
     declaration: Declaration,
-    /// `None` for a plugin of which nothing is active yet.
+    /// `None` if the plugin has no active revision yet.
     active: Option<Linked>,
-    /// Bytes that an instance may have.
+    /// The memory limit of an instance in bytes.
     memory: usize,
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
 }
 
-/// An instance, its plugin's record, and what it weighs.
+/// An instance, with its plugin's health and its memory use.
 struct LoadedController {
     slot: Slot<ControllerWorld>,
     health: Arc<Health>,
@@ -62,7 +62,7 @@ struct WasmInstance {
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
 }
 
-/// A failure in the controller manager's terms.
+/// Converts a failure to the controller manager's type.
 fn convert_error(error: &PluginError) -> PluginFailure {
     match error {
         PluginError::Deadline { .. } => PluginFailure::Deadline,
@@ -93,7 +93,8 @@ impl Linked {
 }
 
 impl LoadedController {
-    /// The plans for a request with so many items. A failure is blamed on the plugin only if it fails the probe too.
+    /// Returns the plans for a request with `items` items. A failure is blamed on the plugin only if it fails the probe
+    /// too.
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
         let began = Instant::now();
         let answer = self.call(request, items);
@@ -121,14 +122,14 @@ impl LoadedController {
         answer
     }
 
-    /// An answer that is not a list of plans is a failure like a trap.
+    /// Calls the instance. A response that is not a list of plans is a failure, like a trap.
     fn call(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
         let answer = self.slot.reconcile(request)?;
         match Response::parse(&answer, items) {
             Ok(_) => Ok(answer),
-            Err(why) => {
+            Err(reason) => {
                 self.slot.clear();
-                Err(match why {
+                Err(match reason {
                     PluginFailure::Invalid(message) => PluginError::bad_output(message),
                     other => PluginError::bad_output(other.to_string()),
                 })
@@ -153,13 +154,13 @@ impl ControllerPlugin for WasmController {
         Ok(Box::new(WasmInstance { active, canary: None, trial: self.trial.clone() }))
     }
 
-    fn room(&self) -> usize {
+    fn max_input_bytes(&self) -> usize {
         self.memory
     }
 
     fn failed(&self, failure: &PluginFailure) {
         if let Some(active) = &self.active {
-            active.health.count_oversized(&PluginError::NoRoom { message: failure.to_string() }, None);
+            active.health.count_oversized(&PluginError::InputTooLarge { message: failure.to_string() }, None);
         }
     }
 
@@ -169,7 +170,7 @@ impl ControllerPlugin for WasmController {
 }
 
 impl WasmInstance {
-    /// What the active revision says; empty plans where there is none.
+    /// Returns the active revision's plans, or empty plans if there is none.
     fn decide(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
         match &mut self.active {
             Some(loaded) => loaded.reconcile(request, items),
@@ -177,7 +178,7 @@ impl WasmInstance {
         }
     }
 
-    /// Lets the candidate decide about its share.
+    /// Lets the candidate decide its share of the keys.
     fn share(&mut self, trial: &Trial, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
         let Some(split) = trial::split(request, |key| trial.candidate.decides(key)) else {
             return self.decide(request, items);
@@ -199,7 +200,7 @@ impl WasmInstance {
                 comparison.active.add(began.elapsed());
                 Ok(split.merge(plans, trial::plans(&rest, split.others_count)?))
             }
-            // The user has no harm from it.
+            // Fall back to the active revision, so that users are not affected.
             Err(_) => self.decide(request, items),
         }
     }
@@ -227,7 +228,7 @@ impl ControllerInstance for WasmInstance {
     }
 }
 
-/// What both lists allow.
+/// Returns the intersection of two lists of permissions.
 fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
     fn common(a: &[String], b: &[String]) -> Vec<String> {
         let mut all = BTreeSet::new();
@@ -259,21 +260,20 @@ fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
 /// Links what is active, or else the candidate, and reads its declaration.
 ///
 /// # Errors
-/// A sentence for the user: the plugin was built for another host, or declares what this one does
-/// not understand.
+/// Fails if the plugin was built for another host, or declares something that this host does not support.
 fn spec(
     runtime: &Runtime,
     active: Option<&ActivePlugin>,
     described: &ActivePlugin,
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
-) -> Result<ControllerSpec, String> {
+) -> Result<ControllerSpec, LinkError> {
     let manifest = described.manifest();
-    let section = manifest.controller.as_ref().ok_or("it is no controller plugin")?;
-    let declaration = Declaration::parse(&section.0).map_err(|e| e.to_string())?;
-    let active = active.map(|a| Linked::new(runtime, a)).transpose().map_err(|e| e.to_string())?;
+    let section = manifest.controller.as_ref().ok_or(LinkError::NotAController)?;
+    let declaration = Declaration::parse(&section.0)?;
+    let active = active.map(|a| Linked::new(runtime, a)).transpose()?;
     let memory = described.options.limits.memory_bytes;
     let plugin = Arc::new(WasmController { declaration, active, memory, trial });
-    // What a user's plugin is given beyond its manifest's wishes is checked by the API server, which knows roles.
+    // For a user plugin, the API server checks the actual grants, because it knows the roles.
     Ok(if described.builtin {
         ControllerSpec::new(plugin, both(&manifest.permissions, &described.grants))
     } else {
@@ -282,17 +282,30 @@ fn spec(
     })
 }
 
+/// A revision could not be prepared for the controller manager.
+#[derive(Debug, thiserror::Error)]
+enum LinkError {
+    #[error("the manifest has no controller section")]
+    NotAController,
+    #[error(transparent)]
+    Declaration(#[from] orlop_controller_manager::DeclarationError),
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+    #[error(transparent)]
+    Thread(#[from] std::io::Error),
+}
+
 /// A controller that was handed to the manager.
 struct Running {
-    /// Of the revision that is active or, without one, of the candidate.
+    /// Identifies the active revision, or the candidate if there is none.
     revision: u64,
     name: String,
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
 }
 
 impl Running {
-    /// Puts the candidate on trial, unless it is already.
-    fn try_out(&self, runtime: &Runtime, object: &str, candidate: Option<&Arc<Candidate>>) {
+    /// Starts a trial of the candidate, unless it is already running.
+    fn start_trial(&self, runtime: &Runtime, object: &str, candidate: Option<&Arc<Candidate>>) {
         let same = match (&*self.trial.read(), candidate) {
             (Some(trial), Some(candidate)) => Arc::ptr_eq(&trial.candidate, candidate),
             (None, None) => true,
@@ -302,10 +315,10 @@ impl Running {
             return;
         }
         let trial = candidate.and_then(|candidate| {
-            let linked = Linked::new(runtime, &candidate.plugin).map_err(|e| e.to_string());
-            let made = linked.and_then(|l| Trial::start(candidate.clone(), l).map_err(|e| e.to_string()));
+            let linked = Linked::new(runtime, &candidate.plugin).map_err(LinkError::from);
+            let made = linked.and_then(|l| Trial::start(candidate.clone(), l).map_err(LinkError::from));
             made.inspect_err(|error| {
-                tracing::warn!(plugin = object, %error, "the candidate of a controller plugin cannot be asked");
+                tracing::warn!(plugin = object, %error, "failed to start the candidate of a controller plugin");
             })
             .ok()
         });
@@ -313,8 +326,8 @@ impl Running {
     }
 }
 
-/// Keeps the manager's controllers those of the active set, until `cancel`. A revision that cannot be linked
-/// leaves the one before it at work, and a warning says why.
+/// Keeps the manager's controllers in sync with the active set until `cancel` fires. If a revision cannot be linked, a
+/// warning is logged and the previous one keeps running.
 pub(crate) async fn follow(
     runtime: Arc<Runtime>,
     mut sets: PluginSets,
@@ -339,7 +352,7 @@ pub(crate) async fn follow(
             stays
         });
         for (object, (active, described)) in wanted {
-            // Where a candidate without an active revision becomes active, the revision stays and the role changes.
+            // A candidate without an active revision keeps its revision when it is promoted, so include the role.
             let revision = described.revision * 2 + u64::from(active.is_some());
             if running.get(object).is_none_or(|r| r.revision != revision) {
                 let trial = Arc::default();
@@ -359,14 +372,14 @@ pub(crate) async fn follow(
                     Err(error) => {
                         tracing::warn!(
                             plugin = object,
-                            error,
-                            "controller plugin refused, the previous one stays"
+                            %error,
+                            "controller plugin refused; keeping the previous one"
                         );
                     }
                 }
             }
             if let Some(controller) = running.get(object) {
-                controller.try_out(&runtime, object, candidates.get(object).copied());
+                controller.start_trial(&runtime, object, candidates.get(object).copied());
             }
         }
         drop(set);

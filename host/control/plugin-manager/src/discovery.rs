@@ -1,6 +1,6 @@
-//! Which resources the API serves, as its discovery says.
+//! Tracks the resources that the API serves.
 //!
-//! It is asked once, and again when CustomResourceDefinitions change.
+//! Discovery runs once, and again when CustomResourceDefinitions change.
 
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
-/// How long discovery that failed rests.
+/// The delay before failed discovery is retried.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What was discovered last.
+/// The latest discovery result.
 #[derive(Default)]
 pub(crate) struct Discovery {
     served: RwLock<Option<HashSet<Gvr>>>,
@@ -28,7 +28,7 @@ impl Discovery {
         self.served.read().as_ref().is_some_and(|served| !served.contains(gvr))
     }
 
-    /// Keeps this up to date until `cancel`, and tells `changed` of what is new.
+    /// Keeps the result up to date until `cancel` fires, and notifies `changed` of changes.
     pub(crate) async fn follow(
         &self,
         client: Arc<dyn ApiClient>,

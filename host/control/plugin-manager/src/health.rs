@@ -17,23 +17,23 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// So many failures …
+/// The number of blamed failures within [`WINDOW`] that opens the breaker.
 pub(crate) const FAILURES: usize = 3;
-/// … within this time are too many.
+/// The time window for counting blamed failures.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);
 /// Largest input that counts as ordinary.
 pub(crate) const ORDINARY_BYTES: usize = 128 << 10;
-/// Largest input that is kept to probe a plugin with: far enough below any limit to succeed again.
+/// The largest input that is kept for probes. It is far enough below any limit to succeed again.
 pub(crate) const PROBE_BYTES: usize = 16 << 10;
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
-/// What happened, as the manager and the user see it.
+/// A health snapshot for the manager and for users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     /// Failures since the revision became active.
     pub(crate) failures: u64,
-    /// Those of them that were on oversized input, which no rollout budget counts.
+    /// The failures on oversized input, which do not count against a rollout budget.
     pub(crate) oversized: u64,
     /// The last failure: a CamelCase reason and a sentence.
     pub(crate) last: Option<(&'static str, String)>,
@@ -41,15 +41,15 @@ pub(crate) struct Report {
     pub(crate) open: bool,
 }
 
-/// Shared by whoever calls the plugin and by the manager.
+/// The health of a revision, shared by its adapter and the manager.
 pub(crate) struct Health {
     /// As `report.open`; changed while `state` is locked, read without it.
     open: AtomicBool,
-    wants_baseline: AtomicBool,
+    baseline_requested: AtomicBool,
     calls: AtomicU64,
     reasons: Mutex<BTreeMap<&'static str, u64>>,
     memory: AtomicI64,
-    /// Durations of calls, as far as adapters tell them.
+    /// The call durations that adapters report.
     pub(crate) latency: Latency,
     state: Mutex<State>,
     changed: Arc<Notify>,
@@ -60,7 +60,7 @@ struct State {
     until: Instant,
     backoff: Duration,
     probing: bool,
-    /// The breaker opened since somebody asked; a probe that succeeds does not undo that.
+    /// Whether the breaker opened since the last check. A successful probe does not reset this.
     tripped: bool,
     report: Report,
 }
@@ -85,7 +85,7 @@ impl Health {
         };
         Self {
             open: AtomicBool::new(false),
-            wants_baseline: AtomicBool::new(false),
+            baseline_requested: AtomicBool::new(false),
             calls: AtomicU64::new(0),
             reasons: Mutex::default(),
             memory: AtomicI64::new(0),
@@ -95,8 +95,8 @@ impl Health {
         }
     }
 
-    /// Whether a call may be made now. After `true` from an open breaker the caller must report
-    /// [`Health::succeeded`] or [`Health::failed`]. Costs one load where all is well.
+    /// Whether a call may be made now. After `true` from an open breaker, the caller must report [`Health::succeeded`]
+    /// or [`Health::failed`]. The healthy case costs one atomic load.
     pub(crate) fn admits(&self, now: Instant) -> bool {
         if !self.open.load(Ordering::Acquire) {
             return true;
@@ -111,7 +111,7 @@ impl Health {
         true
     }
 
-    /// A call gave a valid answer.
+    /// Records a call with a valid result.
     pub(crate) fn succeeded(&self) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         if !self.open.load(Ordering::Acquire) {
@@ -145,7 +145,7 @@ impl Health {
     fn record(&self, error: &PluginError, object: Option<&str>, is_oversized: bool) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         *self.reasons.lock().entry(error.reason()).or_default() += 1;
-        let message = object.map_or_else(|| error.to_string(), |at| format!("{error} (about {at})"));
+        let message = object.map_or_else(|| error.to_string(), |at| format!("{error} (while handling {at})"));
         {
             let report = &mut self.state.lock().report;
             report.failures += 1;
@@ -185,15 +185,16 @@ impl Health {
 
     /// Asks the adapter to time one call with ordinary input, so that [`Health::latency`] has one that no client chose.
     pub(crate) fn request_baseline(&self) {
-        self.wants_baseline.store(true, Ordering::Relaxed);
+        self.baseline_requested.store(true, Ordering::Relaxed);
     }
 
-    /// Whether that was asked for since the last call of this.
+    /// Returns and clears the pending baseline request.
     pub(crate) fn take_baseline_request(&self) -> bool {
-        self.wants_baseline.load(Ordering::Relaxed) && self.wants_baseline.swap(false, Ordering::Relaxed)
+        self.baseline_requested.load(Ordering::Relaxed)
+            && self.baseline_requested.swap(false, Ordering::Relaxed)
     }
 
-    /// Calls that ended, well or not.
+    /// Returns the number of completed calls, including failed ones.
     pub(crate) fn calls(&self) -> u64 {
         self.calls.load(Ordering::Relaxed)
     }
@@ -208,12 +209,12 @@ impl Health {
         self.memory.load(Ordering::Relaxed)
     }
 
-    /// What happened so far.
+    /// Returns a snapshot.
     pub(crate) fn report(&self) -> Report {
         self.state.lock().report.clone()
     }
 
-    /// Whether the breaker has opened since this was asked last, even where it closed again.
+    /// Whether the breaker has opened since the last call, even if it has closed again.
     pub(crate) fn take_tripped(&self) -> bool {
         std::mem::take(&mut self.state.lock().tripped)
     }
@@ -224,7 +225,7 @@ impl Health {
     }
 }
 
-/// What one instance adds to the memory of its plugin, for as long as this lives.
+/// One instance's contribution to its plugin's memory use. It is subtracted on drop.
 pub(crate) struct MemoryUse {
     health: Arc<Health>,
     bytes: i64,
@@ -235,7 +236,7 @@ impl MemoryUse {
         Self { health, bytes: 0 }
     }
 
-    /// The instance holds so much now.
+    /// Sets the instance's current size.
     pub(crate) fn set(&mut self, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         if bytes != self.bytes {
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_opened_is_told_even_where_a_probe_closed_it() {
+    fn an_opened_breaker_is_reported_even_after_a_probe_closed_it() {
         let health = Health::new(Arc::default());
         let start = Instant::now();
         for _ in 0..FAILURES {
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn report_and_breaker_agree_whoever_comes_last() {
+    fn report_and_breaker_agree_under_concurrency() {
         let health = Arc::new(Health::new(Arc::default()));
         let start = Instant::now();
         for _ in 0..2_000 {
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_that_of_the_instances_alive() {
+    fn memory_is_the_sum_of_live_instances() {
         let health = Arc::new(Health::new(Arc::default()));
         let (mut a, mut b) = (MemoryUse::new(health.clone()), MemoryUse::new(health.clone()));
         a.set(100);

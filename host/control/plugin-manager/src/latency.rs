@@ -1,4 +1,4 @@
-//! Durations, counted without locks: a histogram with four buckets for each doubling.
+//! A lock-free latency histogram with four buckets per doubling.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,7 +31,7 @@ fn bucket(micros: u64) -> usize {
     (octave as usize * 4 + usize::try_from(quarter).unwrap_or(0)).min(BUCKETS - 1)
 }
 
-/// Microseconds that everything in a bucket is below.
+/// Returns a bucket's exclusive upper bound in microseconds.
 fn upper(bucket: usize) -> f64 {
     let octave = i32::try_from(bucket / 4).unwrap_or(0);
     let quarter = u32::try_from(bucket % 4).unwrap_or(0);
@@ -59,7 +59,7 @@ impl Latency {
         Duration::from_nanos(self.nanos.load(Ordering::Relaxed)).as_secs_f64()
     }
 
-    /// Mean in microseconds; 0 without any.
+    /// Returns the mean in microseconds, or 0 without samples.
     pub(crate) fn mean(&self) -> f64 {
         match self.count() {
             0 => 0.0,
@@ -67,17 +67,17 @@ impl Latency {
         }
     }
 
-    /// Microseconds within which the share `part` of all ended, to a quarter of a doubling; 0 without any.
+    /// Returns the quantile `part` in microseconds, accurate to a quarter of a doubling, or 0 without samples.
     pub(crate) fn quantile(&self, part: f64) -> f64 {
         self.snapshot().quantile(part)
     }
 
-    /// What was counted up to now.
+    /// Returns the current counts.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot(std::array::from_fn(|i| self.buckets.get(i).map_or(0, |b| b.load(Ordering::Relaxed))))
     }
 
-    /// How many ended within `limit`, to a quarter of a doubling.
+    /// Returns the number of samples within `limit`, accurate to a quarter of a doubling.
     pub(crate) fn within(&self, limit: Duration) -> u64 {
         let micros = limit.as_secs_f64() * 1e6;
         let below = self.buckets.iter().enumerate().filter(|(i, _)| upper(*i) <= micros * 1.001);
@@ -85,12 +85,12 @@ impl Latency {
     }
 }
 
-/// The counts of some time.
+/// The bucket counts at one point in time.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot([u64; BUCKETS]);
 
 impl Snapshot {
-    /// What was counted after `earlier`.
+    /// Returns the samples that were added after `earlier`.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let mut counts = self.0;
         counts.iter_mut().zip(earlier.0).for_each(|(count, before)| *count = count.saturating_sub(before));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_since_is_told_apart() {
+    fn snapshots_can_be_subtracted() {
         let latency = Latency::default();
         (0..1_000).for_each(|_| latency.add(Duration::from_micros(10)));
         let before = latency.snapshot();

@@ -1,29 +1,30 @@
-//! The plugin system: joins plugins to the traits of the parts that ask them, and manages which are active.
+//! The plugin system: manages the active plugins and adapts them to the components that call them.
 //!
-//! - [`system`]: all of it, running
-//! - [`manager`]: from `Plugin` objects and embedded bytes to the set of active plugins
-//! - [`set`]: that set, an immutable snapshot
-//! - [`access`]: who a plugin is, and what it may see and write
-//! - [`discovery`]: what the API serves
-//! - [`modules`]: what was fetched, on this node's disk
-//! - [`rollout`]: when a candidate goes on, and when it is given up
-//! - [`comparison`]: revisions in shadow and canary, and what they do otherwise
-//! - [`room`]: how much may wait for a shadow
-//! - [`health`]: failures, and what follows from them
-//! - [`policy`]: what the operator allows
-//! - [`acceptance`]: what the authors of policies and profiles are told
-//! - [`selection`]: which objects an admission plugin is asked about
-//! - [`manifest_names`], [`vocabulary`]: names that stand for nothing
-//! - [`sections`]: what of a manifest belongs to the scheduler or the controller manager
+//! - [`system`]: starts and runs everything
+//! - [`manager`]: turns `Plugin` objects and embedded modules into the set of active plugins
+//! - [`set`]: that set, as an immutable snapshot
+//! - [`access`]: the identity and permissions of plugins
+//! - [`discovery`]: the resources that the API serves
+//! - [`modules`]: the on-disk store of fetched modules
+//! - [`rollout`]: when a candidate is promoted or abandoned
+//! - [`comparison`]: shadow and canary revisions, and their differences
+//! - [`backlog`]: the limits of a shadow's queue
+//! - [`health`]: failure counts and the circuit breaker
+//! - [`policy`]: the operator's plugin policy
+//! - [`acceptance`]: the status of policy and profile objects
+//! - [`selection`]: the object and namespace selectors of admission plugins
+//! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
+//! - [`sections`]: the manifest sections of the scheduler and the controller manager
 //! - [`admission`], [`cloud`], [`controller`], [`scheduler`]: the adapters
-//! - [`monitor`], [`tap`], [`record`]: what running plugins log and are asked
+//! - [`monitor`], [`tap`], [`record`]: logs and call recordings of running plugins
 //!
-//! It knows the API through [`orlop_client::ApiClient`] alone, and can run beside any API server.
+//! The crate uses the API only through [`orlop_client::ApiClient`], so it can run beside any API server.
 #![forbid(unsafe_code)]
 
 mod acceptance;
 pub mod access;
 mod admission;
+mod backlog;
 mod cloud;
 mod comparison;
 mod controller;
@@ -39,7 +40,6 @@ pub mod object;
 mod policy;
 pub mod record;
 mod rollout;
-mod room;
 pub mod scheduler;
 pub mod sections;
 pub mod selection;

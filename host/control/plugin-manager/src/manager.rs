@@ -1,55 +1,54 @@
-//! From `Plugin` objects and embedded bytes to the set of active plugins.
+//! Turns `Plugin` objects and embedded modules into the set of active plugins.
 //!
-//! Every change of an object is staged off the hot threads: fetch, verify, compile, link, self-test, warm.
-//! What passes becomes active, or, where `spec.rollout` says so, goes through shadow and canary first.
-//! What is refused or given up leaves the revision before it active. An active revision that keeps
-//! failing is rolled back to the one before it, which stays on standby, or, where there is none,
-//! suspended behind a breaker. What happened stands in the object's status and in Events; what ran is
-//! kept as `PluginRevision`s.
+//! Every change to an object is staged off the hot threads: fetch, verify, compile, link, self-test and warm. A
+//! revision that passes becomes active, after shadow and canary if `spec.rollout` requests them. If it is refused or
+//! abandoned, the previous revision stays active. An active revision that keeps failing is rolled back to the previous
+//! one, which is kept on standby, or suspended by a circuit breaker if there is none. The outcome is reported in the
+//! object's status and in Events, and past revisions are kept as `PluginRevision`s.
 //!
-//! A built-in plugin needs no object to be active; its object is made so that users see it. An object
-//! of a built-in's name with another source replaces it; deleting that object brings it back.
+//! A built-in plugin is active without an object; one is created so that users can see it. An object with a built-in
+//! plugin's name and another source replaces it, and deleting that object restores it.
 //!
-//! What few clusters need is carried *on demand*: the plugins of clouds and the cluster autoscaler. They have no object and
-//! cost nothing until a `Plugin` names one as its source, and end with that object.
+//! Cloud plugins and the cluster autoscaler are loaded *on demand*, because few clusters need them. They have no object
+//! and cost nothing until a `Plugin` names one as its source, and they stop when that object is deleted.
 //!
-//! Invariant: the published set is only ever swapped as a whole; a set once published never changes.
+//! Invariant: a published set never changes; it is only replaced as a whole.
 
-mod allowance;
-mod containment;
+mod audit;
 mod entry;
 mod following;
+mod leadership;
 mod metrics;
 mod report;
 mod revisions;
+mod rollback;
 mod rolling;
 mod settle;
-mod speaker;
 mod stage;
 mod start;
 
 use super::access::Access;
 use super::discovery::Discovery;
 use super::modules::ModuleStore;
-use super::names::Register;
+use super::names::NameRegistry;
 use super::object::{Fetched, PLUGINS, PluginSpec, StageError};
 use super::policy::PluginPolicy;
 use super::set::{ActivePlugin, PluginSet, PluginSets};
-use containment::Fallen;
 use entry::{Entry, Staging};
 use futures::FutureExt;
+use leadership::Leadership;
 use metrics::Counts;
 use orlop_apimachinery::Object;
 use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
 };
 use orlop_plugin::{Kind, Runtime};
-use orlop_scheduler::InForce;
+use orlop_scheduler::EffectiveConfig;
 use parking_lot::Mutex;
-use report::{Reporter, Standing};
-use revisions::Ledger;
-use speaker::Speaker;
-use stage::{Refusal, Room, Stager};
+use report::{PluginStatus, Reporter};
+use revisions::RevisionStore;
+use rollback::FallbackResult;
+use stage::{Refusal, Stager, StagingLimits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -59,14 +58,14 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The plugins that the program carries: object name and bytes.
+/// The plugins embedded in the binary, as object name and module.
 pub type Builtins = &'static [(&'static str, &'static [u8])];
 
-/// Those that run unasked.
-fn standing(carried: Builtins) -> Builtins {
+/// Returns the embedded plugins that are not loaded on demand.
+fn standing(embedded: Builtins) -> Builtins {
     let is_on_demand = |name: &str| name.starts_with("cloud-") || name == "cluster-autoscaler";
-    // Once in a process, like the table that it is made of.
-    carried.iter().copied().filter(|(name, _)| !is_on_demand(name)).collect::<Vec<_>>().leak()
+    // This leaks only once per process, and the source table is static too.
+    embedded.iter().copied().filter(|(name, _)| !is_on_demand(name)).collect::<Vec<_>>().leak()
 }
 
 /// Built-in admission plugins that are off by default: the names of the object and in the policy. They are neither loaded
@@ -74,20 +73,21 @@ fn standing(carried: Builtins) -> Builtins {
 /// does not have refuses writes, so an unused one must not stand in the way of a rollback.
 const OPT_IN: [(&str, &str); 1] = [("deny-service-external-ips", "DenyServiceExternalIPs")];
 
-/// How long reports that could not be written wait for the next try.
+/// The delay before a failed status write is retried.
 const RETRY: Duration = Duration::from_secs(5);
-/// How often candidates and stagings are looked at.
-const LOOK: Duration = Duration::from_millis(500);
-/// How often it is looked at whether plugins may still run, and how fast they answer.
-const AUDIT: Duration = Duration::from_secs(10);
-/// So long after all was loaded nobody needs any more what only a start needs: scheduler and controllers lead by then.
-const STARTED: Duration = Duration::from_secs(20);
-/// How often it is looked for modules on disk that nobody refers to any more.
-const SWEEP: Duration = Duration::from_secs(10);
-/// How long users' plugins that were there at the start are waited for, where their modules are not on this node.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// How often candidates and stagings are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the permissions and latency of running plugins are rechecked.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
+/// The time after loading at which startup-only memory is released. The scheduler and the controllers are leading by
+/// then.
+const STARTUP_PERIOD: Duration = Duration::from_secs(20);
+/// How often unreferenced modules are removed from disk.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// How long startup waits for existing user plugins whose modules are not on this node.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// Manages the lifecycle of all plugins.
 pub(crate) struct PluginManager {
     stager: Arc<Stager>,
     builtins: Builtins,
@@ -98,32 +98,32 @@ pub(crate) struct PluginManager {
     users_loaded: watch::Sender<bool>,
     complete: watch::Sender<bool>,
     changed: Arc<Notify>,
-    /// See [`TIMEOUT`].
-    patience: Duration,
+    /// See [`STARTUP_TIMEOUT`].
+    startup_timeout: Duration,
     /// Counts revisions and stagings of this process.
     serial: AtomicU64,
     entries: Mutex<BTreeMap<String, Entry>>,
     counts: Counts,
     discovery: Discovery,
-    speaker: Speaker,
+    leadership: Leadership,
     /// Which scheduler profiles enable which plugin.
-    profiles: Mutex<InForce>,
+    profiles: Mutex<EffectiveConfig>,
 }
 
-/// How a staging ended: plugin, number of the staging, outcome.
+/// The result of a staging: the plugin's name, the staging's serial, and the outcome.
 type Staged = (String, u64, Result<ActivePlugin, Refusal>);
 
-/// What the manager works with while it runs.
+/// The manager's state while it runs.
 struct Session {
     client: Arc<dyn ApiClient>,
     cache: Cache,
-    ledger: Ledger,
+    revision_store: RevisionStore,
     staging: JoinSet<Staged>,
-    falling: JoinSet<Fallen>,
+    fallback_not_before: JoinSet<FallbackResult>,
 }
 
 impl PluginManager {
-    /// A manager that has loaded nothing yet. Users' plugins are shown what their `spec.grants` say, and nothing else.
+    /// Creates a manager without plugins. User plugins may read only what their `spec.grants` allow.
     #[cfg(test)]
     pub(crate) fn new(
         runtime: Arc<Runtime>,
@@ -134,8 +134,8 @@ impl PluginManager {
         Self::with_access(runtime, builtins, policy, access, ModuleStore::default(), "local")
     }
 
-    /// A manager that has loaded nothing yet. `access` knows roles; `modules` keeps what is fetched; `identity` names this
-    /// process in statuses.
+    /// Creates a manager without plugins. `access` checks roles, `modules` stores fetched modules, and `identity` names
+    /// this process in statuses.
     pub(crate) fn with_access(
         runtime: Arc<Runtime>,
         builtins: Builtins,
@@ -145,15 +145,15 @@ impl PluginManager {
         identity: &str,
     ) -> Self {
         let sets = watch::Sender::new(Arc::default());
-        let (carried, builtins) = (builtins, standing(builtins));
+        let (embedded, builtins) = (builtins, standing(builtins));
         Self {
             stager: Arc::new(Stager {
                 runtime,
-                builtins: carried,
-                names: Register::new(builtins, sets.subscribe()),
+                builtins: embedded,
+                names: NameRegistry::new(builtins, sets.subscribe()),
                 access,
                 modules: Arc::new(modules),
-                room: Room::default(),
+                room: StagingLimits::default(),
             }),
             builtins,
             identity: identity.to_owned(),
@@ -163,20 +163,20 @@ impl PluginManager {
             users_loaded: watch::Sender::new(false),
             complete: watch::Sender::new(false),
             changed: Arc::default(),
-            patience: TIMEOUT,
+            startup_timeout: STARTUP_TIMEOUT,
             serial: AtomicU64::new(0),
             entries: Mutex::default(),
             counts: Counts::default(),
             discovery: Discovery::default(),
-            speaker: Speaker::new(identity),
+            leadership: Leadership::new(identity),
             profiles: Mutex::default(),
         }
     }
 
-    /// The same, waiting no longer than this for modules that must be fetched.
+    /// Sets how long startup waits for modules that must be fetched.
     #[cfg(test)]
-    pub(crate) fn with_patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub(crate) fn with_startup_timeout(self, startup_timeout: Duration) -> Self {
+        Self { startup_timeout, ..self }
     }
 
     /// The published sets.
@@ -189,19 +189,18 @@ impl PluginManager {
         self.builtins_loaded.subscribe()
     }
 
-    /// Turns true when the built-in admission plugins, and users' plugins that were there at the
-    /// start, have been staged.
+    /// Turns true when the built-in admission plugins and the user plugins that existed at startup have been staged.
     pub(crate) fn users_loaded(&self) -> watch::Receiver<bool> {
         self.users_loaded.subscribe()
     }
 
-    /// Turns true when everything that was there at the start, built in or not, has been staged.
+    /// Turns true when all plugins that existed at startup have been staged.
     pub(crate) fn complete(&self) -> watch::Receiver<bool> {
         self.complete.subscribe()
     }
 
-    /// Takes in which profiles enable which plugin.
-    pub(crate) fn set_profiles(&self, profiles: InForce) {
+    /// Records which scheduler profiles enable each plugin.
+    pub(crate) fn set_profiles(&self, profiles: EffectiveConfig) {
         let mut known = self.profiles.lock();
         if *known != profiles {
             *known = profiles;
@@ -213,9 +212,10 @@ impl PluginManager {
         self.serial.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Loads the built-in plugins of one kind, all at once. Admission comes first, before requests are let in.
+    /// Loads the built-in plugins of one kind concurrently. Admission plugins are loaded first, before requests are
+    /// admitted.
     pub(crate) async fn load_builtins(self: &Arc<Self>, kind: Kind) {
-        self.load(self.stager.names.carried_of_kind(kind)).await;
+        self.load(self.stager.names.embedded_of_kind(kind)).await;
     }
 
     /// Whether this is a built-in plugin that runs even if it has no object.
@@ -241,7 +241,7 @@ impl PluginManager {
         }
     }
 
-    /// Follows objects, failures and policy until `cancel`.
+    /// Reconciles objects, failures and the policy until `cancel` fires.
     pub(crate) async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let dirty: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let informer = {
@@ -257,12 +257,12 @@ impl PluginManager {
         };
         let (cache, following) = informer.start(cancel.clone());
         let discovering = self.discovery.follow(client.clone(), &self.changed, cancel.clone());
-        let (ledger, recording) = Ledger::new(client.clone(), cancel.clone());
-        let (staging, falling) = (JoinSet::new(), JoinSet::new());
+        let (revision_store, recording) = RevisionStore::new(client.clone(), cancel.clone());
+        let (staging, fallback_not_before) = (JoinSet::new(), JoinSet::new());
         let source = EventSource { component: report::MANAGER.to_owned(), host: String::new() };
         let (events, writing_events) = EventRecorder::new(client.clone(), source);
-        let session = Session { client: client.clone(), cache, ledger, staging, falling };
-        let (known, following_leases) = self.speaker.follow(client, self.changed.clone(), cancel.clone());
+        let session = Session { client: client.clone(), cache, revision_store, staging, fallback_not_before };
+        let (known, following_leases) = self.leadership.follow(client, self.changed.clone(), cancel.clone());
         let work = async {
             known.await;
             self.work(session, dirty, events).await;
@@ -288,11 +288,11 @@ impl PluginManager {
         self.warn_of_policy();
         let mut reporter = Reporter::new(session.client.clone(), self.identity.clone(), events);
         let mut policy = self.policy.clone();
-        let mut audits = tokio::time::interval(AUDIT);
+        let mut audits = tokio::time::interval(AUDIT_INTERVAL);
         audits.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut sweeps = tokio::time::interval(SWEEP);
+        let mut sweeps = tokio::time::interval(SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let started = tokio::time::sleep(STARTED);
+        let started = tokio::time::sleep(STARTUP_PERIOD);
         tokio::pin!(started);
         let mut starting = true;
         dirty.lock().extend(self.builtins.iter().map(|(name, _)| (*name).to_owned()));
@@ -304,11 +304,11 @@ impl PluginManager {
             }
             self.contain(&mut session).await;
             self.advance(&session);
-            self.follow_speaker(&mut session);
+            self.follow_leader(&mut session);
             let recorded = self.record(&session).await;
-            let standings: Vec<(String, Standing)> =
+            let standings: Vec<(String, PluginStatus)> =
                 self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
-            let all_told = reporter.publish(&session.cache, &standings).await && recorded;
+            let all_written = reporter.publish(&session.cache, &standings).await && recorded;
             tokio::select! {
                 () = self.changed.notified() => {}
                 changed = policy.changed() => {
@@ -325,8 +325,8 @@ impl PluginManager {
                     let name = self.staged(staged);
                     dirty.lock().extend(name);
                 }
-                Some(fallen) = session.falling.join_next() => {
-                    self.fallen(fallen);
+                Some(finish_fallback) = session.fallback_not_before.join_next() => {
+                    self.finish_fallback(finish_fallback);
                 }
                 _ = audits.tick(), if self.is_audited() => {
                     self.audit(&mut session).await;
@@ -338,53 +338,58 @@ impl PluginManager {
                     starting = false;
                     orlop_plugin::release_memory();
                 }
-                () = tokio::time::sleep(RETRY), if !all_told => {}
-                () = tokio::time::sleep(LOOK), if self.is_moving() => {}
+                () = tokio::time::sleep(RETRY), if !all_written => {}
+                () = tokio::time::sleep(POLL_INTERVAL), if self.is_moving() => {}
                 () = tokio::time::sleep(RETRY), if self.is_waiting() => {}
             }
         }
     }
 
-    /// Warns of dangerous rules, and of names in the policy that no plugin has: misspelt, or yet to be installed.
+    /// Warns about dangerous rules, and about plugin names in the policy that are misspelt or not installed yet.
     fn warn_of_policy(&self) {
         let policy = self.policy.borrow().clone();
         let mut known: BTreeSet<String> = self.entries.lock().values().flat_map(Entry::names).collect();
         known.extend(OPT_IN.map(|(_, plugin)| plugin.to_owned()));
         for (place, name) in policy.names().filter(|(_, name)| !known.contains(*name)) {
             let near = orlop_plugin::nearest(name, known.iter().map(String::as_str)).unwrap_or_default();
-            tracing::warn!(plugin = name, place, near, "the plugin policy names a plugin that is not there");
+            tracing::warn!(
+                plugin = name,
+                place,
+                near,
+                "the plugin policy names a plugin that does not exist"
+            );
         }
-        for (plugin, why) in policy.risks() {
-            tracing::warn!(plugin, "the plugin policy weakens a built-in admission plugin: {why}");
+        for (plugin, reason) in policy.risks() {
+            tracing::warn!(plugin, "the plugin policy weakens a built-in admission plugin: {reason}");
         }
     }
 
-    /// Returns the name of the plugin; `None` where the task was cancelled.
+    /// Handles a finished staging. Returns the plugin's name, or `None` if the task was cancelled.
     fn staged(&self, staged: Result<Staged, tokio::task::JoinError>) -> Option<String> {
         let (name, serial, result) = staged.ok()?;
         self.settle(&name, serial, result);
         Some(name)
     }
 
-    /// Brings one plugin to what its object says; long work goes on beside.
+    /// Reconciles one plugin with its object. Slow work continues in the background.
     async fn reconcile(self: &Arc<Self>, session: &mut Session, name: &str) {
         let Some(object) = session.cache.get("", name) else {
             if !self.runs_without_object(name) {
                 self.retire(name);
-                session.ledger.forget(name);
+                session.revision_store.forget(name);
                 return;
             }
             let spec = self.with_entry(name, |entry| restored(name, entry));
             self.stage_if_changed(session, name, spec.clone(), None).await;
-            // Until what users put in its place is out of it, there is nothing to show.
+            // Do not recreate the object until the built-in plugin has replaced the user's revision.
             if self.with_entry(name, |entry| entry.staging.is_none()) {
-                materialise(session.client.as_ref(), name, &spec).await;
+                create_builtin_object(session.client.as_ref(), name, &spec).await;
             }
             return;
         };
         let before = self.with_entry(name, |e| std::mem::replace(&mut e.uid, object.uid().into()));
         if !before.is_empty() && *before != *object.uid() {
-            self.begin_anew(session, name);
+            self.reset_entry(session, name);
         }
         self.with_entry(name, |entry| {
             if entry.called.is_empty() {
@@ -396,7 +401,7 @@ impl PluginManager {
                 self.refuse(name, object.meta().generation, StageError::Spec(error));
             }
             Ok(spec) if !spec.is_enabled() => {
-                if self.stager.names.carried_of_kind(Kind::Admission).any(|carried| carried == name)
+                if self.stager.names.embedded_of_kind(Kind::Admission).any(|embedded| embedded == name)
                     && self.with_entry(name, |entry| entry.standing.state != report::State::Disabled)
                 {
                     tracing::warn!(plugin = name, "a built-in admission plugin is disabled by spec.enabled");
@@ -407,16 +412,16 @@ impl PluginManager {
         }
     }
 
-    /// Whether it is a built-in plugin's object as it was made, so that what is embedded says all.
+    /// Whether this is the unmodified object of a built-in plugin, which the embedded module fully describes.
     fn is_unchanged(&self, object: &Object) -> bool {
         let spec = PluginSpec::of(object);
         spec.is_ok_and(|s| s.is_enabled() && s.content() == PluginSpec::builtin(object.name()))
     }
 
-    /// Forgets a plugin whose object was replaced by another one of the same name. In a built-in plugin's name there is
-    /// always something that decides.
-    fn begin_anew(self: &Arc<Self>, session: &mut Session, name: &str) {
-        session.ledger.forget(name);
+    /// Forgets a plugin whose object was replaced by another with the same name. A built-in plugin's name always keeps
+    /// an active revision.
+    fn reset_entry(self: &Arc<Self>, session: &mut Session, name: &str) {
+        session.revision_store.forget(name);
         let is_carried = self.builtins.iter().any(|(n, _)| *n == name);
         let orphan = self.with_entry(name, |entry| {
             let old = std::mem::take(entry);
@@ -424,11 +429,11 @@ impl PluginManager {
             entry.active = old.active.filter(|active| active.builtin || is_carried);
             entry.orphan = entry.active.as_ref().is_some_and(|active| !active.builtin);
             if let Some(active) = &entry.active {
-                // What was recorded belongs to the object that is gone.
+                // The recorded revision belongs to the deleted object.
                 active.number.store(0, Ordering::Relaxed);
                 entry.called = old.called;
-                let is_told = old.standing.state == report::State::Active && old.staging.is_none();
-                if is_told && active.builtin && old.candidate.is_none() {
+                let is_reported = old.standing.state == report::State::Active && old.staging.is_none();
+                if is_reported && active.builtin && old.candidate.is_none() {
                     (entry.staged, entry.standing) = (old.staged, old.standing);
                 }
             }
@@ -468,7 +473,7 @@ impl PluginManager {
             unseen && entry.active.as_ref().is_none_or(|a| a.builtin)
         };
         if self.entries.lock().get(name).is_some_and(Entry::is_awaited) {
-            // Perhaps it need not be asked any more.
+            // The plugin may no longer be mandatory.
             self.publish();
         }
         if unseen
@@ -484,13 +489,15 @@ impl PluginManager {
         match (spec.pinned(), object) {
             (Some(number), Some(object)) => self.pin(session, object, number, fingerprint).await,
             _ => {
-                // What decides, or did before a restart: that has been through its rollout, and its module may be here.
+                // A revision that is active, or was before a restart, has passed its rollout, and its module may be
+                // available locally.
                 let (number, is_earlier) =
                     self.with_entry(name, |entry| match (&entry.active, entry.earlier) {
                         (Some(active), _) => (active.number(), false),
                         (None, earlier) => (earlier.map_or(0, |earlier| earlier.number), true),
                     });
-                let is_it = |o: &Object| number > 0 && session.ledger.is_same(name, o.uid(), number, &spec);
+                let is_it =
+                    |o: &Object| number > 0 && session.revision_store.is_same(name, o.uid(), number, &spec);
                 let known = match object.filter(|o| is_it(o)) {
                     Some(object) => self.recorded(session, object, number).await,
                     None => None,
@@ -506,7 +513,7 @@ impl PluginManager {
         }
     }
 
-    /// Notes that a staging begins, and returns it; see [`PluginManager::settle`].
+    /// Registers a new staging and returns it; see [`PluginManager::settle`].
     fn begin(
         self: &Arc<Self>,
         name: &str,
@@ -528,19 +535,19 @@ impl PluginManager {
         (serial, caught.map(|staged| staged.unwrap_or_else(|_| Err(Refusal::aborted()))))
     }
 
-    /// What `PluginRevision` `number` of an object asked for, and its module where that is here.
+    /// Returns the spec of an object's `PluginRevision` `number`, and its module if that is available locally.
     async fn recorded(
         &self,
         session: &Session,
         object: &Object,
         number: u64,
     ) -> Option<(PluginSpec, Option<(u64, Fetched)>)> {
-        let (spec, module) = session.ledger.find(object.name(), object.uid(), number)?;
+        let (spec, module) = session.revision_store.find(object.name(), object.uid(), number)?;
         let kept = self.stager.kept(number, &spec, module).await;
         Some((spec, kept))
     }
 
-    /// Lets a staging go on beside, as that of what `fingerprint` stands for.
+    /// Runs a staging in the background for the spec with this `fingerprint`.
     fn spawn(
         &self,
         session: &mut Session,
@@ -573,10 +580,10 @@ impl PluginManager {
             .collect();
         let mut off: BTreeSet<String> =
             entries.values().filter(|e| e.is_off()).map(|e| e.called.clone()).collect();
-        // Whoever took the name of a plugin that is off has the say.
+        // An active plugin takes precedence over a disabled one with the same name.
         plugins.values().for_each(|plugin| _ = off.remove(plugin.name()));
         if entries.values().any(|e| e.wants.is_some()) {
-            // Perhaps a name is free now.
+            // A name may have become free.
             self.changed.notify_one();
         }
         let awaited = self.awaited(&entries);
@@ -599,8 +606,8 @@ fn restored(name: &str, entry: &Entry) -> PluginSpec {
     }
 }
 
-/// Makes the object of a built-in plugin.
-async fn materialise(client: &dyn ApiClient, name: &str, spec: &PluginSpec) {
+/// Creates the object of a built-in plugin.
+async fn create_builtin_object(client: &dyn ApiClient, name: &str, spec: &PluginSpec) {
     let object = serde_json::json!({
         "apiVersion": "orlop.dev/v1",
         "kind": "Plugin",
@@ -612,7 +619,7 @@ async fn materialise(client: &dyn ApiClient, name: &str, spec: &PluginSpec) {
     if let Err(error) = made
         && !error.is(orlop_apimachinery::Reason::AlreadyExists)
     {
-        tracing::warn!(plugin = name, %error, "the object of a built-in plugin could not be made");
+        tracing::warn!(plugin = name, %error, "failed to create the object of a built-in plugin");
     }
 }
 

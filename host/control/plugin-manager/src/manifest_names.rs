@@ -1,14 +1,14 @@
-//! Names in a manifest that stand for nothing: a field of a pod that pods do not have, a resource that is misspelt.
+//! Finds unknown names in a manifest, such as a nonexistent pod field or a misspelt resource.
 //!
-//! The host takes such a manifest, for what a name stands for may come later, and a plugin may work without it; but
-//! `orlop plugin build` and `test` refuse it, and the status of the Plugin says so.
+//! The host accepts such a manifest, because the name may be defined later and the plugin may work without it, but
+//! reports it in the Plugin's status. `orlop plugin build` and `test` reject it.
 
-use super::vocabulary::{self, Known, Lists};
+use super::vocabulary::{self, Known, Lists, NameError};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::TypeId;
 use orlop_controller_manager::Declaration;
 use orlop_controller_manager::declaration::{Input, InputRule, KeyRule, REQUESTED_CLAIMS, Watch};
-use orlop_controller_manager::rehearsal::named_resources;
+use orlop_controller_manager::simulation::named_resources;
 use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
 use orlop_plugin::{Manifest, did_you_mean};
@@ -46,7 +46,7 @@ const VERBS: [&str; 16] = [
     "attest",
 ];
 
-/// The names that stand for nothing, each with its place and what may be meant.
+/// Returns the unknown names, each with its path and a suggestion.
 pub fn unknown(manifest: &Manifest) -> Vec<String> {
     let mut found = Found::default();
     for (i, permission) in manifest.permissions.iter().enumerate() {
@@ -64,8 +64,7 @@ pub fn unknown(manifest: &Manifest) -> Vec<String> {
     found.0
 }
 
-/// The resources that a controller waits for and that are not Kubernetes' own: a CustomResourceDefinition brings them, now
-/// or later.
+/// Returns the custom resources that a controller waits for. A CustomResourceDefinition may define them now or later.
 pub(crate) fn custom(manifest: &Manifest) -> Vec<Gvr> {
     let declaration = manifest.controller.as_ref().and_then(|c| Declaration::parse(&c.0).ok());
     let named = declaration.as_ref().and_then(named_resources).unwrap_or_default();
@@ -73,7 +72,7 @@ pub(crate) fn custom(manifest: &Manifest) -> Vec<Gvr> {
     named.into_iter().filter(is_custom).collect()
 }
 
-/// The type of a resource, where it is known here.
+/// Returns the type of a built-in resource.
 fn type_of(api_version: &str, resource: &str) -> Option<TypeId> {
     match vocabulary::resource(api_version, resource) {
         Ok(Known::Type(id)) => Some(id),
@@ -85,7 +84,7 @@ fn type_of(api_version: &str, resource: &str) -> Option<TypeId> {
 struct Found(Vec<String>);
 
 impl Found {
-    fn note<T>(&mut self, at: &str, checked: Result<T, String>) {
+    fn note<T>(&mut self, at: &str, checked: Result<T, NameError>) {
         if let Err(message) = checked {
             self.0.push(format!("{at}: {message}"));
         }
@@ -97,7 +96,7 @@ impl Found {
         }
     }
 
-    /// A path at which objects name others.
+    /// Checks a path at which objects refer to others.
     fn names(&mut self, at: &str, of: Option<TypeId>, path: &str) {
         if path != REQUESTED_CLAIMS || of != type_of("v1", "pods") {
             self.path(at, of, path, Lists::Entered);
@@ -116,9 +115,9 @@ impl Found {
         }
     }
 
-    /// A resource is misspelt where no group has it.
+    /// Checks that at least one of the groups has the resource.
     fn resource(&mut self, at: &str, groups: &[String], resource: &str) {
-        let checked: Result<Vec<Known>, String> = match groups {
+        let checked: Result<Vec<Known>, NameError> = match groups {
             [] => Ok(Vec::new()),
             groups if groups.iter().any(|g| vocabulary::resource_of_group(g, resource).is_ok()) => {
                 Ok(Vec::new())
@@ -142,7 +141,7 @@ impl Found {
                 let name = computed.split('.').next().unwrap_or_default();
                 if !COMPUTED.contains(&name) {
                     let near = did_you_mean(name, COMPUTED);
-                    self.0.push(format!("{at}: the host computes no `{name}`{near}"));
+                    self.0.push(format!("{at}: the host computes no field `{name}`{near}"));
                 }
             }
         }
@@ -292,7 +291,7 @@ impl Found {
         }
     }
 
-    /// A path is misspelt where none of the types has it.
+    /// Checks that at least one of the types has the path.
     fn path_of_any(&mut self, at: &str, types: Option<&[TypeId]>, path: &str) {
         let checked = |id: &TypeId| vocabulary::path(*id, path, Lists::Closed);
         let types = types.unwrap_or_default();
@@ -304,7 +303,7 @@ impl Found {
     }
 }
 
-/// The types of what a rule matches; `None` where they are not all known.
+/// Returns the types that a rule matches, or `None` if any is unknown.
 fn objects_of(rule: &Rule) -> Option<Vec<TypeId>> {
     let mut types = Vec::new();
     for resource in &rule.resources {

@@ -1,14 +1,14 @@
-//! The modules that were fetched, on this node's disk, by their digest.
+//! The on-disk store of fetched modules, keyed by digest.
 //!
-//! A `PluginRevision` holds a module only where it is small enough for an object, and what lies in a file or a registry
-//! may be gone or changed when it is wanted again. So what was fetched and verified once is kept here, and neither a
-//! restart nor a rollback asks its source.
+//! A `PluginRevision` holds a module only if it is small enough, and a file or registry may have lost or changed it by
+//! the time that it is needed again. Verified modules are therefore kept here, so that neither a restart nor a rollback
+//! needs the source.
 //!
-//! Invariant: this is a store of bytes, never of trust. What is read has the digest that its name says, or is removed;
-//! and it passes policy, signature and every stage as if it had been fetched just now.
+//! Invariant: stored modules are not trusted. A file that does not match the digest in its name is removed, and any
+//! other passes the policy, the signature check and every stage as if it had just been fetched.
 //!
-//! A file is written under another name, synced and renamed. Where the disk refuses, nothing is kept, and the plugin
-//! runs all the same.
+//! Files are written under a temporary name, synced and renamed. If the disk fails, nothing is stored and the plugin
+//! still runs.
 
 use super::object::{Fetched, PluginSpec, read_module};
 use super::set::Facts;
@@ -23,33 +23,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
-/// Bytes that are kept beyond what `PluginRevision`s refer to.
-const MOST: u64 = 4 << 30;
+/// The size in bytes above which modules without a `PluginRevision` are evicted.
+const MAX_SIZE: u64 = 4 << 30;
 const SUFFIX: &str = ".wasm";
-/// How the names of files begin that are not complete yet.
+/// The name prefix of incomplete files.
 const TEMPORARY: &str = "tmp-";
 
-/// See the module. Digests are spelled as in `spec.digest`.
+/// The module store. Digests have the format of `spec.digest`.
 #[derive(Default)]
 pub(crate) struct ModuleStore {
-    /// Without one nothing is kept.
+    /// If `None`, nothing is stored.
     directory: Option<PathBuf>,
     most: u64,
-    /// There is, or was, something in the folder.
+    /// Whether the directory has, or had, any file.
     used: AtomicBool,
-    /// Whoever works in the folder holds it, for as long as the disk takes: not to be locked by async threads.
+    /// Held during disk operations, so async threads must not lock it.
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Modules of what may have no `PluginRevision` yet. A sweep passes them over for as long as somebody has the facts.
+    /// Modules that may not have a `PluginRevision` yet. Sweeps skip them while their facts are alive.
     fresh: Vec<(String, Weak<Facts>)>,
-    /// To what `PluginRevision`s referred at the last sweep; before the first one nobody knows.
+    /// The digests that `PluginRevision`s referred to at the last sweep, or `None` before the first.
     referred: Option<BTreeSet<String>>,
 }
 
-/// A file of the folder.
+/// A stored file.
 struct Kept {
     digest: String,
     path: PathBuf,
@@ -58,7 +58,7 @@ struct Kept {
 }
 
 impl ModuleStore {
-    /// A store in `directory`, which is made when it is needed. Only one process may have it.
+    /// Opens a store in `directory`, which is created on demand. Only one process may use it.
     pub(crate) fn open(directory: PathBuf) -> Self {
         let names = fs::read_dir(&directory).into_iter().flatten().flatten().map(|entry| entry.path());
         let is_torn =
@@ -68,12 +68,12 @@ impl ModuleStore {
                 tracing::warn!(path = %torn.display(), %error, "a half-written module could not be removed");
             }
         }
-        let store = Self { directory: Some(directory), most: MOST, ..Self::default() };
+        let store = Self { directory: Some(directory), most: MAX_SIZE, ..Self::default() };
         store.used.store(!store.files().is_empty(), Ordering::Relaxed);
         store
     }
 
-    /// The module of a recorded revision, where it was fetched and is here. Cancel-safe.
+    /// Returns the stored module of a recorded revision whose source is a file or a registry. Cancel-safe.
     pub(crate) async fn recall(self: &Arc<Self>, recorded: &PluginSpec) -> Option<Fetched> {
         if !recorded.source.is_fetched() {
             return None;
@@ -91,18 +91,18 @@ impl ModuleStore {
             Ok(module) => Some(module),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                tracing::warn!(path = %path.display(), %error, "a module on disk is damaged and is removed, its source is asked again");
+                tracing::warn!(path = %path.display(), %error, "a stored module is damaged; removing it and fetching it again");
                 remove(&path);
                 None
             }
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "a module on disk cannot be read, its source is asked again");
+                tracing::warn!(path = %path.display(), %error, "a stored module cannot be read; fetching it again");
                 None
             }
         }
     }
 
-    /// Keeps what was fetched and verified. Blocks.
+    /// Stores a fetched and verified module. Blocks.
     pub(crate) fn keep(&self, facts: &Arc<Facts>, module: &[u8]) {
         let digest = facts.digest.to_string();
         let (Some(directory), Some(path)) = (&self.directory, self.path(&digest)) else { return };
@@ -115,14 +115,14 @@ impl ModuleStore {
         if load(&path, &digest).is_ok() {
             return;
         }
-        self.make_room(&state, module.len() as u64);
+        self.evict(&state, module.len() as u64);
         if let Err(error) = write(directory, &path, module) {
-            tracing::warn!(path = %path.display(), %error, "a module could not be kept on disk; after a restart its source is needed");
+            tracing::warn!(path = %path.display(), %error, "failed to store a module on disk; its source will be needed after a restart");
         }
     }
 
-    /// Removes what nobody refers to, oldest first, until there is room for `bytes` more.
-    fn make_room(&self, state: &State, bytes: u64) {
+    /// Removes unreferenced modules, oldest first, until `bytes` more fit.
+    fn evict(&self, state: &State, bytes: u64) {
         let mut files = self.files();
         let mut all = files.iter().fold(bytes, |sum, kept| sum.saturating_add(kept.bytes));
         files.sort_by_key(|kept| kept.used);
@@ -138,7 +138,7 @@ impl ModuleStore {
             tracing::warn!(
                 bytes = all,
                 most = self.most,
-                "the modules of all plugin revisions take much room on disk; a smaller revisionHistoryLimit frees some"
+                "the modules of plugin revisions use a lot of disk space; lower revisionHistoryLimit to free some"
             );
         }
     }
@@ -148,7 +148,7 @@ impl ModuleStore {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// The digests of all that is kept.
+    /// Returns the digests of all stored modules.
     pub(crate) async fn digests(self: &Arc<Self>) -> Vec<String> {
         let store = self.clone();
         let list = move || {
@@ -158,7 +158,7 @@ impl ModuleStore {
         tokio::task::spawn_blocking(list).await.unwrap_or_default()
     }
 
-    /// Removes all to which no `PluginRevision` refers, but for what may get one.
+    /// Removes the modules that no `PluginRevision` refers to, except those that may still get one.
     pub(crate) async fn sweep(self: &Arc<Self>, referred: BTreeSet<String>) {
         let store = self.clone();
         let sweep = move || {
@@ -166,7 +166,7 @@ impl ModuleStore {
             state.fresh.retain(|(_, facts)| facts.strong_count() > 0);
             state.referred = Some(referred);
             for kept in store.files().iter().filter(|kept| state.is_idle(&kept.digest)) {
-                tracing::debug!(digest = kept.digest, "no plugin revision refers to a module any more");
+                tracing::debug!(digest = kept.digest, "removing a module that no plugin revision refers to");
                 remove(&kept.path);
             }
             store.used.store(!store.files().is_empty(), Ordering::Relaxed);
@@ -176,7 +176,7 @@ impl ModuleStore {
         }
     }
 
-    /// `None` for what is no digest: no other text becomes part of a path.
+    /// Returns the path for a digest, or `None` if it is invalid. No other text can become part of a path.
     fn path(&self, digest: &str) -> Option<PathBuf> {
         let hex = digest.strip_prefix("sha256:").filter(|hex| is_hex(hex))?;
         Some(self.directory.as_ref()?.join(format!("{hex}{SUFFIX}")))
@@ -197,7 +197,7 @@ impl ModuleStore {
 }
 
 impl State {
-    /// Whether it is known that nobody wants it.
+    /// Whether the module is known to be unreferenced.
     fn is_idle(&self, digest: &str) -> bool {
         self.referred.as_ref().is_some_and(|referred| !referred.contains(digest))
             && !self.fresh.iter().any(|(fresh, _)| fresh == digest)
@@ -212,10 +212,10 @@ fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// Reads a file and notes that it was used.
+/// Reads a file and marks it as recently used.
 ///
 /// # Errors
-/// `InvalidData` where it is not what its name says.
+/// `InvalidData` if its content does not match the digest.
 fn load(path: &Path, digest: &str) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let module = read_module(&file)?;
@@ -223,7 +223,7 @@ fn load(path: &Path, digest: &str) -> io::Result<Vec<u8>> {
     if found != digest {
         return Err(io::Error::new(ErrorKind::InvalidData, format!("it has the digest {found}")));
     }
-    // Best effort: it only decides what goes first where there is too much.
+    // Best effort: the time only determines the eviction order.
     let _ = file.set_modified(SystemTime::now());
     Ok(module)
 }
@@ -233,12 +233,12 @@ fn write(directory: &Path, path: &Path, module: &[u8]) -> io::Result<()> {
     orlop_durable::write(path, module, orlop_durable::PRIVATE)
 }
 
-/// Makes the folder, for nobody else to read.
+/// Creates the directory so that other users cannot read it.
 fn prepare(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let meta = fs::symlink_metadata(directory)?;
     if !meta.is_dir() || meta.uid() != nix::unistd::geteuid().as_raw() {
-        let message = "the folder of modules must be a folder of our own user";
+        let message = "the module directory must be a directory owned by the current user";
         return Err(io::Error::new(ErrorKind::PermissionDenied, message));
     }
     if meta.mode() & 0o777 != 0o700 {
@@ -247,7 +247,7 @@ fn prepare(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether it is gone now.
+/// Removes a file and returns whether it is gone.
 fn remove(path: &Path) -> bool {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

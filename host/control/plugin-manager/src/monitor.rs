@@ -1,11 +1,11 @@
-//! What a host tells of its running plugins: the last lines of their logs, and recordings of their calls.
+//! Observes running plugins: the last lines of their logs, and recordings of their calls.
 //!
-//! A recording of a scheduler plugin has to begin with a fresh instance, because answers depend on what the
-//! instance was told before. So [`Monitor::record`] announces itself, the scheduler opens its plugins anew,
-//! and [`Monitor::tap`] puts a [`Tap`] before the one that is recorded. Admission and controller
-//! plugins keep nothing between calls; their calls are heard through the runtime's observer.
+//! A recording of a scheduler plugin must begin with a fresh instance, because its results depend on earlier calls.
+//! [`Monitor::record`] therefore signals the scheduler to reopen its plugins, and [`Monitor::tap`] wraps the recorded
+//! one in a [`Tap`]. Admission and controller plugins keep no state between calls, so their calls are captured by the
+//! runtime's observer.
 //!
-//! Invariant: nothing here delays a plugin. Who listens too slowly misses lines, and is told so.
+//! Invariant: nothing here delays a plugin. A slow reader misses lines and is notified of that.
 
 mod log;
 mod recording;
@@ -16,7 +16,7 @@ use crate::tap::Tap;
 use bytes::Bytes;
 use log::Log;
 pub use log::LogLines;
-use orlop_plugin::{Asked, Exchange, Observer, PluginError};
+use orlop_plugin::{Exchange, ObservedCall, Observer, PluginError};
 use orlop_scheduler::framework::SchedulerPlugin;
 use parking_lot::Mutex;
 use recording::Recording;
@@ -28,14 +28,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) use streams::MonitorStreams;
 use tokio::sync::watch;
 
-/// Logs of so many plugins are kept; the one that was silent longest makes room.
+/// The maximum number of plugin logs. The least recently written one is evicted.
 const MAX_LOGS: usize = 1024;
 
-/// See the module.
+/// The logs and recordings of all plugins.
 #[derive(Debug)]
 pub struct Monitor {
     logs: Mutex<HashMap<String, Log>>,
-    /// Recordings under way; read before the lock is taken.
+    /// The number of active recordings, checked before the lock is taken.
     listening: AtomicUsize,
     recordings: Mutex<Vec<Arc<Recording>>>,
     begun: watch::Sender<u64>,
@@ -58,7 +58,7 @@ impl Monitor {
         self.logs.lock().entry(plugin.to_owned()).or_default().lines(tail, follow)
     }
 
-    /// Begins to record a plugin.
+    /// Starts recording a plugin.
     pub fn record(&self, plugin: &str, limit: Limit) -> Recorded {
         let (recording, recorded) = recording::begin(plugin, limit);
         {
@@ -81,7 +81,7 @@ impl Monitor {
         !self.listening_to(plugin).is_empty()
     }
 
-    /// Puts a tap before a scheduler plugin that was just opened, where it is recorded.
+    /// Wraps a newly opened scheduler plugin in a tap if it is being recorded.
     pub fn tap(
         &self,
         plugin: &str,
@@ -108,7 +108,7 @@ impl Monitor {
     }
 }
 
-/// A failure in the words of recordings.
+/// Converts a failure to the recording format.
 fn failure(error: &PluginError) -> Outcome {
     Outcome::Failure(Failure { reason: error.reason().to_owned(), message: error.to_string() })
 }
@@ -135,15 +135,15 @@ impl Observer for Monitor {
 
     fn exchanged(&self, exchange: &Exchange<'_>) {
         let (call, outcome) = match exchange.call {
-            Asked::Mutate(requests, answer) => (
+            ObservedCall::Mutate(requests, answer) => (
                 Call::Mutate { requests: requests.iter().map(Into::into).collect() },
                 answer.map_or_else(failure, answers),
             ),
-            Asked::Validate(requests, answer) => (
+            ObservedCall::Validate(requests, answer) => (
                 Call::Validate { requests: requests.iter().map(Into::into).collect() },
                 answer.map_or_else(failure, answers),
             ),
-            Asked::Reconcile(request, answer) => (
+            ObservedCall::Reconcile(request, answer) => (
                 Call::Reconcile { request: String::from_utf8_lossy(request).into_owned() },
                 answer.map_or_else(failure, reconciled),
             ),

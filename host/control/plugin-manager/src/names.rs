@@ -1,8 +1,8 @@
-//! What plugins call themselves. A name belongs to one plugin; those of what the program carries are kept for it,
-//! whether it runs or not, or else whoever comes first after a restart would have them.
+//! Ensures that plugin names are unique. The names of embedded plugins are reserved even if they are not running;
+//! otherwise any plugin could take one after a restart.
 //!
-//! With a name goes what the operator's policy has for it, its configuration among it. So a module is checked before it
-//! is run for the first time.
+//! A name comes with the policy's settings for it, including its configuration, so a module's name is checked before it
+//! first runs.
 
 use super::manager::Builtins;
 use super::object::StageError;
@@ -15,9 +15,9 @@ use std::sync::OnceLock;
 /// The names of a plugin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Names {
-    /// In profiles and policies.
+    /// The name in profiles and policies.
     plugin: String,
-    /// Of its controller, where it is one: the controller manager knows it by this one.
+    /// The controller name, which the controller manager uses.
     controller: Option<String>,
 }
 
@@ -27,7 +27,7 @@ impl Names {
         Self { plugin: manifest.name.clone(), controller: declared.map(|d| d.name) }
     }
 
-    /// What both call themselves, if anything.
+    /// Returns a name that both plugins have, if any.
     fn shared<'a>(&'a self, other: &Self) -> Option<(&'static str, &'a str)> {
         if self.plugin == other.plugin {
             return Some(("name", &self.plugin));
@@ -37,44 +37,44 @@ impl Names {
     }
 }
 
-/// Who has which names.
-pub(crate) struct Register {
+/// Tracks which plugin has which names.
+pub(crate) struct NameRegistry {
     builtins: Builtins,
-    /// What the program carries, by object.
-    carried: OnceLock<BTreeMap<&'static str, (Kind, Names)>>,
+    /// The kinds and names of embedded plugins, by object name.
+    embedded: OnceLock<BTreeMap<&'static str, (Kind, Names)>>,
     sets: PluginSets,
 }
 
-impl Register {
-    /// Of what the program carries, and what `sets` tells.
+impl NameRegistry {
+    /// Creates a registry of the embedded plugins and those in `sets`.
     pub(crate) const fn new(builtins: Builtins, sets: PluginSets) -> Self {
-        Self { builtins, carried: OnceLock::new(), sets }
+        Self { builtins, embedded: OnceLock::new(), sets }
     }
 
-    fn carried(&self) -> &BTreeMap<&'static str, (Kind, Names)> {
+    fn embedded(&self) -> &BTreeMap<&'static str, (Kind, Names)> {
         let read = |(object, bytes): &(&'static str, &'static [u8])| {
             let manifest = orlop_plugin::manifest_of(bytes).ok()?;
             Some((*object, (manifest.kind, Names::of(&manifest))))
         };
-        self.carried.get_or_init(|| self.builtins.iter().filter_map(read).collect())
+        self.embedded.get_or_init(|| self.builtins.iter().filter_map(read).collect())
     }
 
-    /// Objects of the plugins of a kind that the program carries.
-    pub(crate) fn carried_of_kind(&self, kind: Kind) -> impl Iterator<Item = &'static str> {
-        self.carried().iter().filter(move |(_, (k, _))| *k == kind).map(|(object, _)| *object)
+    /// Returns the object names of the embedded plugins of a kind.
+    pub(crate) fn embedded_of_kind(&self, kind: Kind) -> impl Iterator<Item = &'static str> {
+        self.embedded().iter().filter(move |(_, (k, _))| *k == kind).map(|(object, _)| *object)
     }
 
-    /// Whether a plugin may call itself so.
+    /// Checks that a plugin may use these names.
     ///
     /// # Errors
-    /// `NameTaken` where another one does.
+    /// `NameTaken` if another plugin has one of them.
     pub(crate) fn check(&self, object: &str, names: &Names) -> Result<(), StageError> {
-        let carried = self.carried().iter().map(|(other, (_, theirs))| (*other, theirs));
+        let embedded = self.embedded().iter().map(|(other, (_, theirs))| (*other, theirs));
         let set = self.sets.borrow().clone();
         let candidates = set.candidates.values().map(|c| &c.plugin);
         let users = set.plugins.values().chain(candidates).filter(|other| !other.builtin);
         let users = users.map(|other| (other.object.as_str(), &other.facts.names));
-        for (other, theirs) in carried.chain(users).filter(|(other, _)| *other != object) {
+        for (other, theirs) in embedded.chain(users).filter(|(other, _)| *other != object) {
             if let Some((what, name)) = names.shared(theirs) {
                 return Err(StageError::NameTaken { what, name: name.to_owned(), object: other.to_owned() });
             }

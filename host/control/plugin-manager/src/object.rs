@@ -1,14 +1,14 @@
-//! The `Plugin` object: what users write, and the bytes that it names.
+//! The `Plugin` object and the module that it refers to.
 //!
-//! Every change of `spec` that changes what runs makes an immutable `PluginRevision` (`orlop.dev/v1`,
-//! cluster-scoped, named `<plugin>-<number>`, owned by the `Plugin`); `status.activeRevision` is the
-//! number of the one that runs, `spec.revisionHistoryLimit` (10) says how many are kept beside those in use.
+//! Every change of `spec` that affects what runs creates an immutable `PluginRevision` (`orlop.dev/v1`, cluster-scoped,
+//! named `<plugin>-<number>`, owned by the `Plugin`). `status.activeRevision` is the number of the active one.
+//! `spec.revisionHistoryLimit` (default 10) is the number of unused revisions to keep.
 //!
-//! Rolling back: `spec.revision: <number>` makes the plugin run that `PluginRevision`, with the module,
-//! configuration, limits, grants and failure policy that it records, whatever else the spec says, at once
-//! and without shadow or canary. `spec.revision: null` (or 0) returns to what the spec says; whoever
-//! changes the source otherwise (`apply`) sets it to null in the same patch. A number that has no
-//! revision is refused with the reason `RevisionNotFound`, and what runs runs on.
+//! To roll back, set `spec.revision: <number>`. That `PluginRevision` becomes active immediately, without shadow or
+//! canary, with its recorded module, configuration, limits, grants and failure policy, regardless of the rest of the
+//! spec. `spec.revision: null` (or 0) returns to the spec; a client that changes the source (`apply`) sets it to null
+//! in the same patch. An unknown number is refused with the reason `RevisionNotFound`, and the active revision keeps
+//! running.
 
 pub mod config;
 mod source;
@@ -18,43 +18,43 @@ use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
 use super::rollout::Rollout;
 use super::selection::Selection;
 use super::set::FailurePolicy;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_cloud::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub(crate) use source::{Fetched, pack, read_module};
-pub use source::{MAX_MODULE, SIGNATURE, Source, unpack, unpack_text};
+pub(crate) use source::{FetchError, Fetched, pack, read_module};
+pub use source::{MAX_MODULE, ModuleError, SIGNATURE, Source, unpack, unpack_text};
 
 /// `plugins.orlop.dev`
 pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
 
-/// Annotation with the module where `spec.source.inline` is empty. `kubectl describe` cuts annotations short, and prints a
-/// spec in full.
+/// The annotation that holds the module if `spec.source.inline` is empty. `kubectl describe` truncates annotations but
+/// prints the spec in full.
 pub const MODULE: &str = "orlop.dev/module";
 
-/// Why a plugin is refused that lacks a permission.
+/// The reason for refusing a plugin that lacks a permission.
 pub const FORBIDDEN: &str = "Forbidden";
 
-/// Revisions that are kept beside those in use, where `spec.revisionHistoryLimit` says nothing.
+/// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
 
-/// Why a `Plugin` object is refused before its code is looked at. The user must change the object.
+/// An invalid `Plugin` spec, detected before the module is read. The user must fix the object.
 #[derive(Debug, thiserror::Error)]
 pub enum SpecError {
-    /// A field is unknown or of another type.
+    /// A field is unknown or has the wrong type.
     #[error("spec: {message}")]
     Syntax {
-        /// What and where.
+        /// The parser's message.
         message: String,
     },
-    /// A field has a value that it may not have.
+    /// A field has an invalid value.
     #[error("spec.{path}: {message}")]
     Field {
-        /// Which.
+        /// The path of the field.
         path: &'static str,
-        /// Why.
+        /// What is wrong with it.
         message: String,
     },
     /// A limit is out of range.
@@ -62,63 +62,57 @@ pub enum SpecError {
     Limit(#[from] super::policy::PolicyError),
 }
 
-/// Why no active plugin could be made.
+/// Why a revision could not be staged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StageError {
-    /// The object is wrong.
+    /// The spec is invalid.
     #[error(transparent)]
     Spec(#[from] SpecError),
-    /// The bytes could not be had.
-    #[error("the module cannot be fetched: {message}")]
-    Fetch {
-        /// Why.
-        message: String,
-    },
-    /// The bytes are not those that the object asks for.
-    #[error("the module has digest {found}, but spec.digest asks for {wanted}")]
+    /// The module could not be fetched.
+    #[error("the module cannot be fetched: {}", ErrorChain(.0))]
+    Fetch(FetchError),
+    /// The module does not have the digest that the object specifies.
+    #[error("the module has digest {found}, but spec.digest requires {wanted}")]
     Digest {
-        /// Of the bytes.
+        /// The module's digest.
         found: Digest,
-        /// As written.
+        /// The digest in the spec.
         wanted: String,
     },
-    /// It is not signed as the operator wants it.
+    /// The module is not signed as the policy requires.
     #[error(transparent)]
     Signature(#[from] SignatureError),
-    /// It wants to see or write what its user may not.
-    #[error("{message}")]
-    Forbidden {
-        /// What, and how it can be allowed.
-        message: String,
-    },
-    /// `spec.revision` names a revision that is not there, or that is of another plugin.
+    /// The plugin's user lacks a permission that it needs.
+    #[error(
+        "the plugin reads {resource} of API group \"{group}\", which {user} may not {verb}; grant that in \
+         spec.grants ({{apiGroups: [\"{group}\"], resources: [{resource}], verbs: [list, watch]}}), with a \
+         role, or with `orlop plugin grant {object}`",
+        group = .gvr.group,
+        resource = .gvr.resource
+    )]
+    Forbidden { object: String, user: String, verb: &'static str, gvr: Box<Gvr> },
+    /// `spec.revision` names a revision that does not exist or belongs to another plugin.
     #[error("spec.revision: there is no PluginRevision \"{name}\" that belongs to this plugin")]
     RevisionNotFound {
-        /// Of the object.
+        /// The name of the PluginRevision.
         name: String,
     },
-    /// It cannot go through shadow or canary.
-    #[error("{message}")]
-    Rollout {
-        /// Why, and what to do.
-        message: String,
-    },
-    /// The operator stands in the way.
-    #[error("{message}")]
-    Policy {
-        /// Why.
-        message: String,
-    },
-    /// Another plugin has its name. It may be free later.
+    /// The revision cannot be rolled out with shadow or canary.
+    #[error(transparent)]
+    Rollout(#[from] crate::rollout::RolloutError),
+    /// The plugin policy forbids user plugins.
+    #[error("the plugin policy allows built-in plugins only (userPlugins: false)")]
+    UserPluginsDisabled,
+    /// Another plugin has its name, which may become free later.
     #[error(
         "the {what} {name} is taken by the plugin \"{object}\"; to replace it, name the object \"{object}\""
     )]
     NameTaken {
-        /// What kind of name.
+        /// The kind of name.
         what: &'static str,
         /// The name.
         name: String,
-        /// Who has it.
+        /// The plugin that has it.
         object: String,
     },
     /// The code is refused.
@@ -131,34 +125,32 @@ impl StageError {
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
             Self::Spec(_) => "InvalidSpec",
-            Self::Fetch { .. } => "FetchFailed",
+            Self::Fetch(_) => "FetchFailed",
             Self::Digest { .. } => "DigestMismatch",
             Self::Signature(_) => "SignatureRefused",
             Self::Forbidden { .. } => FORBIDDEN,
             Self::RevisionNotFound { .. } => "RevisionNotFound",
-            Self::Rollout { .. } => "RolloutImpossible",
-            Self::Policy { .. } | Self::NameTaken { .. } => "NotAllowed",
+            Self::Rollout(_) => "RolloutImpossible",
+            Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
             Self::Plugin(error) => error.reason(),
         }
     }
 
-    /// Whether the operator does not want it, so that what runs may not run either.
+    /// Whether the operator forbids the plugin, so that its active revision must stop too.
     pub(crate) const fn is_ban(&self) -> bool {
-        matches!(self, Self::Policy { .. } | Self::Signature(_) | Self::Forbidden { .. })
+        matches!(self, Self::UserPluginsDisabled | Self::Signature(_) | Self::Forbidden { .. })
     }
 
-    /// Whether it may come right without a change of the object.
+    /// Whether a retry may succeed without a change to the object.
     pub(crate) const fn is_retryable(&self) -> bool {
-        matches!(self, Self::Fetch { .. } | Self::Forbidden { .. } | Self::RevisionNotFound { .. })
+        matches!(self, Self::Fetch(_) | Self::Forbidden { .. } | Self::RevisionNotFound { .. })
     }
 }
 
 impl From<config::ConfigError> for StageError {
     fn from(error: config::ConfigError) -> Self {
         match error {
-            config::ConfigError::Schema { .. } => {
-                PluginError::Incompatible { message: error.to_string() }.into()
-            }
+            config::ConfigError::Schema(_) => PluginError::Incompatible { message: error.to_string() }.into(),
             config::ConfigError::Config { message } => SpecError::Field { path: "config", message }.into(),
         }
     }
@@ -183,7 +175,7 @@ pub struct PluginSpec {
     pub(crate) kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) world: String,
-    /// What it may do, as far as its manifest asks for it; see [`super::access`].
+    /// Its permissions, limited to those that its manifest requests; see [`super::access`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grants: Option<Vec<Permission>>,
     /// See [`super::policy::signature`].
@@ -194,13 +186,13 @@ pub struct PluginSpec {
     pub(crate) namespace_selector: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) object_selector: Option<Value>,
-    /// Where the requests of a cloud plugin may go.
+    /// The endpoints that a cloud plugin may call.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
-    /// How a change takes effect; at once where nothing is said.
+    /// How a change is rolled out. By default it takes effect immediately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollout: Option<Rollout>,
-    /// See the module.
+    /// Pins a `PluginRevision`; see the module documentation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -208,15 +200,15 @@ pub struct PluginSpec {
 }
 
 impl PluginSpec {
-    /// The spec of a built-in plugin that nobody changed.
+    /// Returns the default spec of a built-in plugin.
     pub(crate) fn builtin(name: &str) -> Self {
         Self { source: Source { builtin: Some(name.to_owned()), ..Source::default() }, ..Self::default() }
     }
 
-    /// Reads and checks the spec of an object.
+    /// Parses and validates the spec of an object.
     ///
     /// # Errors
-    /// Where the user must change it.
+    /// See [`SpecError`].
     pub fn of(object: &Object) -> Result<Self, SpecError> {
         let value = object.to_value();
         let spec = value.get("spec").cloned().unwrap_or(Value::Null);
@@ -242,8 +234,10 @@ impl PluginSpec {
         let field = |path, message: &str| Err(SpecError::Field { path, message: message.to_owned() });
         self.source.check()?;
         self.selection()?;
-        Endpoint::check_all(&self.endpoints)
-            .map_err(|message| SpecError::Field { path: "endpoints", message })?;
+        Endpoint::check_all(&self.endpoints).map_err(|error| SpecError::Field {
+            path: "endpoints",
+            message: ErrorChain(&error).to_string(),
+        })?;
         if self.config.as_ref().is_some_and(|c| !c.is_object()) {
             return field("config", "must be an object");
         }
@@ -254,15 +248,15 @@ impl PluginSpec {
         self.rollout.as_ref().map_or(Ok(()), Rollout::check)
     }
 
-    /// The selectors, typed.
+    /// Parses the selectors.
     ///
     /// # Errors
-    /// Where one is malformed.
+    /// Fails if one is malformed.
     pub fn selection(&self) -> Result<Selection, SpecError> {
         Selection::new(self.namespace_selector.as_ref(), self.object_selector.as_ref())
     }
 
-    /// The revision that is asked for, where one is.
+    /// Returns the pinned revision, if any.
     pub(crate) fn pinned(&self) -> Option<u64> {
         self.revision.filter(|n| *n > 0)
     }
@@ -272,7 +266,7 @@ impl PluginSpec {
         usize::try_from(self.revision_history_limit.unwrap_or(HISTORY)).unwrap_or(usize::MAX)
     }
 
-    /// What decides what runs: without the rollout and the like, which say how.
+    /// Returns the fields that determine what runs, without those that control how it is rolled out.
     pub(crate) fn content(&self) -> Self {
         Self { rollout: None, revision_history_limit: None, enabled: None, ..self.clone() }
     }
@@ -293,7 +287,7 @@ impl PluginSpec {
         self.enabled != Some(false)
     }
 
-    /// Whether the code came with this program.
+    /// Whether the module is embedded in this binary.
     pub(crate) const fn is_builtin(&self) -> bool {
         self.source.builtin.is_some()
     }
@@ -318,13 +312,13 @@ mod tests {
             PluginSpec::of(&Object::from_value(&object).unwrap()).unwrap().source.inline
         };
         assert_eq!(of("").as_deref(), Some("AAAA"));
-        // As objects had it before, or as somebody wrote it since.
+        // An inline module, as older objects have it or a user may set it, takes precedence.
         assert_eq!(of("BBBB").as_deref(), Some("BBBB"));
     }
 
     #[test]
-    fn faults_of_the_spec_are_named() {
-        for (value, fault) in [
+    fn spec_errors_name_the_field() {
+        for (value, violation) in [
             (json!({}), "spec.source: exactly one of"),
             (json!({ "source": { "file": "a", "builtin": "b" } }), "spec.source: exactly one of"),
             (json!({ "source": { "builtin": "b" }, "rollout": { "canary": { "percent": 0 } } }), "percent"),
@@ -342,7 +336,7 @@ mod tests {
             ),
         ] {
             let error = spec(value.clone()).unwrap_err().to_string();
-            assert!(error.contains(fault), "{value}: {error}");
+            assert!(error.contains(violation), "{value}: {error}");
         }
     }
 }

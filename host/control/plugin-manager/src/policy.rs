@@ -1,6 +1,7 @@
-//! `plugins.yaml`: what the operator says about plugins.
+//! `plugins.yaml`: the operator's plugin policy.
 //!
-//! Strict: an unknown field or an impossible value is an error that names it, and the policy in force stays.
+//! Parsing is strict. An unknown field or invalid value is an error that names it, and the current policy remains in
+//! effect.
 
 pub(crate) mod admission;
 pub(crate) mod signature;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The policy that the program carries.
+/// The default policy, embedded in the binary.
 pub(crate) const DEFAULT: &str = include_str!("../../../../policies/plugins.yaml");
 
 /// Limits of built-in plugins, which must handle the largest object that the API accepts. An instance takes only the
@@ -22,30 +23,30 @@ pub(crate) const DEFAULT: &str = include_str!("../../../../policies/plugins.yaml
 const BUILT_IN_MEMORY: usize = 256 << 20;
 const BUILT_IN_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Why a policy is not taken. The user must repair the file.
+/// An invalid policy. The user must fix the file.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
-    /// The file is there and cannot be read.
+    /// The file exists but cannot be read.
     #[error("cannot read {}", path.display())]
     File {
         /// Its path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// No YAML, or not of the expected shape.
+    /// The YAML is invalid or has the wrong shape.
     #[error("plugins.yaml cannot be read: {message}")]
     Syntax {
         /// Line and field.
         message: String,
     },
-    /// A value makes no sense.
+    /// A field has an invalid value.
     #[error("plugins.yaml: {path}: {message}")]
     Value {
-        /// Where.
+        /// The path of the field.
         path: String,
-        /// What.
+        /// What is wrong with it.
         message: String,
     },
 }
@@ -56,17 +57,17 @@ pub(crate) struct PluginPolicy {
     /// Enabled admission plugins by name, in their order, including those that are on by default.
     pub(crate) admission: Vec<String>,
     disabled_admission: Vec<String>,
-    /// Whether admission plugins that users install are asked too, after those listed, in the order of their names.
+    /// Whether unlisted user admission plugins are called too, after the listed ones and ordered by name.
     user_admission: bool,
     rules: BTreeMap<String, Rule>,
     ceiling: LimitsSpec,
     user_plugins: bool,
     signatures: SignaturePolicy,
     /// Whether the PluginPolicy object may change it.
-    yields: bool,
+    allows_object: bool,
 }
 
-/// Limits as files and objects spell them.
+/// Limits as they are written in files and objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(crate) struct LimitsSpec {
@@ -78,7 +79,7 @@ pub(crate) struct LimitsSpec {
     pub(crate) deadline_milliseconds: Option<u64>,
 }
 
-/// About one plugin by name.
+/// The settings for one plugin.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 struct Rule {
@@ -107,13 +108,25 @@ struct File {
     precedence: Precedence,
 }
 
-/// Who wins. A file that does not say keeps what it forbids from all who have only the API.
+/// Whether the file or the object wins. By default the file does, so users with only API access cannot lift its
+/// restrictions.
 #[derive(Default, Deserialize, PartialEq)]
 #[serde(rename_all = "lowercase")]
 enum Precedence {
     #[default]
     File,
     Object,
+}
+
+/// The spec of the `PluginPolicy` object is invalid. The user must fix the object.
+#[derive(Debug, thiserror::Error)]
+enum OverlayError {
+    #[error("spec: {}", hinted(.0.to_string()))]
+    Syntax(serde_json::Error),
+    #[error("spec.{path}: {message}")]
+    Value { path: String, message: String },
+    #[error(transparent)]
+    File(#[from] PolicyError),
 }
 
 const fn yes() -> bool {
@@ -128,14 +141,15 @@ impl PluginPolicy {
         Self::checked(file)
     }
 
-    /// The policy of a good file with the spec of an object merged into it, or what is wrong with that spec.
-    fn overlaid(yaml: &str, spec: &serde_json::Value) -> Result<Self, String> {
-        let mut whole = orlop_yaml::from_str(yaml).map_err(|e| e.to_string())?;
+    /// Merges the spec of a `PluginPolicy` object into a valid policy file and validates the result.
+    fn overlaid(yaml: &str, spec: &serde_json::Value) -> Result<Self, OverlayError> {
+        let mut whole =
+            orlop_yaml::from_str(yaml).map_err(|e| PolicyError::Syntax { message: e.to_string() })?;
         json_patch::merge(&mut whole, spec);
-        let file = serde_json::from_value(whole).map_err(|e| format!("spec: {}", hinted(e.to_string())))?;
+        let file = serde_json::from_value(whole).map_err(OverlayError::Syntax)?;
         Self::checked(file).map_err(|error| match error {
-            PolicyError::Value { path, message } => format!("spec.{path}: {message}"),
-            other => other.to_string(),
+            PolicyError::Value { path, message } => OverlayError::Value { path, message },
+            other => other.into(),
         })
     }
 
@@ -149,7 +163,7 @@ impl PluginPolicy {
         }
         for (i, name) in file.admission.order.iter().enumerate() {
             if file.admission.order.iter().take(i).any(|n| n == name) {
-                return Err(wrong(&format!("admission.order[{i}]"), format!("{name} is there twice")));
+                return Err(wrong(&format!("admission.order[{i}]"), format!("{name} is listed twice")));
             }
         }
         for (name, rule) in &file.plugins {
@@ -175,12 +189,12 @@ impl PluginPolicy {
             rules: file.plugins,
             ceiling: file.limits,
             user_plugins: file.user_plugins,
-            yields: file.precedence == Precedence::Object,
+            allows_object: file.precedence == Precedence::Object,
             signatures: SignaturePolicy::new(file.signatures)?,
         })
     }
 
-    /// Who must have signed what.
+    /// Returns the signature policy.
     pub(crate) const fn signatures(&self) -> &SignaturePolicy {
         &self.signatures
     }
@@ -190,8 +204,8 @@ impl PluginPolicy {
         self.user_plugins
     }
 
-    /// How a plugin is run: the object's wish before the policy's rule before the manifest's wish, and
-    /// nothing above the policy's ceiling.
+    /// Resolves a plugin's settings. The object overrides the policy's rule, which overrides the manifest. The policy's
+    /// ceiling limits all of them.
     pub(crate) fn options(
         &self,
         object: &str,
@@ -213,11 +227,11 @@ impl PluginPolicy {
             .deadline_milliseconds
             .or(ruled.deadline_milliseconds)
             .map_or(wish.deadline, Duration::from_millis);
-        let memory = self.ceiling.memory_bytes.map_or(memory, |most| memory.min(size(most)));
+        let memory = self.ceiling.memory_bytes.map_or(memory, |limit| memory.min(size(limit)));
         let deadline = self
             .ceiling
             .deadline_milliseconds
-            .map_or(deadline, |most| deadline.min(Duration::from_millis(most)));
+            .map_or(deadline, |limit| deadline.min(Duration::from_millis(limit)));
         let config = config.or_else(|| rule.and_then(|r| r.config.as_ref()));
         PluginOptions {
             name: object.to_owned(),
@@ -227,23 +241,23 @@ impl PluginPolicy {
         }
     }
 
-    /// The names of plugins, each with its place.
+    /// Returns the plugin names in the policy, each with its path.
     pub(crate) fn names(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let ordered = self.admission.iter().map(|name| ("admission.order", name.as_str()));
         let disabled = self.disabled_admission.iter().map(|name| ("admission.disabled", name.as_str()));
         ordered.chain(disabled).chain(self.rules.keys().map(|name| ("plugins", name.as_str())))
     }
 
-    /// Gives a plugin a configuration where the file gives it none.
+    /// Sets a plugin's configuration unless the file has one.
     pub(crate) fn default_config(&mut self, name: &str, config: &serde_json::Value) {
         self.rules.entry(name.to_owned()).or_default().config.get_or_insert_with(|| config.clone());
     }
 
-    /// The object's word, then the policy's, then `Fail`.
-    pub(crate) fn failure_policy(&self, name: &str, said: Option<FailurePolicy>) -> FailurePolicy {
+    /// Returns the object's failure policy, otherwise the policy's, otherwise `Fail`.
+    pub(crate) fn failure_policy(&self, name: &str, reported: Option<FailurePolicy>) -> FailurePolicy {
         let ruled =
             || self.rules.get(name).and_then(|r| r.failure_policy.as_deref()).and_then(parse_failure_policy);
-        said.or_else(ruled).unwrap_or_default()
+        reported.or_else(ruled).unwrap_or_default()
     }
 }
 
@@ -256,15 +270,15 @@ pub(crate) fn parse_failure_policy(text: &str) -> Option<FailurePolicy> {
     }
 }
 
-/// Ranges of limits, for files and objects.
+/// Validates the ranges of limits in files and objects.
 pub(crate) fn check_limits(path: &str, limits: LimitsSpec) -> Result<(), PolicyError> {
-    let faults = [
+    let errors = [
         ("memoryBytes", limits.memory_bytes, 128 << 10, 4 << 30),
         ("deadlineMilliseconds", limits.deadline_milliseconds, 1, 60_000),
     ];
-    for (name, value, least, most) in faults {
-        if let Some(value) = value.filter(|v| !(least..=most).contains(v)) {
-            let message = format!("{value} is not within {least} to {most}");
+    for (name, value, least, limit) in errors {
+        if let Some(value) = value.filter(|v| !(least..=limit).contains(v)) {
+            let message = format!("{value} is not between {least} and {limit}");
             return Err(PolicyError::Value { path: format!("{path}.{name}"), message });
         }
     }
@@ -281,20 +295,20 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_named() {
+    fn errors_name_the_field() {
         let head = "apiVersion: orlop.dev/v1\nkind: PluginPolicy\n";
-        for (body, fault) in [
+        for (body, violation) in [
             ("admision: {}", "unknown field `admision`"),
-            ("admission: {order: [A, B, A]}", "admission.order[2]: A is there twice"),
+            ("admission: {order: [A, B, A]}", "admission.order[2]: A is listed twice"),
             (
                 "plugins: {X: {failurePolicy: Maybe}}",
                 "plugins.X.failurePolicy: \"Maybe\" is neither Fail nor Ignore",
             ),
-            ("plugins: {X: {limits: {memoryBytes: 1}}}", "plugins.X.limits.memoryBytes: 1 is not within"),
-            ("limits: {deadlineMilliseconds: 0}", "limits.deadlineMilliseconds: 0 is not within"),
+            ("plugins: {X: {limits: {memoryBytes: 1}}}", "plugins.X.limits.memoryBytes: 1 is not between"),
+            ("limits: {deadlineMilliseconds: 0}", "limits.deadlineMilliseconds: 0 is not between"),
         ] {
             let error = PluginPolicy::parse(&format!("{head}{body}")).unwrap_err().to_string();
-            assert!(error.contains(fault), "{error} / {fault}");
+            assert!(error.contains(violation), "{error} / {violation}");
         }
         assert!(PluginPolicy::parse("kind: PluginPolicy\napiVersion: v1").is_err());
         assert!(PluginPolicy::parse("").is_err());

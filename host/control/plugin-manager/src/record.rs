@@ -1,10 +1,9 @@
-//! Recordings: what a plugin was asked and what it answered, line by line in JSON.
+//! Recordings of a plugin's calls and results, as JSON lines.
 //!
-//! The first line is the [`Header`]. Each other line is an [`Entry`]: an instance was opened, or an
-//! instance was called. Calls of one instance stand in the order in which they were made, from its first
-//! one on, so that whoever repeats them goes through the same states.
+//! The first line is the [`Header`]. Every other line is an [`Entry`] for an opened instance or a call. An instance's
+//! calls are in order and start with its first, so a replay goes through the same states.
 //!
-//! The format is versioned and its types are its own: what the host uses inside may change.
+//! The format is versioned and has its own types, so the host's internal types can change.
 
 mod call;
 mod file;
@@ -68,19 +67,19 @@ pub enum Entry {
         instance: u64,
         /// Of the module, as in the status of the Plugin.
         digest: String,
-        /// What `init` got.
+        /// The configuration passed to `init`.
         config: Value,
     },
     /// An instance was called.
     #[serde(rename_all = "camelCase")]
     Called {
-        /// Which.
+        /// The instance.
         instance: u64,
-        /// With what.
+        /// The call and its arguments.
         call: Call,
-        /// What it answered.
+        /// The result.
         outcome: Outcome,
     },
-    /// The host could not keep pace and left calls out; what follows is of other instances.
+    /// The host fell behind and dropped this many calls. Later entries belong to other instances.
     Dropped(u64),
 }

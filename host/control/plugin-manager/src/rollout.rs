@@ -1,18 +1,17 @@
-//! `spec.rollout`: how far a new revision may go, and when. Pure: numbers in, a verdict out.
+//! `spec.rollout`: pure functions that decide when a candidate advances.
 //!
-//! A revision that was staged goes through the modes that the rollout names, shadow before canary, and
-//! then becomes active. Each mode ends when its minima are reached; it ends badly as soon as a
-//! budget is overdrawn, whether the minima are reached or not.
+//! A staged revision goes through the configured modes, shadow before canary, and then becomes active. A mode succeeds
+//! when its minima are reached. It fails as soon as a budget is exceeded, even before that.
 
 use super::comparison::{Mode, Numbers};
 use super::object::SpecError;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Failures of a candidate that are forgiven where nothing is said.
+/// The default number of tolerated candidate failures.
 const FAILURES: u64 = 2;
-/// Answers after which latencies are compared; before, one slow start would weigh too much.
-pub(crate) const ENOUGH: u64 = 20;
+/// The number of calls after which latencies are compared. Before that, one slow start would dominate.
+pub(crate) const MIN_SAMPLES: u64 = 20;
 
 /// `spec.rollout`
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -24,10 +23,10 @@ pub(crate) struct Rollout {
     pub(crate) canary: Option<Canary>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) latency_budget: Option<LatencyBudget>,
-    /// Calls of the candidate that may fail before it is given up; 2 where nothing is said.
+    /// The number of calls that may fail before the candidate is abandoned. Defaults to 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) maximum_failures: Option<u64>,
-    /// The candidate stays in the mode that it has reached. Budgets count all the same.
+    /// Keeps the candidate in its current mode. Budgets still apply.
     #[serde(skip_serializing_if = "is_false")]
     pub(crate) paused: bool,
 }
@@ -40,8 +39,7 @@ pub(crate) struct Shadow {
     pub(crate) minimum_requests: u64,
     /// Time that must have passed.
     pub(crate) minimum_seconds: u64,
-    /// Share of the inputs, 0 to 1, that may be decided otherwise; where it is not given, differences
-    /// are reported only.
+    /// The share of inputs, from 0 to 1, whose results may differ. If unset, differences are only reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) maximum_differences: Option<f64>,
 }
@@ -50,7 +48,7 @@ pub(crate) struct Shadow {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(crate) struct Canary {
-    /// Share of the keys about which the candidate decides, 1 to 100.
+    /// The share of keys that the candidate decides, from 1 to 100.
     pub(crate) percent: u8,
     /// Inputs that the candidate must have decided.
     pub(crate) minimum_requests: u64,
@@ -64,14 +62,14 @@ impl Default for Canary {
     }
 }
 
-/// `spec.rollout.latencyBudget`; both may be given. The first goes for what is active, too.
+/// `spec.rollout.latencyBudget`. Both fields may be set. The first also applies to the active revision.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(crate) struct LatencyBudget {
-    /// Time in which 99 of 100 answers must come.
+    /// The limit on the 99th percentile latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) milliseconds: Option<f64>,
-    /// The mean of the candidate, in means of the active revision.
+    /// The limit on the candidate's mean latency, as a multiple of the active revision's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ratio: Option<f64>,
 }
@@ -81,30 +79,72 @@ const fn is_false(value: &bool) -> bool {
     !*value
 }
 
-/// What shall become of a candidate.
+/// A revision cannot be rolled out with shadow or canary. The user must change `spec.rollout`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RolloutError {
+    #[error(
+        "a cloud plugin has side effects at its provider, so it supports neither shadow nor canary; \
+         remove spec.rollout"
+    )]
+    Cloud,
+    #[error(
+        "the plugin implements only {hooks}, which a single plugin handles alone, and it has no active \
+         revision to compare with; remove spec.rollout"
+    )]
+    OnlyExclusiveHooks { hooks: String },
+    #[error(
+        "a canary cannot take a share of {hooks} while the plugin has no active revision; \
+         remove spec.rollout.canary"
+    )]
+    ExclusiveCanary { hooks: String },
+    #[error("a {candidate} plugin cannot be compared with a {active} plugin; remove spec.rollout")]
+    DifferentKind { candidate: orlop_plugin::Kind, active: orlop_plugin::Kind },
+    #[error(
+        "the new revision has a different name than the active one, or declares other hooks, columns, \
+         fields or watches, so they cannot be given the same input; remove spec.rollout"
+    )]
+    DifferentDeclaration,
+    #[error(
+        "the new revision may write, and the active revision writes as another user because only one of \
+         them is built in; remove spec.rollout.canary"
+    )]
+    DifferentUser,
+    #[error(
+        "the active revision has spec.grants that the new one lacks, and both act as the same user; \
+         remove spec.rollout.canary, or give the grants to both"
+    )]
+    DifferentGrants,
+    #[error(
+        "the new revision watches or reads other objects than the active one, so they cannot be given the \
+         same input; remove spec.rollout"
+    )]
+    DifferentInputs,
+}
+
+/// The next step for a candidate.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
-    /// It goes on as it is; says what it waits for.
+    /// The candidate stays in its mode. Holds a description of its progress.
     Hold(String),
-    /// It goes to the next mode, or becomes active where there is none.
+    /// The candidate moves to the next mode, or becomes active if there is none.
     Advance,
-    /// It is given up: a CamelCase reason and a sentence.
-    GiveUp(&'static str, String),
+    /// The candidate is abandoned, with a CamelCase reason and a message.
+    Abandon(&'static str, String),
 }
 
 impl Rollout {
     /// Checks the ranges.
     pub(crate) fn check(&self) -> Result<(), SpecError> {
-        let fault = |path, message: String| Err(SpecError::Field { path, message });
+        let violation = |path, message: String| Err(SpecError::Field { path, message });
         if let Some(share) = self.shadow.as_ref().and_then(|s| s.maximum_differences)
             && !(0.0..=1.0).contains(&share)
         {
-            return fault("rollout.shadow.maximumDifferences", format!("{share} is not within 0 to 1"));
+            return violation("rollout.shadow.maximumDifferences", format!("{share} is not between 0 and 1"));
         }
         if let Some(percent) = self.canary.as_ref().map(|c| c.percent)
             && !(1..=100).contains(&percent)
         {
-            return fault("rollout.canary.percent", format!("{percent} is not within 1 to 100"));
+            return violation("rollout.canary.percent", format!("{percent} is not between 1 and 100"));
         }
         let budget = self.latency_budget.clone().unwrap_or_default();
         for (path, value) in [
@@ -112,7 +152,7 @@ impl Rollout {
             ("rollout.latencyBudget.ratio", budget.ratio),
         ] {
             if value.is_some_and(|v| !v.is_finite() || v <= 0.0) {
-                return fault(path, "must be more than 0".to_owned());
+                return violation(path, "must be more than 0".to_owned());
             }
         }
         Ok(())
@@ -128,17 +168,17 @@ impl Rollout {
         }
     }
 
-    /// Judges a mode by its numbers and by the failures of the candidate since it began.
+    /// Evaluates a mode from its metrics and the candidate's failures since it began.
     pub(crate) fn judge(&self, mode: Mode, numbers: &Numbers, failures: u64, last: &str) -> Outcome {
-        let most = self.maximum_failures.unwrap_or(FAILURES);
-        if failures > most {
-            return Outcome::GiveUp(
+        let max = self.maximum_failures.unwrap_or(FAILURES);
+        if failures > max {
+            return Outcome::Abandon(
                 "TooManyFailures",
-                format!("{failures} calls failed, {most} may; last: {last}"),
+                format!("{failures} calls failed, but at most {max} may; last: {last}"),
             );
         }
-        if let Some(fault) = self.too_slow(numbers) {
-            return Outcome::GiveUp("TooSlow", fault);
+        if let Some(violation) = self.too_slow(numbers) {
+            return Outcome::Abandon("TooSlow", violation);
         }
         let (requests, wanted, seconds) = match mode {
             Mode::Shadow => {
@@ -148,12 +188,12 @@ impl Rollout {
                         > share * as_float(numbers.compared.max(shadow.minimum_requests))
                 {
                     let message = format!(
-                        "{} of {} inputs were decided otherwise, more than {:.2} %",
+                        "{} of {} inputs had different results, more than {:.2} %",
                         numbers.different,
                         numbers.compared,
                         share * 100.0
                     );
-                    return Outcome::GiveUp("TooManyDifferences", message);
+                    return Outcome::Abandon("TooManyDifferences", message);
                 }
                 (numbers.compared, shadow.minimum_requests, shadow.minimum_seconds)
             }
@@ -172,31 +212,31 @@ impl Rollout {
         Outcome::Hold(format!("{requests} of {wanted} requests, {} of {seconds} s", elapsed.as_secs()))
     }
 
-    /// Whether there is a time in which answers must come, also of what is active.
+    /// Whether there is an absolute latency budget, which also applies to the active revision.
     pub(crate) fn has_deadline(&self) -> bool {
         self.latency_budget.as_ref().is_some_and(|b| b.milliseconds.is_some())
     }
 
-    /// Judges the microseconds in which 99 of 100 answers came.
+    /// Checks the 99th percentile latency, given in microseconds.
     pub(crate) fn is_late(&self, p99: f64) -> Option<String> {
-        let most = self.latency_budget.as_ref()?.milliseconds.filter(|most| p99 > most * 1000.0)?;
-        Some(format!("99 of 100 answers came within {:.1} ms, {most} ms are allowed", p99 / 1000.0))
+        let max = self.latency_budget.as_ref()?.milliseconds.filter(|max| p99 > max * 1000.0)?;
+        Some(format!("the 99th percentile latency was {:.1} ms, above the limit of {max} ms", p99 / 1000.0))
     }
 
     fn too_slow(&self, numbers: &Numbers) -> Option<String> {
         let budget = self.latency_budget.as_ref()?;
-        if numbers.candidate.count < ENOUGH {
+        if numbers.candidate.count < MIN_SAMPLES {
             return None;
         }
-        if let Some(fault) = self.is_late(numbers.candidate.p99) {
-            return Some(fault);
+        if let Some(violation) = self.is_late(numbers.candidate.p99) {
+            return Some(violation);
         }
-        if let Some(most) = budget.ratio
-            && numbers.active.count >= ENOUGH
-            && numbers.candidate.mean > most * numbers.active.mean
+        if let Some(max) = budget.ratio
+            && numbers.active.count >= MIN_SAMPLES
+            && numbers.candidate.mean > max * numbers.active.mean
         {
             return Some(format!(
-                "an answer took {:.0} µs in the mean, {:.0} µs with the active revision; {most} times as long is allowed",
+                "the mean latency was {:.0} µs, compared with {:.0} µs for the active revision; the limit is {max} times as long",
                 numbers.candidate.mean, numbers.active.mean
             ));
         }
@@ -253,20 +293,20 @@ mod tests {
         assert!(matches!(judge(&numbers(99, 0, 6), 0), Outcome::Hold(w) if w.contains("99 of 100")));
         assert!(matches!(judge(&numbers(100, 0, 4), 0), Outcome::Hold(_)));
         assert_eq!(judge(&numbers(100, 10, 5), 0), Outcome::Advance);
-        assert!(matches!(judge(&numbers(100, 11, 5), 0), Outcome::GiveUp("TooManyDifferences", _)));
-        assert!(matches!(judge(&numbers(12, 11, 0), 0), Outcome::GiveUp("TooManyDifferences", _)));
+        assert!(matches!(judge(&numbers(100, 11, 5), 0), Outcome::Abandon("TooManyDifferences", _)));
+        assert!(matches!(judge(&numbers(12, 11, 0), 0), Outcome::Abandon("TooManyDifferences", _)));
         assert!(matches!(judge(&numbers(12, 10, 0), 0), Outcome::Hold(_)), "it may still come right");
         assert!(matches!(judge(&numbers(12, 0, 0), 2), Outcome::Hold(_)));
         assert!(
-            matches!(judge(&numbers(12, 0, 0), 3), Outcome::GiveUp("TooManyFailures", m) if m.contains("trapped"))
+            matches!(judge(&numbers(12, 0, 0), 3), Outcome::Abandon("TooManyFailures", m) if m.contains("trapped"))
         );
         let slow = |active, candidate| Numbers { active, candidate, ..numbers(50, 0, 1) };
         let fine = slow(times(50, 100.0, 200.0), times(50, 140.0, 900.0));
         assert!(matches!(judge(&fine, 0), Outcome::Hold(_)));
         let slow_mean = slow(times(50, 100.0, 200.0), times(50, 160.0, 900.0));
-        assert!(matches!(judge(&slow_mean, 0), Outcome::GiveUp("TooSlow", m) if m.contains("160 µs")));
+        assert!(matches!(judge(&slow_mean, 0), Outcome::Abandon("TooSlow", m) if m.contains("160 µs")));
         let slow_tail = slow(times(50, 100.0, 200.0), times(50, 100.0, 2_100.0));
-        assert!(matches!(judge(&slow_tail, 0), Outcome::GiveUp("TooSlow", _)));
+        assert!(matches!(judge(&slow_tail, 0), Outcome::Abandon("TooSlow", _)));
         let few = slow(times(50, 100.0, 200.0), times(19, 9_000.0, 9_000.0));
         assert!(matches!(judge(&few, 0), Outcome::Hold(_)));
     }
@@ -282,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_values_are_named() {
+    fn invalid_values_are_reported() {
         for (value, path) in [
             (json!({ "shadow": { "maximumDifferences": 2 } }), "rollout.shadow.maximumDifferences"),
             (json!({ "canary": { "percent": 0 } }), "rollout.canary.percent"),

@@ -1,4 +1,4 @@
-//! Gives the scheduler its plugins: whatever the set of active plugins holds, by name.
+//! The adapter that provides active scheduler plugins to the scheduler, by name.
 
 #[cfg(test)]
 mod tests;
@@ -26,12 +26,12 @@ use tokio_util::sync::CancellationToken;
 use trial::{Absent, Canary, Shadow};
 use wasm::{Supervisor, WasmPlugin};
 
-/// Opens scheduler plugins out of the active set.
+/// Opens scheduler plugins from the active set.
 pub(crate) struct ActiveSchedulerPlugins {
     runtime: Arc<Runtime>,
     sets: PluginSets,
     monitor: Arc<Monitor>,
-    /// By object: how many recordings had begun when the last one of it was seen. A recording starts with a new instance.
+    /// For each object, the recording counter when its latest recording was seen. A recording needs a new instance.
     recorded: Mutex<HashMap<String, u64>>,
 }
 
@@ -59,18 +59,18 @@ fn configuration(options: &PluginOptions, args: &Value) -> Vec<u8> {
     Value::Object(config).to_string().into_bytes()
 }
 
-/// The record of a revision, and what it may do.
+/// The health and permissions of a revision.
 pub(crate) struct Record {
     health: Arc<Health>,
     memory: MemoryUse,
-    /// Empty for what came with the program: it acts as the scheduler.
+    /// Empty for a built-in plugin, which acts as the scheduler.
     user: String,
-    /// What its manifest asks for; the API server knows what it was given.
+    /// The permissions that its manifest requests. The API server checks the actual grants.
     permissions: Vec<Grant>,
 }
 
 impl Record {
-    /// Of a plugin that came with the program.
+    /// Creates the record of a built-in plugin.
     pub(crate) fn new(health: Arc<Health>) -> Self {
         let memory = MemoryUse::new(health.clone());
         Self { health, memory, user: String::new(), permissions: Vec::new() }
@@ -122,7 +122,7 @@ impl Supervisor for Record {
 impl PluginFactory for ActiveSchedulerPlugins {
     fn names(&self) -> Vec<String> {
         let set = self.sets.borrow().clone();
-        let newcomers = set.newcomers_of_kind(Kind::Scheduler).map(|c| &c.plugin);
+        let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
         set.of_kind(Kind::Scheduler).chain(newcomers).map(|p| p.name().to_owned()).collect()
     }
 
@@ -145,23 +145,23 @@ impl PluginFactory for ActiveSchedulerPlugins {
         let set = self.sets.borrow().clone();
         let active = set.of_kind(Kind::Scheduler).find(|p| p.name() == name).cloned();
         let Some(active) = active else {
-            let candidate = set.newcomers_of_kind(Kind::Scheduler).find(|c| c.plugin.name() == name);
-            let candidate =
-                candidate.ok_or_else(|| PluginError::Refused { message: "it is not active".to_owned() })?;
-            return try_out(&self.runtime, candidate, Box::new(absence(candidate)?), args);
+            let candidate = set.first_candidates_of_kind(Kind::Scheduler).find(|c| c.plugin.name() == name);
+            let candidate = candidate
+                .ok_or_else(|| PluginError::Refused { message: "the plugin is not active".to_owned() })?;
+            return start_trial(&self.runtime, candidate, Box::new(absence(candidate)?), args);
         };
         let config = configuration(&active.options, args);
         let opened = Box::new(start(&self.runtime, &active, config.clone()).map_err(|error| error.1)?);
         let opened = self.monitor.tap(&active.object, &active.digest().to_string(), &config, opened);
         let candidate = set.candidates_of_kind(Kind::Scheduler).find(|c| c.plugin.object == active.object);
         let Some(candidate) = candidate else { return Ok(opened) };
-        try_out(&self.runtime, candidate, opened, args)
+        start_trial(&self.runtime, candidate, opened, args)
     }
 
     fn implements(&self, name: &str, hook: Hooks) -> bool {
         let set = self.sets.borrow().clone();
-        // A newcomer is asked once it is active, and a configuration must be good then, too.
-        let newcomers = set.newcomers_of_kind(Kind::Scheduler).map(|c| &c.plugin);
+        // A new plugin in its first rollout is called once it is active, so configurations may already name it.
+        let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
         let mut named = set.of_kind(Kind::Scheduler).chain(newcomers).filter(|p| p.name() == name);
         named.any(|p| sections::descriptor(p.manifest()).is_ok_and(|declared| declared.hooks.has(hook)))
     }
@@ -173,18 +173,18 @@ impl PluginFactory for ActiveSchedulerPlugins {
             let linked = link(&self.runtime, active, configuration(&active.options, args)).ok()?;
             let required = active.failure_policy == FailurePolicy::Fail;
             let mut plugin = WasmPlugin::unstarted(linked, required, Box::new(Record::of(active))).ok()?;
-            // The record learns why, and so does whoever waits for the plugin.
+            // This records the error in the plugin's health, and for pods that wait for it.
             _ = plugin.reset();
             Some(Box::new(plugin))
         };
         let candidate = set.candidates_of_kind(Kind::Scheduler).find(|c| c.plugin.object == active.object);
         let Some(candidate) = candidate else { return unstarted() };
-        // A trial that cannot begin must not keep the plugin from its work.
-        try_out(&self.runtime, candidate, unstarted()?, args).ok().or_else(unstarted)
+        // A trial that cannot start must not block the plugin.
+        start_trial(&self.runtime, candidate, unstarted()?, args).ok().or_else(unstarted)
     }
 }
 
-/// Links a revision. The error comes in the terms of the runtime and of the scheduler.
+/// Links a revision. The error is returned in both the runtime's and the scheduler's type.
 fn link(
     runtime: &Runtime,
     plugin: &ActivePlugin,
@@ -197,7 +197,7 @@ fn link(
     })
 }
 
-/// Links a revision and starts an instance. The error comes in the terms of the runtime and of the scheduler.
+/// Links a revision and starts an instance. The error is returned in both the runtime's and the scheduler's type.
 fn start(
     runtime: &Runtime,
     plugin: &ActivePlugin,
@@ -209,7 +209,7 @@ fn start(
         .map_err(|error| (orlop_plugin::PluginError::bad_output(error.to_string()), error))
 }
 
-/// What stands beside a candidate of a plugin that has no active revision.
+/// Returns the baseline for a candidate without an active revision.
 fn absence(candidate: &Candidate) -> Result<Absent, PluginError> {
     let plugin = &candidate.plugin;
     let descriptor = sections::descriptor(plugin.manifest())
@@ -217,8 +217,8 @@ fn absence(candidate: &Candidate) -> Result<Absent, PluginError> {
     Ok(Absent::new(descriptor, Record::of(plugin).user))
 }
 
-/// Puts a candidate beside the active revision, or beside its absence.
-fn try_out(
+/// Pairs a candidate with the active revision or the baseline.
+fn start_trial(
     runtime: &Arc<Runtime>,
     candidate: &Arc<Candidate>,
     active: Box<dyn SchedulerPlugin>,
@@ -237,11 +237,9 @@ fn try_out(
     };
     let comparison = candidate.comparison.clone();
     Ok(match candidate.mode {
-        Mode::Shadow => {
-            Box::new(Shadow::start(active, comparison, open).map_err(|error| PluginError::Refused {
-                message: format!("the thread of its shadow could not be started: {error}"),
-            })?)
-        }
+        Mode::Shadow => Box::new(Shadow::start(active, comparison, open).map_err(|error| {
+            PluginError::Refused { message: format!("failed to start the shadow's thread: {error}") }
+        })?),
         Mode::Canary { .. } => {
             let candidate = candidate.clone();
             Box::new(Canary::new(active, comparison, open, Box::new(move |pod| candidate.decides(pod))))
@@ -249,7 +247,7 @@ fn try_out(
     })
 }
 
-/// What a scheduler was built from: it has to change when this does.
+/// The inputs from which the scheduler's plugins were built. A change triggers a reload.
 struct Stamp {
     active: Vec<(String, u64)>,
     candidates: Vec<Arc<Candidate>>,
@@ -273,8 +271,8 @@ impl Stamp {
     }
 }
 
-/// Puts other plugins to work whenever the active set changes, and one of them anew when it is to be
-/// recorded, until `cancel`. Where that fails the plugins that ran before go on, and a warning says why.
+/// Reloads the scheduler's plugins when the active set changes or a recording starts, until `cancel` fires. On failure,
+/// a warning is logged and the previous plugins keep running.
 pub(crate) async fn follow(
     mut sets: PluginSets,
     scheduler: Scheduler,
@@ -282,7 +280,7 @@ pub(crate) async fn follow(
     cancel: CancellationToken,
 ) {
     let mut seen = Stamp::of(&sets);
-    // A change that came after the scheduler had read its configuration.
+    // The set may have changed after the scheduler read its configuration.
     let mut overlooked = sets.has_changed().unwrap_or(false);
     let mut recordings = monitor.begun();
     loop {
@@ -305,9 +303,9 @@ pub(crate) async fn follow(
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 let error = ErrorChain(&error).to_string();
-                tracing::warn!(error, "scheduler plugins refused, the previous ones stay");
+                tracing::warn!(error, "scheduler plugins refused; keeping the previous ones");
             }
-            Err(error) => tracing::warn!(%error, "scheduler plugins could not be exchanged"),
+            Err(error) => tracing::warn!(%error, "failed to replace the scheduler plugins"),
         }
     }
 }

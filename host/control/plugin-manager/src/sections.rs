@@ -1,4 +1,4 @@
-//! The parts of a manifest that belong to the scheduler or the controller manager, which alone know their words.
+//! Validates the manifest sections that only the scheduler or the controller manager can interpret.
 
 use orlop_apimachinery::ErrorChain;
 use orlop_controller_manager::Declaration;
@@ -6,7 +6,7 @@ use orlop_plugin::{Kind, Manifest, PluginError, did_you_mean, hinted};
 use orlop_scheduler::columns;
 use orlop_scheduler::framework::{Descriptor, DescriptorError};
 
-/// What `events` may name; see `wit/scheduler`.
+/// The valid values of `events`; see `wit/scheduler`.
 const EVENTS: [&str; 11] = [
     "node/add",
     "node/delete",
@@ -21,10 +21,10 @@ const EVENTS: [&str; 11] = [
     "objects",
 ];
 
-/// What a scheduler plugin declares, in the scheduler's terms.
+/// Converts a scheduler plugin's manifest to a descriptor.
 ///
 /// # Errors
-/// [`PluginError::Incompatible`] where it names what this scheduler does not know.
+/// [`PluginError::Incompatible`] if it has a name that this scheduler does not know.
 pub(crate) fn descriptor(manifest: &Manifest) -> Result<Descriptor, PluginError> {
     let section = serde_json::to_value(&manifest.scheduler).unwrap_or_default();
     Descriptor::from_manifest(&manifest.name, &section).map_err(|error| match &error {
@@ -40,7 +40,7 @@ pub(crate) fn descriptor(manifest: &Manifest) -> Result<Descriptor, PluginError>
     })
 }
 
-/// Checks what [`Manifest::parse`] only keeps within bounds.
+/// Validates the sections whose size alone [`Manifest::parse`] checks.
 ///
 /// # Errors
 /// [`PluginError::Incompatible`] with the field that is wrong.
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn fault(kind: &str, section: Value) -> String {
+    fn violation(kind: &str, section: Value) -> String {
         let manifest = json!({
             "manifestVersion": 1, "name": "m", "kind": kind,
             "world": if kind == "scheduler" { "orlop:scheduler/scheduler@2.0.0" } else { "orlop:controller/controller@1.0.0" },
@@ -74,8 +74,8 @@ mod tests {
     }
 
     #[test]
-    fn words_that_only_the_consumer_knows_are_checked() {
-        let scheduler = |section: Value| fault("scheduler", section);
+    fn consumer_specific_names_are_validated() {
+        let scheduler = |section: Value| violation("scheduler", section);
         assert_eq!(scheduler(json!({"hooks": ["filter"], "columns": ["node.labels"]})), "");
         assert!(
             scheduler(json!({"hooks": ["filter"], "columns": ["node.lables"]}))
@@ -87,7 +87,7 @@ mod tests {
         );
         let controller = |input: Value| {
             let watch = json!({"apiVersion": "v1", "resource": "pods", "keys": [{"by": "self"}]});
-            fault("controller", json!({"name": "c", "watches": [watch], "inputs": [input]}))
+            violation("controller", json!({"name": "c", "watches": [watch], "inputs": [input]}))
         };
         let input = json!({"name": "all", "apiVersion": "v1", "resource": "pods", "by": "all"});
         assert_eq!(controller(input.clone()), "");
@@ -96,6 +96,6 @@ mod tests {
         let error = controller(misspelt);
         assert!(error.contains("inputs[0]") && error.contains("whenDeletng"), "{error}");
         let misspelt = json!({"name": "c", "watches": [], "inputz": []});
-        assert!(fault("controller", misspelt).ends_with("; did you mean `inputs`?"));
+        assert!(violation("controller", misspelt).ends_with("; did you mean `inputs`?"));
     }
 }

@@ -34,7 +34,7 @@ impl Selection {
         self.namespace.is_some()
     }
 
-    /// Either is enough, so that nobody escapes a check by taking a label away.
+    /// Whether the new or the old object matches, so that removing a label cannot evade a check.
     #[must_use]
     pub fn takes_object(&self, new: Option<&Value>, old: Option<&Object>) -> bool {
         self.object.as_ref().is_none_or(|selector| {
@@ -43,7 +43,7 @@ impl Selection {
         })
     }
 
-    /// Whether this Namespace and what lies in it are selected.
+    /// Whether this Namespace and its contents are selected.
     #[must_use]
     pub fn takes_namespace(&self, namespace: &Value) -> bool {
         self.namespace

@@ -1,6 +1,6 @@
-//! The set of active plugins: an immutable snapshot, swapped as a whole.
+//! The set of active plugins: an immutable snapshot that is replaced as a whole.
 //!
-//! Whoever decides takes one snapshot at the beginning of a cycle, batch or request, and ends on it.
+//! Callers take one snapshot at the start of a cycle, batch or request, and use it until the end.
 
 use super::comparison::Candidate;
 use super::health::Health;
@@ -14,24 +14,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 
-/// What becomes of a decision for which a plugin fails.
+/// How a decision is made if a plugin fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FailurePolicy {
-    /// The request is refused; the pod stays Pending.
+    /// The request is denied, or the pod stays Pending.
     #[default]
     Fail,
-    /// It is decided without the plugin.
+    /// The decision is made without the plugin.
     Ignore,
 }
 
-/// Hooks of which only one plugin has the say: nobody can stand in there for one that is not active.
-const SOLE: [&str; 3] = ["queue-sort", "post-filter", "bind"];
+/// The hooks that only one plugin handles. There is no neutral baseline for them.
+const EXCLUSIVE_HOOKS: [&str; 3] = ["queue-sort", "post-filter", "bind"];
 
-/// One revision of a plugin, ready to be asked: the active one, or a candidate to become it.
+/// A staged revision of a plugin: the active one or a candidate.
 pub(crate) struct ActivePlugin {
     /// Name of the `Plugin` object, such as `node-name`.
     pub(crate) object: String,
-    /// Counts the revisions of this process; unique.
+    /// A number that is unique among the revisions in this process.
     pub(crate) revision: u64,
     /// The code, ready to be linked by the adapter of its kind.
     pub(crate) compiled: Compiled,
@@ -39,13 +39,13 @@ pub(crate) struct ActivePlugin {
     pub(crate) options: PluginOptions,
     /// See [`FailurePolicy`].
     pub(crate) failure_policy: FailurePolicy,
-    /// Whoever calls it reports here.
+    /// The health to which adapters report.
     pub(crate) health: Arc<Health>,
-    /// Whether it came with this program.
+    /// Whether it is embedded in this binary.
     pub(crate) builtin: bool,
-    /// What it is made of, as its `PluginRevision` records it.
+    /// Its properties, as recorded in its `PluginRevision`.
     pub(crate) facts: Arc<Facts>,
-    /// What `spec.grants` give it; for a built-in plugin what its manifest asks for, where they are silent.
+    /// Its `spec.grants`. For a built-in plugin, they default to the manifest's permissions.
     pub(crate) grants: Vec<Permission>,
     /// Number of its `PluginRevision`; 0 while there is none. See [`ActivePlugin::number`].
     pub(crate) number: AtomicU64,
@@ -66,9 +66,9 @@ impl ActivePlugin {
         self.manifest().scheduler.iter().flat_map(|s| &s.hooks).map(String::as_str)
     }
 
-    /// Its hooks at which it is not asked while no revision of it is active.
+    /// Returns the hooks at which it is not called while it has no active revision.
     pub(crate) fn left_out(&self) -> Vec<&str> {
-        self.hooks().filter(|hook| SOLE.contains(hook)).collect()
+        self.hooks().filter(|hook| EXCLUSIVE_HOOKS.contains(hook)).collect()
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -81,31 +81,31 @@ impl ActivePlugin {
     }
 }
 
-/// What a revision is made of.
+/// The properties of a revision.
 #[derive(Debug)]
 pub(crate) struct Facts {
-    /// What was asked for, without what only says how it takes effect.
+    /// The spec, without the fields that only control the rollout.
     pub(crate) spec: PluginSpec,
-    /// Of the module.
+    /// The module's digest.
     pub(crate) digest: Digest,
-    /// What the plugin decides.
+    /// The plugin's kind.
     pub(crate) kind: Kind,
-    /// What it was built for.
+    /// The world that it was built for.
     pub(crate) world: String,
-    /// What it calls itself.
+    /// Its names.
     pub(crate) names: Names,
-    /// Of the object or of the artifact.
+    /// The signature from the object or the artifact.
     pub(crate) signature: Option<String>,
-    /// The key that made it, where the policy knows it.
+    /// The name of the signing key, if the policy knows it.
     pub(crate) signed_by: Option<String>,
-    /// Names in the manifest that stand for nothing; see [`super::manifest_names`].
+    /// The unknown names in the manifest; see [`super::manifest_names`].
     pub(crate) unknown: Vec<String>,
-    /// Resources that it waits for and that somebody else brings.
+    /// The custom resources that it waits for.
     pub(crate) custom: Vec<Gvr>,
-    /// Rights that somebody has to give it.
+    /// The permissions that it must be granted.
     pub(crate) needs: Vec<Permission>,
-    /// The module, gzipped, in base64; not for what came with the program, nor where it is too large for an object. What
-    /// was fetched is on disk, see [`super::modules`].
+    /// The module, gzipped and base64-encoded, unless it is built in or too large for an object. Fetched modules are on
+    /// disk; see [`super::modules`].
     pub(crate) packed: Option<String>,
 }
 
@@ -119,10 +119,10 @@ pub(crate) struct PluginSet {
     /// Revisions in shadow or canary, by name of the `Plugin` object; see [`super::comparison`]. The
     /// object need not be among `plugins`: a new plugin may begin in shadow.
     pub(crate) candidates: BTreeMap<String, Arc<Candidate>>,
-    /// Names, as in profiles, of plugins that were switched off, or given up before they ever decided.
+    /// The profile names of plugins that are disabled, or were abandoned before they were ever active.
     pub(crate) off: BTreeSet<String>,
-    /// Names, as in policies, of admission plugins that must be asked, decided before this process started, and are still
-    /// being loaded: nobody knows what they would see.
+    /// The policy names of mandatory admission plugins that were active before this process started and are still
+    /// loading. Their rules are unknown.
     pub(crate) awaited: BTreeSet<String>,
 }
 
@@ -137,8 +137,8 @@ impl PluginSet {
         self.candidates.values().filter(move |c| c.plugin.manifest().kind == kind)
     }
 
-    /// Candidates of one kind that nothing active stands beside.
-    pub(crate) fn newcomers_of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Candidate>> {
+    /// Returns the candidates of one kind that have no active revision.
+    pub(crate) fn first_candidates_of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Candidate>> {
         self.candidates_of_kind(kind).filter(|c| !self.plugins.contains_key(&c.plugin.object))
     }
 }

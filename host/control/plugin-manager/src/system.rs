@@ -1,12 +1,13 @@
-//! Everything that decides: the plugin runtime, and the parts that ask plugins.
+//! Starts the plugin runtime and the components that call plugins.
 //!
-//! Admission plugins decide in every process that runs this; scheduler and controllers in the one that holds their Lease.
-//! No request passes admission before its plugins are loaded; scheduler and controllers follow as soon as theirs are.
+//! Admission plugins run in every process. The scheduler and the controllers run in the process that holds their Lease.
+//! No request passes admission before its plugins are loaded, and the scheduler and controllers start as soon as theirs
+//! are.
 
 mod profiles;
 mod scheduling;
 
-use crate::acceptance::Followed;
+use crate::acceptance::Watched;
 use crate::access::{PluginAuthorizer, Reviews};
 use crate::admission::PluginAdmission;
 use crate::controller;
@@ -32,55 +33,55 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// What the plugin system is made of.
+/// The plugin system's dependencies and settings.
 pub struct Options {
-    /// The plugins that the program carries.
+    /// The plugins embedded in the binary.
     pub builtins: Builtins,
-    /// Program and arguments that compile a plugin, see [`orlop_plugin::compile_from_stdin`]; `None` compiles in this process.
+    /// The command that compiles a plugin; see [`orlop_plugin::compile_from_stdin`]. `None` compiles in-process.
     pub compiler: Option<Vec<OsString>>,
-    /// Folder of compiled plugins.
+    /// The directory of compiled plugins.
     pub cache: PathBuf,
-    /// Folder of the modules that were fetched.
+    /// The directory of fetched modules.
     pub modules: PathBuf,
     /// `plugins.yaml`; `None` or a missing file means the built-in one.
     pub policy_file: Option<PathBuf>,
-    /// `scheduler.yaml`; the same.
+    /// `scheduler.yaml`; `None` or a missing file means the built-in one.
     pub scheduler_file: Option<PathBuf>,
     /// Published to every namespace.
     pub ca_certificate: String,
-    /// Addresses of all pods, of which each node gets a range.
+    /// The cluster's pod CIDR, from which each node gets a subnet.
     pub cluster_cidr: String,
-    /// Ranges that no load balancer gets an address of, with commas between them.
+    /// Comma-separated CIDRs from which load balancers get no address.
     pub reserved: String,
-    /// Identity and times in elections. The names of the Leases are upstream's, whatever it says.
+    /// The identity and timing for leader elections. Its Lease name is overridden with upstream's.
     pub election: LeaderConfig,
-    /// Whether this master stands for election as the scheduler.
+    /// Whether this master may run the scheduler.
     pub schedules: bool,
-    /// The same for the controllers.
+    /// Whether this master may run the controllers.
     pub controls: bool,
     /// The API as a given user; see [`crate::access::user_info`].
     pub clients: Clients,
-    /// What runs is tracked here.
+    /// Tracks the spawned tasks.
     pub tasks: TaskTracker,
-    /// Ends it all.
+    /// Stops the plugin system.
     pub cancel: CancellationToken,
 }
 
 /// Why the plugin system does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The operator must repair the plugin policy.
+    /// The plugin policy is invalid. The operator must fix it.
     #[error(transparent)]
     Policy(#[from] PolicyError),
-    /// Nothing can run plugins here.
+    /// The plugin runtime cannot start on this host.
     #[error("cannot start the plugin runtime")]
     Runtime(#[source] RuntimeError),
-    /// The operating system refuses a thread.
+    /// The operating system could not create a thread.
     #[error("cannot start the admission threads")]
     Admission(#[source] std::io::Error),
 }
 
-/// The plugin system. What it gives out belongs into the API server before that serves its first request.
+/// The plugin system. Its handles must be installed in the API server before that serves its first request.
 pub struct PluginSystem {
     options: Options,
     runtime: Arc<Runtime>,
@@ -137,13 +138,13 @@ impl PluginSystem {
         Ok(Self { options, runtime, monitor, manager, admission, sources, decisions: Decisions::default() })
     }
 
-    /// Asks the admission plugins.
+    /// Returns the admission chain.
     #[must_use]
     pub fn admission(&self) -> Arc<dyn Admission> {
         self.admission.clone()
     }
 
-    /// Knows what `spec.grants` give to plugins.
+    /// Returns the authorizer for the `spec.grants` of plugins.
     #[must_use]
     pub fn authorizer(&self) -> Arc<dyn Authorizer> {
         Arc::new(PluginAuthorizer::new(self.manager.sets()))
@@ -161,13 +162,13 @@ impl PluginSystem {
         Arc::new(MonitorStreams(self.monitor.clone()))
     }
 
-    /// What the scheduler decided, and its answers about pods.
+    /// Returns the scheduler's decision log.
     #[must_use]
     pub fn decisions(&self) -> Decisions {
         self.decisions.clone()
     }
 
-    /// Publishes other CAs to every namespace, from then on.
+    /// Returns a function that changes the CA bundle that is published to every namespace.
     pub fn root_ca(&self) -> impl Fn(String) + Send + Sync + use<> {
         let config = self.sources.host_config.clone();
         move |ca| {
@@ -179,7 +180,7 @@ impl PluginSystem {
         }
     }
 
-    /// The cloud plugins that are active, from now on.
+    /// Subscribes to the active cloud plugins.
     #[must_use]
     pub fn clouds(&self) -> orlop_cloud::Clouds {
         let (tell, clouds) = tokio::sync::watch::channel(std::collections::BTreeMap::new());
@@ -188,7 +189,7 @@ impl PluginSystem {
         clouds
     }
 
-    /// Loads all plugins and lets them decide.
+    /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
         let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;
         let Options { clients, tasks, cancel, scheduler_file, election, schedules, controls, .. } = options;
@@ -207,12 +208,12 @@ impl PluginSystem {
         );
         tasks.spawn(controller::follow(runtime.clone(), manager.sets(), controllers.clone(), cancel.clone()));
         let mut complete = manager.complete();
-        let newcomer = nobody_led(clients(CONTROLLER_MANAGER), lease(CONTROLLERS));
+        let newcomer = lease_never_held(clients(CONTROLLER_MANAGER), lease(CONTROLLERS));
         tasks.spawn({
             let cancel = cancel.clone();
             async move {
-                // Who leads before its plugins are there only holds the Lease, unless there is nobody else: nodes that join
-                // a new cluster need controllers, and need not wait for all of them.
+                // A leader whose plugins are not loaded would only block the Lease. The exception is a new cluster:
+                // joining nodes need some controllers, and need not wait for all of them.
                 tokio::select! {
                     () = cancel.cancelled() => return,
                     _ = complete.wait_for(|c| *c) => {}
@@ -249,15 +250,15 @@ async fn manage(
     tasks: TaskTracker,
     cancel: CancellationToken,
 ) {
-    let objects = Followed::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
+    let objects = Watched::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
     let Some(objects) = objects.await else { return };
     sources.apply(&objects);
     tasks.spawn(manager.clone().run(client, cancel));
-    sources.follow(objects, || manager.speaks_for(orlop_plugin::Kind::Controller)).await;
+    sources.follow(objects, || manager.leads_for(orlop_plugin::Kind::Controller)).await;
 }
 
-/// Returns once it is known that this Lease was never held, and never where it was.
-async fn nobody_led(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
+/// Returns if this Lease was never held. Otherwise it never returns.
+async fn lease_never_held(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
     loop {
         match client.get(ResourceRef::new(&LEASES, &lease.namespace, &lease.name)).await {
             Ok(_) => return std::future::pending().await,
@@ -267,10 +268,10 @@ async fn nobody_led(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
     }
 }
 
-/// Each node gets 256 addresses, or all where there are less.
+/// Configures node IPAM: each node gets 256 addresses, or the whole CIDR if it is smaller.
 fn node_ipam(cluster_cidr: &str) -> Value {
     let (cluster_cidr, ipv6) = cluster_cidr.split_once(',').unwrap_or((cluster_cidr, ""));
-    let prefix = cluster_cidr.rsplit_once('/').and_then(|(_, prefix)| prefix.parse::<u8>().ok());
+    let prefix = cluster_cidr.parse::<ipnet::IpNet>().map(|cidr| cidr.prefix_len());
     let mut config =
         json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": prefix.unwrap_or_default().max(24) });
     if !ipv6.is_empty() {

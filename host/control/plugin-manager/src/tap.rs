@@ -1,4 +1,4 @@
-//! A scheduler plugin whose calls are written down.
+//! A scheduler plugin wrapper that records calls.
 
 use crate::record::{self, Call, Outcome, bits, failure_of};
 use orlop_scheduler::framework::{
@@ -7,20 +7,20 @@ use orlop_scheduler::framework::{
 };
 use serde_json::{Value, json};
 
-/// Where calls are written down.
+/// The destination of recorded calls.
 pub trait Sink: Send {
-    /// Takes a call in; `false` where nobody listens any more.
+    /// Records a call. Returns `false` if the recording has ended.
     fn put(&mut self, call: Call, outcome: Outcome) -> bool;
 }
 
-/// A plugin, and who listens. Costs one comparison a call where nobody does.
+/// A plugin and its sink. After the recording ends, it costs one comparison per call.
 pub struct Tap {
     inner: Box<dyn SchedulerPlugin>,
     sink: Option<Box<dyn Sink>>,
 }
 
 impl Tap {
-    /// A plugin from its first call on.
+    /// Wraps a plugin before its first call.
     #[must_use]
     pub fn new(inner: Box<dyn SchedulerPlugin>, sink: Box<dyn Sink>) -> Self {
         Self { inner, sink: Some(sink) }
@@ -77,12 +77,12 @@ impl SchedulerPlugin for Tap {
         true
     }
 
-    fn wants_everything(&mut self) -> bool {
-        self.inner.wants_everything()
+    fn needs_full_sync(&mut self) -> bool {
+        self.inner.needs_full_sync()
     }
 
-    fn nonsense(&mut self, message: String) -> PluginError {
-        self.inner.nonsense(message)
+    fn reject_output(&mut self, message: String) -> PluginError {
+        self.inner.reject_output(message)
     }
 
     fn invalid_score(&mut self, class: u32, message: String) -> PluginError {

@@ -1,7 +1,7 @@
-//! What Kubernetes calls its resources and their fields, to find names that are misspelt.
+//! Checks resource, kind and field names against Kubernetes' built-in schemas to find misspellings.
 //!
-//! What is unknown here may still be there: a CustomResourceDefinition brings names of its own. So groups that are not
-//! Kubernetes' are not judged, nor is what lies below a field that takes anything.
+//! A CustomResourceDefinition can define more names, so groups other than Kubernetes' are not checked. Neither is
+//! anything below a field that accepts any value.
 
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::schema::{Kind, Resolved, SchemaSet, Shape, StructType, TypeId};
@@ -9,13 +9,37 @@ use orlop_plugin::did_you_mean;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// What a name stands for.
+/// The result of looking up a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// Objects of this type.
+    /// A built-in resource with this type.
     Type(TypeId),
-    /// Something that is not judged here.
+    /// A resource that is not checked here.
     Foreign,
+}
+
+/// A name that the built-in schemas do not have. Each `hint` is a suggestion to append, or empty.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages document the variants and their fields")]
+pub enum NameError {
+    #[error("the core group has no name: write `v1`")]
+    CoreGroup,
+    #[error("{resource} are not served as {api_version}; did you mean `{served}`?")]
+    Version { resource: String, api_version: String, served: String },
+    #[error("{} has no resource `{resource}`{hint}", describe_group(.group))]
+    Resource { group: String, resource: String, hint: String },
+    #[error("{} has no kind `{kind}`{hint}", describe_group(.group))]
+    Kind { group: String, kind: String, hint: String },
+    #[error("a {kind} has no field `{path}`{hint}")]
+    Field { kind: String, path: String, hint: String },
+    #[error("`{path}` is a list: write `{path}[]` to select its items")]
+    MissingBrackets { path: String },
+    #[error("`{path}` is a list, and this path cannot continue into a list")]
+    IntoList { path: String },
+    #[error("`{path}` has no fields")]
+    Scalar { path: String },
+    #[error("`{path}`: the field is not a list")]
+    NotAList { path: String },
 }
 
 fn set() -> &'static SchemaSet {
@@ -29,21 +53,21 @@ fn kinds() -> impl Iterator<Item = (TypeId, &'static Kind)> {
         .filter(|(_, kind)| !kind.plural.is_empty())
 }
 
-fn in_words(group: &str) -> String {
+fn describe_group(group: &str) -> String {
     if group.is_empty() { "the core group".to_owned() } else { format!("the group {group}") }
 }
 
-/// The objects of a resource.
+/// Looks up a resource.
 ///
 /// # Errors
-/// Says that there is none of this name, and what is nearest.
-pub fn resource(api_version: &str, plural: &str) -> Result<Known, String> {
+/// Fails with a suggestion if a built-in group does not have it.
+pub fn resource(api_version: &str, plural: &str) -> Result<Known, NameError> {
     let (group, version) = split_api_version(api_version);
     let of_group: Vec<_> = kinds().filter(|(_, kind)| *kind.gvk.group == *group).collect();
     if of_group.is_empty() {
-        // `v1/pod` has no slash too many, but `core/v1` has.
+        // `core/v1` is a common mistake for `v1`.
         return match group {
-            "core" => Err("the core group has no name: write `v1`".to_owned()),
+            "core" => Err(NameError::CoreGroup),
             _ => Ok(Known::Foreign),
         };
     }
@@ -52,32 +76,30 @@ pub fn resource(api_version: &str, plural: &str) -> Result<Known, String> {
         return Ok(Known::Type(*id));
     }
     if let Some((_, kind)) = named.first() {
-        return Err(format!(
-            "{plural} are not served as {api_version}; did you mean `{}`?",
-            kind.gvk.api_version()
-        ));
+        return Err(NameError::Version {
+            resource: plural.to_owned(),
+            api_version: api_version.to_owned(),
+            served: kind.gvk.api_version(),
+        });
     }
-    Err(format!(
-        "{} has no resource `{plural}`{}",
-        in_words(group),
-        did_you_mean(plural, of_group.iter().map(|(_, kind)| &*kind.plural))
-    ))
+    let hint = did_you_mean(plural, of_group.iter().map(|(_, kind)| &*kind.plural));
+    Err(NameError::Resource { group: group.to_owned(), resource: plural.to_owned(), hint })
 }
 
-/// How clients name the objects of a type.
+/// Returns the API names of a type.
 pub fn kind_of(id: TypeId) -> Option<&'static Kind> {
     set().get(id)?.kind.as_deref()
 }
 
-/// The same for a resource of which only the group is known, as in a rule of RBAC. A subresource may follow.
-pub(crate) fn resource_of_group(group: &str, name: &str) -> Result<Known, String> {
+/// Like [`resource`] when only the group is known, as in an RBAC rule. The name may include a subresource.
+pub(crate) fn resource_of_group(group: &str, name: &str) -> Result<Known, NameError> {
     let plural = name.split('/').next().unwrap_or_default();
     if group == "*" || plural == "*" {
         return Ok(Known::Foreign);
     }
     let mut of_group = kinds().filter(|(_, kind)| *kind.gvk.group == *group);
     let version = of_group.find(|(_, kind)| *kind.plural == *plural).map(|(_, kind)| kind.gvk.api_version());
-    // Where no version has it, any says what is nearest.
+    // If no version has the resource, any version can provide the suggestion.
     let any = || kinds().find(|(_, kind)| *kind.gvk.group == *group).map(|(_, kind)| kind.gvk.api_version());
     match version.or_else(any) {
         Some(api_version) => resource(&api_version, plural),
@@ -85,11 +107,11 @@ pub(crate) fn resource_of_group(group: &str, name: &str) -> Result<Known, String
     }
 }
 
-/// Checks a kind of object.
+/// Checks a kind.
 ///
 /// # Errors
-/// Says that the group has none of this name, and what is nearest.
-pub(crate) fn kind(group: &str, name: &str) -> Result<(), String> {
+/// Fails with a suggestion if a built-in group does not have it.
+pub(crate) fn kind(group: &str, name: &str) -> Result<(), NameError> {
     let of_group: BTreeSet<&str> =
         kinds().filter(|(_, kind)| *kind.gvk.group == *group).map(|(_, kind)| &*kind.gvk.kind).collect();
     if of_group.is_empty() || of_group.contains(name) {
@@ -97,11 +119,11 @@ pub(crate) fn kind(group: &str, name: &str) -> Result<(), String> {
     }
     let near = did_you_mean(name, of_group.iter().copied());
     let elsewhere = kinds().find(|(_, kind)| *kind.gvk.kind == *name);
-    let near = elsewhere.map_or(near, |(_, kind)| format!("; it is in {}", in_words(&kind.gvk.group)));
-    Err(format!("{} has no kind `{name}`{near}", in_words(group)))
+    let near = elsewhere.map_or(near, |(_, kind)| format!("; it is in {}", describe_group(&kind.gvk.group)));
+    Err(NameError::Kind { group: group.to_owned(), kind: name.to_owned(), hint: near })
 }
 
-/// What a path leads through.
+/// Whether a path may continue into lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lists {
     /// `[]` after a list's name goes through its items.
@@ -113,8 +135,8 @@ pub(crate) enum Lists {
 /// Checks a dotted path into the objects of a type.
 ///
 /// # Errors
-/// Says which field is not there, and what is nearest.
-pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), String> {
+/// Names the unknown field, with a suggestion.
+pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError> {
     let Some(root) = set().get(id) else { return Ok(()) };
     let mut at = Resolved::Struct(id, root);
     let mut walked = String::new();
@@ -127,12 +149,12 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), String> {
             Resolved::Struct(_, one) => one,
             Resolved::Shape(Shape::Any | Shape::Map(_)) => return Ok(()),
             Resolved::Shape(Shape::List(_)) if lists == Lists::Entered => {
-                return Err(format!("`{walked}` is a list: write `{walked}[]` to go through its items"));
+                return Err(NameError::MissingBrackets { path: walked });
             }
             Resolved::Shape(Shape::List(_)) => {
-                return Err(format!("`{walked}` is a list, and a path ends there"));
+                return Err(NameError::IntoList { path: walked });
             }
-            Resolved::Shape(_) => return Err(format!("`{walked}` has no fields")),
+            Resolved::Shape(_) => return Err(NameError::Scalar { path: walked }),
         };
         let Some(field) = one.field(name) else { return unknown(root, one, &walked, name) };
         if !walked.is_empty() {
@@ -142,7 +164,7 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), String> {
         at = set().resolve(&field.node.shape);
         if enters {
             let Resolved::Shape(Shape::List(item)) = at else {
-                return Err(format!("`{walked}`: it is no list"));
+                return Err(NameError::NotAList { path: walked });
             };
             at = set().resolve(&item.shape);
         }
@@ -150,16 +172,16 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds the first field of an object that objects of its type do not have.
+/// Checks that an object has only fields of its type.
 ///
 /// # Errors
-/// Says which field is not there, and what is nearest.
-pub fn fields(id: TypeId, object: &Value) -> Result<(), String> {
+/// Names the first unknown field, with a suggestion.
+pub fn fields(id: TypeId, object: &Value) -> Result<(), NameError> {
     let Some(root) = set().get(id) else { return Ok(()) };
     walk(root, Resolved::Struct(id, root), object, "")
 }
 
-fn walk(root: &StructType, at: Resolved<'_>, value: &Value, walked: &str) -> Result<(), String> {
+fn walk(root: &StructType, at: Resolved<'_>, value: &Value, walked: &str) -> Result<(), NameError> {
     let join = |name: &str| if walked.is_empty() { name.to_owned() } else { format!("{walked}.{name}") };
     match (at, value) {
         (Resolved::Struct(_, one), Value::Object(members)) => members.iter().try_for_each(|(name, value)| {
@@ -178,15 +200,15 @@ fn walk(root: &StructType, at: Resolved<'_>, value: &Value, walked: &str) -> Res
     }
 }
 
-/// A type without fields takes any, as an open one does.
-fn unknown(root: &StructType, one: &StructType, walked: &str, name: &str) -> Result<(), String> {
+/// Reports an unknown field, unless the type is open or has no fields and so accepts any.
+fn unknown(root: &StructType, one: &StructType, walked: &str, name: &str) -> Result<(), NameError> {
     if one.open || one.fields.is_empty() {
         return Ok(());
     }
     let place = if walked.is_empty() { String::new() } else { format!("{walked}.") };
     let near = orlop_plugin::nearest(name, one.fields.iter().map(|field| &*field.name));
     let near = near.map_or_else(String::new, |near| format!("; did you mean `{place}{near}`?"));
-    Err(format!("a {} has no field `{place}{name}`{near}", root.short_name()))
+    Err(NameError::Field { kind: root.short_name().to_owned(), path: format!("{place}{name}"), hint: near })
 }
 
 #[cfg(test)]
@@ -214,16 +236,16 @@ mod tests {
             ("core/v1", "pods", "write `v1`"),
         ] {
             let error = resource(api_version, plural).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.to_string().contains(words), "{error}");
         }
         assert_eq!(resource("example.org/v1", "website"), Ok(Known::Foreign));
         assert_eq!(resource_of_group("", "pods/status"), Ok(Known::Type(of("v1", "pods"))));
         assert_eq!(resource_of_group("*", "pod"), Ok(Known::Foreign));
-        assert!(resource_of_group("batch", "job").unwrap_err().contains("`jobs`"));
+        assert!(resource_of_group("batch", "job").unwrap_err().to_string().contains("`jobs`"));
         assert_eq!(kind("apps", "ReplicaSet"), Ok(()));
         assert_eq!(kind("example.org", "Website"), Ok(()));
-        assert!(kind("apps", "Replicaset").unwrap_err().contains("did you mean `ReplicaSet`?"));
-        assert!(kind("", "ReplicaSet").unwrap_err().contains("it is in the group apps"));
+        assert!(kind("apps", "Replicaset").unwrap_err().to_string().contains("did you mean `ReplicaSet`?"));
+        assert!(kind("", "ReplicaSet").unwrap_err().to_string().contains("it is in the group apps"));
     }
 
     #[test]
@@ -241,13 +263,17 @@ mod tests {
                 "a Pod has no field `spec.nodename`; did you mean `spec.nodeName`?",
             ),
             ("spec.containers.image", Lists::Entered, "write `spec.containers[]`"),
-            ("spec.containers.image", Lists::Closed, "`spec.containers` is a list, and a path ends there"),
+            (
+                "spec.containers.image",
+                Lists::Closed,
+                "`spec.containers` is a list, and this path cannot continue",
+            ),
             ("spec.containers[].imag", Lists::Entered, "did you mean `spec.containers[].image`?"),
             ("spec.nodeName.x", Lists::Closed, "`spec.nodeName` has no fields"),
-            ("spec.nodeName[]", Lists::Entered, "it is no list"),
+            ("spec.nodeName[]", Lists::Entered, "is not a list"),
         ] {
             let error = path(pod, bad, lists).unwrap_err();
-            assert!(error.contains(words), "{bad}: {error}");
+            assert!(error.to_string().contains(words), "{bad}: {error}");
         }
     }
 
@@ -266,7 +292,7 @@ mod tests {
             (json!({ "metadata": { "lables": {} } }), "did you mean `metadata.labels`?"),
         ] {
             let error = fields(node, &bad).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.to_string().contains(words), "{error}");
         }
     }
 }

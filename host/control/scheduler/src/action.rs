@@ -1,4 +1,4 @@
-//! What the engine wants done, and how it is told of the end.
+//! The actions that the engine requests, and their results.
 
 use crate::pod::Uid;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// Namespace and name.
 pub type Key = (Arc<str>, Arc<str>);
 
-/// Names a pod in actions.
+/// Identifies a pod in an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodRef {
     /// `metadata.namespace`
@@ -15,7 +15,7 @@ pub struct PodRef {
     pub name: Arc<str>,
     /// `metadata.uid`
     pub uid: Uid,
-    /// Of the pod as it was when the action was decided.
+    /// The pod's resource version when the action was decided.
     pub resource_version: u64,
     /// `metadata.generation`
     pub generation: i64,
@@ -23,10 +23,10 @@ pub struct PodRef {
     pub scheduler: Arc<str>,
 }
 
-/// What is to be done.
+/// An API operation that the engine requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Bind the pod, then report by [`Engine::bound`](crate::Engine::bound).
+    /// Binds the pod. The result is reported to [`Engine::bound`](crate::Engine::bound).
     Bind {
         /// The pod.
         pod: PodRef,
@@ -39,73 +39,84 @@ pub enum Action {
         pod: PodRef,
         /// `Unschedulable`, `SchedulingGated` or `SchedulerError`.
         reason: &'static str,
-        /// For the user.
+        /// The message for the user.
         message: Arc<str>,
-        /// Since when the condition is False; from now on where that is not known.
+        /// The time when the condition became False. `None` means now.
         since: Option<Arc<str>>,
-        /// Set `status.nominatedNodeName` to this, where it is something.
+        /// If set, the new value of `status.nominatedNodeName`.
         nominated: Option<Arc<str>>,
     },
-    /// Set `status.nominatedNodeName`: the pod has the node, but its binding has to wait.
+    /// Sets `status.nominatedNodeName` for a pod that has a node but whose binding must wait.
     Nominate {
         /// The pod.
         pod: PodRef,
         /// The node.
         node: Arc<str>,
     },
-    /// Empty `status.nominatedNodeName`.
+    /// Clears `status.nominatedNodeName`.
     Withdraw {
         /// The pod.
         pod: PodRef,
     },
-    /// Set the condition DisruptionTarget, delete the pod and say so by an event; then report by
-    /// [`Engine::eviction_failed`](crate::Engine::eviction_failed) where that failed.
+    /// Sets the condition DisruptionTarget, deletes the pod and emits an event. A failure is reported to
+    /// [`Engine::eviction_failed`](crate::Engine::eviction_failed).
     Evict {
-        /// The pod; its scheduler is that of the pod that needs the room.
+        /// The victim. Its `scheduler` field is that of the preemptor.
         pod: PodRef,
-        /// The pod that needs the room.
+        /// The preemptor.
         by: Uid,
-        /// Since when the condition is True, where it is.
+        /// The time when the condition became True, if it already is.
         since: Option<Arc<str>>,
-        /// Of the event.
+        /// The message of the event.
         message: Arc<str>,
     },
-    /// Do the writes of a plugin, in order and as its user, then report by
+    /// Performs a plugin's writes in order, as the plugin's user. The result is reported to
     /// [`Engine::written`](crate::Engine::written).
     Write {
-        /// The pod that they are for.
+        /// The pod that the writes are for.
         pod: PodRef,
         /// The plugin.
         plugin: Arc<str>,
         /// The plugin's user; empty for the scheduler's own.
         user: Arc<str>,
-        /// In JSON, as in the plan of a controller plugin.
+        /// The writes in JSON, in the format of a controller plugin's plan.
         writes: Vec<Vec<u8>>,
-        /// To be named in the report.
+        /// Identifies these writes in the report.
         ticket: u64,
     },
     /// Emit an event about the pod.
     Event {
         /// The pod.
         pod: PodRef,
-        /// Normal, else Warning.
+        /// Whether the event's type is Normal rather than Warning.
         normal: bool,
         /// `Scheduled`, `FailedScheduling` or `Preempted`.
         reason: &'static str,
         /// `Binding`, `Scheduling` or `Preempting`.
         action: &'static str,
-        /// For the user.
+        /// The message for the user.
         message: Arc<str>,
     },
 }
 
-/// How a binding ended.
+/// The result of a binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BindResult {
-    /// The API server has it, or the pod was found bound to this node.
+    /// The API server accepted the binding, or the pod is already bound to this node.
     Bound,
-    /// The API server refused it, or it is certain that it did not happen.
+    /// The binding was rejected or could not be confirmed. Holds the API error's message.
     Failed(String),
-    /// The pod is gone.
+    /// The pod no longer exists.
     Gone,
+}
+
+/// A write that a plugin requested in PreBind or Bind failed. The pod returns to the queue.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// The plugin's JSON does not describe a write.
+    #[error("the plugin requested a malformed write")]
+    Malformed(#[source] serde_json::Error),
+    /// The API request failed.
+    #[error(transparent)]
+    Api(#[from] orlop_client::ApiError),
 }

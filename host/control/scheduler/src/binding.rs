@@ -1,5 +1,6 @@
-//! Carries out what the engine decided: bindings, writes of plugins, evictions, conditions, events.
+//! Executes the engine's actions: bindings, plugin writes, evictions, conditions and events.
 
+use crate::action::WriteError;
 use crate::engine::{Action, BindResult, PodRef};
 use crate::events::Recorder;
 use crate::inbox::{Inbox, Report};
@@ -22,17 +23,18 @@ pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// `nodes`
 pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
-/// Bindings under way at the API server.
+/// The maximum number of concurrent binding requests.
 const CONCURRENT_BINDINGS: usize = 64;
-/// Condition patches under way.
+/// The maximum number of concurrent condition patches.
 const CONCURRENT_PATCHES: usize = 16;
-/// Pods whose last patch is remembered; those that have ended are forgotten beyond.
-const REMEMBERED: usize = 1024;
+/// The number of tracked patches above which completed ones are dropped.
+const MAX_TRACKED_PATCHES: usize = 1024;
 
-/// The last patch of each pod's status; closed when it has ended. The next one waits for it, and so does the binding.
+/// The latest status patch of each pod. The channel closes when the patch completes. The pod's next patch and its
+/// binding wait for that.
 type Patches = HashMap<Uid, oneshot::Receiver<()>>;
 
-/// Who carries out actions.
+/// Executes actions against the API server.
 pub(crate) struct Executor {
     pub(crate) client: Arc<dyn ApiClient>,
     pub(crate) clients: Clients,
@@ -42,8 +44,7 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    /// Carries out actions until `cancel`, or until the sender is gone. What has begun is brought to its end on
-    /// the tracker.
+    /// Executes actions until `cancel` fires or the sender is dropped. Actions that have started finish on the tracker.
     pub(crate) async fn run(self, mut actions: mpsc::Receiver<Vec<Action>>, cancel: CancellationToken) {
         let bindings = Arc::new(Semaphore::new(CONCURRENT_BINDINGS));
         let patches = Arc::new(Semaphore::new(CONCURRENT_PATCHES));
@@ -73,7 +74,7 @@ impl Executor {
         let (client, inbox) = (self.client.clone(), self.inbox.clone());
         match action {
             Action::Bind { pod, node } => {
-                // A patch that came after the binding would say what is no longer so.
+                // A patch that arrived after the binding would write an outdated status.
                 let before = last.remove(&pod.uid);
                 self.tracker.spawn(async move {
                     ended(before).await;
@@ -122,9 +123,9 @@ impl Executor {
         }
     }
 
-    /// Patches the status of a pod, after the patch before.
+    /// Patches a pod's status once its previous patch has completed.
     fn patch(&self, pod: PodRef, status: Value, permit: OwnedSemaphorePermit, last: &mut Patches) {
-        if last.len() >= REMEMBERED {
+        if last.len() >= MAX_TRACKED_PATCHES {
             last.retain(|_, end| matches!(end.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
         }
         let (under_way, end) = oneshot::channel::<()>();
@@ -138,29 +139,28 @@ impl Executor {
     }
 }
 
-/// Waits for the end of a patch.
+/// Waits for a patch to complete.
 async fn ended(patch: Option<oneshot::Receiver<()>>) {
     if let Some(patch) = patch {
-        // It is closed, not sent to.
+        // Completion closes the channel without sending a value.
         _ = patch.await;
     }
 }
 
-/// Does the writes of a plugin, in order.
-async fn write_all(client: &dyn ApiClient, plugin: &str, writes: &[Vec<u8>]) -> Result<(), String> {
+/// Performs a plugin's writes in order.
+async fn write_all(client: &dyn ApiClient, plugin: &str, writes: &[Vec<u8>]) -> Result<(), WriteError> {
     for write in writes {
-        let write: Write = serde_json::from_slice(write)
-            .map_err(|error| format!("the plugin asks for a malformed write: {error}"))?;
+        let write: Write = serde_json::from_slice(write).map_err(WriteError::Malformed)?;
         match write.perform(client, plugin).await {
             Ok(_) => {}
             Err(error) if write.ignores(&error) => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(())
 }
 
-/// Marks a pod as disrupted, if it is not since some time, and deletes it, with the time that it wants for its end.
+/// Marks a pod as disrupted, keeping an existing transition time, and deletes it with its own grace period.
 async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Result<(), ApiError> {
     let mut condition = json!({
         "type": "DisruptionTarget",
@@ -176,7 +176,7 @@ async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Res
     let gone = |error: &ApiError| error.is_not_found() || error.is_conflict();
     let (patch, options) = (PatchType::StrategicMerge, WriteOptions::default());
     match client.patch(at.subresource("status"), patch, bytes_of(&body), &options).await {
-        // The name is free, or somebody else's by now.
+        // The pod is gone, or another pod now has its name.
         Err(error) if gone(&error) => return Ok(()),
         patched => _ = patched?,
     }
@@ -198,7 +198,7 @@ async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str) -> BindResult {
     }
 }
 
-/// The write may have happened all the same: asks what the API server has.
+/// Reads the pod after a failed binding request, because the write may have succeeded anyway.
 async fn look(client: &dyn ApiClient, pod: &PodRef, node: &str, error: ApiError) -> BindResult {
     match client.get(ResourceRef::new(&PODS, &pod.namespace, &pod.name)).await {
         Ok(found) if found.uid() != pod.uid.as_ref() => BindResult::Gone,
@@ -210,13 +210,13 @@ async fn look(client: &dyn ApiClient, pod: &PodRef, node: &str, error: ApiError)
             }
         }
         Err(e) if e.is_not_found() => BindResult::Gone,
-        // Nothing is known. The informer brings the truth; until then the pod is tried again, and a
-        // second binding of a bound pod is refused.
+        // The outcome is unknown until the informer reports it. Retrying is safe, because the API server rejects a
+        // second binding.
         Err(_) => BindResult::Failed(error.to_string()),
     }
 }
 
-/// The part of a pod's status that says why it has no node.
+/// Builds the part of a pod's status that explains why it is not scheduled.
 fn unscheduled(
     pod: &PodRef,
     reason: &str,
@@ -254,7 +254,7 @@ async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) {
     match patched {
         Err(error) if !error.is_not_found() && !error.is_conflict() => {
             let (namespace, name) = (&*pod.namespace, &*pod.name);
-            tracing::warn!(namespace, name, %error, "the status of the pod could not be set");
+            tracing::warn!(namespace, name, %error, "failed to update the pod's status");
         }
         _ => {}
     }

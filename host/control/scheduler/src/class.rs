@@ -1,16 +1,15 @@
-//! A pod class: what every plugin said about every node for pods that are equal in all that the
-//! plugins read.
+//! A pod class: the filter and score results on every node for pods that agree on all fields that plugins read.
 //!
-//! Invariant: after [`Class::settle_scores`], `feasible`, `totals` and `blocks` are what filtering and
-//! scoring every node one by one for this pod would give. Only what changed is worked out again: a plugin
-//! that answered anew for all nodes costs a pass over its own scores, and over no other plugin's.
+//! Invariant: after [`Class::settle_scores`], `feasible`, `totals` and `blocks` equal the result of filtering and
+//! scoring every node individually. Updates are incremental: when a plugin returns new results for all nodes, only that
+//! plugin's scores are traversed.
 
 mod answers;
-mod memory;
+mod row_cache;
 mod unfit;
 
 pub(crate) use answers::Answers;
-pub(crate) use memory::Opinion;
+pub(crate) use row_cache::RowResult;
 pub use unfit::Unfit;
 
 use crate::framework::Reason;
@@ -35,11 +34,11 @@ pub(crate) fn put_bit(set: &mut [u64], at: usize, value: bool) {
     }
 }
 
-/// What happened to the feasible set.
+/// How the feasible set changed.
 #[derive(Default)]
-struct Flips {
+struct FeasibilityChange {
     any: bool,
-    /// Outside of the rows that changed.
+    /// It changed outside the updated rows.
     elsewhere: bool,
 }
 
@@ -54,13 +53,13 @@ pub struct Class {
     pub(crate) cursor: Cursor,
     pub(crate) feasible: Vec<u64>,
     pub(crate) totals: Vec<i64>,
-    /// Highest total among the feasible nodes of 64 slots, and how many have it.
+    /// For each block of 64 slots, the highest total among its feasible nodes and the number of nodes that have it.
     blocks: Vec<(i64, u32)>,
-    /// The blocks that are to be rated again.
+    /// The blocks whose maximum must be recomputed.
     dirty: Vec<bool>,
-    /// Totals are to be added up again, from all plugins.
+    /// Whether the totals must be recomputed from all plugins.
     rebuild: bool,
-    /// Why it fits nowhere, until something changes.
+    /// Why the class fits on no node, cached until something changes.
     pub(crate) unfit: Option<Arc<Unfit>>,
     pub(crate) last_used: u64,
 }
@@ -95,19 +94,19 @@ impl Class {
         filters.filter(move |(_, answers)| rejects(&answers.mask)).map(|(plugin, _)| plugin)
     }
 
-    /// To be called with the rows that are about to change, before any answer is replaced.
+    /// Must be called with the rows that are about to change, before any result is replaced.
     pub(crate) fn unsettle(&mut self, rows: &[Slot]) {
         for answers in self.answers.iter_mut().filter(|a| a.is_scaled()) {
             answers.forget_top(&self.feasible, rows);
         }
     }
 
-    /// Answers were dropped or are those of another beginning: nothing that was added up counts.
-    pub(crate) fn start_over(&mut self) {
+    /// Invalidates the totals after results were dropped or restarted.
+    pub(crate) fn invalidate_totals(&mut self) {
         self.rebuild = true;
     }
 
-    /// No node fits, whatever it is like.
+    /// Marks every node as infeasible, regardless of its state.
     pub(crate) fn void(&mut self) {
         self.feasible.clear();
         self.totals.clear();
@@ -117,9 +116,9 @@ impl Class {
         self.rebuild = true;
     }
 
-    /// Brings the feasible set up to date, and the highest scores among it, after answers changed in `rows` or, where
-    /// a plugin was asked about all nodes, `anywhere`. Says whether the set or its raw scores changed, so
-    /// that a plugin's own normalisation has to be done again, by position of the plugin.
+    /// Updates the feasible set and its highest scores after results changed in `rows`, or `anywhere` if a plugin was
+    /// called for all nodes. Returns, by plugin position, whether the set or the raw scores changed, in which case a
+    /// plugin's custom normalization must run again.
     pub(crate) fn settle_feasible(
         &mut self,
         live: &[u64],
@@ -145,8 +144,8 @@ impl Class {
         self.answers.iter_mut().map(settle).collect()
     }
 
-    /// The feasible set out of what the plugins let pass, for all slots.
-    fn intersect(&mut self, live: &[u64], rows: &[Slot]) -> Flips {
+    /// Computes the feasible set for all slots by intersecting the filter results.
+    fn intersect(&mut self, live: &[u64], rows: &[Slot]) -> FeasibilityChange {
         let words = self.feasible.len();
         let mut feasible = live.get(..words).unwrap_or(live).to_vec();
         feasible.resize(words, 0);
@@ -155,7 +154,7 @@ impl Class {
                 *word &= mask;
             }
         }
-        let mut flips = Flips::default();
+        let mut flips = FeasibilityChange::default();
         for (block, (before, after)) in self.feasible.iter().zip(&feasible).enumerate() {
             let mut changed = before ^ after;
             if changed == 0 {
@@ -175,9 +174,9 @@ impl Class {
         flips
     }
 
-    /// The same where answers, and what is live, changed in `rows` alone: costs as much as there are rows.
-    fn intersect_at(&mut self, live: &[u64], rows: &[Slot]) -> Flips {
-        let mut flips = Flips::default();
+    /// Like [`Class::intersect`] when results and liveness changed only in `rows`. The cost is linear in `rows`.
+    fn intersect_at(&mut self, live: &[u64], rows: &[Slot]) -> FeasibilityChange {
+        let mut flips = FeasibilityChange::default();
         let mut done = None;
         for slot in rows {
             let at = *slot as usize / 64;
@@ -193,7 +192,7 @@ impl Class {
         flips
     }
 
-    /// Brings totals and blocks up to date, after [`Class::settle_feasible`] and after plugins normalised.
+    /// Updates totals and blocks. Call it after [`Class::settle_feasible`] and normalization.
     pub(crate) fn settle_scores(&mut self, rows: &[Slot]) {
         for answers in self.answers.iter_mut().filter(|a| a.is_scaled()) {
             answers.scale(self.totals.len(), rows, self.rebuild);
@@ -242,7 +241,7 @@ impl Class {
         }
     }
 
-    /// The best node; `draw` chooses among equals. `None` where no node fits.
+    /// Returns the best node, or `None` if no node fits. `draw` breaks ties.
     #[must_use]
     pub fn choose(&self, draw: u64) -> Option<Slot> {
         let best = self.blocks.iter().filter(|(_, n)| *n > 0).map(|(total, _)| *total).max()?;
@@ -270,12 +269,12 @@ impl Class {
         None
     }
 
-    /// At most `count` nodes that no other beats, the best first. Looks only into the blocks that have one.
+    /// Returns up to `count` of the highest-scoring nodes, best first. Only blocks that contain one are read.
     pub(crate) fn best(&self, count: usize) -> Vec<Slot> {
         let mut best: Vec<(i64, Slot)> = Vec::with_capacity(count + 1);
         let top = self.blocks.iter().filter(|(_, n)| *n > 0).map(|(total, _)| *total).max();
         let mut bar = i64::MIN;
-        // Those with the highest total first: where many nodes are alike, one block is all that is read.
+        // Visit the highest total first: if many nodes are alike, only one block is read.
         for is_top in [true, false] {
             for (block, (highest, _)) in (0_u32..).zip(&self.blocks) {
                 if (Some(*highest) == top) != is_top {
@@ -303,7 +302,7 @@ impl Class {
         &self.feasible
     }
 
-    /// The weighted sum of scores of a node; means nothing where the node does not fit.
+    /// Returns a node's weighted sum of scores. It is meaningless for an infeasible node.
     #[must_use]
     pub fn total(&self, slot: Slot) -> i64 {
         let everywhere: i64 = self.answers.iter().map(|answers| answers.everywhere).sum();

@@ -10,7 +10,7 @@ impl ColumnSet {
     pub const NONE: Self = Self(0);
     /// Every column.
     pub const ALL: Self = Self((1 << (COLUMNS + 1)) - 1);
-    /// Whether there is a node in the slot. Everybody who mirrors the table reads it.
+    /// Whether the slot holds a node. Every mirror reads this.
     pub const PRESENCE: Self = Self(1 << COLUMNS);
 
     /// The columns whose cells are lists.
@@ -34,13 +34,13 @@ impl ColumnSet {
         self.0 & (1 << index) != 0
     }
 
-    /// What is in both sets.
+    /// Returns the intersection.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Both sets together.
+    /// Returns the union.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -124,7 +124,7 @@ pub const TABLE: [(&str, u32); COLUMNS] = [
     ("extended", EXTENDED_BASE),
 ];
 
-/// Number of the allocatable column of the first extended resource.
+/// The number of the allocatable column of the first extended resource.
 pub const EXTENDED_BASE: u32 = 256;
 
 /// Dictionaries, by `number - 1` of the WIT.
@@ -147,7 +147,7 @@ pub mod dictionary {
     pub const PODS: usize = 7;
     /// Declared features.
     pub const FEATURES: usize = 8;
-    /// How many there are.
+    /// The number of dictionaries.
     pub const COUNT: usize = 9;
 }
 
@@ -183,7 +183,7 @@ pub const fn mix(slot: u32, column: u32, value: u64) -> u64 {
     x ^ (x >> 32)
 }
 
-/// The value that a list cell counts as in a checksum.
+/// Returns the value that represents a list cell in a checksum.
 #[must_use]
 pub fn fold(items: &[u64]) -> u64 {
     items.iter().fold(items.len() as u64, |h, item| (h ^ item).wrapping_mul(0x100_0000_01B3))

@@ -1,11 +1,9 @@
-//! Configuration in Kubernetes' vocabulary: `KubeSchedulerConfiguration` of
-//! `kubescheduler.config.k8s.io/v1`.
+//! Parses `KubeSchedulerConfiguration` of `kubescheduler.config.k8s.io/v1`.
 //!
-//! The default set of plugins is added to every profile, as upstream does; a profile enables,
-//! re-weighs or disables, per extension point or at `multiPoint`. Fields that only make sense for
-//! Kubernetes' own process are accepted and say nothing here: `parallelism`,
-//! `percentageOfNodesToScore` (every node is always scored), `leaderElection`, `clientConnection`,
-//! `enableProfiling`, `enableContentionProfiling`, `delayCacheUntilActive`. Extenders are refused.
+//! As upstream, every profile starts with the default plugins. A profile can enable, disable or reweight plugins, per
+//! extension point or at `multiPoint`. Fields that only apply to kube-scheduler's own process are accepted and ignored:
+//! `parallelism`, `percentageOfNodesToScore` (every node is always scored), `leaderElection`, `clientConnection`,
+//! `enableProfiling`, `enableContentionProfiling`, `delayCacheUntilActive`. Extenders are rejected.
 
 mod overlay;
 mod points;
@@ -51,16 +49,16 @@ pub const DEFAULT_PLUGINS: [(&str, i64); 20] = [
 /// The configuration that is used without a file.
 pub const DEFAULT_CONFIG: &str = include_str!("../../../../policies/scheduler.yaml");
 
-/// Why a configuration is refused. The user must repair it.
+/// An invalid configuration. The user must fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// Not YAML, or unknown fields or wrong types.
+    /// The YAML is invalid, or has unknown fields or wrong types.
     #[error("the scheduler configuration is malformed")]
     Malformed(#[source] orlop_yaml::Error),
-    /// Well formed, but not possible.
+    /// The configuration is well formed but has an invalid value.
     #[error("the scheduler configuration is invalid: {path}: {message}")]
     Invalid {
-        /// Where.
+        /// The path of the field.
         path: String,
         /// What is wrong.
         message: String,
@@ -74,7 +72,7 @@ pub struct PluginSpec {
     pub name: String,
     /// The extension points that are enabled; the plugin need not implement all of them.
     pub hooks: Hooks,
-    /// Of its score, at least 1.
+    /// The score weight, at least 1.
     pub weight: i64,
     /// A JSON object.
     pub args: Value,
@@ -87,16 +85,16 @@ pub struct ProfileSpec {
     pub scheduler_name: String,
     /// In the order in which they filter.
     pub plugins: Vec<PluginSpec>,
-    /// The order at other extension points, where it is another one.
+    /// The order at extension points where it differs from the filter order.
     pub orders: Vec<(Hooks, Vec<String>)>,
 }
 
 /// A whole configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SchedulerConfig {
-    /// At least one; names differ.
+    /// At least one profile. Names are unique.
     pub profiles: Vec<ProfileSpec>,
-    /// Times of the queue.
+    /// The queue's backoff settings.
     pub backoff: Backoff,
 }
 
@@ -241,7 +239,7 @@ impl SchedulerConfig {
         Self::parse_without(yaml, known, &[])
     }
 
-    /// The same; profiles that name one of the plugins in `off` go without it.
+    /// Like [`Self::parse`], but omits the plugins in `off` from profiles that name them.
     ///
     /// # Errors
     /// [`ConfigError`] with the field that is wrong.
@@ -249,11 +247,14 @@ impl SchedulerConfig {
         Self::resolve(yaml, known, |name| off.contains(name))
     }
 
-    /// The same; profiles go without any plugin that does not exist. Also says which these are.
+    /// Like [`Self::parse`], but omits plugins that do not exist and returns their names.
     ///
     /// # Errors
     /// [`ConfigError`] with the field that is wrong.
-    pub fn parse_what_exists(yaml: &str, known: &[String]) -> Result<(Self, BTreeSet<String>), ConfigError> {
+    pub fn parse_omitting_missing(
+        yaml: &str,
+        known: &[String],
+    ) -> Result<(Self, BTreeSet<String>), ConfigError> {
         let mut missing = BTreeSet::new();
         let config = Self::resolve(yaml, known, |name| {
             let is_default = DEFAULT_PLUGINS.iter().any(|(default, _)| default == name);
@@ -265,10 +266,10 @@ impl SchedulerConfig {
         Ok((config, missing))
     }
 
-    /// Names of plugins that profiles disable or configure and that do not exist, each with its place: what is said of them
-    /// has no effect.
+    /// Returns the nonexistent plugins that profiles disable or configure, each with its path. Such settings have no
+    /// effect.
     #[must_use]
-    pub fn strangers(yaml: &str, known: &[String]) -> Vec<(String, String)> {
+    pub fn unknown_plugins(yaml: &str, known: &[String]) -> Vec<(String, String)> {
         let Ok(file) = orlop_yaml::from_str::<File>(yaml) else { return Vec::new() };
         let mut found = Vec::new();
         for (i, profile) in file.profiles.iter().enumerate() {

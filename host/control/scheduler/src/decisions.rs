@@ -1,7 +1,7 @@
-//! Why a pod is where it is: the latest decisions, and questions about the cluster as it is now.
+//! Explains pod placement: a log of recent decisions, and queries against the current cluster.
 //!
-//! A decision keeps a few nodes of any number, and the book a fixed number of pods: neither time nor room grows with
-//! the cluster. Nothing is kept before [`Decisions::keep`].
+//! A decision stores only a few nodes and the log a fixed number of pods, so neither time nor memory grows with the
+//! cluster. Nothing is recorded until [`Decisions::keep`] is called.
 
 use crate::inbox::Inbox;
 use crate::pod::Uid;
@@ -13,75 +13,78 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Pods whose decisions are kept; the one that came first makes room.
-pub const PODS_KEPT: usize = 20_000;
-/// Decisions that are kept of one pod.
-const OF_ONE_POD: usize = 3;
-/// Between two questions the scheduler is left alone for so long.
-const REST: Duration = Duration::from_millis(100);
-/// In a cell, beside the score: the plugin rejects the node.
+/// The maximum number of pods in the log. The oldest is evicted first.
+pub const MAX_PODS: usize = 20_000;
+/// The maximum number of decisions per pod.
+const MAX_PER_POD: usize = 3;
+/// The minimum interval between two queries.
+const QUERY_INTERVAL: Duration = Duration::from_millis(100);
+/// The bit in a score cell that means that the plugin rejects the node.
 pub(crate) const REJECTS: u8 = 0x80;
 
 /// The names of a profile's plugins by position; `None` for those that neither filter nor score.
-pub(crate) type Judges = Arc<[Option<Box<str>>]>;
+pub(crate) type PluginNames = Arc<[Option<Box<str>>]>;
 
-/// A plugin that had something to say.
+/// A plugin that took part in a decision.
 #[derive(Debug)]
-pub(crate) struct Voice {
+pub(crate) struct PluginColumn {
     /// Its position in the profile.
     pub(crate) plugin: usize,
-    /// How many nodes it rejects; `None` where it does not filter.
+    /// The number of nodes that it rejects, or `None` if it does not filter.
     pub(crate) rejects: Option<u32>,
-    /// 0 where it does not score.
+    /// 0 if it does not score.
     pub(crate) weight: i64,
 }
 
-/// What the plugins of a profile say of some nodes.
+/// The filter and score results of a profile's plugins for some nodes.
 #[derive(Debug, Default)]
 pub struct Verdicts {
-    pub(crate) judges: Judges,
+    pub(crate) judges: PluginNames,
     pub(crate) nodes: u32,
     pub(crate) feasible: u32,
-    /// The plugin that rejects the pod whatever the node, and why.
+    /// The plugin that rejects the pod on every node, and its reason.
     pub(crate) refusal: Option<(usize, String)>,
-    pub(crate) voices: Vec<Voice>,
-    /// Nodes, with their totals where they fit.
+    pub(crate) plugin_columns: Vec<PluginColumn>,
+    /// The nodes, with their total score if they fit.
     pub(crate) rows: Vec<(Arc<str>, Option<i64>)>,
-    /// For each row and voice the score, and [`REJECTS`].
+    /// The score and the [`REJECTS`] bit for each node and plugin.
     pub(crate) cells: Vec<u8>,
-    /// In the words of plugins, by position in `cells`; only in answers to questions.
+    /// The plugins' reasons, by position in `cells`. Only query results have them.
     pub(crate) reasons: Vec<(usize, String)>,
-    /// How many nodes a question is about.
+    /// The number of nodes that match the query.
     pub(crate) matching: Option<usize>,
 }
 
 impl Verdicts {
-    /// As clients get it.
+    /// Returns the JSON that clients receive.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let name = |plugin: usize| self.judges.get(plugin).and_then(Option::as_deref);
-        let voice = |v: &Voice| json!({"name": name(v.plugin), "rejects": v.rejects, "weight": v.weight});
-        let is_heard = |plugin: &usize| self.voices.iter().any(|voice| voice.plugin == *plugin);
+        let plugin_column =
+            |v: &PluginColumn| json!({"name": name(v.plugin), "rejects": v.rejects, "weight": v.weight});
+        let is_heard =
+            |plugin: &usize| self.plugin_columns.iter().any(|plugin_column| plugin_column.plugin == *plugin);
         let silent: Vec<&str> = (0..self.judges.len()).filter(|at| !is_heard(at)).filter_map(name).collect();
         let row = |(row, (node, total)): (usize, &(Arc<str>, Option<i64>))| {
-            let cell = |(voice, at): (&Voice, usize)| {
+            let cell = |(plugin_column, at): (&PluginColumn, usize)| {
                 let cell = self.cells.get(at).copied().unwrap_or(0);
                 let reason = self.reasons.iter().find(|(of, _)| *of == at).map(|(_, text)| text);
                 json!({
-                    "passes": voice.rejects.map(|_| cell & REJECTS == 0),
-                    "score": (voice.weight != 0 && total.is_some()).then_some(cell & !REJECTS),
+                    "passes": plugin_column.rejects.map(|_| cell & REJECTS == 0),
+                    "score": (plugin_column.weight != 0 && total.is_some()).then_some(cell & !REJECTS),
                     "reason": reason,
                 })
             };
-            let cells: Vec<Value> = self.voices.iter().zip(row * self.voices.len()..).map(cell).collect();
+            let cells: Vec<Value> =
+                self.plugin_columns.iter().zip(row * self.plugin_columns.len()..).map(cell).collect();
             json!({"node": node, "total": total, "cells": cells})
         };
         json!({
             "nodes": self.nodes,
             "feasible": self.feasible,
             "matching": self.matching,
-            "refusal": self.refusal.as_ref().map(|(by, why)| json!({"plugin": name(*by), "reason": why})),
-            "plugins": self.voices.iter().map(voice).collect::<Vec<_>>(),
+            "refusal": self.refusal.as_ref().map(|(by, cause)| json!({"plugin": name(*by), "reason": cause})),
+            "plugins": self.plugin_columns.iter().map(plugin_column).collect::<Vec<_>>(),
             "silent": silent,
             "rows": self.rows.iter().enumerate().map(row).collect::<Vec<_>>(),
         })
@@ -91,36 +94,53 @@ impl Verdicts {
 /// One attempt to place a pod.
 #[derive(Debug)]
 pub(crate) struct Decision {
-    /// Tells it from those of other masters.
+    /// Distinguishes it from the decisions of other masters.
     pub(crate) id: u64,
     pub(crate) at: Instant,
     pub(crate) profile: Arc<str>,
     pub(crate) node: Option<Arc<str>>,
     pub(crate) verdicts: Verdicts,
-    /// Attempts in a row that found no node, of which this is the last.
+    /// The number of consecutive attempts that found no node, including this one.
     pub(crate) attempts: u32,
-    /// What the user was told, where it came to nothing.
+    /// The message that was reported to the user if the attempt failed.
     pub(crate) message: Option<Arc<str>>,
 }
 
-/// Which nodes somebody wants to hear of; the best come first.
+/// Selects the nodes to explain. Results are ordered best first.
 #[derive(Clone, Debug, Default)]
 pub struct Question {
     /// `metadata.uid` of the pod.
     pub uid: String,
-    /// What their names contain.
+    /// A substring that node names must contain.
     pub containing: String,
-    /// How many are left out.
+    /// The number of nodes to skip.
     pub offset: usize,
-    /// At most so many.
+    /// The maximum number of nodes to return.
     pub limit: usize,
 }
 
-/// A question, and where its answer goes.
-pub(crate) type Asked = (Question, oneshot::Sender<Result<Verdicts, String>>);
+/// The scheduler cannot explain a pod's placement right now.
+#[derive(Debug, thiserror::Error)]
+pub enum ExplainError {
+    /// Another master holds the scheduler's Lease, or the scheduler has stopped.
+    #[error("the scheduler is not running on this master")]
+    NotRunning,
+    /// The pod is not in the scheduler's cache.
+    #[error("the scheduler does not know the pod: it has terminated or was only just created")]
+    UnknownPod,
+    /// No profile has the pod's `schedulerName`.
+    #[error("the pod uses the scheduler {0:?}, which is not one of this scheduler's profiles")]
+    UnknownProfile(String),
+    /// A plugin failed.
+    #[error(transparent)]
+    Plugin(#[from] crate::profile::Failed),
+}
+
+/// A query and the channel for its result.
+pub(crate) type PendingQuery = (Question, oneshot::Sender<Result<Verdicts, ExplainError>>);
 
 #[derive(Default)]
-struct Book {
+struct DecisionLog {
     of: HashMap<Uid, Vec<Decision>>,
     order: VecDeque<Uid>,
 }
@@ -128,19 +148,19 @@ struct Book {
 #[derive(Default)]
 struct Shared {
     is_kept: AtomicBool,
-    book: Mutex<Book>,
-    /// Of the scheduler, while it works.
+    log: Mutex<DecisionLog>,
+    /// The scheduler's inbox while it is running.
     inbox: Mutex<Option<Arc<Inbox>>>,
-    /// When the next question may be asked; held by who asks.
+    /// The earliest time of the next query. The caller holds this lock during its query.
     turn: tokio::sync::Mutex<Option<tokio::time::Instant>>,
 }
 
-/// See the module. Clones share one book.
+/// The decision log. Clones share it.
 #[derive(Clone, Default)]
 pub struct Decisions(Arc<Shared>);
 
 impl Decisions {
-    /// Keeps decisions from now on.
+    /// Starts recording decisions.
     pub fn keep(&self) {
         self.0.is_kept.store(true, Ordering::Relaxed);
     }
@@ -150,9 +170,9 @@ impl Decisions {
     }
 
     pub(crate) fn note(&self, uid: &Uid, mut decision: Decision) {
-        let Book { of, order } = &mut *self.0.book.lock();
+        let DecisionLog { of, order } = &mut *self.0.log.lock();
         let Some(earlier) = of.get_mut(uid) else {
-            if order.len() >= PODS_KEPT {
+            if order.len() >= MAX_PODS {
                 order.pop_front().and_then(|oldest| of.remove(&oldest));
             }
             order.push_back(uid.clone());
@@ -161,20 +181,20 @@ impl Decisions {
         };
         if let Some(last) = earlier.pop_if(|last| last.node.is_none() && decision.node.is_none()) {
             decision.attempts = last.attempts.saturating_add(1);
-        } else if earlier.len() >= OF_ONE_POD {
+        } else if earlier.len() >= MAX_PER_POD {
             earlier.remove(0);
         }
         earlier.push(decision);
     }
 
-    /// The latest attempt came to nothing.
+    /// Records that the latest attempt failed.
     pub(crate) fn failed(&self, uid: &Uid, message: &Arc<str>) {
-        if let Some(last) = self.0.book.lock().of.get_mut(uid).and_then(|all| all.last_mut()) {
+        if let Some(last) = self.0.log.lock().of.get_mut(uid).and_then(|all| all.last_mut()) {
             last.message.get_or_insert_with(|| message.clone());
         }
     }
 
-    /// What was decided here about a pod, the oldest first.
+    /// Returns this master's decisions about a pod, oldest first.
     #[must_use]
     pub fn of(&self, uid: &str) -> Vec<Value> {
         let now = jiff::Timestamp::now();
@@ -189,35 +209,34 @@ impl Decisions {
                 "verdicts": decision.verdicts.to_json(),
             })
         };
-        self.0.book.lock().of.get(uid).into_iter().flatten().map(shown).collect()
+        self.0.log.lock().of.get(uid).into_iter().flatten().map(shown).collect()
     }
 
     pub(crate) fn answer_by(&self, inbox: Option<Arc<Inbox>>) {
         *self.0.inbox.lock() = inbox;
     }
 
-    /// Whether the scheduler works in this process.
+    /// Whether the scheduler is running in this process.
     #[must_use]
     pub fn is_here(&self) -> bool {
         self.0.inbox.lock().is_some()
     }
 
-    /// What the plugins say now of a pod, as if it had no node. Nothing follows from it. Questions take turns, ten a
-    /// second at most.
+    /// Evaluates a pod against the current cluster as if it were unscheduled, without side effects. Queries are
+    /// serialized and limited to ten per second.
     ///
     /// # Errors
-    /// Why there is no answer, for the user.
-    pub async fn ask(&self, question: Question) -> Result<Verdicts, String> {
+    /// See [`ExplainError`].
+    pub async fn ask(&self, question: Question) -> Result<Verdicts, ExplainError> {
         let mut turn = self.0.turn.lock().await;
         if let Some(next) = *turn {
             tokio::time::sleep_until(next).await;
         }
-        *turn = Some(tokio::time::Instant::now() + REST);
-        let stopped = || "the scheduler does not work on this master".to_owned();
+        *turn = Some(tokio::time::Instant::now() + QUERY_INTERVAL);
         let (sender, answer) = oneshot::channel();
-        self.0.inbox.lock().as_ref().ok_or_else(stopped)?.ask((question, sender));
-        let answer = answer.await.map_err(|_| stopped())?;
-        *turn = Some(tokio::time::Instant::now() + REST);
+        self.0.inbox.lock().as_ref().ok_or(ExplainError::NotRunning)?.ask((question, sender));
+        let answer = answer.await.map_err(|_| ExplainError::NotRunning)?;
+        *turn = Some(tokio::time::Instant::now() + QUERY_INTERVAL);
         answer
     }
 }
@@ -240,15 +259,15 @@ mod tests {
     }
 
     #[test]
-    fn the_book_has_bounds() {
-        let (book, first) = (Decisions::default(), Uid::from("first"));
+    fn the_log_is_bounded() {
+        let (log, first) = (Decisions::default(), Uid::from("first"));
         for node in [Some("a"), None, None, None, Some("b"), Some("c")] {
-            book.note(&first, decision(node));
+            log.note(&first, decision(node));
         }
-        let kept: Vec<Value> = book.of("first").iter().map(|d| json!([d["node"], d["attempts"]])).collect();
+        let kept: Vec<Value> = log.of("first").iter().map(|d| json!([d["node"], d["attempts"]])).collect();
         assert_eq!(kept, [json!([null, 3]), json!(["b", 1]), json!(["c", 1])]);
-        (0..PODS_KEPT).for_each(|i| book.note(&i.to_string().into(), decision(None)));
-        assert!(book.of("first").is_empty() && book.of("0").len() == 1);
-        assert_eq!(book.0.book.lock().of.len(), PODS_KEPT);
+        (0..MAX_PODS).for_each(|i| log.note(&i.to_string().into(), decision(None)));
+        assert!(log.of("first").is_empty() && log.of("0").len() == 1);
+        assert_eq!(log.0.log.lock().of.len(), MAX_PODS);
     }
 }

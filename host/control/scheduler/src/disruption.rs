@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets, as far as preemption respects them.
+//! PodDisruptionBudgets, as used by preemption.
 
 use crate::action::Key;
 use orlop_apimachinery::Object;
@@ -12,7 +12,7 @@ struct Budget {
     selector: Selector,
     /// `status.disruptionsAllowed`
     allowed: i64,
-    /// `status.disruptedPods`: their eviction is counted already.
+    /// `status.disruptedPods`, whose evictions are already counted.
     disrupted: HashSet<Box<str>>,
 }
 
@@ -22,14 +22,14 @@ pub(crate) struct Budgets {
     by_namespace: HashMap<Arc<str>, BTreeMap<Arc<str>, Budget>>,
 }
 
-/// How many evictions the budgets still allow, while pods of one node are gone through.
+/// The evictions that each budget still allows while the pods of one node are examined.
 #[derive(Debug, Default)]
 pub(crate) struct Allowance<'a> {
     left: HashMap<(&'a str, &'a str), i64>,
 }
 
 impl Budgets {
-    /// A PodDisruptionBudget appeared, changed, or went.
+    /// Records that a PodDisruptionBudget was added, updated or deleted.
     pub(crate) fn set(&mut self, key: &Key, object: Option<&Object>) {
         let Some(object) = object else {
             if let Some(budgets) = self.by_namespace.get_mut(&key.0) {
@@ -41,7 +41,7 @@ impl Budgets {
             return;
         };
         let value = object.to_value();
-        // As upstream: preemption takes it that no selector, an empty one and a wrong one protect nothing.
+        // As upstream, a missing, empty or invalid selector protects no pod from preemption.
         let selector = value.pointer("/spec/selector").filter(|s| !is_empty(s));
         let selector = selector.map_or_else(Selector::nothing, |s| {
             Selector::from_label_selector(s).unwrap_or_else(|_| Selector::nothing())
@@ -55,8 +55,7 @@ impl Budgets {
         self.by_namespace.entry(key.0.clone()).or_default().insert(key.1.clone(), budget);
     }
 
-    /// Whether the eviction of `pod`, after those that were asked about with the same allowance, violates
-    /// a budget.
+    /// Whether evicting `pod` violates a budget, given the pods already counted in `allowance`.
     pub(crate) fn violated<'a>(&'a self, pod: &Object, allowance: &mut Allowance<'a>) -> bool {
         let Some((namespace, budgets)) = self.by_namespace.get_key_value(pod.namespace()) else {
             return false;

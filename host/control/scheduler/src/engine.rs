@@ -1,10 +1,10 @@
-//! The scheduler without its surroundings: changes go in, actions come out.
+//! The scheduler's state machine: changes go in and actions come out.
 //!
-//! One thread owns it. It reads no clock and does no I/O, so that a test can drive it.
+//! One thread owns it. It reads no clock and does no I/O, so tests can drive it.
 //!
-//! Invariants: a pod is accounted to at most one slot. It is accounted before its binding is sent,
-//! and stays so until the binding is refused, the pod ends, or it goes. What the API server says
-//! about `spec.nodeName` wins over what was assumed.
+//! Invariants: a pod is accounted to at most one slot. It is accounted before its binding is sent, and stays accounted
+//! until the binding is rejected or the pod terminates or is deleted. The API server's `spec.nodeName` overrides any
+//! assumption.
 
 mod cycle;
 mod explaining;
@@ -38,13 +38,13 @@ use std::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// Of another scheduler, or being deleted before it was placed.
+    /// Belongs to another scheduler, or is being deleted before it was placed.
     Foreign,
     /// In the queue.
     Waiting,
-    /// Accounted to the slot; the API server does not say so yet.
+    /// Accounted to the slot, but not yet confirmed by the API server.
     Assumed(Slot),
-    /// Accounted to the slot, as the API server says.
+    /// Accounted to the slot and confirmed by the API server.
     Bound(Slot),
 }
 
@@ -53,22 +53,22 @@ struct Pod {
     key: Key,
     state: State,
     footprint: Footprint,
-    /// Index of the profile and definition of the class; only while unplaced.
+    /// The profile's index and the class definition. Set only while the pod is unplaced.
     class: Option<(usize, Arc<ClassDef>)>,
     scheduler: Arc<str>,
     priority: i32,
     /// Has scheduling gates.
     has_gates: bool,
-    /// What the user was told of a plugin that keeps it from the queue.
+    /// The message that was reported for a plugin that keeps the pod out of the queue.
     gated: Option<Arc<str>>,
     condition: Option<ScheduledCondition>,
-    /// `status.nominatedNodeName`, as the API server has it or was told.
+    /// `status.nominatedNodeName`, as last read from or written to the API server.
     nominated: Option<Arc<str>>,
-    /// The API server was told of `nominated`, but has not shown it yet.
+    /// Whether `nominated` was written but has not been observed yet.
     unconfirmed: bool,
-    /// It is being evicted.
-    condemned: bool,
-    tries: crate::metrics::Tries,
+    /// Whether the pod is being evicted.
+    evicting: bool,
+    tries: crate::metrics::Attempts,
 }
 
 impl Pod {
@@ -84,9 +84,9 @@ impl Pod {
     }
 }
 
-/// A plan keeps a plugin that is not there.
+/// A plan keeps a plugin that the current profile does not have.
 #[derive(Debug, thiserror::Error)]
-#[error("profile {profile:?} is to keep plugins that it does not have")]
+#[error("profile {profile:?} cannot keep plugins that it does not have")]
 pub struct PlanError {
     /// `spec.schedulerName`
     pub profile: String,
@@ -109,10 +109,10 @@ pub struct Engine {
     by_key: HashMap<Key, Uid>,
     /// The pods that are accounted to each slot.
     on_node: Vec<Vec<Uid>>,
-    /// How many of them have each priority.
+    /// The number of accounted pods with each priority.
     priorities: BTreeMap<i32, u32>,
-    vain: preempting::Vain,
-    /// Of all profiles, as last seen.
+    failed_preemptions: preempting::FailedPreemptions,
+    /// The instance counter of all profiles, as last seen.
     instances: u64,
     seed: u64,
     in_flight: usize,
@@ -121,7 +121,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// An engine that knows no node and no pod. `seed` decides among nodes that are equally good.
+    /// Creates an engine without nodes or pods. `seed` breaks ties between equally good nodes.
     #[must_use]
     pub fn new(profiles: Vec<Profile>, backoff: Backoff, seed: u64) -> Self {
         let mut this = Self {
@@ -139,14 +139,14 @@ impl Engine {
             by_key: HashMap::new(),
             on_node: Vec::new(),
             priorities: BTreeMap::new(),
-            vain: HashMap::new(),
+            failed_preemptions: HashMap::new(),
             instances: 0,
             seed,
             in_flight: 0,
             actions: Vec::new(),
             decisions: Decisions::default(),
         };
-        this.read_what_profiles_read();
+        this.update_table_inputs();
         this
     }
 
@@ -162,37 +162,37 @@ impl Engine {
         &self.queue
     }
 
-    /// Bindings and writes of plugins that were not reported yet.
+    /// The number of bindings and plugin writes whose result is outstanding.
     #[must_use]
     pub const fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    /// Pods that were given a node and wait for a plugin.
+    /// The number of pods that have a node and are waiting for a plugin.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.placing.waiting()
     }
 
-    /// What is to be done since the last call.
+    /// Returns the actions that were requested since the last call.
     pub fn take_actions(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.actions)
     }
 
-    /// Puts other profiles to work. Open classes are dropped; no pod is lost or moved. Pods that wait
-    /// for a plugin go back to the queue; bindings that are under way go on.
+    /// Replaces the profiles. Open classes are dropped, but no pod is lost or moved. Pods that wait for a plugin return
+    /// to the queue, and bindings in progress continue.
     pub fn set_profiles(&mut self, profiles: Vec<Profile>, backoff: Backoff, now: Instant) {
-        self.give_back_orphans(|_, _| false, now);
+        self.requeue_orphans(|_, _| false, now);
         self.profiles = profiles;
         self.move_records(&Moves::default());
-        self.begin_anew(backoff, now);
+        self.requeue_unplaced(backoff, now);
     }
 
-    /// The same for profiles that keep plugins of those before, with all that these know. Of the pods that wait for
-    /// plugins only those go back to the queue in which a plugin has a say that does not stay.
+    /// Like [`Self::set_profiles`], but plugins that the plans keep retain their state. A waiting pod returns to the
+    /// queue only if a replaced plugin is involved in its placement.
     ///
     /// # Errors
-    /// Where a plan keeps what is not there. Then nothing changes.
+    /// Fails without changing anything if a plan keeps a plugin that does not exist.
     pub fn follow_plans(
         &mut self,
         plans: Vec<Plan>,
@@ -213,7 +213,7 @@ impl Engine {
             let Some(old) = self.profiles.get(at) else { continue };
             stays.extend(old.kept_by(plan).into_iter().map(|plugin| (at, plugin)));
         }
-        self.give_back_orphans(|profile, plugin| stays.contains(&(profile, plugin)), now);
+        self.requeue_orphans(|profile, plugin| stays.contains(&(profile, plugin)), now);
         let mut before: Vec<Option<Profile>> =
             std::mem::take(&mut self.profiles).into_iter().map(Some).collect();
         let mut moves = Moves::default();
@@ -230,28 +230,28 @@ impl Engine {
             self.profiles.push(profile);
         }
         self.move_records(&moves);
-        self.begin_anew(backoff, now);
+        self.requeue_unplaced(backoff, now);
         Ok(())
     }
 
-    /// After profiles were exchanged: unplaced pods are read again and tried again.
-    fn begin_anew(&mut self, backoff: Backoff, now: Instant) {
-        // Whether an instance lost its books is to be looked at in any case.
+    /// Reclassifies and retries all unplaced pods after the profiles were replaced.
+    fn requeue_unplaced(&mut self, backoff: Backoff, now: Instant) {
+        // Force a check for instances that lost their reservations.
         self.instances = u64::MAX;
         self.hints.clear();
-        self.vain.clear();
+        self.failed_preemptions.clear();
         self.queue.set_backoff(backoff);
-        self.read_what_profiles_read();
+        self.update_table_inputs();
         let mut unplaced: Vec<Uid> = self
             .pods
             .iter()
             .filter(|(_, p)| matches!(p.state, State::Foreign | State::Waiting))
             .map(|(uid, _)| uid.clone())
             .collect();
-        // In an order that a replay has too.
+        // Sort so that a replay uses the same order.
         unplaced.sort_unstable();
         for uid in unplaced {
-            self.define_again(&uid, now);
+            self.reclassify(&uid, now);
             self.queue.wake_one(&uid, now);
         }
         // An assumed pod whose binding fails needs a class of the new profiles.
@@ -260,7 +260,7 @@ impl Engine {
         }
     }
 
-    /// A node appeared, changed, or went.
+    /// Records that a node was added, updated or deleted.
     pub fn node(&mut self, name: &str, object: Option<&Object>) {
         match object {
             Some(object) => {
@@ -274,21 +274,21 @@ impl Engine {
         }
     }
 
-    /// A PodDisruptionBudget appeared, changed, or went.
+    /// Records that a PodDisruptionBudget was added, updated or deleted.
     pub fn budget(&mut self, namespace: &str, name: &str, object: Option<&Object>) {
         self.budgets.set(&(namespace.into(), name.into()), object);
         self.budget_changes += 1;
     }
 
-    /// When there may be something to do without any change coming in.
+    /// Returns when there may next be work even if no change arrives.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
         self.queue.next_wakeup().into_iter().chain(self.placing.next_deadline()).min()
     }
 
-    /// Lets the table know what plugins read of placed pods, and which objects they watch.
-    fn read_what_profiles_read(&mut self) {
-        self.watch_what_profiles_watch();
+    /// Passes the plugins' placed-pod fields and watches to the table.
+    fn update_table_inputs(&mut self) {
+        self.update_watches();
         self.siblings = Siblings::of(&self.profiles);
         self.surroundings.read(
             reads(&self.profiles, "computed.namespaceLabels"),
@@ -296,12 +296,12 @@ impl Engine {
         );
         let fields = self.profiles.iter().flat_map(Profile::placed_pod_fields).map(str::to_owned).collect();
         if self.table.placed_mut().read(fields) {
-            self.account_anew(|_| true);
+            self.reaccount(|_| true);
         }
     }
 
     /// Notes that a pod is accounted to a slot.
-    fn settle_in(&mut self, uid: &Uid, slot: Slot, priority: i32) {
+    fn track_on_node(&mut self, uid: &Uid, slot: Slot, priority: i32) {
         if self.on_node.len() <= slot as usize {
             self.on_node.resize_with(slot as usize + 1, Vec::new);
         }
@@ -311,8 +311,8 @@ impl Engine {
         *self.priorities.entry(priority).or_insert(0) += 1;
     }
 
-    /// Takes back what [`Engine::settle_in`] noted.
-    fn move_out(&mut self, uid: &Uid, slot: Slot, priority: i32) {
+    /// Undoes [`Engine::track_on_node`].
+    fn untrack_on_node(&mut self, uid: &Uid, slot: Slot, priority: i32) {
         if let Some(pods) = self.on_node.get_mut(slot as usize)
             && let Some(at) = pods.iter().position(|pod| pod == uid)
         {
@@ -326,12 +326,12 @@ impl Engine {
         }
     }
 
-    /// A pod that stays known is accounted no more.
+    /// Removes a pod from a slot's accounting without forgetting the pod.
     fn release(&mut self, uid: &Uid, slot: Slot) {
         let Some(pod) = self.pods.get(uid) else { return };
         let priority = pod.priority;
         self.table.remove_pod(slot, &pod.footprint);
-        self.move_out(uid, slot, priority);
+        self.untrack_on_node(uid, slot, priority);
     }
 }
 
@@ -339,7 +339,7 @@ fn reads(profiles: &[Profile], field: &str) -> bool {
     profiles.iter().any(|p| p.reads(field))
 }
 
-/// A number that depends on the seed and the pod alone, so that a replay chooses the same nodes.
+/// Returns a tie-breaker that depends only on the seed and the pod, so that a replay chooses the same nodes.
 fn draw(seed: u64, uid: &str) -> u64 {
     let hash = uid
         .bytes()

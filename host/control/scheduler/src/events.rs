@@ -1,6 +1,7 @@
 //! Events about pods.
 //!
-//! Where pods are placed by the thousand, their events follow one by one: what a user waits for is the pod.
+//! When thousands of pods are scheduled at once, their events are written one at a time, so that they do not delay the
+//! bindings.
 
 use crate::engine::PodRef;
 use jiff::{SignedDuration, Timestamp};
@@ -12,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The reason of events of placed pods.
 const PLACED: &str = "Scheduled";
-/// How long the last events may take when the scheduler ends.
-const LAST: Duration = Duration::from_secs(1);
+/// How long pending events may take at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 const OPTIONS: RecorderOptions =
     RecorderOptions { waiting: 8192, concurrent: 32, count_every: SignedDuration::from_mins(5) };
@@ -23,7 +24,8 @@ const OPTIONS: RecorderOptions =
 pub(crate) struct Recorder(EventRecorder);
 
 impl Recorder {
-    /// A recorder, and the future that writes its events until all recorders are gone, or soon after `cancel`.
+    /// Returns a recorder and the future that writes its events. The future ends when all recorders are dropped, or
+    /// soon after `cancel`.
     pub(crate) fn new(
         client: Arc<dyn ApiClient>,
         cancel: CancellationToken,
@@ -31,7 +33,7 @@ impl Recorder {
         let (recorder, write) = EventRecorder::with_options(client, EventSource::default(), OPTIONS);
         let ending = async move {
             cancel.cancelled().await;
-            tokio::time::sleep(LAST).await;
+            tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
         };
         (Self(recorder), async move {
             tokio::select! {
@@ -41,7 +43,7 @@ impl Recorder {
         })
     }
 
-    /// Records what happened to a pod now. Comes from the profile that the pod names.
+    /// Records an event about a pod. Its source is the pod's scheduler profile.
     pub(crate) fn record(
         &self,
         pod: &PodRef,

@@ -1,8 +1,8 @@
-//! What the scheduler asks of a plugin. The traits belong to the scheduler; whoever joins them to
-//! WebAssembly (or to native code, in tests) lives elsewhere.
+//! The interface between the scheduler and its plugins. The implementations for WebAssembly, and for native code in
+//! tests, live in other crates.
 //!
-//! Order of calls, meaning and units are those of `wit/scheduler/scheduler.wit`. One thread owns
-//! all plugins and calls them one after the other.
+//! Call order, semantics and units are those of `wit/scheduler/scheduler.wit`. One thread owns all plugins and calls
+//! them sequentially.
 
 mod parts;
 
@@ -12,31 +12,31 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a plugin gave no answer.
+/// A failed plugin call.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PluginError {
-    /// It trapped, or the runtime refused to go on. The instance is gone.
+    /// The plugin trapped or the runtime aborted it. The instance is discarded.
     #[error("plugin trapped: {message}")]
     Trap {
-        /// What the runtime said.
+        /// The runtime's message.
         message: String,
     },
-    /// It did not answer in time. The instance is gone.
+    /// The plugin did not return in time. The instance is discarded.
     #[error("plugin missed its deadline")]
     Deadline,
-    /// It asked for more memory than it may have. The instance is gone.
+    /// The plugin exceeded its memory limit. The instance is discarded.
     #[error("plugin exceeded its memory limit")]
     MemoryLimit,
-    /// Its answer makes no sense, such as a bit set of a wrong length. The instance is not trusted.
-    #[error("plugin returned nonsense: {message}")]
-    Nonsense {
+    /// The result is invalid, for example a bit set of the wrong length. The instance is no longer trusted.
+    #[error("plugin returned an invalid result: {message}")]
+    BadOutput {
         /// What was wrong with it.
         message: String,
     },
-    /// It answered with an error of its own: bad arguments, or a pod that it cannot judge.
+    /// The plugin returned its own error: invalid arguments, or a pod that it cannot evaluate.
     #[error("{message}")]
     Refused {
-        /// The plugin's words.
+        /// The plugin's message.
         message: String,
     },
 }
@@ -50,22 +50,22 @@ pub enum Normalize {
     None,
     /// Scaled so that the highest among the feasible nodes is 100.
     Default,
-    /// The same, then taken from 100.
+    /// Like `Default`, then subtracted from 100.
     Reverse,
-    /// The plugin's own, of raw scores.
+    /// The plugin normalizes its raw scores itself.
     Custom,
-    /// The plugin's own, without raw scores: nodes are scored together.
+    /// The plugin scores all nodes together, without raw scores.
     WholeSet,
 }
 
 impl Normalize {
-    /// Whether the plugin's own normalisation is called.
+    /// Whether the plugin's `normalize` is called.
     #[must_use]
     pub const fn is_own(self) -> bool {
         matches!(self, Self::Custom | Self::WholeSet)
     }
 
-    /// Whether raw scores are asked for.
+    /// Whether the plugin returns raw scores.
     #[must_use]
     pub const fn has_raw(self) -> bool {
         matches!(self, Self::Default | Self::Reverse | Self::Custom)
@@ -89,27 +89,27 @@ impl EventSet {
     pub const NODE_TAINTS: Self = Self(1 << 3);
     /// A node's images changed.
     pub const NODE_IMAGES: Self = Self(1 << 4);
-    /// A placed pod went, ended or shrank.
+    /// A placed pod was deleted, terminated or reduced its requests.
     pub const POD_DELETE: Self = Self(1 << 5);
     /// The waiting pod itself changed.
     pub const POD_UPDATE: Self = Self(1 << 6);
     /// The set of plugins or their configuration changed.
     pub const PROFILE: Self = Self(1 << 7);
-    /// A pod was placed, or what plugins read of a placed pod changed.
+    /// A pod was placed, or a field that plugins read changed on a placed pod.
     pub const POD_ADD: Self = Self(1 << 8);
     /// A watched object changed.
     pub const OBJECTS: Self = Self(1 << 9);
     /// The features that a node declares changed.
     pub const NODE_FEATURES: Self = Self(1 << 10);
-    /// A node went.
+    /// A node was deleted.
     pub const NODE_DELETE: Self = Self(1 << 11);
-    /// With [`Self::POD_DELETE`]: the pod was really there, and not only a nomination, so that it may be enough now to evict
-    /// others of its node. Plugins have no name for it.
+    /// Set with [`Self::POD_DELETE`] if a real pod left rather than a nomination, so preemption on its node may now
+    /// succeed. Manifests have no name for it.
     pub const POD_LEFT: Self = Self(1 << 12);
     /// Every event.
     pub const ALL: Self = Self(u32::MAX);
 
-    /// Both sets together.
+    /// Returns the union.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -154,7 +154,7 @@ impl Hooks {
     pub const FILTER: Self = Self(1);
     /// PreScore and Score.
     pub const SCORE: Self = Self(1 << 1);
-    /// Filters under other circumstances.
+    /// Filters hypothetical rows.
     pub const OVERLAY: Self = Self(1 << 2);
     /// PreEnqueue.
     pub const PRE_ENQUEUE: Self = Self(1 << 3);
@@ -188,7 +188,7 @@ impl Hooks {
         ("post-filter", Self::POST_FILTER),
     ];
 
-    /// Both sets together.
+    /// Returns the union.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -207,21 +207,21 @@ impl Hooks {
     }
 }
 
-/// Objects that a plugin is sent.
+/// A set of objects that a plugin watches.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Watch {
     /// `v1`, `storage.k8s.io/v1`
     pub api_version: String,
-    /// Plural.
+    /// The plural resource name.
     pub resource: String,
-    /// Only objects there.
+    /// Restricts the watch to this namespace.
     #[serde(default)]
     pub namespace: String,
-    /// Only objects that it selects.
+    /// Restricts the watch to objects that match this selector.
     #[serde(default)]
     pub label_selector: String,
-    /// Paths into the objects; all of each object where empty.
+    /// The fields to send. If empty, whole objects are sent.
     #[serde(default)]
     pub fields: Vec<String>,
 }
@@ -231,30 +231,30 @@ pub struct Watch {
 pub struct Descriptor {
     /// `NodeResourcesFit`
     pub name: String,
-    /// What it implements.
+    /// The hooks that it implements.
     pub hooks: Hooks,
-    /// What it is sent of the node table.
+    /// The columns of the node table that it receives.
     pub columns: ColumnSet,
     /// Whether deltas leave out the columns in which none of their rows changed.
     pub only_changed_columns: bool,
-    /// Whether its answers about a row depend on nothing but the class and the row's values in these columns.
+    /// Whether the result for a row depends only on the class and on the row's values in these columns.
     pub row_by_row: bool,
     /// Paths into the pod.
     pub pod_fields: Vec<String>,
     /// Paths into placed pods; they make the entries of its dictionary of pods.
     pub placed_pod_fields: Vec<String>,
-    /// Objects that it is sent.
+    /// The objects that it watches.
     pub watches: Vec<Watch>,
     /// How its scores become 0 to 100.
     pub normalize: Normalize,
-    /// What may help a pod that its filter rejected.
+    /// The events that may help a pod that its filter rejected.
     pub events: EventSet,
 }
 
-/// Why a manifest's `scheduler` object is refused.
+/// An invalid `scheduler` section in a manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum DescriptorError {
-    /// Not the declared shape.
+    /// The section has the wrong shape.
     #[error("the manifest's scheduler section is malformed")]
     Malformed(#[source] serde_json::Error),
     /// A name that this version does not know.
@@ -289,10 +289,10 @@ struct Section {
 }
 
 impl Descriptor {
-    /// Reads the `scheduler` object of a manifest.
+    /// Reads the `scheduler` section of a manifest.
     ///
     /// # Errors
-    /// Where it is malformed or names what this version does not know.
+    /// Fails if the section is malformed or has a name that this version does not know.
     pub fn from_manifest(name: &str, section: &Value) -> Result<Self, DescriptorError> {
         let section = Section::deserialize(section).map_err(DescriptorError::Malformed)?;
         let unknown = |what, name: &str| DescriptorError::Unknown { what, name: name.to_owned() };
@@ -359,10 +359,10 @@ pub struct DictionaryDelta {
     pub entries: Vec<String>,
 }
 
-/// What changed since the plugin was last told.
+/// The changes since the plugin's last sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// The plugin starts from nothing.
+    /// Whether the plugin must discard its mirror first.
     pub full: bool,
     /// Number of slots from now on.
     pub slots: u32,
@@ -380,20 +380,20 @@ pub struct Delta {
     pub list_columns: Vec<ListColumn>,
 }
 
-/// Classes for which any row may have a new answer.
+/// The classes whose results may have changed for any row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Stale {
-    /// None.
+    /// No class.
     #[default]
     Nothing,
-    /// These.
+    /// These classes.
     Classes(Vec<u32>),
-    /// All.
+    /// All classes.
     Everything,
 }
 
 impl Stale {
-    /// As on the wire, where 0 stands for all.
+    /// Converts from the wire format, in which 0 means all classes.
     #[must_use]
     pub fn from_wire(classes: Vec<u32>) -> Self {
         if classes.is_empty() {
@@ -416,27 +416,27 @@ impl Stale {
     }
 }
 
-/// What `sync` answers.
+/// The result of `sync`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Synced {
-    /// Of the mirror; 0 where the plugin keeps none.
+    /// The checksum of the mirror, or 0 if the plugin keeps none.
     pub checksum: u64,
-    /// Answers that may have changed for rows that are not in the delta.
+    /// The classes whose results may have changed for rows outside the delta.
     pub stale: Stale,
 }
 
-/// What `prepare` answers.
+/// The result of `prepare`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prepared {
     /// Every node passes.
     pub skip_filter: bool,
     /// The score is 0 everywhere.
     pub skip_score: bool,
-    /// Both hold until the class is stale, and it is to be prepared again then.
+    /// Both skip flags remain valid until the class becomes stale. It must then be prepared again.
     pub until_stale: bool,
     /// The hooks from Reserve to PostBind are not to be called.
     pub skip_placing: bool,
-    /// To be prepared again after watched objects changed.
+    /// The class must be prepared again after watched objects change.
     pub reads_objects: bool,
     /// No node fits, whatever its state.
     pub rejected: Option<Reason>,
@@ -456,22 +456,22 @@ pub struct Reason {
 pub struct Explanation {
     /// Each reason once.
     pub reasons: Vec<Reason>,
-    /// One more than rows.
+    /// Has one more entry than there are rows.
     pub offsets: Vec<u32>,
     /// Indexes into `reasons`.
     pub refs: Vec<u32>,
 }
 
-/// Which rows a question is about.
+/// The rows that a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rows<'a> {
-    /// All slots; the answer is by slot.
+    /// All slots. The result is indexed by slot.
     All,
-    /// These slots; the answer is by position.
+    /// These slots. The result is indexed by position.
     Some(&'a [u32]),
 }
 
-/// A watched object that appeared, changed or went.
+/// A watched object that was added, updated or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectChange {
     /// Position in [`Descriptor::watches`].
@@ -480,7 +480,7 @@ pub struct ObjectChange {
     pub namespace: Arc<str>,
     /// `metadata.name`
     pub name: Arc<str>,
-    /// JSON with the declared fields; empty where the object went.
+    /// JSON with the declared fields, or empty if the object was deleted.
     pub object: Arc<[u8]>,
 }
 
@@ -503,35 +503,35 @@ pub struct Placement {
     pub node: Arc<str>,
 }
 
-/// What is to become of a pod.
+/// A plugin's verdict on a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It may go on.
+    /// The pod may proceed.
     Allow,
-    /// It waits.
+    /// The pod must wait.
     Wait {
-        /// So long at most.
+        /// The maximum wait.
         timeout: Duration,
-        /// Why.
+        /// The reason.
         message: String,
     },
-    /// It goes back to the queue.
+    /// The pod returns to the queue.
     Reject {
-        /// Why.
+        /// The reason.
         message: String,
     },
 }
 
-/// What is to become of another pod that waits in Permit.
+/// A decision about another pod that waits in Permit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// Its number.
     pub pod: u64,
-    /// Why it is rejected; allowed where `None`.
+    /// The reason for rejecting it, or `None` to allow it.
     pub rejected: Option<String>,
 }
 
-/// Who binds.
+/// How a pod is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binder {
     /// The host, by the subresource `binding`.
@@ -542,22 +542,22 @@ pub enum Binder {
     Writes(Vec<Vec<u8>>),
 }
 
-/// What was chosen for a pod, and from what, as seen by one plugin.
+/// The outcome of node selection for a pod, from the perspective of one plugin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
     /// The pod's class.
     pub class: u32,
     /// `namespace/name`
     pub pod: String,
-    /// The node; `None` where none fits.
+    /// The chosen node, or `None` if no node fits.
     pub slot: Option<u32>,
-    /// The nodes that every other plugin lets pass, by slot.
+    /// The nodes that pass all other plugins' filters, by slot.
     pub others: Vec<u64>,
-    /// What the scores of all other plugins add up to, by slot; means nothing where no node fits.
+    /// The sum of all other plugins' scores, by slot. It is meaningless if no node fits.
     pub totals: Vec<i64>,
-    /// Whether the plugin's filter counts.
+    /// Whether the plugin's filter applies.
     pub filters: bool,
-    /// What its score is multiplied by; 0 where it does not count.
+    /// The weight of its score, or 0 if it does not score.
     pub weight: i64,
 }
 
@@ -570,77 +570,77 @@ pub struct CandidatePods {
     pub priorities: Vec<i32>,
     /// Milliseconds since the epoch.
     pub started: Vec<i64>,
-    /// 1 where an eviction would violate a PodDisruptionBudget.
+    /// 1 if an eviction would violate a PodDisruptionBudget.
     pub violating: Vec<u8>,
-    /// 1 where the pod is being deleted.
+    /// 1 if the pod is being deleted.
     pub terminating: Vec<u8>,
 }
 
 /// A scheduler plugin, configured. After an error other than `Refused` the scheduler calls
 /// [`SchedulerPlugin::reset`] before anything else, then sends a full delta.
 pub trait SchedulerPlugin: Send {
-    /// What it declared; never changes.
+    /// Returns the plugin's declaration, which never changes.
     fn descriptor(&self) -> &Descriptor;
 
-    /// The user that reads the objects that it watches and does what it writes; empty for the scheduler's
-    /// own. Never changes.
+    /// Returns the user for the plugin's watches and writes, or an empty string for the scheduler's own. It never
+    /// changes.
     fn user(&self) -> &str {
         ""
     }
 
-    /// Whether pods wait while its filter fails; else every node passes meanwhile.
+    /// Whether pods stay pending while the filter fails. Otherwise every node passes during the failure.
     fn required(&self) -> bool {
         true
     }
 
-    /// Whether it may be asked now. `false` for a while after repeated failures; the scheduler then goes on
-    /// as if it had failed, without a call. After `true` it has to make one.
+    /// Whether the plugin may be called now. After repeated failures this is `false` for a while, and the scheduler
+    /// proceeds as if the call had failed. After `true`, the scheduler must make a call.
     fn admits(&self) -> bool {
         true
     }
 
-    /// Whether it has to be told everything again, although it did not fail: all watched objects and a full delta.
-    /// All its answers are then asked for anew. Says `true` once.
-    fn wants_everything(&mut self) -> bool {
+    /// Whether the plugin needs all watched objects and a full delta again, although it did not fail. All its results
+    /// are then recomputed. Returns `true` only once per request.
+    fn needs_full_sync(&mut self) -> bool {
         false
     }
 
-    /// Whether it is to hear of every change and every question at once, because somebody compares or records them.
+    /// Whether the plugin must receive every change and call immediately, because they are being compared or recorded.
     fn is_observed(&self) -> bool {
         false
     }
 
-    /// What the nodes are called that the rows of the next delta are about; for those who tell a user of nodes.
+    /// Provides the node names for the rows of the next delta, for wrappers that report nodes to users.
     fn names(&mut self, rows: &[u32], name: &dyn Fn(u32) -> Option<Arc<str>>) {
         let _ = (rows, name);
     }
 
-    /// The checksum that its mirror has to have after the next delta, 0 where more deltas follow before it is asked; for
-    /// those who know of mirrors that the scheduler does not see.
+    /// Provides the expected checksum after the next delta, or 0 if more deltas follow before the next call. This is
+    /// for wrappers with mirrors that the scheduler cannot see.
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
         let _ = checksum;
     }
 
-    /// Whether it wants to be told what is chosen for the next pod, by [`SchedulerPlugin::chosen`].
+    /// Whether [`SchedulerPlugin::chosen`] should be called for the next pod.
     fn follows_choices(&mut self) -> bool {
         false
     }
 
-    /// What was chosen for a pod of a class that it answered about.
+    /// Receives the outcome for a pod whose class the plugin evaluated.
     fn chosen(&mut self, choice: Choice) {
         let _ = choice;
     }
 
-    /// To be called where an answer is wrong in a way that only the scheduler can see, such as a checksum: the
-    /// instance ends, and the failure, which is returned, is counted.
-    fn nonsense(&mut self, message: String) -> PluginError {
-        PluginError::Nonsense { message }
+    /// Reports an invalid result that only the scheduler can detect, such as a wrong checksum. This discards the
+    /// instance, counts the failure and returns it.
+    fn reject_output(&mut self, message: String) -> PluginError {
+        PluginError::BadOutput { message }
     }
 
-    /// As [`SchedulerPlugin::nonsense`], for a score out of range on a node that passed all filters.
+    /// As [`SchedulerPlugin::reject_output`], for a score out of range on a node that passed all filters.
     fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
         let _ = class;
-        self.nonsense(message)
+        self.reject_output(message)
     }
 
     /// The last failure was not caused by one pod. Only such failures lead to a rollback or suspension.
@@ -652,7 +652,7 @@ pub trait SchedulerPlugin: Send {
     /// Brings the mirror up to date.
     fn sync(&mut self, delta: &Delta) -> Result<Synced, PluginError>;
 
-    /// Introduces a class; `pod` is JSON with the declared fields.
+    /// Prepares a class. `pod` is JSON with the declared fields.
     fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Prepared, PluginError>;
 
     /// Forgets a class.
@@ -664,10 +664,10 @@ pub trait SchedulerPlugin: Send {
     /// 0 to 100 for each row; only with [`Normalize::None`].
     fn score(&mut self, class: u32, rows: Rows<'_>) -> Result<Vec<u8>, PluginError>;
 
-    /// A raw number for each row; only where [`Normalize::has_raw`].
+    /// Returns a raw score for each row. Called only if [`Normalize::has_raw`].
     fn score_raw(&mut self, class: u32, rows: Rows<'_>) -> Result<Vec<i64>, PluginError>;
 
-    /// 0 to 100 for each slot; only where [`Normalize::is_own`]. `raw` is empty where there are no raw scores.
+    /// Returns 0 to 100 for each slot. Called only if [`Normalize::is_own`]. `raw` is empty if there are no raw scores.
     fn normalize(&mut self, class: u32, feasible: &[u64], raw: &[i64]) -> Result<Vec<u8>, PluginError>;
 
     /// Why the filter rejected these rows.
@@ -679,31 +679,31 @@ pub trait SchedulerPlugin: Send {
         Err(undeclared("overlay"))
     }
 
-    /// Tells of watched objects; only where there are [`Descriptor::watches`].
+    /// Sends watched objects. Called only if there are [`Descriptor::watches`].
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
         let _ = (full, changes);
         Err(undeclared("objects"))
     }
 
-    /// Why the pod may not be tried, where it may not; only with [`Hooks::PRE_ENQUEUE`].
+    /// Returns the reason if the pod must not be scheduled yet. Requires [`Hooks::PRE_ENQUEUE`].
     fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
         let _ = pod;
         Err(undeclared("pre-enqueue"))
     }
 
-    /// Where the pod stands in the queue; only with [`Hooks::QUEUE_SORT`].
+    /// Returns the key that orders the pod in the queue. Requires [`Hooks::QUEUE_SORT`].
     fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
         let _ = pod;
         Err(undeclared("queue-sort"))
     }
 
-    /// Books a pod; only with [`Hooks::RESERVE`].
+    /// Reserves resources for a pod. Requires [`Hooks::RESERVE`].
     fn reserve(&mut self, placement: &Placement) -> Result<(), PluginError> {
         let _ = placement;
         Err(undeclared("reserve"))
     }
 
-    /// Takes `reserve` back; only with [`Hooks::RESERVE`] or [`Hooks::PERMIT`].
+    /// Undoes `reserve`. Requires [`Hooks::RESERVE`] or [`Hooks::PERMIT`].
     fn unreserve(&mut self, placement: &Placement) -> Result<Vec<Decision>, PluginError> {
         let _ = placement;
         Err(undeclared("reserve"))
@@ -715,13 +715,13 @@ pub trait SchedulerPlugin: Send {
         Err(undeclared("permit"))
     }
 
-    /// What has to be written before the binding, in JSON; only with [`Hooks::PRE_BIND`].
+    /// Returns the JSON writes that must precede the binding. Requires [`Hooks::PRE_BIND`].
     fn pre_bind(&mut self, placement: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
         let _ = placement;
         Err(undeclared("pre-bind"))
     }
 
-    /// Who binds the pod; only with [`Hooks::BIND`].
+    /// Returns how the pod is bound. Requires [`Hooks::BIND`].
     fn bind(&mut self, placement: &Placement) -> Result<Binder, PluginError> {
         let _ = placement;
         Err(undeclared("bind"))
@@ -733,8 +733,8 @@ pub trait SchedulerPlugin: Send {
         Err(undeclared("post-bind"))
     }
 
-    /// On how many of `nodes` nodes a preemption may be tried; an inner error says why not at all. Only with
-    /// [`Hooks::POST_FILTER`], as the next two.
+    /// Returns how many of `nodes` nodes to try for preemption. The inner error is the plugin's own reason for trying
+    /// none. This and the next two methods require [`Hooks::POST_FILTER`].
     fn eligible(
         &mut self,
         pod: &[u8],
@@ -745,7 +745,7 @@ pub trait SchedulerPlugin: Send {
         Err(undeclared("post-filter"))
     }
 
-    /// Positions of the pods that may be evicted, in the order in which it is tried to spare them.
+    /// Returns the positions of the pods that may be evicted, in the order in which they may be reprieved.
     fn victims(&mut self, pod: &[u8], pods: &CandidatePods) -> Result<Vec<u32>, PluginError> {
         let _ = (pod, pods);
         Err(undeclared("post-filter"))
@@ -762,36 +762,36 @@ fn undeclared(hook: &str) -> PluginError {
     PluginError::Refused { message: format!("the plugin does not implement {hook}") }
 }
 
-/// Where plugins come from.
+/// Creates plugins by name.
 pub trait PluginFactory: Send + Sync + 'static {
     /// The names that [`PluginFactory::open`] knows.
     fn names(&self) -> Vec<String>;
 
-    /// The names of plugins that are known but switched off: profiles go without them.
+    /// Returns the names of known but disabled plugins, which profiles omit.
     fn off(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether the plugin of this name implements a hook. Asked only about hooks that one plugin answers alone.
+    /// Whether the named plugin implements a hook. Called only for exclusive hooks.
     fn implements(&self, name: &str, hook: Hooks) -> bool {
         crate::config::EXCLUSIVE_HOOKS.iter().any(|it| it.hook == hook && it.default_plugin == name)
     }
 
-    /// Another one whenever [`PluginFactory::open`] would give another plugin than before, with the same arguments.
-    /// `None` where it always does. A plugin with the same stamp is not opened again.
+    /// Returns a value that changes whenever [`PluginFactory::open`] would return a different plugin for the same
+    /// arguments, or `None` if it always would. A plugin with an unchanged stamp is not reopened.
     fn stamp(&self, name: &str) -> Option<String> {
         let _ = name;
         None
     }
 
-    /// A configured plugin. `args` is a JSON object.
+    /// Returns a configured plugin. `args` is a JSON object.
     ///
     /// # Errors
-    /// Where the plugin is unknown, cannot be started, or refuses its arguments.
+    /// Fails if the plugin is unknown, cannot start, or rejects its arguments.
     fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError>;
 
-    /// The plugin that [`PluginFactory::open`] could not start: its calls fail until a [`SchedulerPlugin::reset`] starts it,
-    /// so that the failure policy holds for it as for any other that fails. `None` where there is no such plugin.
+    /// Returns an unstarted plugin after [`PluginFactory::open`] failed, or `None` if there is no such plugin. Its
+    /// calls fail until a [`SchedulerPlugin::reset`] succeeds, so the normal failure policy applies to it.
     fn open_later(&self, name: &str, args: &Value) -> Option<Box<dyn SchedulerPlugin>> {
         let _ = (name, args);
         None

@@ -1,9 +1,10 @@
-//! What happened since the scheduling thread last looked.
+//! Changes that the scheduling thread has not processed yet.
 //!
-//! Changes of one object coalesce, so the inbox never holds more than the cluster has objects; it
-//! never blocks whoever puts something in.
+//! Changes to the same object are coalesced, so the inbox never has more entries than the cluster has objects.
+//! Producers never block.
 
-use crate::decisions::Asked;
+use crate::action::WriteError;
+use crate::decisions::PendingQuery;
 use crate::engine::BindResult;
 use crate::objects::WatchKey;
 use crate::plan::Plan;
@@ -19,7 +20,7 @@ use std::time::Instant;
 /// Namespace and name.
 type Key = (Box<str>, Box<str>);
 
-/// An object that changed, and what it is now; `None` where it is gone.
+/// A changed object and its current state, or `None` if it was deleted.
 type Change = (Key, Option<Arc<Object>>);
 
 /// The latest state of changed objects, in the order in which they first changed.
@@ -40,14 +41,14 @@ impl Coalesced {
     }
 }
 
-/// How an action ended.
+/// The result of an action.
 #[derive(Debug)]
 pub(crate) enum Report {
     /// The binding of a pod to a node.
     Bound(Uid, Arc<str>, BindResult),
     /// The writes of a plugin for a pod, by their ticket.
-    Written(Uid, u64, Result<(), String>),
-    /// The first could not be evicted for the second.
+    Written(Uid, u64, Result<(), WriteError>),
+    /// The first pod could not be evicted for the second.
     NotEvicted(Uid, Uid),
 }
 
@@ -58,15 +59,15 @@ pub(crate) struct Batch {
     pods: Coalesced,
     surroundings: BTreeMap<Surrounding, Coalesced>,
     watched: HashMap<Arc<WatchKey>, Coalesced>,
-    /// Watches that began from nothing: what was known of them before does not count.
+    /// Watches that restarted, whose previous objects must be dropped.
     pub(crate) begun: Vec<Arc<WatchKey>>,
-    /// How actions ended.
+    /// The results of actions.
     pub(crate) reports: Vec<Report>,
-    /// The profiles to be put to work.
+    /// The profiles to install.
     pub(crate) profiles: Option<(Vec<Plan>, Backoff)>,
-    /// Of users; they take turns.
-    pub(crate) questions: Vec<Asked>,
-    /// Nothing more is wanted.
+    /// Users' queries, which arrive one at a time.
+    pub(crate) questions: Vec<PendingQuery>,
+    /// Whether the scheduler is stopping.
     pub(crate) stop: bool,
 }
 
@@ -83,12 +84,12 @@ impl Batch {
             && !self.stop
     }
 
-    /// Changed nodes; `None` where they are gone.
+    /// Returns the changed nodes, with `None` for deleted ones.
     pub(crate) fn nodes(&mut self) -> Vec<(Key, Option<Arc<Object>>)> {
         std::mem::take(&mut self.nodes).order
     }
 
-    /// Changed objects that say something about pods.
+    /// Returns the changed objects that affect computed pod fields.
     pub(crate) fn surroundings(&mut self) -> Vec<(Surrounding, Vec<Change>)> {
         std::mem::take(&mut self.surroundings)
             .into_iter()
@@ -101,7 +102,7 @@ impl Batch {
         std::mem::take(&mut self.watched).into_iter().map(|(watch, changed)| (watch, changed.order)).collect()
     }
 
-    /// Changed pods; `None` where they are gone.
+    /// Returns the changed pods, with `None` for deleted ones.
     pub(crate) fn pods(&mut self) -> Vec<(Key, Option<Arc<Object>>)> {
         std::mem::take(&mut self.pods).order
     }
@@ -158,7 +159,7 @@ impl Inbox {
         });
     }
 
-    pub(crate) fn ask(&self, asked: Asked) {
+    pub(crate) fn ask(&self, asked: PendingQuery) {
         self.put(|b| b.questions.push(asked));
     }
 
@@ -166,12 +167,12 @@ impl Inbox {
         self.put(|b| b.stop = true);
     }
 
-    /// Whether something waits.
-    pub(crate) fn has_some(&self) -> bool {
+    /// Whether anything is pending.
+    pub(crate) fn has_pending(&self) -> bool {
         !self.batch.lock().is_empty()
     }
 
-    /// Takes all there is; waits until there is something or `until` is reached.
+    /// Takes everything that is pending. If nothing is, waits until something arrives or `until` passes.
     pub(crate) fn take(&self, until: Option<Instant>) -> Batch {
         let mut batch = self.batch.lock();
         while batch.is_empty() {

@@ -1,5 +1,5 @@
-//! Informers of what plugins watch and of what says something about pods. Plugins that watch the same
-//! share one. What the server does not serve counts as empty, and is looked for again now and then.
+//! Informers for the objects that plugins watch and for objects that affect computed pod fields. Plugins with the same
+//! watch share an informer. A resource that is not served counts as empty and is retried periodically.
 
 use crate::inbox::Inbox;
 use crate::objects::WatchKey;
@@ -15,14 +15,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long the first list of all of them is waited for; plugins then decide on what there is.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often a resource is looked for that the server does not serve.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+/// How long to wait for the initial lists. After that, plugins work with the objects that have arrived.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to retry a resource that is not served.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Running {
     cancel: CancellationToken,
-    /// Whether there was a list, or there is nothing to list.
+    /// Whether the initial list has arrived or the resource is not served.
     settled: watch::Receiver<bool>,
 }
 
@@ -48,7 +48,7 @@ impl Informers {
         Self { clients, inbox, tracker, cancel, watched, surroundings }
     }
 
-    /// Follows namespaces, Services and controllers.
+    /// Starts watching namespaces, Services and controllers.
     pub(crate) fn follow_surroundings(&self) {
         for kind in Surrounding::ALL {
             let inbox = self.inbox.clone();
@@ -62,7 +62,7 @@ impl Informers {
         }
     }
 
-    /// Follows these and nothing else of what plugins watch.
+    /// Starts these plugin watches and stops all others.
     pub(crate) fn follow(&self, watches: BTreeSet<WatchKey>) {
         let mut running = self.watched.lock();
         running.retain(|key, running| {
@@ -94,7 +94,7 @@ impl Informers {
         }
     }
 
-    /// Waits for the first list of each; for a while at most.
+    /// Waits for all initial lists, up to a timeout.
     pub(crate) async fn settled(&self) {
         let mut all: Vec<watch::Receiver<bool>> =
             self.watched.lock().values().map(|r| r.settled.clone()).collect();
@@ -104,8 +104,8 @@ impl Informers {
                 _ = settled.wait_for(|settled| *settled).await;
             }
         };
-        if tokio::time::timeout(PATIENCE, wait).await.is_err() {
-            tracing::warn!("not everything that scheduler plugins watch was listed in time");
+        if tokio::time::timeout(SYNC_TIMEOUT, wait).await.is_err() {
+            tracing::warn!("timed out listing the objects that scheduler plugins watch");
         }
     }
 
@@ -136,7 +136,7 @@ impl Informers {
     }
 }
 
-/// Returns when the server serves the resource, or says something else about it.
+/// Returns once a request for the resource gives any result other than "not served".
 async fn until_served(
     client: &dyn ApiClient,
     gvr: &Gvr,
@@ -147,8 +147,8 @@ async fn until_served(
         && error.is(Reason::NotFound)
     {
         if !settled.send_replace(true) {
-            tracing::info!(gvk = %gvr, "not served; the scheduler goes on as if there were none");
+            tracing::info!(gvk = %gvr, "resource is not served; the scheduler treats it as empty");
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

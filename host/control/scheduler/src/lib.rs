@@ -1,12 +1,10 @@
-//! The scheduler: queue, node table, pod classes, cycles, binding; plugins decide.
+//! The scheduler: queue, node table, pod classes, scheduling cycles and binding. Plugins make the decisions.
 //!
-//! From the inside out: [`table::NodeTable`] holds the nodes; a [`profile::Profile`] asks its
-//! plugins about one [`class::Class`] of pods over all nodes at once; [`engine::Engine`] takes pods
-//! from the [`queue::Queue`], chooses, and accounts; [`scheduler::Scheduler`] joins it to an API
-//! server. What plugins are and where they run is behind the traits of [`framework`].
+//! [`table::NodeTable`] holds the nodes. A [`profile::Profile`] calls its plugins for one [`class::Class`] of pods on
+//! all nodes at once. [`engine::Engine`] takes pods from the [`queue::Queue`], chooses nodes and accounts for them.
+//! [`scheduler::Scheduler`] connects it to an API server. The traits in [`framework`] hide how plugins run.
 //!
-//! Invariant: the result is the same as filtering and scoring every node, one by one, for every
-//! pod. No nodes are sampled.
+//! Invariant: the result equals filtering and scoring every node individually for every pod. Nodes are never sampled.
 #![forbid(unsafe_code)]
 
 pub mod action;
@@ -41,4 +39,4 @@ pub use config::{ConfigError, SchedulerConfig};
 pub use decisions::Decisions;
 pub use engine::Engine;
 pub use scheduler::{Clients, Scheduler, SchedulerError, SchedulerOptions};
-pub use sources::InForce;
+pub use sources::EffectiveConfig;

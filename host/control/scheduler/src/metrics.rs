@@ -1,4 +1,4 @@
-//! `scheduler_*`.
+//! The `scheduler_*` metrics.
 
 use orlop_telemetry::metrics::{
     GaugeVec, Histogram, HistogramVec, IntCounterVec, counters, exponential, gauges, histogram, histograms,
@@ -19,48 +19,48 @@ struct Metrics {
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let (by, quick) = (&["profile", "result"], &exponential(0.001, 2.0, 15));
     Metrics {
-        attempts: counters("scheduler_schedule_attempts_total", "Attempts to place a pod.", by),
+        attempts: counters("scheduler_schedule_attempts_total", "Number of attempts to schedule pods.", by),
         attempt: histograms(
             "scheduler_scheduling_attempt_duration_seconds",
-            "How long an attempt took, with its binding.",
+            "Duration of a scheduling attempt, including the binding.",
             by,
             quick,
         ),
         algorithm: histogram(
             "scheduler_scheduling_algorithm_duration_seconds",
-            "How long it took to choose a node.",
+            "Duration of the scheduling algorithm.",
             quick,
         ),
         whole: histograms(
             "scheduler_pod_scheduling_sli_duration_seconds",
-            "From the first attempt for a pod to its binding.",
+            "Time from a pod's first scheduling attempt to its binding.",
             &["attempts"],
             &exponential(0.01, 2.0, 20),
         ),
         needed: histogram(
             "scheduler_pod_scheduling_attempts",
-            "Attempts that a pod needed.",
+            "Number of attempts to successfully schedule a pod.",
             &exponential(1.0, 2.0, 5),
         ),
         victims: histogram(
             "scheduler_preemption_victims",
-            "Pods that a preemption chose.",
+            "Number of selected preemption victims.",
             &exponential(1.0, 2.0, 7),
         ),
-        pending: gauges("scheduler_pending_pods", "Pods that wait for a node.", &["queue"]),
+        pending: gauges("scheduler_pending_pods", "Number of pending pods.", &["queue"]),
     }
 });
 
 /// The attempts for one pod.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Tries {
+pub(crate) struct Attempts {
     count: u32,
     /// When the first and the last one began.
     began: Option<(Instant, Instant)>,
 }
 
-impl Tries {
-    /// The attempt that began `now` has looked for a node.
+impl Attempts {
+    /// Records that the attempt that began at `now` has finished node selection.
     pub(crate) fn chose(&mut self, now: Instant) {
         *self = Self {
             count: self.count.saturating_add(1),
@@ -95,7 +95,7 @@ pub(crate) fn preempts(victims: usize) {
     METRICS.victims.observe(victims as f64);
 }
 
-/// Of [`crate::queue::Queue::depths`].
+/// Records the values of [`crate::queue::Queue::depths`].
 pub(crate) fn pending(depths: [usize; 4]) {
     for (queue, depth) in ["active", "backoff", "unschedulable", "gated"].into_iter().zip(depths) {
         METRICS.pending.with_label_values(&[queue]).set(depth as f64);

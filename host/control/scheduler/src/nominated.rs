@@ -1,6 +1,6 @@
-//! Pods that are to come to a node: evictions made room for them there.
+//! Nominated pods, for which preemption has freed capacity on a node.
 //!
-//! A node's nominated pods count, for pods that are not more important, as if they were placed.
+//! Pods of equal or lower priority treat a node's nominated pods as already placed.
 
 use crate::pod::Uid;
 use std::collections::HashMap;
@@ -14,7 +14,7 @@ pub(crate) struct Nominated {
 }
 
 impl Nominated {
-    /// Puts a pod down for a node, and for no other.
+    /// Nominates a node for a pod, replacing any earlier nomination.
     pub(crate) fn put(&mut self, uid: &Uid, node: &Arc<str>, priority: i32) {
         self.remove(uid);
         self.by_pod.insert(uid.clone(), node.clone());
@@ -32,7 +32,7 @@ impl Nominated {
         }
     }
 
-    /// Where the pod is to go.
+    /// Returns the pod's nominated node.
     pub(crate) fn node_of(&self, uid: &Uid) -> Option<&Arc<str>> {
         self.by_pod.get(uid)
     }
@@ -47,13 +47,13 @@ impl Nominated {
         self.by_node.keys()
     }
 
-    /// The pods, other than `uid`, that are nominated for `node` and matter to a pod of `priority`.
+    /// Returns the pods other than `uid` that are nominated for `node` with at least `priority`.
     pub(crate) fn at_least(&self, node: &str, priority: i32, uid: &Uid) -> impl Iterator<Item = &Uid> {
         let pods = self.by_node.get(node).map_or(&[][..], |pods| pods);
         pods.iter().filter(move |(pod, p)| *p >= priority && pod != uid).map(|(pod, _)| pod)
     }
 
-    /// The pods that are nominated for `node` and less important than `priority`.
+    /// Returns the pods that are nominated for `node` with less than `priority`.
     pub(crate) fn below(&self, node: &str, priority: i32) -> Vec<Uid> {
         let pods = self.by_node.get(node).map_or(&[][..], |pods| pods);
         pods.iter().filter(|(_, p)| *p < priority).map(|(pod, _)| pod.clone()).collect()

@@ -1,5 +1,5 @@
-//! The objects that plugins watch: one copy of each for all plugins that watch the same, and a log of what
-//! changed, from which every plugin is told at its own pace.
+//! The objects that plugins watch. Plugins with the same watch share one copy, and each reads a change log at its own
+//! pace.
 
 use crate::framework::{ObjectChange, Watch};
 use crate::projection::Projection;
@@ -8,29 +8,29 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// Entries of a log that are always kept; twice the number of objects are kept where that is more.
-const KEPT: usize = 1024;
+/// The minimum number of log entries to keep. Twice the number of objects is kept if that is more.
+const MIN_RETAINED: usize = 1024;
 
 /// Namespace and name.
 type Key = (Arc<str>, Arc<str>);
 
-/// What is watched, and as whom. Plugins that are equal in this share one informer.
+/// A watch and its user. Plugins with equal keys share one informer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatchKey {
     /// The user that reads; empty for the scheduler's own.
     pub user: Arc<str>,
     /// `v1`, `storage.k8s.io/v1`
     pub api_version: String,
-    /// Plural.
+    /// The plural resource name.
     pub resource: String,
-    /// Only objects there; all where empty.
+    /// The namespace, or empty for all.
     pub namespace: String,
-    /// Only objects that it selects; all where empty.
+    /// The label selector, or empty for all objects.
     pub label_selector: String,
 }
 
 impl WatchKey {
-    /// What a plugin that runs as `user` declared.
+    /// Creates the key for a watch of a plugin that runs as `user`.
     #[must_use]
     pub fn new(user: &Arc<str>, watch: &Watch) -> Self {
         Self {
@@ -65,10 +65,10 @@ pub struct WatchedObjects {
 }
 
 impl WatchedObjects {
-    /// An object appeared, changed, or went. A plugin is told before it is asked anything.
+    /// Records that an object was added, updated or deleted. Plugins receive it before their next call.
     pub fn change(&mut self, watch: &WatchKey, namespace: &str, name: &str, object: Option<Arc<Object>>) {
         if !self.feeds.contains_key(watch) {
-            // Positions go on, so that nobody takes this log for one that was there before.
+            // Continue the positions, so that an old cursor is not valid in the new log.
             let base = self.version + 1;
             self.feeds.insert(watch.clone(), Feed { base, ..Feed::default() });
         }
@@ -79,7 +79,7 @@ impl WatchedObjects {
             None => _ = feed.objects.remove(&key),
         }
         feed.log.push_back(key);
-        let kept = KEPT.max(2 * feed.objects.len());
+        let kept = MIN_RETAINED.max(2 * feed.objects.len());
         if feed.log.len() > 2 * kept {
             feed.log.drain(..kept);
             feed.base += kept as u64;
@@ -93,31 +93,31 @@ impl WatchedObjects {
         self.version += 1;
     }
 
-    /// Forgets what nobody watches any more. What is watched anew starts empty.
+    /// Drops all other watches. A watch that is added again starts empty.
     pub fn retain(&mut self, watched: &BTreeSet<WatchKey>) {
         self.feeds.retain(|key, _| watched.contains(key));
         self.version += 1;
     }
 }
 
-/// What one plugin was told of the objects that it watches.
+/// The watched objects that one plugin has received.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct SyncState {
     watches: Vec<(WatchKey, Option<Projection>)>,
-    /// Position in each log; `None` where nothing was told.
+    /// The position in each log, or `None` if nothing was sent yet.
     cursors: Option<Vec<u64>>,
     version: u64,
-    /// A hash of what was told of each object, so that a change of other fields is no news.
+    /// A hash of each object as sent, so that changes to undeclared fields are skipped.
     hashes: HashMap<(u32, Key), u64>,
 }
 
-/// Changes that a plugin is about to be told of.
-pub(crate) struct News {
+/// Changes to send to a plugin.
+pub(crate) struct PendingChanges {
     pub(crate) full: bool,
     pub(crate) changes: Vec<ObjectChange>,
 }
 
-impl Told {
+impl SyncState {
     pub(crate) fn new(user: &Arc<str>, watches: &[Watch]) -> Self {
         let watch = |w: &Watch| {
             let fields = w.fields.iter().map(String::as_str);
@@ -128,19 +128,19 @@ impl Told {
         Self { watches: watches.iter().map(watch).collect(), ..Self::default() }
     }
 
-    /// What is watched.
+    /// Returns the watches.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &WatchKey> {
         self.watches.iter().map(|(key, _)| key)
     }
 
-    /// The plugin has forgotten everything.
+    /// Resets the state after the plugin lost its objects.
     pub(crate) fn clear(&mut self) {
         self.cursors = None;
         self.hashes.clear();
     }
 
-    /// What the plugin does not know yet, if anything; afterwards it counts as told.
-    pub(crate) fn news(&mut self, objects: &WatchedObjects) -> Option<News> {
+    /// Returns the changes that the plugin has not received, and marks them as sent.
+    pub(crate) fn news(&mut self, objects: &WatchedObjects) -> Option<PendingChanges> {
         if self.watches.is_empty() || (self.cursors.is_some() && self.version == objects.version) {
             return None;
         }
@@ -176,16 +176,16 @@ impl Told {
         }
         let head = |(key, _): &(WatchKey, _)| objects.feeds.get(key).map_or(0, Feed::head);
         self.cursors = Some(self.watches.iter().map(head).collect());
-        (full || !changes.is_empty()).then_some(News { full, changes })
+        (full || !changes.is_empty()).then_some(PendingChanges { full, changes })
     }
 
-    /// The keys that changed, by watch; `None` where everything has to be told.
+    /// Returns the changed keys by watch, or `None` if a full resync is needed.
     fn changed(&self, objects: &WatchedObjects) -> Option<Vec<(u32, BTreeSet<Key>)>> {
         let cursors = self.cursors.as_ref()?;
         let mut changed = Vec::new();
         for (((key, _), cursor), at) in self.watches.iter().zip(cursors).zip(0_u32..) {
             let Some(feed) = objects.feeds.get(key) else {
-                // A feed that went and was told of: its objects are gone.
+                // The feed was removed after the plugin received objects from it, so those are gone.
                 if *cursor != 0 {
                     return None;
                 }
@@ -220,7 +220,7 @@ mod tests {
         Arc::new(Object::from_value(&value).unwrap())
     }
 
-    fn watch() -> (WatchKey, Told) {
+    fn watch() -> (WatchKey, SyncState) {
         let watch = Watch {
             api_version: "v1".to_owned(),
             resource: "claims".to_owned(),
@@ -229,10 +229,10 @@ mod tests {
             fields: vec!["spec.size".to_owned()],
         };
         let user: Arc<str> = "".into();
-        (WatchKey::new(&user, &watch), Told::new(&user, &[watch]))
+        (WatchKey::new(&user, &watch), SyncState::new(&user, &[watch]))
     }
 
-    fn told(news: Option<News>) -> Option<(bool, Vec<(String, Value)>)> {
+    fn told(news: Option<PendingChanges>) -> Option<(bool, Vec<(String, Value)>)> {
         news.map(|news| {
             let change = |c: &ObjectChange| {
                 (c.name.to_string(), serde_json::from_slice(&c.object).unwrap_or(Value::Null))
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plugin_is_told_of_what_it_declared_and_no_more() {
+    fn a_plugin_receives_only_the_declared_fields() {
         let (key, mut plugin) = watch();
         let mut objects = WatchedObjects::default();
         assert_eq!(told(plugin.news(&objects)), Some((true, vec![])));
@@ -270,14 +270,14 @@ mod tests {
         let mut objects = WatchedObjects::default();
         objects.change(&key, "shop", "a", Some(claim("a", "1", "")));
         assert!(plugin.news(&objects).unwrap().full);
-        for i in 0..5 * KEPT {
+        for i in 0..5 * MIN_RETAINED {
             objects.change(&key, "shop", "a", Some(claim("a", &i.to_string(), "")));
         }
         let news = plugin.news(&objects).unwrap();
         assert_eq!((news.full, news.changes.len()), (true, 1));
         plugin.clear();
         assert!(plugin.news(&objects).unwrap().full);
-        // Nobody watched for a while.
+        // The watch was dropped for a while.
         objects.retain(&BTreeSet::new());
         assert_eq!(told(plugin.news(&objects)), Some((true, vec![])));
         objects.change(&key, "shop", "b", Some(claim("b", "1", "")));

@@ -1,11 +1,11 @@
-//! What plugins read of pods that are placed on nodes: column `node.pods` and dictionary 8.
+//! The fields that plugins read from placed pods: the column `node.pods` and dictionary 8.
 //!
-//! The table numbers placed pods that are equal in every field that any plugin of any profile reads
-//! of placed pods; its rows hold those numbers. A plugin reads fewer fields, so every mirror
-//! joins numbers to entries of its own, each worked out once. Work per placement is that of one row.
+//! Placed pods get the same number if they agree on every field that any plugin of any profile reads, and rows hold
+//! those numbers. Each plugin reads fewer fields, so its mirror maps numbers to its own entries, which are computed
+//! once. A placement therefore updates only one row.
 //!
-//! Invariant: a number stays what it is for as long as a [`Footprint`](crate::table::Footprint)
-//! holds it; later it may stand for something else, which its serial tells.
+//! Invariant: a number keeps its meaning while a [`Footprint`](crate::table::Footprint) holds it. It may be reused
+//! afterwards, which changes its serial.
 
 use crate::columns;
 use crate::projection::Projection;
@@ -14,10 +14,10 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Entries that a mirror's dictionary may have before it is looked through for garbage.
-const ROOM: usize = 4096;
+/// The number of dictionary entries above which unused ones are collected.
+const CAPACITY: usize = 4096;
 
-/// What a binding changes of a pod.
+/// The pod fields that a binding changes.
 const BINDING: [&str; 4] =
     ["metadata.resourceVersion", "spec.nodeName", "status.conditions", "status.nominatedNodeName"];
 
@@ -31,13 +31,13 @@ pub struct PlacedPod {
 }
 
 impl PlacedPod {
-    /// As in rows of the table.
+    /// Returns the number that rows of the table use.
     pub(crate) const fn number(&self) -> u32 {
         self.number
     }
 }
 
-// There is one of each, so that the address decides.
+// Values are interned, so comparing addresses is enough.
 impl PartialEq for PlacedPod {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -46,7 +46,7 @@ impl PartialEq for PlacedPod {
 
 impl Eq for PlacedPod {}
 
-/// All that are known.
+/// The interned placed pods.
 #[derive(Debug, Default)]
 pub struct PlacedPods {
     fields: Vec<String>,
@@ -55,13 +55,12 @@ pub struct PlacedPods {
     numbers: HashMap<Arc<[u8]>, u32>,
     free: Vec<u32>,
     serial: u64,
-    /// Length of `pods` at which those that nobody holds are looked for.
+    /// The length of `pods` at which unreferenced entries are collected.
     limit: usize,
 }
 
 impl PlacedPods {
-    /// Sets the fields that plugins read. Says whether they are others than before; then every
-    /// footprint has to be made anew.
+    /// Sets the fields that plugins read. Returns whether they changed, in which case every footprint must be rebuilt.
     pub fn read(&mut self, mut fields: Vec<String>) -> bool {
         fields.sort_unstable();
         fields.dedup();
@@ -70,17 +69,18 @@ impl PlacedPods {
         }
         self.projection = Projection::new(fields.iter().map(String::as_str));
         self.fields = fields;
-        // Old ones stay until their footprints go, but nobody finds them any more.
+        // Old entries live until their footprints are dropped, but can no longer be looked up.
         self.numbers.clear();
         true
     }
 
-    /// Whether a pod that is bound reads otherwise than before.
-    pub(crate) fn tells_bindings(&self) -> bool {
+    /// Whether plugins read any field that a binding changes.
+    pub(crate) fn reads_binding_fields(&self) -> bool {
         BINDING.iter().any(|path| self.projection.touches(path))
     }
 
-    /// What plugins read of `pod`, whose computed fields must be there; `None` where that is nothing.
+    /// Interns the fields that plugins read from `pod`, which must have its computed fields. Returns `None` if plugins
+    /// read nothing.
     pub fn intern(&mut self, pod: &Value) -> Option<Arc<PlacedPod>> {
         if self.fields.is_empty() {
             return None;
@@ -109,7 +109,7 @@ impl PlacedPods {
         self.pods.get(number as usize)?.as_ref()
     }
 
-    /// Forgets what no footprint holds.
+    /// Drops the entries that no footprint references.
     fn sweep(&mut self) {
         for (cell, number) in self.pods.iter_mut().zip(0_u32..) {
             let Some(pod) = cell.take_if(|pod| Arc::strong_count(pod) == 1) else { continue };
@@ -118,49 +118,49 @@ impl PlacedPods {
             }
             self.free.push(number);
         }
-        self.limit = ROOM.max(2 * (self.pods.len() - self.free.len()));
+        self.limit = CAPACITY.max(2 * (self.pods.len() - self.free.len()));
     }
 }
 
-/// Dictionary 8 and column 68 of one mirror, as they were told.
+/// Dictionary 8 and column 68 as sent to one mirror.
 #[derive(Debug, Default)]
 pub(crate) struct PlacedEntries {
     projection: Projection,
     entries: Vec<Arc<str>>,
     numbers: HashMap<Arc<str>, u32>,
-    /// How many of `entries` were told.
+    /// The number of `entries` that were sent.
     told: usize,
     /// Serial and entry, by number of the placed pod.
     entry_of: Vec<(u64, u32)>,
     /// What each slot adds to the checksum.
     terms: Vec<u64>,
     sum: u64,
-    /// Number of entries at which the mirror starts over, so that entries that nothing refers to go.
+    /// The number of entries at which the mirror is rebuilt to drop unreferenced ones.
     limit: usize,
 }
 
 impl PlacedEntries {
-    /// Of a mirror that reads `fields` of placed pods.
+    /// Creates the state for a mirror that reads `fields` of placed pods.
     pub(crate) fn new(fields: &[String]) -> Self {
         Self { projection: Projection::new(fields.iter().map(String::as_str)), ..Self::default() }
     }
 
-    /// Forgets what was told.
+    /// Forgets what was sent.
     pub(crate) fn clear(&mut self) {
         *self = Self { projection: std::mem::take(&mut self.projection), ..Self::default() };
     }
 
-    /// Whether there are so many entries that a new beginning is worth its cost.
-    pub(crate) const fn is_crowded(&self) -> bool {
+    /// Whether there are enough entries to justify a rebuild.
+    pub(crate) const fn needs_rebuild(&self) -> bool {
         self.limit != 0 && self.entries.len() > self.limit
     }
 
-    /// To be called after everything was told.
+    /// Must be called after a full sync.
     pub(crate) fn settle(&mut self) {
-        self.limit = ROOM + 2 * self.entries.len();
+        self.limit = CAPACITY + 2 * self.entries.len();
     }
 
-    /// Of the cells that were told.
+    /// Returns the checksum of the cells that were sent.
     pub(crate) const fn sum(&self) -> u64 {
         self.sum
     }
@@ -202,7 +202,7 @@ impl PlacedEntries {
         }
     }
 
-    /// Notes what a slot's cell counts as from now on.
+    /// Updates a slot's contribution to the checksum.
     pub(crate) fn account(&mut self, slot: Slot, live: bool, cell: &[u64]) {
         let at = slot as usize;
         if self.terms.len() <= at {
@@ -215,7 +215,7 @@ impl PlacedEntries {
         *term = new;
     }
 
-    /// The first entry that was not told, and all from there on; they are told now.
+    /// Returns the unsent entries with the index of the first, and marks them as sent.
     pub(crate) fn tell(&mut self) -> Option<(u32, Vec<String>)> {
         let new = self.entries.get(self.told..).filter(|new| !new.is_empty())?;
         let first = u32::try_from(self.told).unwrap_or(u32::MAX);

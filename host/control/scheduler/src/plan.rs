@@ -1,7 +1,7 @@
-//! What is to run, put together beside what runs.
+//! Prepares new profiles while the current ones keep running.
 //!
-//! A plugin whose revision, mode, arguments and hooks are as before is not opened anew: it keeps its instance,
-//! its mirror, its books, and the pods that wait for it.
+//! A plugin whose revision, mode, arguments and hooks are unchanged is not reopened. It keeps its instance, its mirror,
+//! its reservations and the pods that wait for it.
 
 use crate::config::{PluginSpec, ProfileSpec, SchedulerConfig};
 use crate::framework::{Hooks, PluginFactory, SchedulerPlugin};
@@ -11,31 +11,31 @@ use crate::scheduler::SchedulerError;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A profile that is to run.
+/// A profile to install.
 pub struct Plan {
     /// `spec.schedulerName` of its pods.
     pub name: String,
     /// In the order in which they filter.
     pub plugins: Vec<Planned>,
-    /// The order at hooks where it is another one.
+    /// The order at hooks where it differs from the filter order.
     pub orders: Vec<(Hooks, Vec<String>)>,
 }
 
-/// A plugin of a profile that is to run.
+/// A plugin of a profile to install.
 pub enum Planned {
-    /// It was opened for this.
+    /// A newly opened plugin.
     Opened(Enabled),
-    /// The profile of the same name has it already.
+    /// A plugin that the current profile of the same name already has.
     Kept {
         /// Its name.
         name: String,
-        /// Of its score, at least 1.
+        /// The score weight, at least 1.
         weight: i64,
     },
 }
 
 impl Plan {
-    /// What an earlier plan opened, and this one keeps, is taken over from there, where that was not put to work.
+    /// Takes over kept plugins from earlier plans that opened them but were never installed.
     pub(crate) fn take_over(plans: &mut [Self], earlier: Vec<Self>) {
         for mut before in earlier {
             let Some(plan) = plans.iter_mut().find(|plan| plan.name == before.name) else { continue };
@@ -53,10 +53,10 @@ impl Plan {
     }
 }
 
-/// What tells a plugin that stays from one that is opened anew.
+/// The properties that determine whether a plugin can be kept.
 #[derive(Clone, Debug, PartialEq)]
 struct InstalledPlugin {
-    /// `None` where every opening gives another plugin.
+    /// `None` if the plugin must always be reopened.
     stamp: Option<String>,
     args: Value,
     hooks: Hooks,
@@ -72,7 +72,7 @@ impl InstalledPlugin {
     }
 }
 
-/// What was put to work last.
+/// The most recently installed plugins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InstalledPlugins {
     config: Option<SchedulerConfig>,
@@ -97,43 +97,43 @@ impl InstalledPlugins {
     }
 }
 
-/// Profiles to be put to work, and what that will have been.
+/// Profiles to install, and the resulting state.
 pub(crate) struct Prepared {
     pub(crate) plans: Vec<Plan>,
     pub(crate) installed: InstalledPlugins,
     /// Names of the plugins that were opened.
     pub(crate) opened: Vec<String>,
-    /// Something is not as before.
-    pub(crate) is_news: bool,
+    /// Whether anything changed.
+    pub(crate) changed: bool,
 }
 
 impl Prepared {
-    /// The profiles, where nothing is kept.
+    /// Converts plans that keep no plugin into profiles.
     pub(crate) fn into_profiles(self) -> Vec<Profile> {
         self.plans.into_iter().map(|plan| Profile::following(plan, None).0).collect()
     }
 }
 
-/// What is to become of a configuration that names what cannot be used now.
+/// How to handle a configuration that names an unusable plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Faults {
-    /// It is refused: the user just wrote it, and something else runs.
+pub enum UnusablePlugins {
+    /// Reject it. The user has just changed it, and the previous configuration keeps running.
     Refuse,
-    /// Profiles go without plugins that do not exist, and with those that do not start, which fail until they do. So one
-    /// plugin never keeps the others from their work.
-    Bear,
+    /// Omit plugins that do not exist, and keep those that fail to start as failing plugins, so that one plugin never
+    /// blocks the others.
+    Tolerate,
 }
 
-/// Opens what a configuration asks for and `before` does not have. A plugin that is not to be had any more, though the
-/// configuration was found good when it still was, is left out.
+/// Opens the configured plugins that `before` does not have. A plugin that has disappeared since the configuration was
+/// validated is omitted.
 ///
 /// # Errors
-/// Where a plugin does not start, unless that is to be borne.
+/// Fails if a plugin does not start, unless such failures are tolerated.
 pub(crate) fn prepare(
     config: &SchedulerConfig,
     plugins: &dyn PluginFactory,
     before: &InstalledPlugins,
-    faults: Faults,
+    faults: UnusablePlugins,
 ) -> Result<Prepared, SchedulerError> {
     let mut config = config.clone();
     let known = plugins.names();
@@ -142,7 +142,7 @@ pub(crate) fn prepare(
             let there = known.contains(&spec.name);
             if !there {
                 let profile = &profile.scheduler_name;
-                tracing::warn!(plugin = %spec.name, profile, "the profile goes without a plugin that is gone");
+                tracing::warn!(plugin = %spec.name, profile, "omitting a plugin that no longer exists from the profile");
             }
             there
         });
@@ -178,24 +178,24 @@ pub(crate) fn prepare(
         Ok(Plan { name: profile.scheduler_name.clone(), plugins: planned, orders: profile.orders.clone() })
     };
     let plans = config.profiles.iter().map(&mut plan).collect::<Result<Vec<_>, SchedulerError>>()?;
-    let is_news = !opened.is_empty() || before.config.as_ref() != Some(&config);
-    Ok(Prepared { plans, installed: InstalledPlugins { config: Some(config), installed }, opened, is_news })
+    let changed = !opened.is_empty() || before.config.as_ref() != Some(&config);
+    Ok(Prepared { plans, installed: InstalledPlugins { config: Some(config), installed }, opened, changed })
 }
 
 fn open(
     spec: &PluginSpec,
     profile: &str,
     plugins: &dyn PluginFactory,
-    faults: Faults,
+    faults: UnusablePlugins,
 ) -> Result<Box<dyn SchedulerPlugin>, SchedulerError> {
     let source = match plugins.open(&spec.name, &spec.args) {
         Ok(plugin) => return Ok(plugin),
         Err(source) => source,
     };
-    if faults == Faults::Bear
+    if faults == UnusablePlugins::Tolerate
         && let Some(plugin) = plugins.open_later(&spec.name, &spec.args)
     {
-        tracing::error!(plugin = %spec.name, profile, error = %source, "a scheduler plugin does not start");
+        tracing::error!(plugin = %spec.name, profile, error = %source, "a scheduler plugin failed to start");
         return Ok(plugin);
     }
     Err(SchedulerError::Plugin { plugin: spec.name.clone(), profile: profile.to_owned(), source })

@@ -1,4 +1,4 @@
-//! What the scheduler keeps of a pod.
+//! The parts of a pod that the scheduler uses.
 
 use crate::columns::dictionary;
 use crate::projection::{HostPort, add_claims, computed, host_ports};
@@ -28,7 +28,7 @@ pub struct PodFacts {
     pub never_preempts: bool,
     /// Whether `status.phase` is Succeeded or Failed.
     pub ended: bool,
-    /// What it asks for.
+    /// The effective resource requests.
     pub requests: Requests,
     /// Host ports, sorted.
     pub ports: Vec<HostPort>,
@@ -43,14 +43,14 @@ pub struct ScheduledCondition {
     pub status: String,
     /// `Unschedulable`, `SchedulingGated`, `SchedulerError` or empty.
     pub reason: String,
-    /// For the user.
+    /// The message for the user.
     pub message: String,
-    /// `lastTransitionTime`, empty where it is not known.
+    /// `lastTransitionTime`, or empty if unknown.
     pub since: String,
 }
 
 impl PodFacts {
-    /// Reads a Pod object. Its managed fields are nobody's business here, as upstream.
+    /// Parses a Pod object. As upstream, its managed fields are dropped.
     #[must_use]
     pub fn from_object(object: &Object) -> Self {
         Self::from_value(object.to_unmanaged_value())
@@ -107,7 +107,7 @@ impl PodFacts {
         facts
     }
 
-    /// What it takes from a node, numbered by `table`.
+    /// Returns the pod's footprint on a node, interned in `table`.
     pub fn footprint(&self, table: &mut NodeTable) -> Footprint {
         let mut footprint = Footprint {
             nonzero_cpu: self.requests.nonzero_cpu,

@@ -1,14 +1,14 @@
-//! What came of a preemption.
+//! The outcome of a preemption attempt.
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Preemption {
     /// The profile has no plugin for it.
     Unavailable,
-    /// The pod may not evict others, and why.
+    /// The pod may not preempt others, for this reason.
     Ineligible(String),
     /// A node was found; the pod is nominated for it.
     Found,
-    /// No node was found; how many nodes are out for which reason.
+    /// No node was found. Holds the number of nodes per reason.
     NotFound(Vec<(String, u32)>),
 }

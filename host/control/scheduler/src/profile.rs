@@ -5,8 +5,8 @@
 //! A plugin that also fails on an ordinary pod is not called for any pod during a back-off of 1 s to 60 s, so
 //! that a slow failure is not paid for by every pod.
 
-mod ask;
 mod choice;
+mod evaluate;
 mod exchange;
 mod explain;
 mod gates;
@@ -18,33 +18,33 @@ mod quarantine;
 mod verdicts;
 
 use crate::class::Class;
-use crate::decisions::Judges;
+use crate::decisions::PluginNames;
 use crate::framework::{EventSet, Hooks, Reason, SchedulerPlugin};
 use crate::objects::WatchKey;
 use crate::projection::Projection;
 use crate::table::NodeTable;
-pub(crate) use gates::{Fits, NoAnswer};
+pub(crate) use gates::{CallError, Fits};
 use loaded::Loaded;
-pub(crate) use overlay::{Judged, Row};
+pub(crate) use overlay::{FilterResult, Row};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// Open classes of one profile; the least recently used one makes room.
+/// The maximum number of open classes per profile. The least recently used one is closed first.
 const MAX_CLASSES: usize = 64;
 
 /// A plugin and how the profile uses it.
 pub struct Enabled {
     /// The plugin, configured.
     pub plugin: Box<dyn SchedulerPlugin>,
-    /// The hooks that are enabled here; those that it does not implement say nothing.
+    /// The hooks that the profile enables. Those that the plugin does not implement are ignored.
     pub hooks: Hooks,
-    /// Of its score, at least 1.
+    /// The score weight, at least 1.
     pub weight: i64,
     /// Whether pods wait while it fails.
     pub required: bool,
-    /// Who reads the objects that it watches; empty for the scheduler's own user.
+    /// The user for the plugin's watches, or empty for the scheduler's own.
     pub user: Arc<str>,
 }
 
@@ -57,12 +57,13 @@ impl Enabled {
     }
 }
 
-/// A plugin that keeps pods waiting.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The failure of a required plugin, which keeps pods pending.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failed {
-    /// Its name.
+    /// The plugin's name.
     pub plugin: String,
-    /// What the user is told.
+    /// The message for the user, which includes the plugin's own.
     pub message: String,
 }
 
@@ -70,8 +71,8 @@ pub struct Failed {
 pub struct Profile {
     name: String,
     plugins: Vec<Loaded>,
-    judges: Judges,
-    /// The order at hooks where it is another one.
+    judges: PluginNames,
+    /// The order at hooks where it differs from the filter order.
     orders: Vec<(Hooks, Vec<usize>)>,
     /// All fields that any plugin reads.
     projection: Projection,
@@ -83,19 +84,19 @@ pub struct Profile {
     clock: u64,
 }
 
-/// What makes pods equal; shared by all pods of a class, whether it is open or not.
+/// The definition of a class. All pods of the class share it, whether or not the class is open.
 #[derive(Debug)]
 pub struct ClassDef {
     /// The projection as text.
     pub(crate) key: Arc<[u8]>,
     /// The projection.
     pub(crate) pod: Arc<Value>,
-    /// What plugins said of such pods, outside of their class.
+    /// Cached plugin results that do not depend on nodes.
     pub(crate) known: gates::Known,
 }
 
 impl Profile {
-    /// A profile whose plugins are asked in the given order.
+    /// Creates a profile whose plugins are called in the given order.
     #[must_use]
     pub fn new(name: String, plugins: Vec<Enabled>) -> Self {
         Self::of(name, plugins.into_iter().map(Loaded::new).collect())
@@ -133,12 +134,12 @@ impl Profile {
         self.plugins.iter().flat_map(|p| p.descriptor.placed_pod_fields.iter().map(String::as_str))
     }
 
-    /// What its plugins watch, in no order; what several watch comes several times.
+    /// Returns its plugins' watches, unordered and with duplicates.
     pub fn watches(&self) -> impl Iterator<Item = &WatchKey> {
         self.plugins.iter().flat_map(|p| p.objects.keys())
     }
 
-    /// Whether a plugin reads the field of pods, or something below it, or all around it.
+    /// Whether any plugin reads this pod field, a part of it, or a field that contains it.
     #[must_use]
     pub fn reads(&self, field: &str) -> bool {
         let same = |declared: &str| {
@@ -153,8 +154,8 @@ impl Profile {
         self.plugins.iter().any(fields)
     }
 
-    /// Tells plugins of watched objects. Says what that may have changed for pods that wait:
-    /// [`EventSet::OBJECTS`] or nothing. A plugin that fails rests, as ever.
+    /// Sends watched objects to the plugins. Returns [`EventSet::OBJECTS`] if that may affect waiting pods, and
+    /// otherwise no event. A plugin that fails backs off as usual.
     pub fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> EventSet {
         let mut events = EventSet::NONE;
         for loaded in self.plugins.iter_mut().filter(|p| !p.descriptor.watches.is_empty()) {
@@ -165,7 +166,7 @@ impl Profile {
         events
     }
 
-    /// What of a pod decides about its class. Pods are of one class where the pointers are equal.
+    /// Returns the class definition of a pod. Pods are in the same class if the pointers are equal.
     #[must_use]
     pub fn define(&mut self, pod: &Value) -> Arc<ClassDef> {
         let key = self.projection.text(pod);
@@ -182,7 +183,7 @@ impl Profile {
         def
     }
 
-    /// The open class of a definition, opened where it is not.
+    /// Returns the class for a definition, opening it if necessary.
     pub fn open(&mut self, def: &ClassDef) -> u32 {
         self.clock += 1;
         let id = match self.by_key.get(&def.key) {
@@ -225,13 +226,13 @@ impl Profile {
         }
     }
 
-    /// What may help a pod that only failed because of a failing plugin or an empty cluster.
+    /// The events that may help a pod that failed only because of a failing plugin or an empty cluster.
     pub(crate) const fn any_event() -> EventSet {
         EventSet::ALL
     }
 }
 
-/// A reason as the host words it for a class that a plugin refuses to judge.
+/// Builds the reason for a class that a plugin refuses to evaluate.
 fn refusal(message: &str) -> Reason {
     Reason { text: message.to_owned(), unresolvable: true }
 }

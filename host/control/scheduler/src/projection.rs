@@ -1,6 +1,6 @@
-//! Cuts out of a pod what plugins declared to read.
+//! Extracts the pod fields that plugins declared.
 //!
-//! Pods whose cuts are equal are one class.
+//! Pods with equal projections form one class.
 
 mod claims;
 
@@ -16,7 +16,7 @@ struct Path {
     whole: bool,
     /// Go through the items of an array.
     items: Option<Box<Path>>,
-    /// Go on at these keys.
+    /// Descend into these keys.
     keys: BTreeMap<String, Path>,
 }
 
@@ -44,7 +44,7 @@ impl Projection {
         Self { root }
     }
 
-    /// Whether anything at, above or below `path` is read; `path` has no items of arrays.
+    /// Whether anything at, above or below `path` is read. `path` must not contain array items.
     pub(crate) fn touches(&self, path: &str) -> bool {
         let mut at = &self.root;
         for key in path.split('.') {
@@ -57,13 +57,13 @@ impl Projection {
         true
     }
 
-    /// What `pod` holds at the paths; computed fields must be there already.
+    /// Returns the projection of `pod`, which must have its computed fields.
     #[must_use]
     pub fn apply(&self, pod: &Value) -> Value {
         cut(&self.root, pod).unwrap_or_else(|| Value::Object(Map::new()))
     }
 
-    /// The same as JSON text, written without a copy of what it holds.
+    /// Writes the projection directly as JSON text, without copying values.
     #[must_use]
     pub fn text(&self, pod: &Value) -> Vec<u8> {
         let mut text = Vec::with_capacity(256);
@@ -90,7 +90,7 @@ fn cut(path: &Path, value: &Value) -> Option<Value> {
         Value::Array(items) => {
             let below = path.items.as_deref()?;
             let kept: Vec<Option<Value>> = items.iter().map(|v| cut(below, v)).collect();
-            // Positions carry meaning, so an item without any of the paths stays as {} beside others.
+            // Positions matter, so an item without any of the paths is kept as {} if other items remain.
             kept.iter()
                 .any(Option::is_some)
                 .then(|| kept.into_iter().map(|v| v.unwrap_or_else(|| Value::Object(Map::new()))).collect())
@@ -99,7 +99,7 @@ fn cut(path: &Path, value: &Value) -> Option<Value> {
     }
 }
 
-/// Appends what [`cut`] gives; says whether there is anything.
+/// Appends the result of [`cut`] and returns whether it is non-empty.
 fn write(path: &Path, value: &Value, text: &mut Vec<u8>) -> bool {
     if path.whole {
         append(value, text);
@@ -150,14 +150,14 @@ fn write(path: &Path, value: &Value, text: &mut Vec<u8>) -> bool {
 }
 
 fn append(value: &(impl serde::Serialize + ?Sized), text: &mut Vec<u8>) {
-    // Fails only where the writer does or a key is no string.
+    // This fails only if the writer fails or a key is not a string.
     let _ = serde_json::to_writer(text, value);
 }
 
 /// A used host port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct HostPort {
-    /// `0.0.0.0` where the pod names none.
+    /// `0.0.0.0` if the pod specifies none.
     pub ip: String,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: String,
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cuts_what_is_declared_and_nothing_else() {
+    fn keeps_only_the_declared_fields() {
         let projection = Projection::new(["spec.nodeSelector", "spec.containers[].image", "metadata.labels"]);
         let pod = json!({
             "metadata": {"name": "a", "labels": {"x": "y"}},
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_what_it_reads() {
+    fn reports_the_paths_that_it_reads() {
         let projection = Projection::new(["spec.containers[].image", "metadata.labels"]);
         for (path, touched) in [
             ("metadata", true),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_that_of_the_cut() {
+    fn the_text_matches_the_projected_value() {
         let paths = [
             &["spec.nodeSelector", "spec.containers[].image", "metadata.labels"][..],
             &["spec"],

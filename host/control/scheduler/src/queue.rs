@@ -1,15 +1,16 @@
-//! The scheduling queue: active, backing off, unschedulable, gated.
+//! The scheduling queue: active, backing off, unschedulable and gated pods.
 //!
-//! A pod is in at most one of them. Active pods come by their sort key, then by the time at which
-//! they came or were last tried. Unschedulable and gated pods lie in groups, which whoever owns the queue
-//! names and wakes as a whole: an event costs what there are groups, not pods. A woken pod is tried
-//! again when its backoff (1 s doubled per attempt, 10 s at most) is over, or before where no pod is
-//! active; one that failed by an error always sits its backoff out. After five minutes an
-//! unschedulable pod is tried again whatever happened.
+//! A pod is in at most one of these. Active pods are ordered by sort key, then by the time of their arrival or last
+//! attempt. Unschedulable and gated pods are kept in groups, which the owner defines and wakes as a whole, so an
+//! event's cost depends on the number of groups rather than pods.
+//!
+//! A woken pod is retried when its backoff ends (1 s, doubling per attempt, up to 10 s), or earlier if no pod is
+//! active. A pod that failed with an error always waits for its full backoff. An unschedulable pod is retried after
+//! five minutes even without an event.
 //!
 //! Source: `k8s.io/kubernetes/pkg/scheduler/backend/queue`, with the feature SchedulerPopFromBackoffQ.
 //!
-//! Pure: time comes in with each call.
+//! The queue reads no clock: each call passes the time.
 
 use crate::pod::Uid;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,12 +20,12 @@ use std::time::{Duration, Instant};
 #[cfg(test)]
 mod tests;
 
-/// Times of the queue.
+/// The queue's backoff settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// After the first failure.
+    /// The backoff after the first failure.
     pub initial: Duration,
-    /// Never longer.
+    /// The maximum backoff.
     pub max: Duration,
     /// After this an unschedulable pod is tried again without an event.
     pub unschedulable: Duration,
@@ -41,7 +42,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// How long a pod waits that failed `attempts` times.
+    /// Returns the backoff after `attempts` failures.
     #[must_use]
     pub fn after(&self, attempts: u32) -> Duration {
         let doubled = self.initial.saturating_mul(1 << attempts.saturating_sub(1).min(20));
@@ -49,7 +50,7 @@ impl Backoff {
     }
 }
 
-/// Where a pod stands among active ones: the lower key first, number by number.
+/// Orders active pods. Keys are compared lexicographically, lowest first.
 pub type SortKey = Arc<[i64]>;
 
 /// Pods that are woken together.
@@ -63,7 +64,7 @@ struct ActiveKey {
     sequence: u64,
 }
 
-/// Among pods that back off and may be tried before: the second in which that ends, then as among active ones.
+/// Orders pods that may leave backoff early: by the second in which it ends, then like active pods.
 type EarlyKey = (u64, ActiveKey);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +73,7 @@ enum Place {
     Backoff {
         until: Instant,
         sequence: u64,
-        /// Nothing after an error.
+        /// `None` after an error.
         early: Option<EarlyKey>,
     },
     Unschedulable {
@@ -84,7 +85,7 @@ enum Place {
         group: Group,
         sequence: u64,
     },
-    /// Handed out, its fate not yet known.
+    /// Popped, and its result is not known yet.
     InFlight,
 }
 
@@ -93,9 +94,9 @@ struct Entry {
     place: Place,
     sort: SortKey,
     attempts: u32,
-    /// When it came, or its last attempt ended.
+    /// When the pod arrived or its last attempt ended.
     since: Instant,
-    /// Tells pods of the same instant apart.
+    /// Orders pods with the same `since`.
     sequence: u64,
 }
 
@@ -112,9 +113,9 @@ pub struct Queue {
     entries: HashMap<Uid, Entry>,
     active: BTreeMap<ActiveKey, Uid>,
     waiting: BTreeMap<(Instant, u64), Uid>,
-    /// Those of `waiting` that may be tried before.
+    /// The pods in `waiting` that may be tried early.
     early: BTreeMap<EarlyKey, Uid>,
-    /// From where seconds are counted.
+    /// The origin from which seconds are counted.
     origin: Option<Instant>,
     groups: HashMap<Group, BTreeSet<(u64, Uid)>>,
     by_age: BTreeMap<(Instant, u64), Uid>,
@@ -129,12 +130,12 @@ impl Queue {
         Self { backoff, ..Self::default() }
     }
 
-    /// Changes the times; pods that wait already keep theirs.
+    /// Changes the backoff settings. Pods that are already waiting keep their deadlines.
     pub const fn set_backoff(&mut self, backoff: Backoff) {
         self.backoff = backoff;
     }
 
-    /// Number of pods, those handed out included.
+    /// Returns the number of pods, including those in flight.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -158,7 +159,7 @@ impl Queue {
         self.entries.contains_key(uid)
     }
 
-    /// The group in which the pod lies.
+    /// Returns the pod's group.
     #[must_use]
     pub fn group_of(&self, uid: &Uid) -> Option<Group> {
         match self.entries.get(uid)?.place {
@@ -178,8 +179,7 @@ impl Queue {
         self.sequence
     }
 
-    /// Adds a pod, or takes in a change of one: its sort key, and the group in which it is gated, if
-    /// it is. A pod that waits otherwise stays where it is.
+    /// Adds a pod, or updates its sort key and gate. A pod that is waiting for another reason stays where it is.
     pub fn update(&mut self, uid: &Uid, sort: SortKey, gate: Option<Group>, now: Instant) {
         let sequence = self.next_sequence();
         let known = self.entries.get_mut(uid);
@@ -208,7 +208,7 @@ impl Queue {
         }
     }
 
-    /// A pod that was handed out turns out to be gated.
+    /// Moves a pod in flight to a gated group.
     pub fn gate(&mut self, uid: &Uid, group: Group) {
         let sequence = self.next_sequence();
         self.put(uid, Place::Gated { group, sequence });
@@ -246,7 +246,7 @@ impl Queue {
         self.put(uid, Place::Unschedulable { group, since: now, sequence });
     }
 
-    /// The pod was turned away, but something happened meanwhile that may help it: try again.
+    /// Retries a rejected pod, because an event that may help it occurred during its attempt.
     pub fn retry_soon(&mut self, uid: &Uid, now: Instant) {
         self.end_attempt(uid, now);
         self.retry(uid, true, now);
@@ -267,7 +267,7 @@ impl Queue {
         sequence
     }
 
-    /// The attempt was cut short through no fault of the pod: it does not count.
+    /// Retries a pod whose attempt was interrupted. The attempt is not counted.
     pub fn retry_now(&mut self, uid: &Uid) {
         if let Some(entry) = self.entries.get_mut(uid) {
             entry.attempts = entry.attempts.saturating_sub(1);
@@ -275,7 +275,7 @@ impl Queue {
         self.activate(uid);
     }
 
-    /// An unschedulable pod waits with others from now on.
+    /// Moves an unschedulable pod to another group.
     pub fn regroup(&mut self, uid: &Uid, group: Group) {
         let place = self.entries.get(uid).map(|e| e.place.clone());
         if let Some(Place::Unschedulable { since, sequence, .. }) = place {
@@ -283,21 +283,21 @@ impl Queue {
         }
     }
 
-    /// Something that may help one unschedulable pod.
+    /// Wakes one unschedulable pod.
     pub fn wake_one(&mut self, uid: &Uid, now: Instant) {
         if matches!(self.entries.get(uid).map(|e| &e.place), Some(Place::Unschedulable { .. })) {
             self.retry(uid, true, now);
         }
     }
 
-    /// As [`Queue::wake_one`], but because of an error: the pod sits its backoff out.
+    /// Like [`Queue::wake_one`], but after an error, so the pod waits for its full backoff.
     pub fn wake_one_later(&mut self, uid: &Uid, now: Instant) {
         if matches!(self.entries.get(uid).map(|e| &e.place), Some(Place::Unschedulable { .. })) {
             self.retry(uid, false, now);
         }
     }
 
-    /// Something happened that may help the pods of the group.
+    /// Wakes all pods of the group.
     pub fn wake(&mut self, group: Group, now: Instant) {
         for (_, uid) in self.groups.remove(&group).unwrap_or_default() {
             match self.entries.get(&uid).map(|e| &e.place) {
@@ -307,7 +307,7 @@ impl Queue {
         }
     }
 
-    /// When [`Queue::pop`] may have something new without any call that adds it.
+    /// Returns when [`Queue::pop`] may next return a pod even if nothing is added.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
         let waiting = self.waiting.keys().next().map(|(at, _)| *at);
@@ -321,7 +321,7 @@ impl Queue {
         !self.active.is_empty()
     }
 
-    /// Moves what has waited long enough.
+    /// Moves the pods whose timers have expired.
     pub fn advance(&mut self, now: Instant) {
         while let Some((&(at, _), uid)) = self.waiting.first_key_value()
             && at <= now
@@ -337,7 +337,7 @@ impl Queue {
         }
     }
 
-    /// To the active pods, or to those backing off where the backoff is not over.
+    /// Makes the pod active, or puts it in backoff if that has not ended.
     fn retry(&mut self, uid: &Uid, early: bool, now: Instant) {
         let Some(entry) = self.entries.get(uid) else { return };
         let until = entry.since + self.backoff.after(entry.attempts);
@@ -352,7 +352,7 @@ impl Queue {
         let sequence = self.next_sequence();
         let origin = *self.origin.get_or_insert(until);
         let Some(entry) = self.entries.get(uid) else { return };
-        // So that important pods go before those whose backoff ends little earlier.
+        // Round to seconds, so that high-priority pods precede pods whose backoff ends slightly earlier.
         let second = until.saturating_duration_since(origin).as_secs();
         let early = early.then(|| (second, entry.key()));
         self.put(uid, Place::Backoff { until, sequence, early });

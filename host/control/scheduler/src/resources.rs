@@ -1,40 +1,36 @@
-//! What a pod asks of a node, by Kubernetes' rules.
+//! A pod's effective resource requests, as integers.
 //!
-//! The effective request is, per resource, the higher of (a) the sum over containers and sidecars
-//! and (b) the highest init container together with the sidecars that started before it; plus the
-//! overhead; or the pod-level request where one is set. While a pod is resized in place it counts with the
-//! most of what it wants, what its node has allocated and what it really has; where the node cannot give it
-//! what it wants, that does not count. Source: `component-helpers/resource` of Kubernetes v1.36.
+//! The containers are aggregated by [`aggregate`]. A pod-level request replaces the result, and the overhead is added.
+//! During an in-place resize, a pod counts with the maximum of its desired, allocated and actual resources; the desired
+//! ones are ignored if the resize is infeasible. Source: `component-helpers/resource` of Kubernetes v1.36.
 
 use orlop_apimachinery::Quantity;
+use orlop_apimachinery::json::key::{items, text};
+use orlop_apimachinery::resources::{Amount, CPU, MEMORY, aggregate, is_pod_level, is_sidecar};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// CPU that a container without a request counts as when nodes are scored: milli-CPU.
+/// The milli-CPU that scoring assumes for a container without a request.
 pub const DEFAULT_MILLI_CPU: i64 = 100;
-/// Memory that a container without a request counts as when nodes are scored: bytes.
+/// The bytes of memory that scoring assumes for a container without a request.
 pub const DEFAULT_MEMORY: i64 = 200 * 1024 * 1024;
 
-/// Amounts by resource name: milli-CPU for `cpu`, else units. Sorted, without zeros that nobody set.
+/// Amounts by resource name: milli-CPU for `cpu`, otherwise units. Unset resources have no entry.
 pub type Amounts = BTreeMap<String, i64>;
 
-/// Parses a quantity as integer, rounded up; `cpu` in thousandths.
+/// Parses a quantity as an integer, rounded up, with `cpu` in thousandths.
 ///
-/// Returns `None` for what is no quantity. What does not fit saturates.
+/// Returns `None` for an invalid quantity, and saturates on overflow.
 #[must_use]
 pub fn amount(resource: &str, quantity: &Value) -> Option<i64> {
-    let quantity = match quantity {
-        Value::String(text) => Quantity::parse(text).ok()?,
-        Value::Number(n) => Quantity::parse(&n.to_string()).ok()?,
-        _ => return None,
-    };
-    Some(if resource == "cpu" { quantity.milli_value() } else { quantity.value() })
+    let quantity = Quantity::from_value(quantity)?;
+    Some(if resource == CPU { quantity.milli_value() } else { quantity.value() })
 }
 
 /// What a pod requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// As accounted.
+    /// The amounts used for accounting.
     pub exact: Amounts,
     /// Milli-CPU, as scored.
     pub nonzero_cpu: i64,
@@ -47,17 +43,17 @@ pub struct Requests {
 pub fn pod_requests(pod: &Value) -> Requests {
     let exact = effective(pod, &[]);
     let pod_level = pod.get("spec").map(requests_of).unwrap_or_default();
-    let is_set = pod_level.keys().any(|name| is_supported_at_pod_level(name));
-    // A pod-level request stands for all containers: a default is due only for what nobody requests.
+    let is_set = pod_level.keys().any(|name| is_pod_level(name));
+    // A pod-level request covers all containers, so defaults apply only to resources that nothing requests.
     let lacks = |name: &str| !is_set || exact.get(name).is_none_or(|value| *value == 0);
-    let defaults: Vec<(&str, i64)> = [("cpu", DEFAULT_MILLI_CPU), ("memory", DEFAULT_MEMORY)]
+    let defaults: Vec<(&str, i64)> = [(CPU, DEFAULT_MILLI_CPU), (MEMORY, DEFAULT_MEMORY)]
         .into_iter()
         .filter(|(name, _)| lacks(name))
         .collect();
     let nonzero = if defaults.is_empty() { exact.clone() } else { effective(pod, &defaults) };
     Requests {
-        nonzero_cpu: nonzero.get("cpu").copied().unwrap_or(0),
-        nonzero_memory: nonzero.get("memory").copied().unwrap_or(0),
+        nonzero_cpu: nonzero.get(CPU).copied().unwrap_or(0),
+        nonzero_memory: nonzero.get(MEMORY).copied().unwrap_or(0),
         exact,
     }
 }
@@ -73,48 +69,36 @@ fn effective(pod: &Value, defaults: &[(&str, i64)]) -> Amounts {
             if infeasible {
                 requests.clear();
             }
-            raise(&mut requests, &requests_of(status));
-            raise(&mut requests, &amounts(status.get("allocatedResources")));
+            requests.raise(&requests_of(status));
+            requests.raise(&amounts(status.get("allocatedResources")));
         }
         for (name, value) in defaults {
             requests.entry((*name).to_owned()).or_insert(*value);
         }
         requests
     };
-    let mut total = Amounts::new();
-    for container in items(spec, "containers") {
-        add(&mut total, &container_requests(container, "containerStatuses"));
-    }
-    let mut sidecars = Amounts::new();
-    let mut init_peak = Amounts::new();
-    for container in items(spec, "initContainers") {
-        if container.get("restartPolicy").and_then(Value::as_str) == Some("Always") {
-            let requests = container_requests(container, "initContainerStatuses");
-            add(&mut total, &requests);
-            add(&mut sidecars, &requests);
-            raise(&mut init_peak, &sidecars);
-        } else {
-            // It is not resized.
-            let mut requests = container_requests(container, "");
-            add(&mut requests, &sidecars);
-            raise(&mut init_peak, &requests);
-        }
-    }
-    raise(&mut total, &init_peak);
+    let mut total = aggregate(
+        items(spec, "containers").map(|container| container_requests(container, "containerStatuses")),
+        items(spec, "initContainers").map(|container| {
+            // Only sidecars can be resized, so the status of other init containers is ignored.
+            let sidecar = is_sidecar(container);
+            (container_requests(container, if sidecar { "initContainerStatuses" } else { "" }), sidecar)
+        }),
+    );
     let overhead = amounts(spec.get("overhead"));
     for (name, value) in pod_level(spec, status, &overhead, infeasible) {
-        if is_supported_at_pod_level(&name) {
+        if is_pod_level(&name) {
             total.insert(name, value);
         }
     }
-    add(&mut total, &overhead);
+    total.accumulate(&overhead);
     total
 }
 
-/// What is requested for the pod as a whole; what the status tells of it contains the overhead.
+/// Returns the pod-level requests. The values in the status include the overhead, which is subtracted.
 fn pod_level(spec: &Value, status: &Value, overhead: &Amounts, infeasible: bool) -> Amounts {
     let mut requests = requests_of(spec);
-    if !requests.keys().any(|name| is_supported_at_pod_level(name)) {
+    if !requests.keys().any(|name| is_pod_level(name)) {
         return Amounts::new();
     }
     let told = [status.pointer("/resources/requests"), status.get("allocatedResources")];
@@ -127,26 +111,16 @@ fn pod_level(spec: &Value, status: &Value, overhead: &Amounts, infeasible: bool)
             for (name, value) in &mut list {
                 *value -= overhead.get(name).copied().unwrap_or(0);
             }
-            raise(&mut requests, &list);
+            requests.raise(&list);
         }
     }
     requests
 }
 
-/// Whether the pod's node cannot give it what it wants now.
+/// Whether the node has reported the pod's pending resize as infeasible.
 fn is_resize_infeasible(status: &Value) -> bool {
-    let text = |condition: &Value, key: &str| condition.get(key).and_then(Value::as_str).map(str::to_owned);
-    let pending =
-        items(status, "conditions").find(|c| text(c, "type").as_deref() == Some("PodResizePending"));
-    pending.is_some_and(|condition| text(condition, "reason").as_deref() == Some("Infeasible"))
-}
-
-fn is_supported_at_pod_level(name: &str) -> bool {
-    name == "cpu" || name == "memory" || name.starts_with("hugepages-")
-}
-
-fn items<'a>(holder: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
-    holder.get(key).and_then(Value::as_array).into_iter().flatten()
+    let pending = items(status, "conditions").find(|condition| text(condition, "type") == "PodResizePending");
+    pending.is_some_and(|condition| text(condition, "reason") == "Infeasible")
 }
 
 /// `resources.requests` of a container, its status or a pod spec.
@@ -154,25 +128,11 @@ fn requests_of(holder: &Value) -> Amounts {
     amounts(holder.get("resources").and_then(|r| r.get("requests")))
 }
 
-/// The amounts of a resource list; what is no quantity is left out.
+/// Parses a resource list, skipping invalid quantities.
 #[must_use]
 pub fn amounts(list: Option<&Value>) -> Amounts {
     let Some(Value::Object(map)) = list else { return Amounts::new() };
     map.iter().filter_map(|(name, q)| Some((name.clone(), amount(name, q)?))).collect()
-}
-
-fn add(to: &mut Amounts, other: &Amounts) {
-    for (name, value) in other {
-        let slot = to.entry(name.clone()).or_insert(0);
-        *slot = slot.saturating_add(*value);
-    }
-}
-
-fn raise(to: &mut Amounts, other: &Amounts) {
-    for (name, value) in other {
-        let slot = to.entry(name.clone()).or_insert(*value);
-        *slot = (*slot).max(*value);
-    }
 }
 
 #[cfg(test)]
@@ -231,21 +191,21 @@ mod tests {
     }
 
     #[test]
-    fn with_pod_level_requests_defaults_are_for_what_nobody_requests() {
+    fn with_pod_level_requests_defaults_apply_only_to_unrequested_resources() {
         let containers = json!([{"resources": {"requests": {"memory": "1Gi"}}}, {}]);
         let spec = json!({"resources": {"requests": {"cpu": "3"}}, "containers": containers});
         assert_eq!(requests(&spec).nonzero_memory, 1 << 30);
         assert_eq!(requests(&spec).nonzero_cpu, 3000);
         let spec = json!({"resources": {"requests": {"memory": "1Gi"}}, "containers": containers});
         assert_eq!(requests(&spec).nonzero_cpu, 2 * DEFAULT_MILLI_CPU);
-        // What cannot be requested for a pod makes no difference.
+        // A resource that is not supported at pod level has no effect.
         let spec = json!({"resources": {"requests": {"example.com/gpu": "1"}}, "containers": containers});
         assert_eq!(requests(&spec).nonzero_memory, (1 << 30) + DEFAULT_MEMORY);
         assert_eq!(requests(&spec).exact.get("example.com/gpu"), None);
     }
 
     #[test]
-    fn a_resize_counts_with_the_most_of_all_that_is_told() {
+    fn a_resize_counts_the_maximum_of_spec_and_status() {
         let spec = |cpu: &str| json!({"name": "c", "resources": {"requests": {"cpu": cpu}}});
         let told = |allocated: &str, actual: &str| {
             let actual = json!({"requests": {"cpu": actual}});
@@ -262,11 +222,11 @@ mod tests {
             pod["status"]["conditions"][0]["reason"] = json!("Infeasible");
             assert_eq!(cpu(&pod), if wanted == "3" { 1000 } else { 3000 });
         }
-        // Without the resources in effect the status says nothing.
+        // A status without `resources` is ignored.
         let allocated = json!([{"name": "c", "allocatedResources": {"cpu": "5"}}]);
         let pod = json!({"spec": {"containers": [spec("1")]}, "status": {"containerStatuses": allocated}});
         assert_eq!(cpu(&pod), 1000);
-        // Sidecars are resized, init containers that end are not.
+        // Sidecars can be resized; other init containers cannot.
         let mut sidecar = spec("1");
         let status = json!({"initContainerStatuses": told("2", "2")});
         let pod =
@@ -277,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_as_a_whole_is_resized_too() {
+    fn pod_level_resources_can_be_resized() {
         let mut pod = json!({
             "spec": {
                 "resources": {"requests": {"cpu": "4"}},

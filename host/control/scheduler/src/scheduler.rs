@@ -1,4 +1,5 @@
-//! Joins the engine to an API server: informers in, bindings, conditions and events out.
+//! Connects the engine to an API server: informers provide the input, and bindings, conditions and events are the
+//! output.
 
 use crate::binding::{Executor, NODES, PODS};
 use crate::config::{ConfigError, Overlays, SchedulerConfig};
@@ -9,8 +10,8 @@ use crate::framework::{PluginError, PluginFactory};
 use crate::inbox::{Batch, Inbox, Report};
 use crate::informers::Informers;
 use crate::objects::WatchKey;
-use crate::plan::{Faults, InstalledPlugins, prepare};
-use crate::sources::{InForce, Sources, read};
+use crate::plan::{InstalledPlugins, UnusablePlugins, prepare};
+use crate::sources::{EffectiveConfig, Sources, read};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
@@ -22,19 +23,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Rounds whose actions wait to be carried out.
+/// The maximum number of rounds whose actions are queued for execution.
 const QUEUED_ROUNDS: usize = 64;
-/// Bindings under way before the engine pauses.
+/// The number of bindings in flight at which the engine pauses.
 const MAX_IN_FLIGHT: usize = 1024;
-/// Pods that are scheduled before the inbox is looked at again.
+/// The number of pods to schedule between two reads of the inbox.
 const CYCLES_PER_ROUND: usize = 64;
-/// How often the configuration file is looked at.
+/// How often the configuration file is checked for changes.
 const FILE_CHECK: Duration = Duration::from_secs(1);
 
-/// Why the scheduler does not start, or goes on as before.
+/// An error that prevents the scheduler from starting or from applying a new configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum SchedulerError {
-    /// The configuration is refused. The user must repair it.
+    /// The configuration is invalid. The user must fix it.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The file cannot be read.
@@ -42,42 +43,42 @@ pub enum SchedulerError {
     Unreadable {
         /// Its path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// A plugin does not start.
+    /// A plugin failed to start.
     #[error("scheduler plugin {plugin:?} of profile {profile:?} cannot be used")]
     Plugin {
         /// Its name.
         plugin: String,
         /// `spec.schedulerName`
         profile: String,
-        /// What it or the runtime says.
+        /// The error from the plugin or the runtime.
         #[source]
         source: PluginError,
     },
-    /// The operating system refuses a thread.
+    /// The operating system could not create a thread.
     #[error("the scheduling thread could not be started")]
     Thread(#[source] std::io::Error),
 }
 
-/// The client of a user; the empty one is the scheduler's own.
+/// Returns the client for a user. The empty name is the scheduler's own user.
 pub type Clients = Arc<dyn Fn(&str) -> Arc<dyn ApiClient> + Send + Sync>;
 
-/// What a scheduler is made of.
+/// The scheduler's dependencies and settings.
 #[derive(Clone)]
 pub struct SchedulerOptions {
     /// The API server, as the scheduler's own user.
     pub client: Arc<dyn ApiClient>,
     /// The API server, as the user that a plugin names.
     pub clients: Clients,
-    /// Where plugins come from.
+    /// The factory for plugins.
     pub plugins: Arc<dyn PluginFactory>,
-    /// A `KubeSchedulerConfiguration`; looked at every second for changes. `None`, or a file that is
-    /// not there, means the default.
+    /// A `KubeSchedulerConfiguration` file, checked for changes every second. If it is `None` or does not exist, the
+    /// default is used.
     pub config_file: Option<PathBuf>,
-    /// Decides among nodes that are equally good.
+    /// Breaks ties between equally good nodes.
     pub seed: u64,
 }
 
@@ -86,135 +87,143 @@ struct Running {
     informers: Informers,
 }
 
-/// The scheduler. It may be started, stopped and started again, as leadership comes and goes.
+/// The scheduler. It can be started and stopped repeatedly as leadership changes.
 #[derive(Clone)]
 pub struct Scheduler {
     options: SchedulerOptions,
-    /// The configuration that was last found good.
+    /// The last valid configuration.
     config: Arc<Mutex<SchedulerConfig>>,
-    /// What was put to work last; whoever puts something to work holds it meanwhile.
+    /// The most recently installed plugins. The lock is held during an installation.
     installed: Arc<Mutex<InstalledPlugins>>,
     running: Arc<Mutex<Option<Running>>>,
-    /// What was last found good; whoever changes the configuration holds it meanwhile.
+    /// The last valid sources. The lock is held during a configuration change.
     sources: Arc<Mutex<Sources>>,
-    in_force: watch::Sender<InForce>,
+    effective_config: watch::Sender<EffectiveConfig>,
     decisions: Decisions,
 }
 
 impl Scheduler {
-    /// Reads the configuration; starts nothing. Plugins that it names and that do not exist are left out until they do.
+    /// Reads the configuration without starting anything. Plugins that do not exist are omitted until they appear.
     ///
     /// # Errors
-    /// Where the configuration is refused for another reason. It may be repaired.
+    /// Fails if the configuration is invalid for another reason. The call can be retried once it is fixed.
     pub fn new(options: SchedulerOptions) -> Result<Self, SchedulerError> {
         let sources = Sources { file: read(options.config_file.as_deref())?, overlays: Overlays::default() };
-        let (config, in_force) = sources.resolve(options.plugins.as_ref(), Faults::Bear, Faults::Bear)?;
-        let (sources, in_force) = (Arc::new(Mutex::new(sources)), watch::Sender::new(in_force));
+        let (config, effective_config) = sources.resolve(
+            options.plugins.as_ref(),
+            UnusablePlugins::Tolerate,
+            UnusablePlugins::Tolerate,
+        )?;
+        let (sources, effective_config) =
+            (Arc::new(Mutex::new(sources)), watch::Sender::new(effective_config));
         let config = Arc::new(Mutex::new(config));
         let (installed, running, decisions) = Default::default();
-        Ok(Self { options, config, installed, running, sources, in_force, decisions })
+        Ok(Self { options, config, installed, running, sources, effective_config, decisions })
     }
 
-    /// The same scheduler, which writes its decisions into this book and answers its questions.
+    /// Makes the scheduler record its decisions in this log and answer its queries.
     #[must_use]
     pub fn explaining_to(self, decisions: Decisions) -> Self {
         Self { decisions, ..self }
     }
 
-    /// Follows what is in force.
+    /// Subscribes to the effective configuration.
     #[must_use]
-    pub fn in_force(&self) -> watch::Receiver<InForce> {
-        self.in_force.subscribe()
+    pub fn effective_config(&self) -> watch::Receiver<EffectiveConfig> {
+        self.effective_config.subscribe()
     }
 
-    /// Puts the spec of a SchedulerProfile to work, or takes it away. Blocks while plugins start.
+    /// Applies or removes the spec of a SchedulerProfile. Blocks while plugins start.
     ///
     /// # Errors
-    /// Where it is refused. What ran before goes on.
+    /// Fails if the spec is rejected. The previous configuration keeps running.
     pub fn set_profile(
         &self,
         name: &str,
         spec: Option<&serde_json::Value>,
-        faults: Faults,
+        faults: UnusablePlugins,
     ) -> Result<(), SchedulerError> {
         let mut sources = self.sources.lock();
         let mut new = sources.clone();
         new.overlays.set(name, spec)?;
         if new != *sources {
-            let (config, in_force) = new.resolve(self.options.plugins.as_ref(), Faults::Bear, faults)?;
-            self.put_to_work(config, faults)?;
+            let (config, effective_config) =
+                new.resolve(self.options.plugins.as_ref(), UnusablePlugins::Tolerate, faults)?;
+            self.install(config, faults)?;
             *sources = new;
-            self.in_force.send_modify(|old| *old = InForce { refusal: old.refusal.take(), ..in_force });
+            self.effective_config.send_modify(|old| {
+                *old = EffectiveConfig { refusal: old.refusal.take(), ..effective_config }
+            });
         }
         Ok(())
     }
 
-    /// Puts the file to work as it is now, or else as it was last found good. `failing` is about plugins that do not start.
-    fn read_again(&self, failing: Faults) -> Result<(), SchedulerError> {
+    /// Applies the current file, or its last valid version. `failing` selects how to handle plugins that do not start.
+    fn reload_sources(&self, failing: UnusablePlugins) -> Result<(), SchedulerError> {
         let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
         let taken = read(self.options.config_file.as_deref()).and_then(|file| {
             let new = Sources { file, ..sources.clone() };
-            let (config, in_force) = new.resolve(plugins, Faults::Refuse, Faults::Refuse)?;
-            self.put_to_work(config, failing)?;
+            let (config, effective_config) =
+                new.resolve(plugins, UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
+            self.install(config, failing)?;
             *sources = new;
-            Ok(in_force)
+            Ok(effective_config)
         });
-        let in_force = match taken {
-            Ok(in_force) => in_force,
+        let effective_config = match taken {
+            Ok(effective_config) => effective_config,
             Err(error) => {
                 let error = ErrorChain(&error).to_string();
-                tracing::warn!(error, "scheduler configuration refused, the previous one stays");
-                let (config, in_force) = sources.resolve(plugins, Faults::Bear, Faults::Bear)?;
-                self.put_to_work(config, Faults::Bear)?;
-                InForce { refusal: Some(error), ..in_force }
+                tracing::warn!(error, "scheduler configuration rejected; keeping the previous one");
+                let (config, effective_config) =
+                    sources.resolve(plugins, UnusablePlugins::Tolerate, UnusablePlugins::Tolerate)?;
+                self.install(config, UnusablePlugins::Tolerate)?;
+                EffectiveConfig { refusal: Some(error), ..effective_config }
             }
         };
-        self.in_force.send_replace(in_force);
+        self.effective_config.send_replace(effective_config);
         Ok(())
     }
 
-    /// Puts another configuration to work, between two scheduling cycles. Plugins that stay as they are go on with
-    /// all that they know. What ran before goes on where this fails. Blocks while plugins start.
+    /// Applies a new configuration between two scheduling cycles. Unchanged plugins keep their state. Blocks while
+    /// plugins start.
     ///
     /// # Errors
-    /// Where one of its plugins does not start.
+    /// Fails if a plugin does not start. The previous configuration keeps running.
     pub fn reload(&self, config: SchedulerConfig) -> Result<(), SchedulerError> {
-        self.put_to_work(config, Faults::Refuse)
+        self.install(config, UnusablePlugins::Refuse)
     }
 
-    fn put_to_work(&self, config: SchedulerConfig, faults: Faults) -> Result<(), SchedulerError> {
+    fn install(&self, config: SchedulerConfig, faults: UnusablePlugins) -> Result<(), SchedulerError> {
         let mut installed = self.installed.lock();
         let prepared = prepare(&config, self.options.plugins.as_ref(), &installed, faults)?;
         let backoff = config.backoff;
         *self.config.lock() = config;
-        if prepared.is_news
+        if prepared.changed
             && let Some(running) = &*self.running.lock()
         {
             let (opened, profiles) = (prepared.opened.join(" "), prepared.installed.summary());
             *installed = prepared.installed;
             running.informers.follow(installed.watches());
             running.inbox.profiles(prepared.plans, backoff);
-            tracing::info!(opened, profiles, "scheduler profiles put to work");
+            tracing::info!(opened, profiles, "scheduler profiles installed");
         }
         Ok(())
     }
 
-    /// To be called when the factory would give other plugins than before: puts them to work
-    /// between two scheduling cycles. A configuration file that was refused for a plugin that was
-    /// not there gets another chance. A plugin that does not start fails until it does, and the others are
-    /// put to work. Blocks while plugins start.
+    /// Must be called when the factory's plugins have changed. Installs them between two scheduling cycles, and retries
+    /// a configuration file that was rejected because of a missing plugin. A plugin that does not start counts as
+    /// failing until it does, and does not block the others. Blocks while plugins start.
     ///
     /// # Errors
-    /// Where the factory has no plugin for one that does not start. What ran before goes on.
+    /// Fails if the factory has no placeholder for a plugin that does not start. The previous plugins keep running.
     pub fn plugins_changed(&self) -> Result<(), SchedulerError> {
-        self.read_again(Faults::Bear)
+        self.reload_sources(UnusablePlugins::Tolerate)
     }
 
-    /// Schedules until `cancel`. Bindings that have begun are brought to their end before it
-    /// returns. Not cancel-safe: let it return.
+    /// Schedules until `cancel` fires, then waits for bindings in progress. Not cancel-safe: let it return.
     ///
     /// # Errors
-    /// Where a plugin does not start, or the system gives no thread.
+    /// Fails if a plugin does not start or the thread cannot be created.
     pub async fn run(&self, cancel: CancellationToken) -> Result<(), SchedulerError> {
         let (engine, watched) = self.begin()?;
         let inbox = Arc::new(Inbox::default());
@@ -239,9 +248,9 @@ impl Scheduler {
         if synced {
             tracing::info!(nodes = nodes.len(), pods = pods.len(), "scheduler caches are synced");
             *self.running.lock() = Some(Running { inbox: inbox.clone(), informers: informers.clone() });
-            // What came while the caches were synced.
+            // Apply changes that arrived while the caches were syncing.
             let newest = self.config.lock().clone();
-            self.put_to_work(newest, Faults::Bear)?;
+            self.install(newest, UnusablePlugins::Tolerate)?;
             self.decisions.answer_by(Some(inbox.clone()));
             let worked = self.work(engine, inbox, &tracker, &cancel, &inner).await;
             self.decisions.answer_by(None);
@@ -254,14 +263,18 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Opens all plugins. Also says what they watch.
+    /// Opens all plugins, and returns the engine and the plugins' watches.
     fn begin(&self) -> Result<(Engine, BTreeSet<WatchKey>), SchedulerError> {
         let mut installed = self.installed.lock();
         let config = self.config.lock().clone();
-        let prepared =
-            prepare(&config, self.options.plugins.as_ref(), &InstalledPlugins::default(), Faults::Bear)?;
+        let prepared = prepare(
+            &config,
+            self.options.plugins.as_ref(),
+            &InstalledPlugins::default(),
+            UnusablePlugins::Tolerate,
+        )?;
         *installed = prepared.installed.clone();
-        tracing::info!(profiles = installed.summary(), "scheduler profiles put to work");
+        tracing::info!(profiles = installed.summary(), "scheduler profiles installed");
         let mut engine = Engine::new(prepared.into_profiles(), config.backoff, self.options.seed);
         engine.explain_to(self.decisions.clone());
         Ok((engine, installed.watches()))
@@ -313,7 +326,7 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Puts a changed file to work; a bad one is warned of once and what ran before goes on.
+    /// Applies changes to the file. An invalid file is logged once, and the previous configuration keeps running.
     async fn watch_file(self, cancel: CancellationToken) {
         let Some(path) = self.options.config_file.clone() else { return };
         // It may have changed while another master was leading.
@@ -330,7 +343,7 @@ impl Scheduler {
             }
             seen = now;
             let this = self.clone();
-            match tokio::task::spawn_blocking(move || this.read_again(Faults::Refuse)).await {
+            match tokio::task::spawn_blocking(move || this.reload_sources(UnusablePlugins::Refuse)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(error = %ErrorChain(&error), "scheduler configuration could not be loaded")
@@ -341,14 +354,14 @@ impl Scheduler {
     }
 }
 
-/// What changes when a file is written.
+/// Returns a fingerprint that changes when the file is written.
 fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
     let meta = std::fs::metadata(path).ok()?;
     Some((meta.modified().ok()?, meta.len()))
 }
 
 fn pod_informer(client: Arc<dyn ApiClient>, inbox: Arc<Inbox>) -> Informer {
-    // As upstream: pods that have ended take nothing and need nothing.
+    // As upstream, ignore terminated pods, which use no resources.
     let options = ListOptions {
         field_selector: "status.phase!=Succeeded,status.phase!=Failed".to_owned(),
         ..ListOptions::default()
@@ -378,7 +391,7 @@ fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>)
         if batch.stop {
             return;
         }
-        take_in(&mut engine, batch);
+        apply_batch(&mut engine, batch);
         let mut idle = false;
         for _ in 0..CYCLES_PER_ROUND {
             let now = Instant::now();
@@ -392,10 +405,10 @@ fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>)
         if !decided.is_empty() && actions.blocking_send(decided).is_err() {
             return;
         }
-        // A binding that ends wakes a paused engine; only a queue that is empty now may sleep.
+        // A completed binding wakes a paused engine. Otherwise, sleep only if the queue is empty now.
         let paused = engine.in_flight() >= MAX_IN_FLIGHT;
         until = match (idle, paused) {
-            (false, _) if !inbox.has_some() => Some(Instant::now()),
+            (false, _) if !inbox.has_pending() => Some(Instant::now()),
             (false, _) => None,
             (true, true) => None,
             (true, false) => engine.next_wakeup(),
@@ -403,12 +416,12 @@ fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>)
     }
 }
 
-fn take_in(engine: &mut Engine, mut batch: Batch) {
+fn apply_batch(engine: &mut Engine, mut batch: Batch) {
     let now = Instant::now();
     if let Some((plans, backoff)) = batch.profiles.take()
         && let Err(error) = engine.follow_plans(plans, backoff, now)
     {
-        tracing::error!(%error, "scheduler profiles refused, the previous ones stay; restart the server");
+        tracing::error!(%error, "scheduler profiles rejected; keeping the previous ones; restart the server");
     }
     for (kind, changes) in batch.surroundings() {
         for ((namespace, name), object) in changes {

@@ -1,34 +1,34 @@
-//! Where the configuration comes from: a file, and objects on top of it.
+//! The sources of the configuration: a file, and objects merged into it.
 
 use crate::config::{Overlays, Remarks, SchedulerConfig};
 use crate::framework::{Hooks, PluginFactory};
-use crate::plan::Faults;
+use crate::plan::UnusablePlugins;
 use crate::scheduler::SchedulerError;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What users may want to know of the configuration that runs.
+/// The user-visible state of the effective configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InForce {
+pub struct EffectiveConfig {
     /// Each plugin that exists, with the profiles that enable it.
     pub profiles: BTreeMap<String, Vec<String>>,
-    /// By profile: what of its object has no effect.
+    /// The settings of each profile's object that have no effect.
     pub remarks: Remarks,
     /// By plugin: why it is enabled but never called at one of its hooks.
     pub uncalled: BTreeMap<String, Vec<String>>,
-    /// Why the file, as it is now, is not in force.
+    /// Why the current file was rejected.
     pub refusal: Option<String>,
 }
 
 /// See the module.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Sources {
-    /// `None` where there is none.
+    /// `None` if there is no file.
     pub(crate) file: Option<String>,
     pub(crate) overlays: Overlays,
 }
 
-/// The text of the file, where there is one.
+/// Returns the contents of the file, if it exists.
 pub(crate) fn read(path: Option<&Path>) -> Result<Option<String>, SchedulerError> {
     let Some(path) = path else { return Ok(None) };
     match std::fs::read_to_string(path) {
@@ -38,34 +38,35 @@ pub(crate) fn read(path: Option<&Path>) -> Result<Option<String>, SchedulerError
 }
 
 impl Sources {
-    /// The configuration for the plugins of this moment. `absent` is about plugins that the file names in vain, `unsorted`
-    /// about profiles that sort the queue differently.
+    /// Resolves the configuration against the current plugins. `absent` selects how to handle plugins that do not
+    /// exist, and `unsorted` how to handle profiles with different queue sort plugins.
     pub(crate) fn resolve(
         &self,
         plugins: &dyn PluginFactory,
-        absent: Faults,
-        unsorted: Faults,
-    ) -> Result<(SchedulerConfig, InForce), SchedulerError> {
+        absent: UnusablePlugins,
+        unsorted: UnusablePlugins,
+    ) -> Result<(SchedulerConfig, EffectiveConfig), SchedulerError> {
         let (known, off) = (plugins.names(), plugins.off());
         let (text, mut remarks) = self.overlays.upon(self.file.as_deref(), &known)?;
         for (place, plugin) in
-            SchedulerConfig::strangers(&text, &known).iter().filter(|(_, name)| !off.contains(name))
+            SchedulerConfig::unknown_plugins(&text, &known).iter().filter(|(_, name)| !off.contains(name))
         {
             tracing::warn!(plugin, place, "the scheduler configuration names a plugin that does not exist");
         }
         let config = match SchedulerConfig::parse_without(&text, &known, &off) {
-            Err(error) if absent == Faults::Bear => {
-                // What else is wrong with it is found again.
-                let (config, missing) = SchedulerConfig::parse_what_exists(&text, &known)?;
-                tracing::warn!(%error, ?missing, "profiles go without plugins that do not exist");
+            Err(error) if absent == UnusablePlugins::Tolerate => {
+                // Any other error is detected again here.
+                let (config, missing) = SchedulerConfig::parse_omitting_missing(&text, &known)?;
+                tracing::warn!(%error, ?missing, "omitting plugins that do not exist from profiles");
                 config
             }
             result => result?,
         };
         match config.check_queue_sort(|name| plugins.implements(name, Hooks::QUEUE_SORT)) {
-            // A scheduler that does not start helps nobody, and a plugin that sorts may have come or gone meanwhile.
-            Err(error) if unsorted == Faults::Bear => {
-                tracing::warn!(%error, "pods of these profiles stand in the queue by keys that do not compare");
+            // A queue sort plugin may have appeared or disappeared meanwhile, and that must not keep the scheduler
+            // from starting.
+            Err(error) if unsorted == UnusablePlugins::Tolerate => {
+                tracing::warn!(%error, "these profiles use different queue sort plugins, so the order of their pods is undefined");
             }
             result => result?,
         }
@@ -83,7 +84,7 @@ impl Sources {
             }
         }
         let profiles = known.iter().map(enabling).collect();
-        let in_force = InForce { profiles, remarks, uncalled, refusal: None };
-        Ok((config, in_force))
+        let effective_config = EffectiveConfig { profiles, remarks, uncalled, refusal: None };
+        Ok((config, effective_config))
     }
 }

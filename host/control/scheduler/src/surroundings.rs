@@ -1,26 +1,26 @@
-//! What other objects say about a pod: the labels of its namespace, and the selectors of the Services and
-//! controllers that it belongs to. They are `computed.namespaceLabels` and `computed.defaultSelector`.
+//! Pod fields that are computed from other objects: `computed.namespaceLabels` from the namespace, and
+//! `computed.defaultSelector` from the pod's Services and controller.
 //!
-//! Which pods a change concerns is told by [`Affected`], so that only those are read anew.
+//! [`Affected`] describes the pods that a change affects, so that only those are parsed again.
 
 use orlop_apimachinery::{Gvr, Object};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// Kinds of objects that say something about pods.
+/// The kinds of objects that affect a pod's scheduling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Surrounding {
-    /// By its labels.
+    /// Provides its labels.
     Namespace,
-    /// By its selector, as the others.
+    /// Provides its selector.
     Service,
-    /// See there.
+    /// Provides its selector.
     ReplicationController,
-    /// See there.
+    /// Provides its selector.
     ReplicaSet,
-    /// See there.
+    /// Provides its selector.
     StatefulSet,
-    /// Says nothing about pods, but about their eviction.
+    /// Affects only preemption, not computed fields.
     PodDisruptionBudget,
 }
 
@@ -35,7 +35,7 @@ impl Surrounding {
         Self::PodDisruptionBudget,
     ];
 
-    /// Where they are served.
+    /// Returns the resource of this kind.
     #[must_use]
     pub const fn gvr(self) -> Gvr {
         match self {
@@ -59,18 +59,18 @@ impl Surrounding {
     }
 }
 
-/// The pods that a change concerns.
+/// The pods that a change affects.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Affected {
     kind: Surrounding,
     namespace: String,
     name: String,
-    /// Of a Service, before and after.
+    /// The old and new selectors of a Service.
     selectors: Vec<Value>,
 }
 
 impl Affected {
-    /// Whether placed pods are among them; else only pods that wait are.
+    /// Whether placed pods are affected too, rather than only waiting ones.
     #[must_use]
     pub fn placed(&self) -> bool {
         self.kind == Surrounding::Namespace
@@ -102,7 +102,7 @@ fn selects<'a>(selector: &Value, label: impl Fn(&str) -> Option<&'a str>) -> boo
 
 type Owner = (Surrounding, String);
 
-/// What is known of these objects.
+/// The cached labels and selectors of these objects.
 #[derive(Debug, Default)]
 pub struct Surroundings {
     reads_labels: bool,
@@ -112,17 +112,17 @@ pub struct Surroundings {
     services: HashMap<String, BTreeMap<String, Value>>,
     /// Selectors of controllers by namespace.
     owners: HashMap<String, HashMap<Owner, Value>>,
-    /// Controllers that some pod was looked up by, known or not.
+    /// The controllers that were looked up for any pod, whether or not they exist.
     sought: HashMap<String, HashSet<Owner>>,
 }
 
 impl Surroundings {
-    /// Says what plugins read: `computed.namespaceLabels`, `computed.defaultSelector`.
+    /// Sets whether plugins read `computed.namespaceLabels` and `computed.defaultSelector`.
     pub fn read(&mut self, labels: bool, selector: bool) {
         (self.reads_labels, self.reads_selector) = (labels, selector);
     }
 
-    /// An object appeared, changed, or went. Says which pods have to be read anew, if any.
+    /// Records that an object was added, updated or deleted. Returns the pods that must be parsed again, if any.
     pub fn change(
         &mut self,
         kind: Surrounding,
@@ -182,7 +182,7 @@ impl Surroundings {
         }
     }
 
-    /// Adds to a pod's `computed` fields what plugins read.
+    /// Adds the fields that plugins read to a pod's `computed` fields.
     pub fn complete(&mut self, pod: &mut Value) {
         if !self.reads_labels && !self.reads_selector {
             return;
@@ -283,7 +283,7 @@ mod tests {
         );
         let affected = surroundings.change(Surrounding::ReplicaSet, "shop", "web", Some(&set)).unwrap();
         assert!(affected.concerns(&object(&pod())));
-        // Nobody asked for this one, and a new status is no news of the other.
+        // No pod refers to this one, and a status change of the other is irrelevant.
         assert_eq!(surroundings.change(Surrounding::StatefulSet, "shop", "web", Some(&set)), None);
         assert_eq!(surroundings.change(Surrounding::ReplicaSet, "shop", "web", Some(&set)), None);
 
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_concerns_all_its_pods() {
+    fn a_namespace_change_affects_all_its_pods() {
         let mut surroundings = Surroundings::default();
         surroundings.read(true, false);
         let namespace = object(&json!({"apiVersion": "v1", "kind": "Namespace",

@@ -1,15 +1,13 @@
 //! The node table: one slot per node, one array per column.
 //!
-//! A slot keeps its number for as long as the node exists or pods are accounted to it. A pod may be
-//! known before its node is (and stay after it): such a slot is accounted but not live, and nobody
-//! is told of its contents.
+//! A slot keeps its number while the node exists or pods are accounted to it. A pod can be seen before its node or
+//! outlive it. Such a slot is accounted but not live, and its contents are not sent to plugins.
 //!
-//! Every change is one entry in a log of (slot, columns). Whoever mirrors the table, a plugin
-//! instance or an open class, keeps a cursor into the log and asks what changed since; one that fell
-//! too far behind starts over.
+//! Every change appends (slot, columns) to a log. Each reader, whether a plugin instance or an open class, keeps a
+//! cursor into the log. A reader that falls too far behind gets a full resync.
 //!
-//! Invariant: `sums[c]` is the wrapping sum of `mix` over the live cells of column `c`, so that the
-//! checksum of any mirror costs an addition per column.
+//! Invariant: `sums[c]` is the wrapping sum of `mix` over the live cells of column `c`, so the checksum of any mirror
+//! costs one addition per column.
 
 mod cells;
 mod changes;
@@ -36,7 +34,7 @@ use std::sync::Arc;
 /// Number of a node's row.
 pub type Slot = u32;
 
-/// Strings numbered from 0 in the order of their appearance. Entries never go.
+/// Interned strings, numbered from 0 in order of appearance. Entries are never removed.
 #[derive(Debug, Default)]
 pub(crate) struct Dictionary {
     entries: Vec<Arc<str>>,
@@ -146,7 +144,7 @@ impl NodeTable {
         self.live.get(slot as usize / 64).is_some_and(|w| w >> (slot % 64) & 1 == 1)
     }
 
-    /// Name of the node in the slot, also where only pods are accounted to it.
+    /// Returns the name of the slot's node, even if only pods are accounted to it.
     #[must_use]
     pub fn name(&self, slot: Slot) -> Option<&Arc<str>> {
         self.names.get(slot as usize)?.as_ref()
@@ -164,7 +162,7 @@ impl NodeTable {
         self.s64.get(index).and_then(|c| c.get(slot as usize)).copied().unwrap_or(0)
     }
 
-    /// The number of a dictionary's entry, new or not.
+    /// Interns a dictionary entry and returns its number.
     pub fn intern(&mut self, dict: usize, entry: &str) -> u32 {
         let Some(dictionary) = self.dictionaries.get_mut(dict) else { return 0 };
         let number = dictionary.intern(entry);
@@ -182,8 +180,7 @@ impl NodeTable {
         self.dictionaries.get(dict)?.get(number)
     }
 
-    /// Takes in a node, new or changed. Says what kinds of change this was; none where nothing
-    /// that the table holds changed.
+    /// Adds or updates a node. Returns the resulting events, which are empty if no column changed.
     pub fn set_node(&mut self, name: &str, facts: &NodeFacts) -> EventSet {
         let slot = self.slot_for(name);
         let fresh = !self.is_live(slot);
@@ -220,7 +217,7 @@ impl NodeTable {
         if fresh { EventSet::NODE_ADD } else { events_of(changed) }
     }
 
-    /// Forgets a node. What pods take there stays accounted until they go.
+    /// Removes a node. Its pods stay accounted until they are removed.
     pub fn remove_node(&mut self, name: &str) {
         let Some(slot) = self.slot(name) else { return };
         if !self.is_live(slot) {

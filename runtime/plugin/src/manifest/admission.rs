@@ -1,16 +1,16 @@
-//! The manifest's section of an admission plugin: which requests it sees and what comes with them.
+//! The manifest section of an admission plugin: which requests it receives, and with which context.
 
 use super::{ManifestError, check_len, check_text, check_texts, field};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// What an admission plugin sees.
+/// The requests and context that an admission plugin receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AdmissionManifest {
     /// `mutate`, `validate` or both.
     pub phases: Vec<Phase>,
-    /// A request is shown to the plugin where at least one rule matches it.
+    /// The plugin receives a request if at least one rule matches it.
     pub rules: Vec<Rule>,
     /// Top-level paths of the object that are sent, such as `metadata` and `spec.containers`;
     /// empty for the whole object.
@@ -19,14 +19,15 @@ pub struct AdmissionManifest {
     /// Whether updates carry the old object too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_object: bool,
-    /// Whether an allowing verdict depends on the operation, resource, namespace (without one, the name), `object`,
-    /// `old-object` and `context` alone, so that the host may repeat it for an equal request.
+    /// Whether the host may reuse an allowing verdict for an equal request. The verdict must depend only on the
+    /// operation, the resource, the namespace (or the name, if there is no namespace), `object`, `old-object` and
+    /// `context`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub memoize: bool,
-    /// Whether only requests of nodes are shown: of users in the group `system:nodes`.
+    /// Whether the plugin receives only requests from nodes, that is, from users in the group `system:nodes`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nodes_only: bool,
-    /// Further objects that the host looks up and sends along.
+    /// Additional objects that the host looks up and passes with each request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub context: Vec<ContextObject>,
 }
@@ -37,7 +38,7 @@ pub struct AdmissionManifest {
 pub enum Phase {
     /// May change the object.
     Mutate,
-    /// Sees the final object and may refuse it.
+    /// Sees the final object and may deny the request.
     Validate,
 }
 
@@ -47,7 +48,7 @@ pub enum Phase {
 pub struct Rule {
     /// `CREATE`, `UPDATE`, `DELETE`, `CONNECT` or `*`.
     pub operations: Vec<String>,
-    /// API groups; empty text is the core group.
+    /// API groups. The empty string is the core group.
     pub api_groups: Vec<String>,
     /// `pods`, `pods/status`, `*` (no subresource), `*/*` (everything), `pods/*`, `*/scale`.
     pub resources: Vec<String>,
@@ -60,45 +61,45 @@ fn any_scope() -> String {
     "*".into()
 }
 
-/// An object, or all objects of a namespace, that the host sends along with a request.
+/// An object, or all objects in a namespace, that the host passes with a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ContextObject {
-    /// Under this name the plugin finds it.
+    /// The key under which the plugin finds the object.
     pub name: String,
     /// `v1` or `group/version`.
     pub api_version: String,
     /// Plural name.
     pub resource: String,
-    /// Which one: text in which `{…}` is replaced by the first alternative that is not empty.
-    /// Alternatives are separated by `|` and are `namespace`, `name` (of the request), a path of
-    /// the object such as `spec.serviceAccountName`, or a literal in single quotes.
-    /// Absent: all objects of the request's namespace.
+    /// A template for the object's name. Each `{…}` is replaced by its first non-empty alternative. Alternatives are
+    /// separated by `|` and can be the request's `namespace` or `name`, a path in the object such as
+    /// `spec.serviceAccountName`, or a literal in single quotes. If absent, all objects in the request's namespace are
+    /// passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_name: Option<String>,
-    /// Whether the object lies in no namespace.
+    /// Whether the object is cluster-scoped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster_scoped: bool,
-    /// Asks the store rather than the cache where the cache has no such object.
+    /// Whether to read from the store if the cache does not have the object.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub live: bool,
-    /// Where there is none, the plugin has nothing to say and is not asked.
+    /// Whether to skip the plugin if no such object exists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub required: bool,
-    /// Names worth waiting for, up to 1.5 s, because a controller is about to make them.
+    /// Names to wait for, for up to 1.5 s, because a controller is about to create them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub wait_for: Vec<String>,
-    /// Resources such as `namespaces` or `pods/eviction`: only requests for one of these get it, and it is looked up then.
-    /// Empty: all requests get it, from a cache that is kept for the plugin.
+    /// Restricts the lookup to requests for these resources, such as `namespaces` or `pods/eviction`; the object is
+    /// then fetched on demand. If empty, every request gets it from a cache that is maintained for the plugin.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only_for: Vec<String>,
-    /// Of a list, the first by name, so many; the others are left out.
+    /// The maximum number of objects in a list. The first ones by name are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most: Option<usize>,
 }
 
 impl ContextObject {
-    /// Whether a request for this resource gets it.
+    /// Whether requests for this resource get the object.
     #[must_use]
     pub fn is_for(&self, resource: &str, subresource: &str) -> bool {
         let is_it = |only: &String| {
@@ -108,7 +109,7 @@ impl ContextObject {
         self.only_for.is_empty() || self.only_for.iter().any(is_it)
     }
 
-    /// Whether `json`, what was looked up, leaves the plugin nothing to decide on.
+    /// Whether the lookup result `json` lacks a required object, so that the plugin is skipped.
     #[must_use]
     pub fn is_missing(&self, json: &[u8]) -> bool {
         self.required && matches!(json, b"null" | b"[]")
@@ -122,8 +123,8 @@ impl ContextObject {
         alternatives.filter(|word| !matches!(*word, "namespace" | "name" | "") && !word.starts_with('\''))
     }
 
-    /// The name to look up for a request; `None` asks for all objects of the namespace. Empty where
-    /// the request names none.
+    /// Returns the name to look up for a request, or `None` for all objects in the namespace. The name is empty if the
+    /// request does not specify one.
     #[must_use]
     pub fn resolve(&self, namespace: &str, name: &str, object: &Value) -> Option<String> {
         let mut rest = self.object_name.as_deref()?;
@@ -173,7 +174,7 @@ impl AdmissionManifest {
             if let Some(unknown) = rule.operations.iter().find(|o| !OPERATIONS.contains(&o.as_str())) {
                 return Err(field(
                     at("operations"),
-                    format!("\"{unknown}\" is none of {}", OPERATIONS.join(", ")),
+                    format!("\"{unknown}\" is not one of {}", OPERATIONS.join(", ")),
                 ));
             }
             if rule.operations.is_empty() || rule.api_groups.is_empty() || rule.resources.is_empty() {
@@ -197,7 +198,7 @@ impl AdmissionManifest {
                 return Err(field(at("*"), "name, apiVersion and resource must not be empty"));
             }
             if self.context.iter().take(i).any(|c| c.name == context.name) {
-                return Err(field(at("name"), format!("\"{}\" is there twice", context.name)));
+                return Err(field(at("name"), format!("\"{}\" is listed twice", context.name)));
             }
         }
         Ok(())

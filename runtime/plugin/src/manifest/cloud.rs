@@ -1,4 +1,4 @@
-//! The manifest's section of a cloud plugin.
+//! The manifest section of a cloud plugin.
 
 use super::{ManifestError, check_len, field};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CloudManifest {
-    /// It is asked for the operations of these.
+    /// The features whose operations the plugin implements.
     pub features: Vec<Feature>,
 }
 
@@ -17,18 +17,21 @@ pub struct CloudManifest {
 pub enum Feature {
     /// Machines.
     Instances,
-    /// For Services.
+    /// Load balancers for Services.
     LoadBalancers,
-    /// To the pods of each node.
+    /// Routes to the pods of each node.
     Routes,
-    /// For claims.
+    /// Volumes for PVCs.
     Volumes,
 }
 
 impl CloudManifest {
     pub(super) fn check(&self) -> Result<(), ManifestError> {
         if !self.features.contains(&Feature::Instances) {
-            return Err(field("cloud.features", "must have `instances`, by which nodes are known"));
+            return Err(field(
+                "cloud.features",
+                "must include `instances`, which is needed to identify nodes",
+            ));
         }
         check_len("cloud.features", self.features.len())
     }

@@ -1,17 +1,16 @@
-//! The manifest's section of a controller plugin.
+//! The manifest section of a controller plugin.
 //!
-//! Its meaning belongs to the controller manager, which parses it again, strictly, before the plugin is
-//! activated. Here it is only kept within bounds.
+//! The controller manager interprets it and parses it strictly before the plugin is activated. This module only limits
+//! its size.
 
 use super::{ManifestError, check_len, check_text, field};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Deepest nesting of the section.
+/// The maximum nesting depth of the section.
 const MAX_DEPTH: usize = 16;
 
-/// What a controller plugin watches, how objects map to its keys and what it is handed; documented in
-/// `wit/controller/controller.wit`.
+/// A controller plugin's watches, key mappings and inputs, as documented in `wit/controller/controller.wit`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ControllerManifest(pub Value);

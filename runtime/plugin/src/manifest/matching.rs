@@ -1,4 +1,4 @@
-//! What of a request an admission plugin sees: whether a rule matches, and what is cut out of the object.
+//! Rule matching and object projection for admission plugins.
 
 use super::admission::{AdmissionManifest, Rule};
 use serde::Serialize;
@@ -6,7 +6,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 impl Rule {
-    /// Whether the rule matches a request, its scope aside. `operation` is `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
+    /// Whether the rule matches a request, ignoring its scope. `operation` is `CREATE`, `UPDATE`, `DELETE` or
+    /// `CONNECT`.
     #[must_use]
     pub fn matches(&self, operation: &str, group: &str, resource: &str, subresource: &str) -> bool {
         let one = |list: &[String], value: &str| list.iter().any(|v| v == "*" || v == value);
@@ -18,7 +19,7 @@ impl Rule {
             })
     }
 
-    /// Whether the scope matches; a Namespace lies in no namespace, whatever its request says.
+    /// Whether the scope matches. A Namespace is cluster-scoped even if its request has a namespace.
     #[must_use]
     pub fn matches_scope(&self, namespaced: bool) -> bool {
         match self.scope.as_str() {
@@ -38,7 +39,7 @@ enum Part<'v> {
 }
 
 impl AdmissionManifest {
-    /// JSON of the parts of `object` that the projection names; of all of it where there is none.
+    /// Returns the projected parts of `object` as JSON, or the whole object if there is no projection.
     #[must_use]
     pub fn project(&self, object: &Value) -> Vec<u8> {
         if self.projection.is_empty() {
@@ -48,8 +49,8 @@ impl AdmissionManifest {
         for path in &self.projection {
             let (mut from, mut to) = (object, &mut out);
             let mut keys = path.split('.').peekable();
-            // The objects on the way are there even where the leaf is not, so that a plugin knows
-            // whether it must make them.
+            // Parent objects are included even if the leaf is missing, so that a plugin knows whether it must create
+            // them.
             while let Some(key) = keys.next() {
                 let (Some((key, found)), Part::Some(map)) = (member(from, key), to) else { break };
                 if keys.peek().is_none() {
@@ -66,7 +67,7 @@ impl AdmissionManifest {
     }
 }
 
-/// A member of an object, with its name as it stands there.
+/// Returns a member of an object, with the key borrowed from the object.
 fn member<'v>(object: &'v Value, key: &str) -> Option<(&'v str, &'v Value)> {
     object.as_object()?.get_key_value(key).map(|(key, value)| (key.as_str(), value))
 }
@@ -77,7 +78,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn projections_keep_what_they_name() {
+    fn projections_keep_only_the_listed_paths() {
         let manifest = |projection: Value| -> AdmissionManifest {
             let json = json!({ "phases": ["mutate"], "rules": [], "projection": projection });
             serde_json::from_value(json).unwrap()

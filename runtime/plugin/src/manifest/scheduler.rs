@@ -1,4 +1,4 @@
-//! The manifest's section of a scheduler plugin.
+//! The manifest section of a scheduler plugin.
 
 use super::{ManifestError, check_len, check_text, check_texts, field};
 use crate::nearest::did_you_mean;
@@ -12,48 +12,48 @@ pub struct SchedulerManifest {
     pub hooks: Vec<String>,
     /// Columns of the node table that its mirror holds.
     pub columns: Vec<String>,
-    /// Whether a change of some rows brings the columns that changed and no others.
+    /// Whether a partial update contains only the columns that changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_changed_columns: bool,
-    /// Whether its answers about a row depend on nothing but the class and the row's values in these columns.
+    /// Whether the result for a row depends only on the class and on the row's values in these columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub row_by_row: bool,
-    /// Paths of the pod that it reads, such as `spec.nodeName`; pods equal in them share a class.
+    /// The pod fields that the plugin reads, such as `spec.nodeName`. Pods that agree on them share a class.
     pub pod_fields: Vec<String>,
-    /// Paths of the pods on nodes that it reads; placed pods equal in them share an entry of its dictionary.
+    /// The fields of placed pods that the plugin reads. Placed pods that agree on them share a dictionary entry.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub placed_pod_fields: Vec<String>,
-    /// Objects that it is sent.
+    /// The objects that the plugin watches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub watches: Vec<Watch>,
-    /// How its raw scores become 0 to 100: `none` (also where empty), `default`, `reverse`, `custom`.
+    /// How raw scores are mapped to 0 to 100: `none` (the default), `default`, `reverse` or `custom`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub normalize: String,
-    /// What may make a pod fit that its filter rejected, such as `node/add`; every event where absent.
+    /// The events that may make a rejected pod schedulable, such as `node/add`. If absent, every event may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub events: Option<Vec<String>>,
 }
 
-/// Objects that a plugin is sent.
+/// A set of objects that a plugin watches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Watch {
     /// `v1`, `storage.k8s.io/v1`
     pub api_version: String,
-    /// Plural.
+    /// The plural resource name.
     pub resource: String,
-    /// Only objects there.
+    /// Restricts the watch to this namespace.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    /// Only objects that it selects.
+    /// Restricts the watch to objects that match this selector.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub label_selector: String,
-    /// Paths into the objects; all of each object where empty.
+    /// The fields to send. If empty, whole objects are sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
 }
 
-/// Most entries of `watches`.
+/// The maximum number of entries in `watches`.
 const MAX_WATCHES: usize = 32;
 
 /// Hooks of 1.0.
@@ -75,7 +75,7 @@ const HOOKS_2: [&str; 11] = [
 ];
 
 impl SchedulerManifest {
-    /// `major` is that of the world.
+    /// Validates the section. `major` is the major version of the world.
     pub(super) fn check(&self, major: u64) -> Result<(), ManifestError> {
         check_texts("scheduler.hooks", &self.hooks)?;
         let hooks: &[&str] = if major == 1 { &HOOKS_1 } else { &HOOKS_2 };
@@ -84,11 +84,11 @@ impl SchedulerManifest {
             if !hooks.contains(&hook.as_str()) {
                 let near = did_you_mean(hook, hooks.iter().copied());
                 let message =
-                    format!("\"{hook}\" is none of {} (world version {major}){near}", hooks.join(", "));
+                    format!("\"{hook}\" is not one of {} (world version {major}){near}", hooks.join(", "));
                 return Err(field(path(), message));
             }
             if self.hooks.iter().take(i).any(|other| other == hook) {
-                return Err(field(path(), format!("\"{hook}\" is there twice")));
+                return Err(field(path(), format!("\"{hook}\" is listed twice")));
             }
         }
         check_texts("scheduler.columns", &self.columns)?;
@@ -96,7 +96,7 @@ impl SchedulerManifest {
         check_texts("scheduler.placedPodFields", &self.placed_pod_fields)?;
         self.check_watches()?;
         if major == 1 {
-            self.check_first()?;
+            self.check_version_1()?;
         }
         if !["", "none", "default", "reverse", "custom", "wholeSet"].contains(&self.normalize.as_str()) {
             return Err(field("scheduler.normalize", "must be none, default, reverse, custom or wholeSet"));
@@ -124,8 +124,8 @@ impl SchedulerManifest {
         Ok(())
     }
 
-    /// Refuses what only 2.0 has.
-    fn check_first(&self) -> Result<(), ManifestError> {
+    /// Rejects features that require version 2.0.
+    fn check_version_1(&self) -> Result<(), ManifestError> {
         for (path, used) in [
             ("scheduler.placedPodFields", !self.placed_pod_fields.is_empty()),
             ("scheduler.watches", !self.watches.is_empty()),

@@ -20,14 +20,14 @@ pub mod prepared {
     pub const READS_OBJECTS: u32 = 1 << 4;
     /// The hooks of `placing` are not to be called.
     pub const SKIP_PLACING: u32 = 1 << 5;
-    /// The first two hold until the class is stale.
+    /// The two skip flags remain valid until the class becomes stale.
     pub const UNTIL_STALE: u32 = 1 << 6;
 
     pub(super) const KNOWN_1: u32 = (1 << 4) - 1;
     pub(super) const KNOWN_2: u32 = (1 << 7) - 1;
 }
 
-/// For a call of an interface that the plugin does not export; the adapters never make one.
+/// The error for calling an interface that the plugin does not export. The adapters never do that.
 pub(super) fn missing(interface: &str) -> wasmtime::Error {
     wasmtime::Error::msg(format!("the plugin does not export orlop:scheduler/{interface}@2"))
 }
@@ -64,11 +64,11 @@ impl SchedulerWorld {
             list_columns: &lists.collect::<Vec<_>>(),
         };
         let old::Synced { checksum, stale } = guest.call_sync(store, delta)?;
-        // In 1.0, 1 is what the single entry 0 is in 2.0; every other number is made one that no class has.
+        // In 1.0, the value 1 means what the single entry 0 means in 2.0. Other values are mapped to an invalid class.
         let stale = match stale {
             0 => Vec::new(),
             1 => vec![0],
-            reserved => return Err(wasmtime::Error::msg(format!("stale is {reserved}"))),
+            reserved => return Err(wasmtime::Error::msg(format!("stale has the reserved value {reserved}"))),
         };
         Ok(Synced { checksum, stale })
     }
@@ -94,13 +94,13 @@ impl SchedulerWorld {
         }
     }
 
-    /// How many answers are due for `rows`.
-    const fn due(&self, rows: &[u32]) -> usize {
+    /// Returns the number of results expected for `rows`.
+    const fn expected_len(&self, rows: &[u32]) -> usize {
         if rows.is_empty() { self.slots } else { rows.len() }
     }
 }
 
-/// Calls the same function of whichever major it is.
+/// Calls the same function on either major version.
 macro_rules! either {
     ($world:expr, $call:ident($($argument:expr),*)) => {
         match &$world.plugin {
@@ -110,8 +110,8 @@ macro_rules! either {
     };
 }
 
-/// Errors of all: as [`Instance::call`], and [`PluginError::BadOutput`] where the answer is not one that the
-/// interface allows. Calls of an interface that the plugin does not export fail too.
+/// Every method fails like [`Instance::call`], and with [`PluginError::BadOutput`] if the result violates the
+/// interface. Calling an interface that the plugin does not export also fails.
 impl Instance<SchedulerWorld> {
     /// Brings the mirror up to date. The checksum is not checked here.
     ///
@@ -128,7 +128,7 @@ impl Instance<SchedulerWorld> {
         Ok(synced)
     }
 
-    /// Introduces a class; the inner error is the plugin's own.
+    /// Prepares a class. The inner error is the plugin's own message.
     ///
     /// # Errors
     /// See above.
@@ -142,7 +142,7 @@ impl Instance<SchedulerWorld> {
                 };
                 match answer {
                     Ok(prepared) => check::prepared(prepared, known).map(Ok),
-                    Err(message) => Ok(Err(check::words(message))),
+                    Err(message) => Ok(Err(check::truncate_message(message))),
                 }
             },
         )?;
@@ -159,36 +159,36 @@ impl Instance<SchedulerWorld> {
         self.call(|world, store| either!(world, call_release(store, class)))
     }
 
-    /// Which rows fit; all slots where `rows` is empty. Bits beyond the last row are clear.
+    /// Returns which rows fit. Empty `rows` means all slots. Bits beyond the last row are clear.
     ///
     /// # Errors
     /// See above.
     pub fn filter(&mut self, class: u32, rows: &[u32]) -> Result<Vec<u64>, PluginError> {
         self.call_checked(
             |world, store| either!(world, call_filter(store, class, rows)),
-            |world, answer| check::bits(answer, world.due(rows)),
+            |world, answer| check::bits(answer, world.expected_len(rows)),
         )
     }
 
-    /// A score per row; all slots where `rows` is empty.
+    /// Returns a score per row. Empty `rows` means all slots.
     ///
     /// # Errors
     /// See above.
     pub fn score(&mut self, class: u32, rows: &[u32]) -> Result<Vec<u8>, PluginError> {
         self.call_checked(
             |world, store| either!(world, call_score(store, class, rows)),
-            |world, answer| check::scores(answer, world.due(rows)),
+            |world, answer| check::scores(answer, world.expected_len(rows)),
         )
     }
 
-    /// A raw score per row; all slots where `rows` is empty.
+    /// Returns a raw score per row. Empty `rows` means all slots.
     ///
     /// # Errors
     /// See above.
     pub fn score_raw(&mut self, class: u32, rows: &[u32]) -> Result<Vec<i64>, PluginError> {
         self.call_checked(
             |world, store| either!(world, call_score_raw(store, class, rows)),
-            |world, answer| check::scores(answer, world.due(rows)),
+            |world, answer| check::scores(answer, world.expected_len(rows)),
         )
     }
 
@@ -214,7 +214,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// As [`Self::filter`] for the rows of `delta`, if they had its values.
+    /// Like [`Self::filter`] for the rows of `delta`, as if they had the values in `delta`.
     ///
     /// # Errors
     /// See above.
@@ -231,7 +231,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// Tells of watched objects; answers the classes that are stale, as [`Synced::stale`].
+    /// Sends changes of watched objects. Returns the stale classes, like [`Synced::stale`].
     ///
     /// # Errors
     /// See above.
@@ -244,7 +244,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// Why the pod may not be tried, where it may not.
+    /// Returns the reason if the pod must not be scheduled yet.
     ///
     /// # Errors
     /// See above.
@@ -252,10 +252,10 @@ impl Instance<SchedulerWorld> {
         let answer = self.call(|world, store| {
             world.queue.as_ref().ok_or_else(|| missing("queue"))?.call_pre_enqueue(store, pod)
         })?;
-        Ok(answer.map(check::words))
+        Ok(answer.map(check::truncate_message))
     }
 
-    /// Where the pod stands in the queue.
+    /// Returns the key that orders the pod in the queue.
     ///
     /// # Errors
     /// See above.
@@ -265,7 +265,7 @@ impl Instance<SchedulerWorld> {
             |_, key| match key.len() {
                 0..=check::MAX_KEY => Ok(key),
                 long => Err(PluginError::bad_output(format!(
-                    "a sort key of {long} numbers, more than {}",
+                    "the sort key has {long} numbers, more than {}",
                     check::MAX_KEY
                 ))),
             },

@@ -7,13 +7,13 @@ use super::{Decision, Placement, Pods, Verdict};
 use crate::error::PluginError;
 use crate::instance::Instance;
 
-/// Codes of what [`Instance::bind`] answers.
+/// The result codes of [`Instance::bind`].
 pub mod bind {
     /// The host binds.
     pub const HOST: u32 = 0;
     /// The next plugin is asked.
     pub const NEXT: u32 = 1;
-    /// The writes bind.
+    /// The returned writes perform the binding.
     pub const WRITES: u32 = 2;
 }
 
@@ -25,19 +25,19 @@ fn preemption(world: &SchedulerWorld) -> wasmtime::Result<&scheduler::preemption
     world.preemption.as_ref().ok_or_else(|| missing("preemption"))
 }
 
-/// Errors of all: as [`Instance::call`], and [`PluginError::BadOutput`] where the answer is not one that the
-/// interface allows. Calls of an interface that the plugin does not export fail too.
+/// Every method fails like [`Instance::call`], and with [`PluginError::BadOutput`] if the result violates the
+/// interface. Calling an interface that the plugin does not export also fails.
 impl Instance<SchedulerWorld> {
-    /// Books a pod; the inner error is the plugin's own.
+    /// Reserves resources for a pod. The inner error is the plugin's own message.
     ///
     /// # Errors
     /// See above.
     pub fn reserve(&mut self, placement: &Placement<'_>) -> Result<Result<(), String>, PluginError> {
         let answer = self.call(|world, store| placing(world)?.call_reserve(store, placement.clone()))?;
-        Ok(answer.map_err(check::words))
+        Ok(answer.map_err(check::truncate_message))
     }
 
-    /// Takes [`Self::reserve`] back.
+    /// Undoes [`Self::reserve`].
     ///
     /// # Errors
     /// See above.
@@ -59,7 +59,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// What has to be written before the binding.
+    /// Returns the writes that must precede the binding.
     ///
     /// # Errors
     /// See above.
@@ -70,7 +70,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// Who binds: one of [`bind`], and writes with [`bind::WRITES`] only.
+    /// Returns one of the [`bind`] codes. Only [`bind::WRITES`] comes with writes.
     ///
     /// # Errors
     /// See above.
@@ -88,7 +88,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// The pod is bound.
+    /// Notifies the plugin that the pod is bound.
     ///
     /// # Errors
     /// See above.
@@ -96,7 +96,7 @@ impl Instance<SchedulerWorld> {
         self.call(|world, store| placing(world)?.call_post_bind(store, placement.clone()))
     }
 
-    /// On how many of `nodes` nodes a preemption may be tried; the inner error says why on none.
+    /// Returns how many of `nodes` nodes to try for preemption. The inner error is the plugin's reason for trying none.
     ///
     /// # Errors
     /// See above.
@@ -108,10 +108,10 @@ impl Instance<SchedulerWorld> {
     ) -> Result<Result<u32, String>, PluginError> {
         let answer =
             self.call(|world, store| preemption(world)?.call_eligible(store, pod, nodes, terminating))?;
-        Ok(answer.map(|most| most.min(nodes)).map_err(check::words))
+        Ok(answer.map(|limit| limit.min(nodes)).map_err(check::truncate_message))
     }
 
-    /// Positions of the pods that may be evicted, candidate after candidate.
+    /// Returns the positions of the pods that may be evicted, ordered by candidate.
     ///
     /// # Errors
     /// See above.

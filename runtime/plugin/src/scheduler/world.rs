@@ -1,4 +1,4 @@
-//! What a scheduler plugin exports: one major's `plugin`, and of 2.0 whichever optional interfaces it has.
+//! The exports of a scheduler plugin: `plugin` in either major version, and the optional interfaces of 2.0.
 
 use crate::compile::chain;
 use crate::error::PluginError;
@@ -31,13 +31,13 @@ use v2::exports::orlop::scheduler::{objects, overlay, placing, plugin, preemptio
 const PLUGIN_1: &str = "orlop:scheduler/plugin@1.0.0";
 const PLUGIN_2: &str = "orlop:scheduler/plugin@2.0.0";
 
-/// The interface that every plugin exports, in the plugin's major.
+/// The mandatory `plugin` interface, in the plugin's major version.
 pub(super) enum PluginExports {
     V1(plugin_v1::Guest),
     V2(plugin::Guest),
 }
 
-/// World of scheduler plugins of every major that is served.
+/// The world of scheduler plugins of all supported major versions.
 pub struct SchedulerWorld {
     pub(super) plugin: PluginExports,
     pub(super) overlay: Option<overlay::Guest>,
@@ -45,7 +45,7 @@ pub struct SchedulerWorld {
     pub(super) queue: Option<queue::Guest>,
     pub(super) placing: Option<placing::Guest>,
     pub(super) preemption: Option<preemption::Guest>,
-    /// Of the node table, as of the last `sync`.
+    /// The number of slots in the node table at the last `sync`.
     pub(super) slots: usize,
     /// Classes that are prepared and not released.
     pub(super) classes: HashSet<u32>,
@@ -59,7 +59,7 @@ fn exports<T>(pre: &InstancePre<T>, interface: &str) -> bool {
     pre.component().get_export_index(None, interface).is_some()
 }
 
-/// Optional interfaces, each with its name, whether it is there in full, and the part of the manifest that asks for it.
+/// Lists each optional interface with its name, whether it is fully exported, and the manifest entry that requires it.
 fn optional(
     pre: &InstancePre<HostState>,
     manifest: &Manifest,
@@ -91,8 +91,10 @@ impl World for SchedulerWorld {
         let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
         let wanted = if major == 1 { PLUGIN_1 } else { PLUGIN_2 };
         if !exports(pre, wanted) {
-            let message =
-                format!("its manifest names world {}, but it does not export {wanted}", manifest.world);
+            let message = format!(
+                "the manifest names world {}, but the plugin does not export {wanted}",
+                manifest.world
+            );
             return Err(incompatible(message));
         }
         if major == 1 {
@@ -102,7 +104,7 @@ impl World for SchedulerWorld {
         for (interface, present, wanted_by) in optional(pre, manifest) {
             if let (Err(error), Some(by)) = (present, wanted_by) {
                 let message = format!(
-                    "its manifest declares {by}, which needs the interface orlop:scheduler/{interface}@2: {}",
+                    "the manifest declares {by}, which needs the interface orlop:scheduler/{interface}@2: {}",
                     chain(&error)
                 );
                 return Err(incompatible(message));
@@ -116,7 +118,7 @@ impl World for SchedulerWorld {
         instance: &wasmtime::component::Instance,
         _manifest: &Manifest,
     ) -> wasmtime::Result<Self> {
-        /// The exports of an optional interface, where they are there.
+        /// Looks up the exports of an optional interface.
         macro_rules! find {
             ($pre:expr, $interface:ident) => {
                 match $interface::GuestIndices::new(&$pre) {

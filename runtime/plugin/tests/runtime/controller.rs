@@ -6,7 +6,7 @@ use orlop_plugin_fixtures::controller::{BAD, ONE, clerk, importing};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Far above every deadline, far below for ever: machines that run tests are busy.
+/// Far longer than any deadline, because test hosts are busy.
 const SOON: Duration = Duration::from_secs(20);
 
 fn slot(runtime: &Runtime, module: &[u8]) -> Slot<ControllerWorld> {
@@ -16,7 +16,7 @@ fn slot(runtime: &Runtime, module: &[u8]) -> Slot<ControllerWorld> {
 }
 
 #[test]
-fn each_misbehaviour_ends_in_its_error_and_leaves_the_others_alone() {
+fn each_misbehaviour_returns_its_error_and_is_isolated() {
     let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
     let mut good = slot(&runtime, &clerk(ONE, ""));
     for (what, first, reason) in BAD {
@@ -32,14 +32,14 @@ fn each_misbehaviour_ends_in_its_error_and_leaves_the_others_alone() {
 }
 
 #[test]
-fn what_is_not_offered_is_not_imported() {
+fn unsupported_imports_are_rejected() {
     let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
-    let said = runtime.compile(&importing()).err().unwrap().to_string();
-    assert!(said.contains("it imports \"other:sockets/tcp@0.2.0\""), "{said}");
+    let message = runtime.compile(&importing()).err().unwrap().to_string();
+    assert!(message.contains("the plugin imports \"other:sockets/tcp@0.2.0\""), "{message}");
 }
 
 #[test]
-fn an_answer_is_as_long_as_the_host_allows() {
+fn response_size_is_limited() {
     let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
     let compiled = runtime.compile(&clerk(&" ".repeat(100_000), "")).unwrap();
     for (output_bytes, fits) in [(200_000, true), (50_000, false)] {

@@ -1,4 +1,4 @@
-//! Plugins that were built for the first version of each interface go on running, as they are.
+//! Plugins built for the first version of each interface still run unmodified.
 
 use flate2::read::GzDecoder;
 use orlop_plugin::admission::{AdmissionWorld, Request};
@@ -30,7 +30,7 @@ fn link<W: World>(name: &str, config: Value) -> Result<Arc<Plugin<W>>, PluginErr
 }
 
 #[test]
-fn a_scheduler_plugin_of_the_first_major() {
+fn a_version_1_scheduler_plugin_runs() {
     let plugin = link::<SchedulerWorld>("node-name", json!({})).unwrap();
     assert_eq!(plugin.manifest().world, "orlop:scheduler/scheduler@1.0.0");
     let mut instance = plugin.instantiate().unwrap();
@@ -52,10 +52,10 @@ fn a_scheduler_plugin_of_the_first_major() {
     assert_eq!(answer.flags, prepared::SKIP_SCORE);
     assert_eq!(instance.filter(1, &[]).unwrap(), [0b010]);
     assert_eq!(instance.filter(1, &[1, 2]).unwrap(), [0b01]);
-    let why = instance.explain(1, &[2]).unwrap();
-    assert_eq!(why.reasons[0].text, "node(s) didn't match the requested node name");
+    let reason = instance.explain(1, &[2]).unwrap();
+    assert_eq!(reason.reasons[0].text, "node(s) didn't match the requested node name");
     instance.release(1).unwrap();
-    // What 1.0 does not have is never asked; where it is, that is an error and no panic.
+    // The host never calls functions that 1.0 lacks. Doing so returns an error instead of panicking.
     assert!(instance.sort_key(b"{}").unwrap_err().to_string().contains("does not export"));
 }
 
@@ -79,7 +79,7 @@ fn request(object: Value, context: Vec<Value>) -> Request {
 }
 
 #[test]
-fn admission_plugins_of_the_first_version() {
+fn version_1_admission_plugins_run() {
     let plugin =
         link::<AdmissionWorld>("default-toleration-seconds", json!({"notReadyTolerationSeconds": 7}));
     let mut slot = Slot::new(plugin.unwrap());
@@ -99,7 +99,7 @@ fn admission_plugins_of_the_first_version() {
 }
 
 #[test]
-fn a_controller_plugin_of_the_first_version() {
+fn a_version_1_controller_plugin_runs() {
     let certificate = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
     let refused = link::<ControllerWorld>("root-ca-certificate-publisher", json!({"rootCA": "none"})).err();
     assert!(refused.unwrap().to_string().contains("rootCA"));

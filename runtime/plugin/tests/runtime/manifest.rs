@@ -1,4 +1,4 @@
-//! The manifest parser: strict, and its faults name the field.
+//! The manifest parser is strict, and its errors name the field.
 
 use orlop_plugin::{Kind, Manifest, WorldRef};
 use orlop_plugin_fixtures::admission;
@@ -11,7 +11,7 @@ fn fault(change: impl FnOnce(&mut Value)) -> String {
 }
 
 #[test]
-fn a_good_one_is_read() {
+fn a_valid_manifest_is_parsed() {
     let manifest = Manifest::parse(admission::manifest("Good").as_bytes()).unwrap();
     assert_eq!((manifest.name.as_str(), manifest.kind), ("Good", Kind::Admission));
     assert_eq!(fault(|_| {}), "");
@@ -20,7 +20,7 @@ fn a_good_one_is_read() {
 }
 
 #[test]
-fn faults_name_the_field() {
+fn errors_name_the_field() {
     for (got, expected) in [
         (fault(|m| m["manifestVersion"] = json!(2)), "manifestVersion: 2 is not supported"),
         (fault(|m| m["name"] = json!("")), "name: must be 1 to 63"),
@@ -29,15 +29,15 @@ fn faults_name_the_field() {
         (fault(|m| m["kind"] = json!("storage")), "unknown variant `storage`"),
         (fault(|m| m["world"] = json!("orlop:admission/admission@2.0.0")), "built for world"),
         (fault(|m| m["world"] = json!("x")), "built for world x"),
-        (fault(|m| m["limits"]["memoryBytes"] = json!(1)), "limits.memoryBytes: 1 is not within"),
+        (fault(|m| m["limits"]["memoryBytes"] = json!(1)), "limits.memoryBytes: 1 is not between"),
         (fault(|m| m["limits"]["deadlineMilliseconds"] = json!(0)), "limits.deadlineMilliseconds"),
-        (fault(|m| m["scheduler"] = json!({})), "scheduler: must not be there"),
+        (fault(|m| m["scheduler"] = json!({})), "scheduler: must not be set"),
         (fault(|m| _ = m.as_object_mut().unwrap().remove("admission")), "admission: is missing"),
         (fault(|m| m["admission"]["phases"] = json!([])), "admission.phases: must name"),
         (fault(|m| m["admission"]["rules"] = json!([])), "admission.rules: must have"),
         (
             fault(|m| m["admission"]["rules"][0]["operations"] = json!(["PATCH"])),
-            "admission.rules[0].operations: \"PATCH\" is none of",
+            "admission.rules[0].operations: \"PATCH\" is not one of",
         ),
         (
             fault(|m| m["admission"]["projection"] = json!(vec!["x"; 300])),
@@ -48,7 +48,7 @@ fn faults_name_the_field() {
         assert!(got.contains(expected), "{got:?} does not say {expected:?}");
     }
     assert!(Manifest::parse(b"{").unwrap_err().to_string().contains("cannot be read"));
-    assert!(Manifest::parse(&vec![b' '; 300 << 10]).unwrap_err().to_string().contains("more than"));
+    assert!(Manifest::parse(&vec![b' '; 300 << 10]).unwrap_err().to_string().contains("exceeds the limit"));
 }
 
 fn scheduler(world: &str, section: Value) -> String {
@@ -60,7 +60,7 @@ fn scheduler(world: &str, section: Value) -> String {
 }
 
 #[test]
-fn two_majors_of_the_scheduler_are_served_each_with_what_it_has() {
+fn each_scheduler_major_version_has_its_own_features() {
     let small = || json!({"hooks": ["filter", "score"], "columns": ["node.labels"]});
     for world in ["scheduler@1.0.0", "scheduler@1.0.3", "scheduler@2.0.0", "scheduler-full@2.0.1"] {
         assert_eq!(scheduler(world, small()), "", "{world}");
@@ -68,8 +68,8 @@ fn two_majors_of_the_scheduler_are_served_each_with_what_it_has() {
     for world in
         ["scheduler@0.9.0", "scheduler@1.1.0", "scheduler@2.1.0", "scheduler@3.0.0", "scheduler-full@1.0.0"]
     {
-        let said = scheduler(world, small());
-        assert!(said.contains("scheduler@1.0.0, orlop:scheduler/scheduler@2.0.0"), "{world}: {said}");
+        let message = scheduler(world, small());
+        assert!(message.contains("scheduler@1.0.0, orlop:scheduler/scheduler@2.0.0"), "{world}: {message}");
     }
     let watch = || json!({"apiVersion": "v1", "resource": "configmaps", "namespace": "kube-system", "fields": ["data"]});
     let all = json!({
@@ -79,7 +79,7 @@ fn two_majors_of_the_scheduler_are_served_each_with_what_it_has() {
     });
     assert_eq!(scheduler("scheduler-full@2.0.0", all), "");
     for (section, old, new) in [
-        (json!({"hooks": ["permit"]}), "scheduler.hooks[0]: \"permit\" is none of filter, score", ""),
+        (json!({"hooks": ["permit"]}), "scheduler.hooks[0]: \"permit\" is not one of filter, score", ""),
         (
             json!({"hooks": [], "placedPodFields": ["spec"]}),
             "scheduler.placedPodFields: needs world version 2",
@@ -89,13 +89,13 @@ fn two_majors_of_the_scheduler_are_served_each_with_what_it_has() {
         (json!({"hooks": [], "columns": ["node.pods"]}), "node.pods: needs world version 2", ""),
         (
             json!({"hooks": ["nonesuch"]}),
-            "\"nonesuch\" is none of",
-            "\"nonesuch\" is none of filter, score, overlay",
+            "\"nonesuch\" is not one of",
+            "\"nonesuch\" is not one of filter, score, overlay",
         ),
         (
             json!({"hooks": ["filter", "filter"]}),
-            "is there twice",
-            "scheduler.hooks[1]: \"filter\" is there twice",
+            "is listed twice",
+            "scheduler.hooks[1]: \"filter\" is listed twice",
         ),
         (
             json!({"hooks": [], "watches": [{"apiVersion": "", "resource": "x"}]}),
@@ -111,8 +111,11 @@ fn two_majors_of_the_scheduler_are_served_each_with_what_it_has() {
         (json!({"hooks": [], "normalize": "best"}), "scheduler.normalize", "scheduler.normalize: must be"),
     ] {
         for (world, expected) in [("scheduler@1.0.0", old), ("scheduler@2.0.0", new)] {
-            let said = scheduler(world, section.clone());
-            assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{world}: {said:?}");
+            let message = scheduler(world, section.clone());
+            assert!(
+                message.contains(expected) && message.is_empty() == expected.is_empty(),
+                "{world}: {message:?}"
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use orlop_plugin_fixtures::admission;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Far above every deadline, far below for ever: machines that run tests are busy.
+/// Far longer than any deadline, because test hosts are busy.
 const SOON: Duration = Duration::from_secs(20);
 
 fn runtime() -> Runtime {
@@ -42,7 +42,7 @@ fn request(name: &str) -> Request {
 }
 
 #[test]
-fn a_good_plugin_answers_again_and_again() {
+fn a_valid_plugin_handles_repeated_calls() {
     let runtime = runtime();
     let mut slot = slot(&runtime, &admission::plugin("Good", admission::ALLOW));
     for n in [1, 3, 64] {
@@ -54,7 +54,7 @@ fn a_good_plugin_answers_again_and_again() {
 }
 
 #[test]
-fn each_misbehaviour_ends_in_its_error_and_leaves_the_others_alone() {
+fn each_misbehaviour_returns_its_error_and_is_isolated() {
     let runtime = runtime();
     let mut good = slot(&runtime, &admission::plugin("Good", admission::ALLOW));
     for (what, body, reason) in admission::BAD {
@@ -70,9 +70,9 @@ fn each_misbehaviour_ends_in_its_error_and_leaves_the_others_alone() {
     }
 }
 
-/// Between calls to the host there is neither a loop nor the beginning of a function, where the engine looks at the clock.
+/// The engine checks the deadline in loops and on function entry, and a sequence of host calls has neither.
 #[test]
-fn a_long_row_of_calls_to_the_host_has_a_deadline_too() {
+fn a_long_sequence_of_host_calls_has_a_deadline() {
     let runtime = runtime();
     let import = r#"(import "orlop:types/log@1.0.0" "log" (func $log (param i32 i32 i32)))"#;
     let call = "(call $log (i32.const 3) (i32.const 131072) (i32.const 8000000))";
@@ -89,26 +89,29 @@ fn a_broken_instance_takes_no_further_calls() {
     let runtime = runtime();
     let compiled = runtime.compile(&admission::plugin("Bad", "unreachable")).unwrap();
     let mut instance = link(&runtime, &compiled).instantiate().unwrap();
-    instance.condemn();
+    instance.poison();
     let error = instance.call(|_, _| Ok(())).unwrap_err();
     assert!(matches!(error, PluginError::Gone));
 }
 
 #[test]
-fn what_cannot_be_a_plugin_is_refused_with_its_reason() {
+fn invalid_modules_are_rejected_with_a_reason() {
     let runtime = runtime();
     let compile = |wasm: &[u8]| runtime.compile(wasm).err().map(|e| e.to_string()).unwrap_or_default();
     assert!(compile(b"").contains("not a loadable WebAssembly plugin"));
     assert!(compile(b"\x7fELF").contains("does not begin with"));
-    assert!(compile(b"\0asm\x01\0\0\0").contains("it has no manifest"));
+    assert!(compile(b"\0asm\x01\0\0\0").contains("has no manifest"));
     assert!(compile(b"\0asm\x09\0\0\0\0").contains("not a loadable"));
 
     let imports = compile(&admission::importing("Wasi", "other:clocks/wall-clock@0.2.0"));
-    assert!(imports.contains("it imports \"other:clocks/wall-clock@0.2.0\""), "{imports}");
+    assert!(imports.contains("the plugin imports \"other:clocks/wall-clock@0.2.0\""), "{imports}");
 
     let newer = admission::manifest("New").replace("admission@1.0.0", "admission@1.7.0");
     let newer = compile(&admission::build(&newer, "", "(i32.const 32)", admission::ALLOW));
-    assert!(newer.contains("built for world orlop:admission/admission@1.7.0, this host serves"), "{newer}");
+    assert!(
+        newer.contains("built for world orlop:admission/admission@1.7.0, but this host serves"),
+        "{newer}"
+    );
     let other = admission::manifest("Other").replace("\"kind\": \"admission\"", "\"kind\": \"scheduler\"");
     let other = compile(&admission::build(&other, "", "(i32.const 32)", admission::ALLOW));
     assert!(other.contains("this host serves orlop:scheduler/"), "{other}");
@@ -141,7 +144,7 @@ fn what_cannot_be_a_plugin_is_refused_with_its_reason() {
 }
 
 #[test]
-fn init_may_refuse_in_its_own_words() {
+fn init_can_fail_with_its_own_message() {
     let runtime = runtime();
     let compiled = runtime.compile(&admission::refusing("Choosy")).unwrap();
     let error = link(&runtime, &compiled).self_test().err().unwrap();
@@ -163,7 +166,7 @@ fn start_up_is_limited_too() {
 }
 
 #[test]
-fn compiled_code_is_kept_on_disk_where_nobody_else_writes() {
+fn compiled_code_is_cached_in_a_private_directory() {
     use std::os::unix::fs::PermissionsExt;
     let directory = tempfile::tempdir().unwrap();
     let cache = directory.path().join("cache");
@@ -181,7 +184,7 @@ fn compiled_code_is_kept_on_disk_where_nobody_else_writes() {
         .collect();
     assert_eq!(code.len(), 1);
 
-    // A torn or tampered file is not executed but made again.
+    // A torn or modified file is recompiled instead of executed.
     let mut bytes = std::fs::read(&code[0]).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 0xff;
@@ -191,7 +194,7 @@ fn compiled_code_is_kept_on_disk_where_nobody_else_writes() {
 
     std::fs::set_permissions(&cache, std::fs::Permissions::from_mode(0o770)).unwrap();
     let error = Runtime::new(&options).err().unwrap();
-    assert!(error.to_string().contains("cannot be used"), "{error}");
+    assert!(error.to_string().contains("cannot use"), "{error}");
 }
 
 #[test]
@@ -227,7 +230,7 @@ fn damaged_plugins_are_refused_or_contained() {
             && let Ok(plugin) =
                 runtime.link::<AdmissionWorld>(&compiled, PluginOptions::from_manifest(compiled.manifest()))
         {
-            // Whatever it answers, it answers in time.
+            // The result does not matter, but the call must return in time.
             let _ = Slot::new(Arc::new(plugin)).mutate(&[request("p")]);
             loaded += 1;
         }

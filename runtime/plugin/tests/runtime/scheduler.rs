@@ -1,4 +1,4 @@
-//! Answers of scheduler plugins are checked, each against all that its interface says.
+//! The results of scheduler plugins are validated against their interface.
 
 use orlop_plugin::scheduler::{Change, Delta, Placement, Pods, SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError, PluginOptions, Runtime, RuntimeOptions};
@@ -87,7 +87,7 @@ fn instance(function: &str, body: &str) -> Bound {
 }
 
 #[test]
-fn every_wrong_answer_is_found_and_ends_the_instance() {
+fn every_invalid_result_is_detected_and_discards_the_instance() {
     let two_words = list(2, &[0xff; 16]);
     let synced = |stale: &[u32]| parts(&[7, 0], &[(stale.len(), &words(stale))]);
     // A result: 0, then flags and a message.
@@ -102,26 +102,26 @@ fn every_wrong_answer_is_found_and_ends_the_instance() {
     let decision = |code: u32| [words(&[9, 0, code]), text_at(0, 0), words(&[0])].concat();
     let verdict = |code, wait| parts(&[code, wait, 0, 0], &[(0, &[])]);
     let cases: Vec<(&str, String, &str)> = vec![
-        ("plugin.sync", synced(&[5]), "class 5 is called stale, which is not prepared"),
-        ("plugin.sync", synced(&[1, 1]), "2 stale classes where 1 are prepared"),
-        ("objects.update", list(1, &words(&[9])), "class 9 is called stale"),
+        ("plugin.sync", synced(&[5]), "class 5 is reported as stale but is not prepared"),
+        ("plugin.sync", synced(&[1, 1]), "2 stale classes, but only 1 are prepared"),
+        ("objects.update", list(1, &words(&[9])), "class 9 is reported as stale"),
         ("plugin.prepare", flags(1 << 7, b""), "reserved flags are set: 0x80"),
         ("plugin.prepare", flags(1 << 31, b""), "reserved flags"),
-        ("plugin.prepare", flags(1 << 3, b""), "but not that none does"),
-        ("plugin.prepare", flags(0, b"why"), "but not that none does"),
-        ("plugin.filter", list(1, &[0xff; 8]), "1 words of a bit set where 2 are due"),
-        ("plugin.filter", list(3, &[0xff; 24]), "3 words of a bit set where 2 are due"),
-        ("plugin.score", list(1, &[50]), "1 scores where 2 are due"),
-        ("plugin.score-raw", list(3, &[0; 24]), "3 scores where 2 are due"),
-        ("plugin.normalize", list(2, &[0, 1]), "2 scores where 70 are due"),
-        ("plugin.explain", explain(&reason(0), &[0, 1], &[0]), "2 offsets where 3 are due"),
-        ("plugin.explain", explain(&reason(0), &[1, 1, 1], &[0]), "do not begin at 0 or descend"),
-        ("plugin.explain", explain(&reason(0), &[0, 1, 0], &[0]), "do not begin at 0 or descend"),
+        ("plugin.prepare", flags(1 << 3, b""), "without the rejected flag"),
+        ("plugin.prepare", flags(0, b"why"), "without the rejected flag"),
+        ("plugin.filter", list(1, &[0xff; 8]), "1 words of a bit set, expected 2"),
+        ("plugin.filter", list(3, &[0xff; 24]), "3 words of a bit set, expected 2"),
+        ("plugin.score", list(1, &[50]), "1 scores, expected 2"),
+        ("plugin.score-raw", list(3, &[0; 24]), "3 scores, expected 2"),
+        ("plugin.normalize", list(2, &[0, 1]), "2 scores, expected 70"),
+        ("plugin.explain", explain(&reason(0), &[0, 1], &[0]), "2 offsets, expected 3"),
+        ("plugin.explain", explain(&reason(0), &[1, 1, 1], &[0]), "must begin at 0"),
+        ("plugin.explain", explain(&reason(0), &[0, 1, 0], &[0]), "must begin at 0"),
         ("plugin.explain", explain(&reason(0), &[0, 1, 2], &[0]), "go beyond the 1 references"),
         ("plugin.explain", explain(&reason(0), &[0, 1, 1], &[1]), "reference to reason 1 of 1"),
         ("plugin.explain", explain(&reason(2), &[0, 1, 1], &[0]), "a reason with the reserved code 2"),
-        ("overlay.filter", two_words.clone(), "2 words of a bit set where 1 are due"),
-        ("queue.sort-key", list(17, &[0; 136]), "a sort key of 17 numbers, more than 16"),
+        ("overlay.filter", two_words.clone(), "2 words of a bit set, expected 1"),
+        ("queue.sort-key", list(17, &[0; 136]), "the sort key has 17 numbers, more than 16"),
         ("placing.unreserve", list(1, &decision(1)), "a decision with the reserved code 1"),
         ("placing.permit", verdict(3, 0), "a verdict with the reserved code 3"),
         ("placing.permit", verdict(1, 900_001), "a wait of 900001 ms"),
@@ -136,9 +136,9 @@ fn every_wrong_answer_is_found_and_ends_the_instance() {
         ("placing.bind", parts(&[3], &[(0, &[])]), "bind with the reserved code 3"),
         ("placing.bind", parts(&[2], &[(0, &[])]), "bind with code 2 and 0 writes"),
         ("placing.bind", parts(&[0], &[(1, &text_at(0, 0))]), "bind with code 0 and 1 writes"),
-        ("preemption.victims", list(1, &words(&[3])), "victim 3 is named twice or is none of the 3 pods"),
-        ("preemption.victims", list(2, &words(&[1, 1])), "victim 1 is named twice"),
-        ("preemption.victims", list(2, &words(&[2, 0])), "belongs to a candidate before"),
+        ("preemption.victims", list(1, &words(&[3])), "victim 3 is listed twice or is not one of the 3 pods"),
+        ("preemption.victims", list(2, &words(&[1, 1])), "victim 1 is listed twice"),
+        ("preemption.victims", list(2, &words(&[2, 0])), "is out of order"),
         ("preemption.choose", "(i32.const 2)".to_owned(), "candidate 2 of 2"),
     ];
     for (function, body, expected) in &cases {
@@ -203,7 +203,7 @@ fn bits_beyond_the_last_row_are_cleared() {
 }
 
 #[test]
-fn good_answers_come_through() {
+fn valid_results_are_accepted() {
     let mut bound = instance("plugin.sync", &parts(&[7, 1], &[(1, &words(&[0]))]));
     let synced = bound.sync(&EMPTY).unwrap();
     assert_eq!((synced.checksum, synced.stale), (7 | 1 << 32, vec![0]));
@@ -235,7 +235,7 @@ fn good_answers_come_through() {
     assert_eq!(bound.bind(&PLACEMENT).unwrap(), (bind::WRITES, vec![b"{}".to_vec()]));
     let mut bound = instance("preemption.victims", &list(3, &words(&[1, 0, 2])));
     assert_eq!(bound.victims(b"{}", &PODS).unwrap(), [1, 0, 2]);
-    // More nodes than there are stand for all of them.
+    // A count above the number of nodes means all nodes.
     let mut bound = instance("preemption.eligible", &parts(&[0, 100], &[]));
     assert_eq!(bound.eligible(b"{}", 5, false).unwrap(), Ok(5));
 }
@@ -254,14 +254,17 @@ fn a_hook_without_its_interface_is_refused_when_it_is_linked() {
         ("preemption", r#"{"hooks": ["post-filter"]}"#),
     ] {
         let others: Vec<&str> = OPTIONAL.into_iter().filter(|i| *i != interface).collect();
-        let (reason, said) = refused(section, &others).expect(interface);
+        let (reason, text) = refused(section, &others).expect(interface);
         let expected = format!("which needs the interface orlop:scheduler/{interface}@2");
-        assert!(reason == "Incompatible" && said.contains(&expected), "{said}");
+        assert!(reason == "Incompatible" && text.contains(&expected), "{text}");
         assert_eq!(refused(section, &[interface]), None);
     }
-    // Interfaces that no hook asks for do not matter, and neither do those that are not there.
+    // Interfaces that no hook needs are ignored, whether or not they are exported.
     assert_eq!(refused(r#"{"hooks": ["filter"]}"#, &[]), None);
     let first = manifest(r#"{"hooks": ["filter"]}"#).replace("scheduler-full@2.0.0", "scheduler@1.0.0");
-    let said = link(&build(&first, &[], &[])).err().unwrap().to_string();
-    assert!(said.contains("names world orlop:scheduler/scheduler@1.0.0, but it does not export"), "{said}");
+    let text = link(&build(&first, &[], &[])).err().unwrap().to_string();
+    assert!(
+        text.contains("names world orlop:scheduler/scheduler@1.0.0, but the plugin does not export"),
+        "{text}"
+    );
 }

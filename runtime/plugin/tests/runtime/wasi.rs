@@ -1,4 +1,4 @@
-//! Programs that insist on WASI run, and find nothing behind it.
+//! Modules that import WASI run, but get no system access.
 
 use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::{Observer, PluginError, PluginOptions, Runtime, RuntimeOptions, Slot};
@@ -49,8 +49,8 @@ fn run(manifest: &str, body: &str) -> (Vec<(u32, String)>, Result<(), PluginErro
     let _ = slot.mutate(&[request()]);
     slot.clear();
     let end = slot.mutate(&[request()]).map(|verdicts| assert!(verdicts[0].allowed));
-    let said = std::mem::take(&mut *log.0.lock().unwrap());
-    (said, end)
+    let reported = std::mem::take(&mut *log.0.lock().unwrap());
+    (reported, end)
 }
 
 fn manifest() -> String {
@@ -61,28 +61,28 @@ fn manifest() -> String {
 fn output_goes_to_the_log_line_by_line() {
     let body = "(call $print (i32.const 1) (i32.const 128) (i32.const 11))
         (call $print (i32.const 2) (i32.const 128) (i32.const 5))";
-    let (said, end) = run(&manifest(), body);
+    let (reported, end) = run(&manifest(), body);
     end.unwrap();
     let once = [(2, "hello"), (2, "world"), (1, "hello")].map(|(level, line)| (level, line.to_owned()));
-    // What has no end of line comes when the call ends, stdout first.
-    assert_eq!(said, [once.clone(), once].concat());
+    // An unterminated line is logged when the call ends, stdout first.
+    assert_eq!(reported, [once.clone(), once].concat());
 }
 
 #[test]
 fn randomness_is_a_sequence_that_the_digest_determines() {
     let body = "(if (call $random_get (i32.const 4096) (i32.const 16)) (then unreachable))
         (call $hex (i32.const 4096) (i32.const 16))";
-    let (said, end) = run(&manifest(), body);
+    let (reported, end) = run(&manifest(), body);
     end.unwrap();
-    assert_eq!(said.len(), 2);
-    assert_eq!(said[0], said[1], "each instance starts anew");
+    assert_eq!(reported.len(), 2);
+    assert_eq!(reported[0], reported[1], "each instance starts anew");
     let (other, _) = run(&manifest().replace("Program", "Other"), body);
-    assert_ne!(said[0], other[0], "another plugin draws other numbers");
-    assert!(said[0].1.len() == 32 && said[0].1 != "0".repeat(32), "{said:?}");
+    assert_ne!(reported[0], other[0], "another plugin draws other numbers");
+    assert!(reported[0].1.len() == 32 && reported[0].1 != "0".repeat(32), "{reported:?}");
 }
 
 #[test]
-fn clocks_stand_still_unless_the_manifest_asks_for_time() {
+fn clocks_are_frozen_unless_the_manifest_requests_time() {
     let body = "(if (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 4096)) (then unreachable))
         (i64.store (i32.const 4096) (i64.div_u (i64.load (i32.const 4096)) (i64.const 1000000000)))
         (call $hex (i32.const 4096) (i32.const 8))";
@@ -90,19 +90,19 @@ fn clocks_stand_still_unless_the_manifest_asks_for_time() {
         let bytes = (0..8).map(|i| u8::from_str_radix(&line[i * 2..i * 2 + 2], 16).unwrap());
         u64::from_le_bytes(bytes.collect::<Vec<_>>().try_into().unwrap())
     };
-    let (said, end) = run(&manifest(), body);
+    let (reported, end) = run(&manifest(), body);
     end.unwrap();
-    assert_eq!(seconds(&said[1].1), 946_684_800);
+    assert_eq!(seconds(&reported[1].1), 946_684_800);
     let with_time = manifest().replacen('{', r#"{"wasi": {"time": true}, "#, 1);
-    let (said, end) = run(&with_time, body);
+    let (reported, end) = run(&with_time, body);
     end.unwrap();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    assert!(now.abs_diff(seconds(&said[1].1)) < 600, "{said:?}");
+    assert!(now.abs_diff(seconds(&reported[1].1)) < 600, "{reported:?}");
 }
 
 #[test]
 fn there_are_no_files_no_environment_and_no_arguments() {
-    // File 3 would be the first folder; 8 is EBADF.
+    // Descriptor 3 would be the first preopened directory; 8 is EBADF.
     let body = "(if (i32.ne (call $prestat (i32.const 3) (i32.const 4096)) (i32.const 8)) (then unreachable))
         (i64.store (i32.const 4096) (i64.const -1))
         (if (call $environ (i32.const 4096) (i32.const 4100)) (then unreachable))
@@ -114,7 +114,7 @@ fn there_are_no_files_no_environment_and_no_arguments() {
 }
 
 #[test]
-fn nothing_waits() {
+fn sleeping_returns_immediately() {
     // One subscription to the clock, in an hour.
     let body = "(i64.store (i32.const 4096) (i64.const 7))
         (i32.store (i32.const 4112) (i32.const 1))
@@ -126,7 +126,7 @@ fn nothing_waits() {
 }
 
 #[test]
-fn to_exit_is_to_trap_with_what_was_said_before() {
+fn exit_traps_and_reports_earlier_output() {
     let body = "(call $print (i32.const 2) (i32.const 128) (i32.const 5)) (call $exit (i32.const 3))";
     let error = run(&manifest(), body).1.unwrap_err();
     assert_eq!(error.reason(), "Trap");
@@ -134,7 +134,7 @@ fn to_exit_is_to_trap_with_what_was_said_before() {
 }
 
 #[test]
-fn what_a_manifest_says_of_wasi_is_checked() {
+fn the_wasi_section_is_validated() {
     let parse =
         |text: String| orlop_plugin::Manifest::parse(text.as_bytes()).map(drop).map_err(|e| e.to_string());
     let with = |wasi: &str| parse(manifest().replacen('{', &format!("{{\"wasi\": {wasi}, "), 1));

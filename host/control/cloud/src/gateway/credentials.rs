@@ -1,7 +1,7 @@
-//! What a Secret adds to requests, and how it is kept out of responses.
+//! Adds credentials from a Secret to requests, and redacts them from responses.
 //!
-//! The Secret itself says to which hosts it may go. Else whoever may write a Plugin could have any Secret sent to a server of
-//! their own.
+//! The Secret itself lists the hosts that it may be sent to. Otherwise anyone who can write a Plugin could have any
+//! Secret sent to their own server.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -12,18 +12,35 @@ use serde_json::Value;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// The header that a Secret makes.
+/// A Secret cannot be used as credentials. The user must fix the Secret, unless reading it failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CredentialsError {
+    #[error("it does not exist; create it")]
+    NotFound,
+    #[error(transparent)]
+    Read(orlop_client::ApiError),
+    #[error("it may not be sent to {0}; add that host to the Secret's key `hosts`")]
+    HostNotListed(String),
+    #[error("it must have the key `token`, or the keys `username` and `password`")]
+    MissingKeys,
+    #[error("its key `header` is not a valid header name")]
+    HeaderName,
+    #[error("its `token` contains characters that cannot be in a header")]
+    HeaderValue,
+}
+
+/// The request header that is built from a Secret.
 #[derive(Clone)]
 pub(super) struct Credentials {
     pub(super) name: HeaderName,
     pub(super) value: HeaderValue,
-    /// What of it is secret.
+    /// The values to redact.
     pub(super) secrets: Vec<String>,
 }
 
 impl Credentials {
-    /// Of a Secret, for requests to `url`. The error follows the Secret's name.
-    pub(super) fn read(secret: &Value, url: &Url) -> Result<Self, String> {
+    /// Reads the credentials for requests to `url` from a Secret.
+    pub(super) fn read(secret: &Value, url: &Url) -> Result<Self, CredentialsError> {
         let key = |name: &str| {
             let text = String::from_utf8(STANDARD.decode(secret["data"][name].as_str()?).ok()?).ok()?;
             Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
@@ -36,7 +53,7 @@ impl Credentials {
             None => one == host,
         };
         if !hosts.split([',', ' ', '\n']).any(|one| names(one.trim_end_matches(":443"))) {
-            return Err(format!("may not be sent to {host}: name it in the Secret's key `hosts`"));
+            return Err(CredentialsError::HostNotListed(host));
         }
         let authorization = || "authorization".to_owned();
         let (name, value, secrets) = match (key("token"), key("header"), key("username"), key("password")) {
@@ -46,17 +63,16 @@ impl Credentials {
                 let both = format!("{user}:{password}");
                 (authorization(), format!("Basic {}", STANDARD.encode(&both)), vec![both, password])
             }
-            _ => return Err("must have the key `token`, or the keys `username` and `password`".to_owned()),
+            _ => return Err(CredentialsError::MissingKeys),
         };
-        let name = name.parse().map_err(|_| "has a key `header` that is no name of a header")?;
-        let mut value =
-            HeaderValue::from_str(&value).map_err(|_| "has a `token` that cannot be in a header")?;
+        let name = name.parse().map_err(|_| CredentialsError::HeaderName)?;
+        let mut value = HeaderValue::from_str(&value).map_err(|_| CredentialsError::HeaderValue)?;
         value.set_sensitive(true);
         Ok(Self { name, value, secrets })
     }
 }
 
-/// `bytes` with `new` wherever they have `old`.
+/// Replaces every occurrence of `old` in `bytes` with `new`.
 pub(super) fn replace(bytes: Vec<u8>, old: &str, new: &str) -> Vec<u8> {
     if old.is_empty() || memchr::memmem::find(&bytes, old.as_bytes()).is_none() {
         return bytes;
@@ -71,7 +87,7 @@ pub(super) fn replace(bytes: Vec<u8>, old: &str, new: &str) -> Vec<u8> {
     out
 }
 
-/// Takes secrets out, in the forms in which servers repeat what they were sent.
+/// Redacts secrets in the encodings in which servers echo them.
 pub(super) fn redact(mut bytes: Vec<u8>, secrets: &[String]) -> Vec<u8> {
     for secret in secrets {
         let quoted = Value::from(secret.as_str()).to_string();
@@ -92,14 +108,14 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    fn read(keys: &[(&str, &str)], url: &str) -> Result<String, String> {
+    fn read(keys: &[(&str, &str)], url: &str) -> Result<String, CredentialsError> {
         let data: Value = keys.iter().map(|(key, value)| (*key, STANDARD.encode(value))).collect();
         let read = Credentials::read(&json!({ "data": data }), &url.parse().unwrap())?;
         Ok(format!("{}: {}", read.name, read.value.to_str().unwrap()))
     }
 
     #[test]
-    fn a_secret_goes_only_where_it_says() {
+    fn a_secret_is_sent_only_to_its_hosts() {
         let keys = [("token", "t\n"), ("hosts", "a.example, *.bmc.example,b.example:8443")];
         for url in ["https://a.example/v1", "https://one.bmc.example", "https://b.example:8443"] {
             assert_eq!(read(&keys, url).unwrap(), "authorization: Bearer t");
@@ -107,24 +123,24 @@ mod tests {
         for url in
             ["https://b.example", "https://a.example:8443", "https://xbmc.example", "https://a.b.bmc.example"]
         {
-            assert!(read(&keys, url).unwrap_err().starts_with("may not be sent to"), "{url}");
+            assert!(matches!(read(&keys, url), Err(CredentialsError::HostNotListed(_))), "{url}");
         }
         assert!(read(&keys[..1], "https://a.example").is_err(), "a Secret that is for something else");
     }
 
     #[test]
-    fn its_keys_say_how_it_is_sent() {
+    fn the_keys_of_a_secret_select_the_header() {
         let with =
             |keys: &[(&str, &str)]| read(&[keys, &[("hosts", "a.example")]].concat(), "https://a.example");
         assert_eq!(with(&[("token", "t"), ("header", "X-Key")]).unwrap(), "x-key: t");
         assert_eq!(with(&[("username", "u"), ("password", "p")]).unwrap(), "authorization: Basic dTpw");
-        assert!(with(&[("username", "u")]).unwrap_err().contains("`password`"));
-        assert!(with(&[("token", "a\nb")]).unwrap_err().contains("cannot be in a header"));
+        assert!(with(&[("username", "u")]).unwrap_err().to_string().contains("`password`"));
+        assert!(with(&[("token", "a\nb")]).unwrap_err().to_string().contains("cannot be in a header"));
     }
 
     proptest! {
         #[test]
-        fn what_is_repeated_is_taken_out(secret in "[ -~]{12,40}", before: Vec<u8>) {
+        fn echoed_secrets_are_redacted(secret in "[ -~]{12,40}", before: Vec<u8>) {
             let forms = [secret.clone(), json!(secret).to_string(), STANDARD.encode(&secret)];
             for form in forms {
                 let out = redact([&before, form.as_bytes()].concat(), std::slice::from_ref(&secret));

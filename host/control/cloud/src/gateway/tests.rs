@@ -1,4 +1,4 @@
-//! The gateway before a server of this test, on the loopback.
+//! Tests the gateway against a local server on the loopback interface.
 
 use super::*;
 use base64::Engine as _;
@@ -84,7 +84,7 @@ impl Server {
         Self { url, trusted, fingerprint: hex::encode(Sha256::digest(made.cert.der())), seen, api }
     }
 
-    fn passage(&self, endpoint: Endpoint) -> Passage {
+    fn session(&self, endpoint: Endpoint) -> Session {
         let gateway = Arc::new(Gateway::new(&[endpoint], self.api.client(), Arc::new(|| true)));
         gateway.open(Some("abcdef.joins".to_owned()), CancellationToken::new())
     }
@@ -99,12 +99,12 @@ impl Server {
     }
 
     async fn send(&self, request: Request) -> Result<Response, String> {
-        through(self.passage(self.trusted.clone()), request).await
+        through(self.session(self.trusted.clone()), request).await
     }
 }
 
-async fn through(mut passage: Passage, request: Request) -> Result<Response, String> {
-    tokio::task::spawn_blocking(move || passage.send(request)).await.unwrap()
+async fn through(mut session: Session, request: Request) -> Result<Response, String> {
+    tokio::task::spawn_blocking(move || session.send(request)).await.unwrap()
 }
 
 #[tokio::test]
@@ -123,10 +123,10 @@ async fn the_server_gets_the_credentials_and_the_plugin_does_not() {
 }
 
 #[tokio::test]
-async fn what_is_not_allowed_never_leaves() {
+async fn forbidden_requests_are_never_sent() {
     let (server, other) = (Server::start().await, Server::start().await);
     let with = |name: &str| Request { headers: vec![(name.into(), "x".into())], ..server.get("/v1") };
-    for (request, why) in [
+    for (request, reason) in [
         (other.get("/v1"), "is not among spec.endpoints"),
         (server.get("/v1/../admin"), "is not among spec.endpoints"),
         (Request { method: "TRACE".into(), ..server.get("/v1") }, "TRACE is not allowed"),
@@ -135,41 +135,41 @@ async fn what_is_not_allowed_never_leaves() {
         (with("Range"), "is not allowed"),
         (with("a\r\nb"), "is not allowed"),
     ] {
-        let said = server.send(request).await.unwrap_err();
-        assert!(said.contains(why), "{said}");
+        let message = server.send(request).await.unwrap_err();
+        assert!(message.contains(reason), "{message}");
     }
-    // The Secret is for the first server, whatever a Plugin says.
-    let said = through(server.passage(other.trusted.clone()), other.get("/v1")).await.unwrap_err();
-    assert!(said.contains("kube-system/key may not be sent to"), "{said}");
+    // The Secret is only for the first server, whatever the Plugin specifies.
+    let message = through(server.session(other.trusted.clone()), other.get("/v1")).await.unwrap_err();
+    assert!(message.contains("kube-system/key: it may not be sent to"), "{message}");
     let deposed =
         Gateway::new(std::slice::from_ref(&server.trusted), server.api.client(), Arc::new(|| false));
-    let said = through(Arc::new(deposed).open(None, CancellationToken::new()), server.get("/v1")).await;
-    assert_eq!(said.unwrap_err(), "another master has taken over");
-    let spent = Passage { sent: MAX_REQUESTS, ..server.passage(server.trusted.clone()) };
+    let message = through(Arc::new(deposed).open(None, CancellationToken::new()), server.get("/v1")).await;
+    assert_eq!(message.unwrap_err(), "another master has taken over");
+    let spent = Session { sent: MAX_REQUESTS, ..server.session(server.trusted.clone()) };
     assert!(through(spent, server.get("/v1")).await.unwrap_err().contains("1000 requests"));
     assert!(server.seen.lock().is_empty() && other.seen.lock().is_empty());
 }
 
 #[tokio::test]
-async fn responses_are_bounded_and_lead_nowhere() {
+async fn responses_are_bounded_and_redirects_are_not_followed() {
     let server = Server::start().await;
     assert_eq!(server.send(server.get("/v1/moved")).await.unwrap().status, 307);
     assert_eq!(server.seen.lock().len(), 1);
     assert!(server.send(server.get("/v1/large")).await.unwrap_err().contains("more than 8388608 bytes"));
-    assert!(server.send(server.get("/v1/packed")).await.unwrap_err().contains("packed"));
+    assert!(server.send(server.get("/v1/packed")).await.unwrap_err().contains("compressed"));
     let until = Instant::now() + Duration::from_millis(300);
-    let late = Passage { until, ..server.passage(server.trusted.clone()) };
-    let said = through(late, server.get("/v1/silent")).await.unwrap_err();
-    assert!(said.contains("has not answered") || said.contains("and no more"), "{said}");
+    let late = Session { until, ..server.session(server.trusted.clone()) };
+    let message = through(late, server.get("/v1/silent")).await.unwrap_err();
+    assert!(message.contains("did not respond") || message.contains("exceeded its limit"), "{message}");
 }
 
 #[tokio::test]
-async fn a_server_has_to_be_the_one_that_is_trusted() {
+async fn untrusted_servers_are_rejected() {
     let (server, other) = (Server::start().await, Server::start().await);
     let trusting = async |certificate_authority: &str, fingerprint: &str| {
         let (certificate_authority, fingerprint) = (certificate_authority.into(), fingerprint.into());
         let endpoint = Endpoint { certificate_authority, fingerprint, ..server.trusted.clone() };
-        through(server.passage(endpoint), server.get("/v1")).await
+        through(server.session(endpoint), server.get("/v1")).await
     };
     assert!(trusting("", "").await.unwrap_err().contains("see certificateAuthority"));
     assert!(trusting(&other.trusted.certificate_authority, "").await.is_err());

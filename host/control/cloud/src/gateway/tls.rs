@@ -1,6 +1,7 @@
-//! Whom an endpoint is believed to be.
+//! TLS server verification for endpoints.
 
-use crate::endpoint::Endpoint;
+use super::error::ClientError;
+use crate::endpoint::{Endpoint, EndpointError};
 use orlop_pki::ServerTrust;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -10,40 +11,40 @@ use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
 /// Reads `certificateAuthority`.
-pub(crate) fn authorities(pem: &str) -> Result<ServerTrust, String> {
-    ServerTrust::from_pem(pem.as_bytes())
-        .map_err(|_| "certificateAuthority must be certificates in PEM".to_owned())
+pub(crate) fn authorities(pem: &str) -> Result<ServerTrust, EndpointError> {
+    ServerTrust::from_pem(pem.as_bytes()).map_err(|_| EndpointError::CertificateAuthority)
 }
 
-/// Reads `fingerprint`, also as `openssl x509 -fingerprint -sha256` writes it.
-pub(crate) fn fingerprint(text: &str) -> Result<[u8; 32], String> {
+/// Parses `fingerprint`, including the format of `openssl x509 -fingerprint -sha256`.
+pub(crate) fn fingerprint(text: &str) -> Result<[u8; 32], EndpointError> {
     let mut bytes = [0; 32];
     hex::decode_to_slice(text.trim_start_matches("sha256:").replace(':', ""), &mut bytes)
-        .map_err(|_| "fingerprint must be the 64 hexadecimal digits of a SHA-256")?;
+        .map_err(|_| EndpointError::Fingerprint)?;
     Ok(bytes)
 }
 
 /// The TLS settings for an endpoint.
-pub(super) fn config(endpoint: &Endpoint) -> Result<ClientConfig, String> {
+pub(super) fn config(endpoint: &Endpoint) -> Result<ClientConfig, ClientError> {
     if endpoint.fingerprint.is_empty() {
         let trust = match endpoint.certificate_authority.as_str() {
             "" => ServerTrust::system(),
             pem => authorities(pem)?,
         };
-        return trust.config().map_err(|e| e.to_string());
+        return trust.config().map_err(ClientError::Tls);
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
     let pinned = Pinned { digest: fingerprint(&endpoint.fingerprint)?, algorithms };
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?
+        .map_err(ClientError::Tls)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(pinned))
         .with_no_client_auth())
 }
 
-/// Trusts who has the key of one certificate. Those that management controllers make for themselves name no address.
+/// Trusts one pinned certificate without checking names, because the self-signed certificates of BMCs contain no
+/// address.
 #[derive(Debug)]
 struct Pinned {
     digest: [u8; 32],

@@ -1,47 +1,49 @@
-//! Services of the type LoadBalancer. The finalizer says whose a Service is, so that no two clouds serve one.
+//! Services of type LoadBalancer. The finalizer records which cloud owns a Service, so that no two clouds serve it.
 
 use super::watches::INDEX;
-use super::{Again, Key, Loops, RESYNC};
-use crate::api::{POOLS, SERVICES, has_finalizer, items, part, text};
-use crate::provider::{Ingress, Stop};
+use super::{Key, Loops, RESYNC, Requeue};
+use crate::api::{POOLS, SERVICES, has_finalizer, part};
+use crate::provider::{Incomplete, Ingress};
+use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ListOptions;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-static ABOUT: (&Gvr, &str) = (&SERVICES, "Service");
+static EVENT_OBJECT: (&Gvr, &str) = (&SERVICES, "Service");
 
 fn ingress_of(service: &Object) -> Value {
     part(service, "status")["loadBalancer"]["ingress"].take()
 }
 
-/// A Service that is made again under its name is another one.
+/// Returns the load balancer's name. A Service that is recreated under the same name gets a new one.
 fn name_of(service: &Object) -> String {
     format!("orlop-{}", service.uid().replace('-', ""))
 }
 
 impl Loops {
-    pub(super) fn balancers(&self) -> Again {
+    pub(super) fn balancers(&self) -> Requeue {
         for service in self.caches.services.iter().flat_map(|all| all.by_index(INDEX, "")) {
             self.queue.add(Key::Service(service.namespace().to_owned(), service.name().to_owned()));
         }
         Ok(None)
     }
 
-    pub(super) async fn service(&self, namespace: &str, name: &str) -> Again {
+    pub(super) async fn service(&self, namespace: &str, name: &str) -> Requeue {
         let Some(service) = self.api.get(&SERVICES, namespace, name).await? else { return Ok(None) };
         let result = if self.is_wanted(&service).await? {
-            self.balance(&service).await
+            self.ensure_balancer(&service).await
         } else if has_finalizer(&service, &self.mark) {
-            self.unbalance(&service).await
+            self.delete_balancer(&service).await
         } else {
             Ok(None)
         };
-        self.told(ABOUT, &service, "SyncLoadBalancerFailed", result)
+        self.report_failure(EVENT_OBJECT, &service, "SyncLoadBalancerFailed", result)
     }
 
-    /// One without a class is taken where nobody else has it, and no AddressPool would give it an address.
-    async fn is_wanted(&self, service: &Object) -> Result<bool, Stop> {
+    /// Whether this cloud serves the Service. One without a class is served if no other implementation owns it and no
+    /// AddressPool would assign it an address.
+    async fn is_wanted(&self, service: &Object) -> Result<bool, Incomplete> {
         let spec = part(service, "spec");
         if spec["type"] != "LoadBalancer" || service.is_being_deleted() {
             return Ok(false);
@@ -52,26 +54,27 @@ impl Loops {
         if let Some(holder) = service.meta().finalizers.iter().find(|it| it.starts_with("cloud.orlop.dev/")) {
             return Ok(**holder == *self.mark);
         }
-        Ok(items(&ingress_of(service)).is_empty()
+        Ok(list(&ingress_of(service)).is_empty()
             && self.api.0.list(&POOLS, &ListOptions::default()).await?.items.is_empty())
     }
 
-    async fn balance(&self, service: &Arc<Object>) -> Again {
-        let service = self.api.hold(&SERVICES, service, &self.mark, true).await?;
+    async fn ensure_balancer(&self, service: &Arc<Object>) -> Requeue {
+        let service = self.api.set_finalizer(&SERVICES, service, &self.mark, true).await?;
         let (spec, mut annotations) =
             (part(&service, "spec"), part(&service, "metadata")["annotations"].take());
         let port = |port: &Value| match port["nodePort"].as_u64() {
             Some(node_port) => {
                 Ok(json!({ "protocol": port["protocol"], "port": port["port"], "nodePort": node_port }))
             }
-            None => Err(Stop::Failed(
-                "a provider reaches pods by node ports: allow allocateLoadBalancerNodePorts".to_owned(),
+            None => Err(Incomplete::Failed(
+                "the provider reaches pods through node ports: set allocateLoadBalancerNodePorts to true"
+                    .to_owned(),
             )),
         };
-        let ports = items(&spec["ports"]).iter().map(port).collect::<Result<Vec<_>, _>>()?;
+        let ports = list(&spec["ports"]).iter().map(port).collect::<Result<Vec<_>, _>>()?;
         let mut annotations = annotations.as_object_mut().map(std::mem::take).unwrap_or_default();
         annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
-        let mut ranges: Vec<&str> = items(&spec["loadBalancerSourceRanges"]).iter().map(text).collect();
+        let mut ranges: Vec<&str> = list(&spec["loadBalancerSourceRanges"]).iter().map(text).collect();
         let older = annotations
             .get("service.beta.kubernetes.io/load-balancer-source-ranges")
             .filter(|_| ranges.is_empty());
@@ -83,17 +86,17 @@ impl Loops {
             "healthCheckNodePort": spec["healthCheckNodePort"].as_u64().unwrap_or_default(), "sourceRanges": ranges,
             "sessionAffinity": text(&spec["sessionAffinity"]), "loadBalancerIP": text(&spec["loadBalancerIP"]),
         });
-        let ingress = json!(self.provider.ask::<Vec<Ingress>>("ensureLoadBalancer", fields).await?);
+        let ingress = json!(self.provider.call::<Vec<Ingress>>("ensureLoadBalancer", fields).await?);
         let before = ingress_of(&service);
-        if items(&before) != items(&ingress) {
+        if list(&before) != list(&ingress) {
             let written = self
                 .api
                 .set_status(&SERVICES, &service, json!({ "loadBalancer": { "ingress": ingress } }))
                 .await?;
-            // What differs only by defaults is no news.
+            // Ignore differences that come only from defaulting.
             if ingress_of(&written) != before {
                 self.record(
-                    ABOUT,
+                    EVENT_OBJECT,
                     &service,
                     "Normal",
                     "EnsuredLoadBalancer",
@@ -104,17 +107,23 @@ impl Loops {
         Ok(Some(RESYNC))
     }
 
-    async fn unbalance(&self, service: &Arc<Object>) -> Again {
-        self.provider.ask::<()>("deleteLoadBalancer", json!({ "name": name_of(service) })).await?;
+    async fn delete_balancer(&self, service: &Arc<Object>) -> Requeue {
+        self.provider.call::<()>("deleteLoadBalancer", json!({ "name": name_of(service) })).await?;
         let mut service = service.clone();
-        if !items(&ingress_of(&service)).is_empty() {
+        if !list(&ingress_of(&service)).is_empty() {
             service = self
                 .api
                 .set_status(&SERVICES, &service, json!({ "loadBalancer": { "ingress": null } }))
                 .await?;
         }
-        self.api.hold(&SERVICES, &service, &self.mark, false).await?;
-        self.record(ABOUT, &service, "Normal", "DeletedLoadBalancer", "Deleted load balancer".to_owned());
+        self.api.set_finalizer(&SERVICES, &service, &self.mark, false).await?;
+        self.record(
+            EVENT_OBJECT,
+            &service,
+            "Normal",
+            "DeletedLoadBalancer",
+            "Deleted load balancer".to_owned(),
+        );
         Ok(None)
     }
 }

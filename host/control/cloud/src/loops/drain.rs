@@ -1,40 +1,42 @@
-//! Empties a node, as `kubectl drain` does: by evictions, which disruption budgets may refuse.
+//! Drains a node like `kubectl drain`, with evictions that respect PodDisruptionBudgets.
 
 use super::Loops;
-use super::nodes::{LEAVING, Node};
-use crate::api::{NODES, PODS, part, text};
-use crate::provider::Stop;
+use super::nodes::{DRAIN_TAINT, Node};
+use crate::api::{NODES, PODS, part};
+use crate::provider::Incomplete;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::text;
 use orlop_client::{ListOptions, ResourceRef};
 use serde_json::json;
 
-/// Pods of DaemonSets and static ones would come back; those that have ended lose nothing.
-fn has_to_leave(pod: &Object) -> bool {
+/// DaemonSet pods and static pods would be recreated, and terminated pods need no eviction.
+fn needs_eviction(pod: &Object) -> bool {
     !pod.controller_ref().is_some_and(|owner| ["DaemonSet", "Node"].contains(&&*owner.kind))
         && part(pod, "metadata")["annotations"]["kubernetes.io/config.mirror"].is_null()
         && !["Succeeded", "Failed"].contains(&text(&part(pod, "status")["phase"]))
 }
 
 impl Loops {
-    /// Returns when no pod is left that has to leave. For a node that is not ready nobody waits: it cannot say that they have.
-    pub(super) async fn drain(&self, object: &Object) -> Result<(), Stop> {
+    /// Succeeds once no evictable pod is left. It does not wait for a node that is not ready, which cannot confirm
+    /// terminations.
+    pub(super) async fn drain(&self, object: &Object) -> Result<(), Incomplete> {
         let Node { mut taints, is_ready, .. } = Node::of(object);
-        if !taints.iter().any(|taint| taint["key"] == LEAVING) {
+        if !taints.iter().any(|taint| taint["key"] == DRAIN_TAINT) {
             let now = jiff::Timestamp::now().as_second().to_string();
-            taints.push(json!({ "key": LEAVING, "value": now, "effect": "NoSchedule" }));
+            taints.push(json!({ "key": DRAIN_TAINT, "value": now, "effect": "NoSchedule" }));
             self.api
                 .patch(&NODES, object, json!({ "spec": { "unschedulable": true, "taints": taints } }))
                 .await?;
-            // What the scheduler is binding at this moment is there by the next look, and load balancers know by then.
-            return Err(Stop::Wait("the node is closed to new pods".to_owned()));
+            // Wait one round, so that bindings in progress complete and load balancers are updated.
+            return Err(Incomplete::Wait("the node is cordoned".to_owned()));
         }
         let options = ListOptions {
             field_selector: format!("spec.nodeName={}", object.name()),
             ..ListOptions::default()
         };
         let mut pods = self.api.0.list(&PODS, &options).await?.items;
-        pods.retain(|pod| is_ready && has_to_leave(pod));
-        let mut why = format!("pods that are leaving: {}", pods.len());
+        pods.retain(|pod| is_ready && needs_eviction(pod));
+        let mut reason = format!("waiting for pods to terminate: {}", pods.len());
         for pod in pods.iter().filter(|pod| !pod.is_being_deleted()) {
             let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction",
                 "metadata": { "namespace": pod.namespace(), "name": pod.name() },
@@ -43,9 +45,9 @@ impl Loops {
             if let Err(error) = self.api.create(at, &eviction).await
                 && !error.is_not_found()
             {
-                why = format!("the pod {}/{} stays: {error}", pod.namespace(), pod.name());
+                reason = format!("cannot evict the pod {}/{}: {error}", pod.namespace(), pod.name());
             }
         }
-        if pods.is_empty() { Ok(()) } else { Err(Stop::Wait(why)) }
+        if pods.is_empty() { Ok(()) } else { Err(Incomplete::Wait(reason)) }
     }
 }

@@ -1,21 +1,22 @@
-//! The life of an Instance: `Pending`, `Provisioning`, `Joining`, `Running`, and once it is deleted `Draining` and `Deleting`.
-//! `Failed` stands for the first two while the provider refuses.
+//! The lifecycle of an Instance: `Pending`, `Provisioning`, `Joining` and `Running`, then `Draining` and `Deleting`
+//! after deletion. `Failed` replaces the first two while the provider returns errors.
 
-use super::nodes::{Node, OF_CLOUD, WORRIED};
-use super::{Again, Loops};
-use crate::api::{INSTANCES, NODES, has_finalizer, items, part, text};
+use super::nodes::{CLOUD_LABEL, NOT_READY_POLL_INTERVAL, Node};
+use super::{Loops, Requeue};
+use crate::api::{INSTANCES, NODES, has_finalizer, part};
 use crate::gateway::TOKEN;
-use crate::provider::{Machine, State, Stop};
+use crate::provider::{Incomplete, Machine, State};
+use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ListOptions;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-static ABOUT: (&Gvr, &str) = (&INSTANCES, "Instance");
+static EVENT_OBJECT: (&Gvr, &str) = (&INSTANCES, "Instance");
 /// Label of an Instance and of its Node.
 const GROUP: &str = "orlop.dev/node-group";
 
-/// An Instance, as it was read or written last.
+/// An Instance as last read or written.
 struct Instance {
     object: Arc<Object>,
     spec: Value,
@@ -37,25 +38,30 @@ impl Instance {
 }
 
 impl Loops {
-    pub(super) async fn instance(&self, name: &str) -> Again {
+    pub(super) async fn instance(&self, name: &str) -> Requeue {
         let found = self.api.get(&INSTANCES, "", name).await?.map(Instance::of);
         let Some(mut it) = found.filter(|it| it.spec["cloud"] == self.name()) else { return Ok(None) };
         let is_leaving = it.object.is_being_deleted();
-        let result = if is_leaving { self.take_down(&mut it).await } else { self.bring_up(&mut it).await };
-        if let Err(stop @ (Stop::Wait(why) | Stop::Failed(why))) = &result {
+        let result = if is_leaving { self.deprovision(&mut it).await } else { self.bring_up(&mut it).await };
+        if let Err(stop @ (Incomplete::Wait(why) | Incomplete::Failed(why))) = &result {
             let is_making = !is_leaving && !["Joining", "Running"].contains(&it.phase());
             let phase = match stop {
-                Stop::Failed(_) if is_making => "Failed".to_owned(),
+                Incomplete::Failed(_) if is_making => "Failed".to_owned(),
                 _ if is_making => "Provisioning".to_owned(),
                 _ => it.phase().to_owned(),
             };
             self.enter(&mut it, &phase, json!({ "message": why })).await?;
         }
-        self.told(ABOUT, &it.object, if is_leaving { "FailedDelete" } else { "FailedCreate" }, result)
+        self.report_failure(
+            EVENT_OBJECT,
+            &it.object,
+            if is_leaving { "FailedDelete" } else { "FailedCreate" },
+            result,
+        )
     }
 
-    /// Writes the phase and more of the status, unless it stands there.
-    async fn enter(&self, it: &mut Instance, phase: &str, mut status: Value) -> Result<(), Stop> {
+    /// Writes the phase and other status fields, unless they are unchanged.
+    async fn enter(&self, it: &mut Instance, phase: &str, mut status: Value) -> Result<(), Incomplete> {
         if it.phase() != phase {
             status["phase"] = phase.into();
             status["lastTransitionTime"] =
@@ -67,15 +73,17 @@ impl Loops {
         Ok(())
     }
 
-    async fn bring_up(&self, it: &mut Instance) -> Again {
+    async fn bring_up(&self, it: &mut Instance) -> Requeue {
         if !has_finalizer(&it.object, &self.mark) {
-            // Else that node's machine would be taken for this one, and be deleted with it.
+            // Otherwise that node's machine would be mistaken for this one and deleted with it.
             if self.api.get(&NODES, "", it.object.name()).await?.is_some() {
-                return Err(Stop::Failed("there is a Node of this name already; choose another".to_owned()));
+                return Err(Incomplete::Failed(
+                    "a Node with this name already exists; choose another name".to_owned(),
+                ));
             }
-            *it = Instance::of(self.api.hold(&INSTANCES, &it.object, &self.mark, true).await?);
+            *it = Instance::of(self.api.set_finalizer(&INSTANCES, &it.object, &self.mark, true).await?);
         }
-        // First of all, for pods come to a node as soon as it is ready.
+        // Do this first, because pods are scheduled as soon as a node is ready.
         let mut node = self.bind(it).await?;
         if !["Joining", "Running"].contains(&it.phase()) {
             self.provision(it).await?;
@@ -86,34 +94,34 @@ impl Loops {
                 self.revoke_tokens(&it.object).await?;
                 self.enter(it, "Running", json!({ "message": null })).await?;
                 let message = format!("{} has joined as the node {}", it.id(), text(&it.status["nodeName"]));
-                self.record(ABOUT, &it.object, "Normal", "Joined", message);
+                self.record(EVENT_OBJECT, &it.object, "Normal", "Joined", message);
             }
             Some(_) => {}
             None if self
                 .provider
-                .ask::<Option<Machine>>("getInstance", json!({ "id": it.id() }))
+                .call::<Option<Machine>>("getInstance", json!({ "id": it.id() }))
                 .await?
                 .is_none() =>
             {
                 self.record(
-                    ABOUT,
+                    EVENT_OBJECT,
                     &it.object,
                     "Warning",
                     "Vanished",
-                    format!("{} does not exist any more", it.id()),
+                    format!("{} no longer exists", it.id()),
                 );
                 self.api.delete(&INSTANCES, &it.object).await?;
             }
             None => {
-                let message = "the machine runs; its node has not joined yet";
+                let message = "the machine is running, but its node has not joined yet";
                 self.enter(it, "Joining", json!({ "message": message })).await?;
             }
         }
-        Ok((it.phase() != "Running").then_some(WORRIED))
+        Ok((it.phase() != "Running").then_some(NOT_READY_POLL_INTERVAL))
     }
 
-    /// Has the provider make the machine; returns when it runs.
-    async fn provision(&self, it: &mut Instance) -> Result<(), Stop> {
+    /// Asks the provider to create the machine. Succeeds once it is running.
+    async fn provision(&self, it: &mut Instance) -> Result<(), Incomplete> {
         let (name, mut taken) = (it.object.name().to_owned(), Vec::new());
         let _choosing = if it.id().is_empty() {
             let alone = self.choosing.lock().await;
@@ -130,10 +138,10 @@ impl Loops {
         let token = if data.contains(TOKEN) { Some(self.token(&it.object).await?) } else { None };
         let parameters = it.spec.get("parameters").cloned().unwrap_or_else(|| json!({}));
         let fields = json!({ "name": name, "id": it.id(), "taken": taken, "parameters": parameters, "userData": data });
-        let machine: Machine = self.provider.ask_with("ensureInstance", fields, token).await?;
+        let machine: Machine = self.provider.call_with_token("ensureInstance", fields, token).await?;
         if taken.iter().any(|other| *other == machine.id) {
-            return Err(Stop::Failed(format!(
-                "the plugin answers with {}, which another Instance has",
+            return Err(Incomplete::Failed(format!(
+                "the plugin returned {}, which belongs to another Instance",
                 machine.id
             )));
         }
@@ -142,32 +150,37 @@ impl Loops {
         if runs || it.id() != machine.id {
             self.enter(it, if runs { "Joining" } else { "Provisioning" }, status).await?;
         }
-        if runs { Ok(()) } else { Err(Stop::Wait("the machine starts".to_owned())) }
+        if runs { Ok(()) } else { Err(Incomplete::Wait("the machine is starting".to_owned())) }
     }
 
-    /// Its Node, once that is there. A new one gets the labels and taints; after that they are the user's to change.
-    async fn bind(&self, it: &Instance) -> Result<Option<Node>, Stop> {
+    /// Returns the Instance's Node once it exists. A new Node gets the labels and taints, which the user may change
+    /// afterwards.
+    async fn bind(&self, it: &Instance) -> Result<Option<Node>, Incomplete> {
         let Some(object) = self.api.get(&NODES, "", text(&it.status["nodeName"])).await? else {
             return Ok(None);
         };
         let node = Node::of(&object);
         if !node.id.is_empty() && node.id != it.id() {
-            return Err(Stop::Failed(format!("the Node {} is another instance, {}", object.name(), node.id)));
+            return Err(Incomplete::Failed(format!(
+                "the Node {} belongs to another instance, {}",
+                object.name(),
+                node.id
+            )));
         }
         if it.phase() == "Running" {
             return Ok(Some(node));
         }
         let mut labels = it.spec["labels"].as_object().cloned().unwrap_or_default();
-        labels.insert(OF_CLOUD.to_owned(), self.name().into());
+        labels.insert(CLOUD_LABEL.to_owned(), self.name().into());
         labels.extend(it.object.label(GROUP).map(|group| (GROUP.to_owned(), group.into())));
         labels.retain(|key, value| object.label(key) != value.as_str());
         let is_there =
             |new: &Value| node.taints.iter().any(|t| t["key"] == new["key"] && t["effect"] == new["effect"]);
         let missing: Vec<Value> =
-            items(&it.spec["taints"]).iter().filter(|new| !is_there(new)).cloned().collect();
+            list(&it.spec["taints"]).iter().filter(|new| !is_there(new)).cloned().collect();
         if node.id.is_empty() || !labels.is_empty() || !missing.is_empty() {
             let taints = [node.taints.as_slice(), &missing].concat();
-            let mut patch = self.readying(&object);
+            let mut patch = self.volume_patch(&object);
             patch["metadata"]["labels"] = labels.into();
             patch["spec"] = json!({ "providerID": it.id(), "taints": taints });
             self.api.patch(&NODES, &object, patch).await?;
@@ -175,13 +188,13 @@ impl Loops {
         Ok(Some(node))
     }
 
-    /// The Node that is known to be this instance.
-    async fn node_of(&self, it: &Instance) -> Result<Option<Arc<Object>>, Stop> {
+    /// Returns the Node that is known to belong to this instance.
+    async fn node_of(&self, it: &Instance) -> Result<Option<Arc<Object>>, Incomplete> {
         let node = self.api.get(&NODES, "", text(&it.status["nodeName"])).await?;
         Ok(node.filter(|node| !it.id().is_empty() && Node::of(node).id == it.id()))
     }
 
-    async fn take_down(&self, it: &mut Instance) -> Again {
+    async fn deprovision(&self, it: &mut Instance) -> Requeue {
         if !has_finalizer(&it.object, &self.mark) {
             return Ok(None);
         }
@@ -193,12 +206,14 @@ impl Loops {
             }
             self.enter(it, "Deleting", json!({ "message": null })).await?;
         }
-        self.provider.ask::<()>("deleteInstance", json!({ "name": it.object.name(), "id": it.id() })).await?;
-        // Only now: an agent that still runs would make it again.
+        self.provider
+            .call::<()>("deleteInstance", json!({ "name": it.object.name(), "id": it.id() }))
+            .await?;
+        // Delete the Node last, because a running agent would register it again.
         if let Some(node) = self.node_of(it).await? {
             self.api.delete(&NODES, &node).await?;
         }
-        self.api.hold(&INSTANCES, &it.object, &self.mark, false).await?;
+        self.api.set_finalizer(&INSTANCES, &it.object, &self.mark, false).await?;
         Ok(None)
     }
 }

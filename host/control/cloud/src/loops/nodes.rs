@@ -1,33 +1,35 @@
-//! Nodes and the instances that they are: provider IDs, labels, instances that are off or gone, and the routes to their pods.
+//! Maps Nodes to instances: provider IDs, labels, stopped or deleted instances, and pod routes.
 
 use super::watches::INDEX;
-use super::{Again, Key, Loops, RESYNC};
-use crate::api::{NODES, items, part, text};
-use crate::provider::{Machine, State, Stop};
+use super::{Key, Loops, RESYNC, Requeue};
+use crate::api::{NODES, part};
+use crate::provider::{Incomplete, Machine, State};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{list, text};
 use orlop_plugin::manifest::cloud::Feature;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// Label of a Node: the plugin whose instance it is. Two accounts of one provider do not know each other's instances.
-pub(super) const OF_CLOUD: &str = "orlop.dev/cloud";
-/// Taint of a Node that is drained.
-pub(super) const LEAVING: &str = "ToBeDeletedByClusterAutoscaler";
+/// The Node label that names the plugin that owns the instance. Two accounts at one provider cannot see each other's
+/// instances.
+pub(super) const CLOUD_LABEL: &str = "orlop.dev/cloud";
+/// The taint of a Node that is being drained.
+pub(super) const DRAIN_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 const SHUTDOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-/// Annotation of a Node without which no volume is attached to it. A driver on the node would set it.
-const ATTACHES: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// How often the provider is asked while a node of it is not ready.
-pub(super) const WORRIED: Duration = Duration::from_secs(30);
+/// The Node annotation that volume attachment requires. A CSI driver on the node would normally set it.
+const ATTACH_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
+/// How often the provider is polled while one of its nodes is not ready.
+pub(super) const NOT_READY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What matters of a Node.
+/// The relevant fields of a Node.
 pub(super) struct Node {
     pub(super) cloud: String,
     /// `spec.providerID`
     pub(super) id: String,
     pub(super) is_ready: bool,
-    /// Whether load balancers may send to it.
+    /// Whether load balancers may send traffic to it.
     pub(super) is_target: bool,
     /// `spec.podCIDR`
     pub(super) pods: String,
@@ -46,13 +48,14 @@ impl Node {
         let status: Status =
             node.part("status").and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
         let spec = part(node, "spec");
-        let internal = items(&status.addresses).iter().find(|one| one["type"] == "InternalIP");
-        let taints = items(&spec["taints"]).to_vec();
+        let internal = list(&status.addresses).iter().find(|one| one["type"] == "InternalIP");
+        let taints = list(&spec["taints"]).to_vec();
         Self {
-            cloud: node.label(OF_CLOUD).unwrap_or_default().to_owned(),
+            cloud: node.label(CLOUD_LABEL).unwrap_or_default().to_owned(),
             id: text(&spec["providerID"]).to_owned(),
-            is_ready: items(&status.conditions).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
-            is_target: node.label(EXCLUDED).is_none() && !taints.iter().any(|taint| taint["key"] == LEAVING),
+            is_ready: list(&status.conditions).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
+            is_target: node.label(EXCLUDED).is_none()
+                && !taints.iter().any(|taint| taint["key"] == DRAIN_TAINT),
             pods: text(&spec["podCIDR"]).to_owned(),
             address: internal.map(|one| text(&one["address"]).to_owned()).unwrap_or_default(),
             taints,
@@ -67,8 +70,8 @@ impl Loops {
         all.into_iter().map(|node| Node::of(&node)).filter(|node| !node.id.is_empty())
     }
 
-    pub(super) async fn nodes(&self) -> Again {
-        let machines: Vec<Machine> = self.provider.ask("listInstances", json!({})).await?;
+    pub(super) async fn nodes(&self) -> Requeue {
+        let machines: Vec<Machine> = self.provider.call("listInstances", json!({})).await?;
         let by_id: HashMap<&str, &Machine> = machines.iter().map(|it| (it.id.as_str(), it)).collect();
         let by_name: HashMap<&str, &Machine> = machines.iter().map(|it| (it.name.as_str(), it)).collect();
         let (mut again, mut stop) = (RESYNC, None);
@@ -81,34 +84,36 @@ impl Loops {
                 Some(machine) if is_own || node.cloud.is_empty() => {
                     self.describe(&object, &node, machine).await
                 }
-                None if is_own && !node.is_ready && !node.id.is_empty() => self.bury(&object, &node).await,
+                None if is_own && !node.is_ready && !node.id.is_empty() => {
+                    self.delete_stale_node(&object, &node).await
+                }
                 _ => continue,
             };
-            // One node does not keep the others waiting.
+            // A failure on one node does not block the others.
             match done {
-                Err(Stop::Stale) => again = Duration::from_secs(2),
+                Err(Incomplete::Stale) => again = Duration::from_secs(2),
                 done => stop = stop.or(done.err()),
             }
             if !node.is_ready {
-                again = again.min(WORRIED);
+                again = again.min(NOT_READY_POLL_INTERVAL);
             }
         }
         stop.map_or(Ok(Some(again)), Err)
     }
 
-    /// The patch that readies a Node for this cloud's volumes; null where it takes none.
-    pub(super) fn readying(&self, node: &Object) -> Value {
+    /// Returns the patch that prepares a Node for this cloud's volumes, or null if none is needed.
+    pub(super) fn volume_patch(&self, node: &Object) -> Value {
         let has_volumes = self.provider.cloud.features.contains(&Feature::Volumes);
-        if has_volumes && part(node, "metadata")["annotations"][ATTACHES].is_null() {
-            return json!({ "metadata": { "annotations": { ATTACHES: "true" } } });
+        if has_volumes && part(node, "metadata")["annotations"][ATTACH_ANNOTATION].is_null() {
+            return json!({ "metadata": { "annotations": { ATTACH_ANNOTATION: "true" } } });
         }
         Value::Null
     }
 
-    /// Says in a Node which instance it is, and whether that is off.
-    async fn describe(&self, object: &Object, node: &Node, machine: &Machine) -> Result<(), Stop> {
-        let mut patch = self.readying(object);
-        for (key, value) in machine.labels().chain([(OF_CLOUD, self.name())]) {
+    /// Records a Node's instance on it, and whether the instance is stopped.
+    async fn describe(&self, object: &Object, node: &Node, machine: &Machine) -> Result<(), Incomplete> {
+        let mut patch = self.volume_patch(object);
+        for (key, value) in machine.labels().chain([(CLOUD_LABEL, self.name())]) {
             if object.label(key).is_none() {
                 patch["metadata"]["labels"][key] = value.into();
             }
@@ -129,12 +134,12 @@ impl Loops {
         Ok(())
     }
 
-    /// Deletes a Node whose instance is gone. That a list lacks it is not enough: lists come in pages, which shift.
-    async fn bury(&self, object: &Object, node: &Node) -> Result<(), Stop> {
-        let found: Option<Machine> = self.provider.ask("getInstance", json!({ "id": node.id })).await?;
+    /// Deletes a Node whose instance is gone. Absence from a list is not enough, because pages can shift while listing.
+    async fn delete_stale_node(&self, object: &Object, node: &Node) -> Result<(), Incomplete> {
+        let found: Option<Machine> = self.provider.call("getInstance", json!({ "id": node.id })).await?;
         if found.is_none() {
             self.api.delete(&NODES, object).await?;
-            let message = format!("Deleted, because the instance {} does not exist any more", node.id);
+            let message = format!("Deleted because the instance {} no longer exists", node.id);
             self.record((&NODES, "Node"), object, "Normal", "DeletingNode", message);
             let instances = self.caches.instances.by_index(INDEX, object.name());
             instances.iter().for_each(|instance| self.queue.add(Key::Instance(instance.name().to_owned())));
@@ -142,7 +147,7 @@ impl Loops {
         Ok(())
     }
 
-    pub(super) async fn routes(&self) -> Again {
+    pub(super) async fn routes(&self) -> Requeue {
         let can = self.provider.cloud.features.contains(&Feature::Routes);
         let Some(all) = self.options.routed.as_ref().filter(|_| can) else { return Ok(None) };
         let routes: Vec<Value> = self
@@ -150,9 +155,9 @@ impl Loops {
             .filter(|node| !node.pods.is_empty() && !node.address.is_empty())
             .map(|node| json!({ "destination": node.pods, "gateway": node.address, "instance": node.id }))
             .collect();
-        // Before any node is known as an instance, the routes that are there may be all that carries the cluster.
+        // Until a node is matched to an instance, leave the existing routes alone: the cluster may depend on them.
         if !routes.is_empty() {
-            self.provider.ask::<()>("ensureRoutes", json!({ "clusterCIDR": all, "routes": routes })).await?;
+            self.provider.call::<()>("ensureRoutes", json!({ "clusterCIDR": all, "routes": routes })).await?;
         }
         Ok(Some(RESYNC))
     }

@@ -1,13 +1,14 @@
-//! From changes of objects to keys. What the loops write themselves makes none, or a failure would be tried again at once.
+//! Maps object changes to keys. The loops' own writes produce no keys, or failures would be retried without backoff.
 
-use super::nodes::{Node, OF_CLOUD};
+use super::nodes::{CLOUD_LABEL, Node};
 use super::{Key, volumes};
 use crate::api::{
     ATTACHMENTS, CLAIMS, GROUPS, INSTANCES, NODES, POOLS, SECRETS, SERVICES, SYSTEM, VOLUMES, has_finalizer,
-    part, text,
+    part,
 };
 use crate::provider::Cloud;
 use crate::run::Options;
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Cache, Delta, Informer, ListOptions, WorkQueue};
 use orlop_plugin::manifest::cloud::Feature;
@@ -15,8 +16,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Changes of many nodes within this time make one operation.
-const GATHERING: Duration = Duration::from_secs(1);
+/// Node changes within this interval are batched into one operation.
+const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Name of the one index of each cache.
 pub(super) const INDEX: &str = "index";
@@ -26,12 +27,12 @@ pub(super) struct Caches {
     pub(super) nodes: Cache,
     /// Indexed by the name of their node.
     pub(super) instances: Cache,
-    /// Those of the type LoadBalancer are indexed under the empty text.
+    /// Services of type LoadBalancer are indexed under the empty string.
     pub(super) services: Option<Cache>,
 }
 
-/// Whether it came or went, or somebody has asked for something else.
-fn is_asked_anew(delta: &Delta) -> bool {
+/// Whether the object was added or deleted, or its desired state changed.
+fn desired_state_changed(delta: &Delta) -> bool {
     let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return true };
     old.part("spec") != new.part("spec")
         || old.is_being_deleted() != new.is_being_deleted()
@@ -43,7 +44,7 @@ fn is_balanced(service: &Object) -> bool {
 }
 
 impl Caches {
-    /// Returns when they are filled.
+    /// Starts the caches and waits until they are synced.
     pub(super) async fn start(
         options: &Options,
         cloud: &Cloud,
@@ -69,7 +70,7 @@ impl Caches {
             &INSTANCES,
             |instance| part(instance, "status")["nodeName"].as_str().map(str::to_owned),
             Box::new(move |queue, delta, instance| {
-                if is_asked_anew(delta) && part(instance, "spec")["cloud"] == *name {
+                if desired_state_changed(delta) && part(instance, "spec")["cloud"] == *name {
                     queue.add(Key::Instance(instance.name().to_owned()));
                 }
             }),
@@ -77,7 +78,7 @@ impl Caches {
         let of_node = instances.clone();
         let nodes = watch(
             &NODES,
-            |node| node.label(OF_CLOUD).map(str::to_owned),
+            |node| node.label(CLOUD_LABEL).map(str::to_owned),
             Box::new(move |queue, delta, node| {
                 let [old, new] = [&delta.old, &delta.new].map(|node| node.as_deref().map(Node::of));
                 let differs = |what: fn(&Node) -> String| old.as_ref().map(what) != new.as_ref().map(what);
@@ -86,13 +87,13 @@ impl Caches {
                     instances
                         .iter()
                         .for_each(|instance| queue.add(Key::Instance(instance.name().to_owned())));
-                    queue.add_after(Key::Nodes, GATHERING);
+                    queue.add_after(Key::Nodes, BATCH_INTERVAL);
                 }
                 if differs(|node| format!("{} {} {} {}", node.cloud, node.id, node.pods, node.address)) {
-                    queue.add_after(Key::Routes, GATHERING);
+                    queue.add_after(Key::Routes, BATCH_INTERVAL);
                 }
                 if differs(|node| format!("{} {} {}", node.cloud, node.id, node.is_target)) {
-                    queue.add_after(Key::Balancers, GATHERING);
+                    queue.add_after(Key::Balancers, BATCH_INTERVAL);
                 }
             }),
         );
@@ -106,11 +107,11 @@ impl Caches {
             }),
         );
         let secrets: BTreeSet<String> = cloud.endpoints.iter().map(|it| it.secret_name.clone()).collect();
-        let (of_system, told) =
+        let (of_system, report_failure) =
             (ListOptions { namespace: SYSTEM.to_owned(), ..ListOptions::default() }, queue.clone());
         let changed = move |delta: &Delta| {
             if delta.new.as_ref().is_some_and(|secret| secrets.contains(secret.name())) {
-                told.add(Key::Failures);
+                report_failure.add(Key::Failures);
             }
         };
         let informer =
@@ -131,7 +132,8 @@ impl Caches {
                 &SERVICES,
                 |service| is_balanced(service).then(String::new),
                 Box::new(move |queue, delta, service| {
-                    if (is_balanced(service) || has_finalizer(service, &mark)) && is_asked_anew(delta) {
+                    if (is_balanced(service) || has_finalizer(service, &mark)) && desired_state_changed(delta)
+                    {
                         queue.add(Key::Service(service.namespace().to_owned(), service.name().to_owned()));
                     }
                 }),
@@ -162,7 +164,7 @@ impl Caches {
                 &ATTACHMENTS,
                 |_| None,
                 Box::new(move |queue, delta, attachment| {
-                    if text(&part(attachment, "spec")["attacher"]) == c && is_asked_anew(delta) {
+                    if text(&part(attachment, "spec")["attacher"]) == c && desired_state_changed(delta) {
                         queue.add(Key::Attachment(attachment.name().to_owned()));
                     }
                 }),

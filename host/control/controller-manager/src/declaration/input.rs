@@ -1,9 +1,9 @@
-//! What a key is handed beside its own object.
+//! The inputs that are passed with a key, in addition to its own object.
 
 use super::Resource;
 use serde::Deserialize;
 
-/// One list of objects that a key is handed.
+/// One list of objects that is passed with a key.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Input {
@@ -15,28 +15,28 @@ pub struct Input {
     /// Plural name.
     #[serde(default)]
     pub resource: String,
-    /// Handed over only while the key's object is being deleted.
+    /// Passed only while the key's object is being deleted.
     #[serde(default)]
     pub when_deleting: bool,
-    /// Handed over only where the key's object has this text at this path.
+    /// Passed only if the key's object meets this condition.
     #[serde(default)]
     pub only_if: Option<OnlyIf>,
-    /// Handed over only where the key's object has a field at one of these paths; empty: whatever it has.
+    /// Passed only if the key's object has a field at one of these paths. If empty, it is always passed.
     #[serde(default)]
     pub having: Vec<String>,
-    /// Handed over only where `memo.want` of the key's last plan, an array, has its name.
+    /// Passed only if the array `memo.want` of the key's last plan contains the input's name.
     #[serde(default)]
     pub on_demand: bool,
-    /// Handed over only with the key of this name; empty for all keys.
+    /// Passed only with the key of this name. If empty, it is passed with all keys.
     #[serde(default)]
     pub for_key: String,
-    /// With `fieldOf` and `memo`: what the cache lacks is read from the API.
+    /// With `fieldOf` and `memo`, objects that are not cached are read from the API.
     #[serde(default)]
     pub live: bool,
-    /// Paths of the fields that are handed over, beside name, namespace, uid and resourceVersion; empty: all fields.
+    /// The fields to pass, in addition to name, namespace, uid and resourceVersion. If empty, all fields are passed.
     #[serde(default)]
     pub fields: Vec<String>,
-    /// Which objects.
+    /// The rule that selects the objects.
     #[serde(flatten)]
     pub by: InputRule,
 }
@@ -45,126 +45,126 @@ pub struct Input {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct OnlyIf {
-    /// Where the text is.
+    /// The path of a string field.
     pub path: String,
-    /// The text.
+    /// The required value.
     pub is: String,
 }
 
-/// Which objects an input holds.
+/// Selects the objects of an input.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "by", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum InputRule {
-    /// Those whose managing owner is the key's object.
+    /// The objects whose controller owner is the key's object.
     Owned {},
-    /// Those that have the same managing owner as the key's object, without it.
+    /// The other objects with the same controller owner as the key's object.
     Siblings {},
-    /// Those whose managing owner is in another input.
+    /// The objects whose controller owner is in another input.
     OwnedByInput {
-        /// Name of the other input; it must stand before this one.
+        /// The name of an earlier input.
         input: String,
     },
-    /// The managing owners of the objects of another input, each once.
+    /// The distinct controller owners of the objects of another input.
     ControllersOf {
-        /// Name of the other input; it must stand before this one.
+        /// The name of an earlier input.
         input: String,
     },
-    /// Those of the namespace that have no managing owner and that the selector at `path` selects.
+    /// The objects in the namespace that have no controller owner and match the selector at `path`.
     Orphans {
-        /// Where the key's object has its selector.
+        /// The path of the selector in the key's object.
         path: String,
     },
-    /// Those of the namespace that the selector at `path` selects; none where there is no selector.
+    /// The objects in the namespace that match the selector at `path`, or none if there is no selector.
     Selected {
-        /// Where the key's object has its selector.
+        /// The path of the selector in the key's object.
         path: String,
     },
-    /// Those of the key's namespace that a selector in text selects, such as the one in the status of a scale.
+    /// The objects in the key's namespace that match a selector string, such as the one in the status of a scale.
     SelectedBy {
-        /// Name of the `scale` input that has it; it must stand before this one.
+        /// The name of the earlier `scale` input that has the selector.
         input: String,
-        /// Where it is.
+        /// The path of the selector.
         path: String,
     },
-    /// Those of the key's namespace.
+    /// All objects in the key's namespace.
     Namespace {},
-    /// The one with the key's namespace and name.
+    /// The object with the key's namespace and name.
     SameName {
-        /// Its namespace; empty for that of the key.
+        /// Overrides the key's namespace, unless empty.
         #[serde(default)]
         namespace: String,
     },
-    /// The one with this name, in the namespace that the key names.
+    /// The object with this name in the namespace that the key names.
     NamedIn {
         /// Its name.
         object: String,
     },
-    /// Those of the key's namespace that have the key's name as this label.
+    /// The objects in the key's namespace whose label has the key's name as its value.
     Label {
         /// Key of the label.
         key: String,
     },
-    /// Those that the objects of another input name at `path`.
+    /// The objects that another input's objects name at `path`.
     FieldOf {
-        /// Name of the other input, which must stand before this one; empty for the key's object.
+        /// The name of an earlier input, or empty for the key's object.
         #[serde(default)]
         input: String,
-        /// Where the name is.
+        /// The path of the name.
         path: String,
     },
-    /// The cluster-scoped one that the memo of the key's last plan names at `path`.
+    /// The cluster-scoped object that the memo of the key's last plan names at `path`.
     Memo {
-        /// Where the name is.
+        /// The path of the name.
         path: String,
     },
-    /// Those whose field at `path` is the key's name.
+    /// The objects whose field at `path` is the key's name.
     Referencing {
-        /// Where the name is.
+        /// The path of the name.
         path: String,
-        /// They name the objects of this input instead, which must stand before this one.
+        /// If set, match references to the objects of this earlier input instead.
         #[serde(default)]
         input: String,
-        /// Where those, or the key's object, have what they name; empty for their own name.
+        /// The path of the referenced value in those objects or the key's object. If empty, their name is used.
         #[serde(default)]
         of: String,
         /// The namespace must be the same, too.
         #[serde(default)]
         namespaced: bool,
     },
-    /// Those whose field at `path` has one of `values`.
+    /// The objects whose field at `path` has one of `values`.
     FieldIs {
-        /// Where the value is.
+        /// The path of the field.
         path: String,
         /// The values.
         values: Vec<String>,
-        /// Nothing is handed over unless there are more than so many.
+        /// No objects are passed unless more than this many match.
         #[serde(default)]
         more_than: usize,
     },
-    /// All.
+    /// All objects.
     All {},
-    /// What a namespace still contains, of every deletable resource, read from the API.
+    /// The remaining objects of every deletable resource in a namespace, read from the API.
     NamespaceContent {},
-    /// The owners that the key's object names, absent ones verified at the API, each with whether it is `elsewhere`: in a
-    /// namespace from which the object may have no owner.
+    /// The owners of the key's object. Missing owners are verified against the API. Each has the flag `elsewhere`,
+    /// which is set if it is in a namespace where the object may not have owners.
     Owners {},
     /// The objects of every deletable resource that name the key's object as an owner.
     Dependents {},
     /// The `scale` of the object that the key's object names at `path`, read from the API.
     Scale {
-        /// Where `apiVersion`, `kind` and `name` are.
+        /// The path of the reference with `apiVersion`, `kind` and `name`.
         path: String,
     },
-    /// Those of a resource that cannot be watched that are named as the objects of another input, read from the API.
+    /// The objects of an unwatchable resource that have the same names as another input's objects, read from the API.
     Namesakes {
         /// The resource.
         of: Resource,
-        /// Name of the other input; it must stand before this one.
+        /// The name of an earlier input.
         input: String,
     },
-    /// The `scale` of each managing owner of the objects of another input, read from the API.
+    /// The `scale` of each controller owner of another input's objects, read from the API.
     ControllerScales {
-        /// Name of the other input; it must stand before this one.
+        /// The name of an earlier input.
         input: String,
         /// Names of earlier inputs; owners that are in one of them are skipped.
         #[serde(default)]
@@ -172,15 +172,15 @@ pub enum InputRule {
     },
     /// What the custom and external metrics adapters report for each MetricSpec in a list of the key's object.
     AdapterMetrics {
-        /// Where the list is.
+        /// The path of the list.
         path: String,
-        /// Name of the `scale` input whose selector selects the pods; it must stand before this one.
+        /// The name of the earlier `scale` input whose selector selects the pods.
         input: String,
     },
 }
 
 impl InputRule {
-    /// Whether the input names no resource: what it holds is not of one, or is not watched.
+    /// Whether the input has no `resource`, because its objects span several resources or are not watched.
     pub(super) const fn has_no_resource(&self) -> bool {
         self.is_remote() || matches!(self, Self::NamespaceContent {} | Self::Owners {} | Self::Dependents {})
     }

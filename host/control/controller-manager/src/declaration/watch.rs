@@ -14,12 +14,12 @@ pub struct Watch {
     /// Plural name; empty for all.
     #[serde(default)]
     pub resource: String,
-    /// Only objects of this namespace; empty for all.
+    /// Restricts the watch to this namespace, unless empty.
     #[serde(default)]
     pub namespace: String,
     /// How a change becomes keys.
     pub keys: Vec<KeyRule>,
-    /// Paths of which one must differ for a modification to count; empty: all count.
+    /// An update is ignored unless one of these paths changed. If empty, no update is ignored.
     #[serde(default)]
     pub changed: Vec<String>,
 }
@@ -31,31 +31,31 @@ pub enum KeyRule {
     /// The object itself.
     #[serde(rename = "self")]
     Own {
-        /// Paths of which the object must have one; empty: every object counts.
+        /// The object must have a field at one of these paths, unless the list is empty.
         #[serde(default)]
         having: Vec<String>,
     },
-    /// Its managing owner of this kind.
+    /// Its controller owner of this kind.
     Controller {
         /// Group of the owner's kind; its version does not matter.
         #[serde(default)]
         group: String,
         /// Kind of the owner.
         kind: String,
-        /// The key is not the owner but the owner's managing owner: where to find the former, and
-        /// the kind of the latter.
+        /// Uses the owner's own controller owner as the key. Specifies the first owner's resource and the second one's
+        /// kind.
         #[serde(default)]
         then: Option<Then>,
     },
-    /// The primaries of its namespace whose selector at `path` selects it.
+    /// The primary objects in its namespace whose selector at `path` matches it.
     Selectors {
-        /// Where a primary has its selector.
+        /// The path of the selector in a primary object.
         path: String,
-        /// Only for objects without a managing owner.
+        /// Applies only to objects without a controller owner.
         #[serde(default)]
         orphans_only: bool,
     },
-    /// A key that is named like its namespace, or like itself where it is a Namespace.
+    /// The key named after its namespace, or after itself if it is a Namespace.
     Namespace {
         /// Only while the primary of that name is being deleted.
         #[serde(default)]
@@ -77,30 +77,30 @@ pub enum KeyRule {
     },
     /// The primaries that name it at `path`.
     References {
-        /// Where a primary names the object, such as `spec.nodeName`.
+        /// The path of the reference in a primary object, such as `spec.nodeName`.
         path: String,
-        /// Where the object has what they name; empty for its own name.
+        /// The path of the referenced value in the object. If empty, its name is used.
         #[serde(default)]
         of: String,
         /// The namespace must be the same, too.
         #[serde(default)]
         namespaced: bool,
-        /// Not primaries name it, but objects that in turn name the keys.
+        /// If set, the references come from intermediate objects, which in turn name the keys.
         #[serde(default)]
         then: Option<Link>,
     },
     /// The keys that it names at `path`.
     Field {
-        /// Where the names are.
+        /// The path of the names.
         path: String,
         /// The keys have no namespace.
         #[serde(default)]
         cluster: bool,
-        /// It does not name keys, but objects that in turn name them.
+        /// If set, the names refer to intermediate objects, which in turn name the keys.
         #[serde(default)]
         then: Option<Link>,
     },
-    /// All primaries, for what each of them depends on: nodes, say.
+    /// All primary objects. This is for objects that they all depend on, such as nodes.
     Primaries {
         /// Only those whose field at `path` has one of `values`.
         #[serde(default)]
@@ -108,27 +108,27 @@ pub enum KeyRule {
         /// See `path`.
         #[serde(default)]
         values: Vec<String>,
-        /// Only where the object itself has, or had, this text.
+        /// Applies only if the object meets this condition before or after the change.
         #[serde(default)]
         when: Option<OnlyIf>,
     },
-    /// A key without object.
+    /// A key without an object.
     Fixed {
         /// Its name.
         name: String,
-        /// Only where the object's field at `path` has one of `values`.
+        /// Applies only if the object's field at `path` has one of `values`.
         #[serde(default)]
         path: String,
         /// See `path`.
         #[serde(default)]
         values: Vec<String>,
     },
-    /// What a collector of garbage must look at; needs a watch of all resources.
+    /// The keys that a garbage collector needs. Requires a watch of all resources.
     Ownership {},
 }
 
 impl KeyRule {
-    /// The objects through which it finds its keys, if any.
+    /// Returns the intermediate objects through which the rule finds its keys, if any.
     #[must_use]
     pub const fn link(&self) -> Option<&Link> {
         match self {
@@ -142,11 +142,11 @@ impl KeyRule {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Link {
-    /// Of the objects in between.
+    /// The API version of the intermediate objects.
     pub api_version: String,
-    /// See `api_version`.
+    /// Their resource.
     pub resource: String,
-    /// Where they name the keys.
+    /// The path at which they name the keys.
     pub path: String,
 }
 
@@ -160,9 +160,9 @@ impl Link {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Then {
-    /// Where the first owner is found.
+    /// The API version of the first owner.
     pub api_version: String,
-    /// See `api_version`.
+    /// Its resource.
     pub resource: String,
     /// Kind of the owner's owner.
     pub kind: String,

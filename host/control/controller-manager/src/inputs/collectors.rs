@@ -1,4 +1,4 @@
-//! Inputs over all resources, for those who collect garbage and empty namespaces.
+//! Inputs across all resources, for the garbage collector and the namespace controller.
 
 use crate::cache::{Caches, IndexKind};
 use crate::paths;
@@ -6,7 +6,7 @@ use orlop_apimachinery::{Object, Status};
 use orlop_client::{ApiError, ListOptions, ResourceRef};
 use serde_json::{Value, json};
 
-/// `metadata` without what no collector reads and what may be large.
+/// Returns `metadata` without the potentially large fields that collectors do not read.
 fn metadata(object: &Object) -> Value {
     let mut metadata = paths::field(object, "metadata").unwrap_or_else(|| json!({}));
     if let Some(fields) = metadata.as_object_mut() {
@@ -22,7 +22,7 @@ pub(super) async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Valu
         let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
         let list = match caches.client.list(&resource.gvr, &options).await {
             Ok(list) => list,
-            // A resource that is served no more holds nothing.
+            // A resource that is no longer served has no objects.
             Err(error) if error.is_not_found() => continue,
             Err(error) => return Err(error),
         };
@@ -39,13 +39,13 @@ pub(super) async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Valu
     Ok(found)
 }
 
-/// Whether the server says that an object of this name is not there, and not that its type is not.
+/// Whether a NotFound error is about the named object rather than about its type.
 fn is_about(error: &ApiError, name: &str) -> bool {
     let named = |s: &Status| s.details.as_ref().is_some_and(|d| d.name == name);
     error.is_not_found() && matches!(error, ApiError::Status(status) if named(status))
 }
 
-/// Each owner reference with its object: as cached, or read from the API where the cache lacks it.
+/// Returns each owner reference with its object, from the cache or otherwise from the API.
 pub(super) async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value>, ApiError> {
     let mut found = Vec::new();
     for owner in &object.meta().owner_references {
@@ -68,7 +68,7 @@ pub(super) async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value
             None => match caches.client.get(ResourceRef::new(&gvr, &namespace, &owner.name)).await {
                 Ok(live) => (live.uid() == owner.uid.as_ref()).then_some(live),
                 Err(error) if is_about(&error, &owner.name) => None,
-                // The type went meanwhile: whether its object is there is not known.
+                // The type was removed meanwhile, so it is unknown whether the object exists.
                 Err(error) if error.is_not_found() => {
                     found.push(unknown());
                     continue;

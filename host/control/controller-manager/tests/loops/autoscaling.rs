@@ -1,4 +1,4 @@
-//! HorizontalPodAutoscalers, which read a scale and what pods use from the API.
+//! HorizontalPodAutoscalers, which read scales and pod metrics from the API.
 
 use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, resources, value};
 use orlop_apimachinery::Gvr;
@@ -10,12 +10,12 @@ static AUTOSCALERS: Gvr = Gvr::new("autoscaling", "v2", "horizontalpodautoscaler
 static METRICS: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "pods");
 
 #[tokio::test]
-async fn a_workload_grows_with_what_its_pods_use() {
+async fn a_workload_scales_with_its_pod_metrics() {
     let api = MemoryApi::new();
     let mut served = resources();
     served.push(MemoryApi::describe(&AUTOSCALERS, "HorizontalPodAutoscaler", true));
     api.serve(served);
-    // The API in memory shows the object itself as its scale.
+    // The in-memory API returns the object itself as its scale.
     let web = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"replicas": 1},
         "status": {"selector": "app=web"}});
     api.put(&DEPLOYMENTS, web).unwrap();
@@ -93,7 +93,7 @@ async fn adapters_are_queried_and_one_that_hangs_delays_no_other() {
             "deployments.apps",
             "other/m?metricLabelSelector=q=1",
         ),
-        // Never another namespace than the autoscaler's.
+        // Queries always use the autoscaler's namespace.
         ("namespace", "Object", "m", &of("v1", "Namespace"), custom, "metrics", "m/?metricLabelSelector=q=1"),
         ("traversal", "External", "../x", &none, external, "../x", "/?labelSelector=q=1"),
     ];

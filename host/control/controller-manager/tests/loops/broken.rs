@@ -1,4 +1,4 @@
-//! Plugins that fail: the others do not notice.
+//! A failing plugin does not affect the others.
 
 use crate::harness::{Cluster, DEPLOYMENTS, PODS};
 use crate::workloads::{deployment, is_rolled_out, workloads};
@@ -44,7 +44,7 @@ fn broken(name: &str, grants: Vec<Grant>, answer: Answer) -> ControllerSpec {
     declared(&declaration, grants, answer)
 }
 
-/// A plugin that answers what it is told to.
+/// A plugin with a scripted response.
 pub(crate) fn declared(declaration: &Value, grants: Vec<Grant>, answer: Answer) -> ControllerSpec {
     let declaration = Declaration::parse(declaration).unwrap();
     ControllerSpec::new(Arc::new(Broken { declaration, answer }), grants)
@@ -56,7 +56,7 @@ pub(crate) fn plans(request: &Value, plan: &Value) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn traps_and_nonsense_stay_with_their_plugin() {
+async fn traps_and_invalid_responses_affect_only_their_plugin() {
     let mut specs = workloads();
     specs.push(broken("traps", Vec::new(), |_| Err(PluginFailure::Trap("unreachable".into()))));
     specs.push(broken("babbles", Vec::new(), |_| Ok(b"no plans".to_vec())));
@@ -112,7 +112,7 @@ async fn one_poisonous_key_does_not_hold_up_the_others() {
 }
 
 #[tokio::test]
-async fn what_is_not_granted_is_not_written() {
+async fn writes_without_a_grant_are_rejected() {
     let write: Answer = |request| {
         Ok(plans(
             request,
@@ -132,7 +132,7 @@ async fn what_is_not_granted_is_not_written() {
     cluster.stop().await;
 }
 
-/// A cluster with a plugin that puts a label on every object it is asked about.
+/// A cluster with a plugin that labels every object that it reconciles.
 fn labelling(api: MemoryApi, declaration: &Value) -> Cluster {
     let label: Answer = |request| {
         let plan = |item: &Value| {
@@ -158,7 +158,7 @@ fn seen(cluster: &Cluster, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn an_object_without_what_a_rule_wants_makes_no_key() {
+async fn an_object_without_the_required_field_produces_no_key() {
     let declaration = json!({"name": "colors", "primary": {"apiVersion": "v1", "resource": "configmaps"},
         "watches": [{"apiVersion": "v1", "resource": "configmaps",
                      "keys": [{"by": "self", "having": ["data.color", "data.none"]}]}]});
@@ -173,7 +173,7 @@ async fn an_object_without_what_a_rule_wants_makes_no_key() {
 }
 
 #[tokio::test]
-async fn a_plugin_is_not_asked_while_it_would_be_idle() {
+async fn idle_keys_are_skipped() {
     let declaration = json!({"name": "taints", "primary": {"apiVersion": "v1", "resource": "configmaps"},
         "watches": [{"apiVersion": "v1", "resource": "configmaps", "keys": [{"by": "self"}]},
                     {"apiVersion": "v1", "resource": "nodes", "keys": [{"by": "references", "path": "data.node"}]}],

@@ -1,4 +1,4 @@
-//! Claims of devices, and the taints of these.
+//! ResourceClaims and device taints.
 
 use crate::harness::{Cluster, plugin};
 use orlop_plugin_device_taint_eviction as eviction;
@@ -25,7 +25,7 @@ fn allocated(tolerations: Value) -> Value {
 async fn a_claim_from_a_template_lives_as_long_as_its_pod_runs() {
     let c = start();
     c.set("pods/p", json!({"spec": {"nodeName": "a", "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "t"}]}}));
-    c.tells("FailedResourceClaimCreation", "not found").await;
+    c.await_event("FailedResourceClaimCreation", "not found").await;
     c.set(
         "resourceclaimtemplates/t",
         json!({"spec": {"metadata": {"labels": {"a": "b"}}, "spec": {"devices": {}}}}),
@@ -42,7 +42,7 @@ async fn a_claim_from_a_template_lives_as_long_as_its_pod_runs() {
 }
 
 #[tokio::test]
-async fn pods_leave_a_tainted_device_when_their_time_is_up() {
+async fn pods_are_evicted_from_a_tainted_device_when_their_toleration_expires() {
     let c = start();
     let tolerates =
         |seconds: Option<i64>| json!([{"key": "hot", "operator": "Exists", "tolerationSeconds": seconds}]);
@@ -70,7 +70,7 @@ async fn pods_leave_a_tainted_device_when_their_time_is_up() {
         assert_eq!(c.get(pod, "/status/conditions/0/reason"), "DeletionByDeviceTaintManager");
     }
     c.set("resourceslices/new", slice(2, "NoSchedule"));
-    c.tells("DeviceTaintManagerEviction", "Cancelling deletion").await;
+    c.await_event("DeviceTaintManagerEviction", "Cancelling deletion").await;
     assert!(
         ["pods/never", "pods/late"].iter().all(|pod| c.get(pod, "/metadata/deletionTimestamp").is_null())
     );

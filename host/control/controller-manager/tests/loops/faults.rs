@@ -1,4 +1,4 @@
-//! Plans that are cut off anywhere, and repeated, lead to the same end.
+//! Plans that are interrupted at any point and retried converge on the same state.
 
 use crate::harness::{Cluster, DEPLOYMENTS, REPLICASETS};
 use crate::workloads::{deployment, is_rolled_out, workloads};
@@ -12,7 +12,7 @@ use serde_json::json;
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Works,
-    /// Nothing happened.
+    /// The write was not applied.
     Refused,
     Conflict,
 }

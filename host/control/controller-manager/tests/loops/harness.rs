@@ -110,13 +110,13 @@ impl Cluster {
         Self::over(MemoryApi::new(), specs, true)
     }
 
-    /// Starts over an API that there is.
+    /// Starts on an existing API.
     pub(crate) fn over(api: MemoryApi, specs: Vec<ControllerSpec>, with_node: bool) -> Self {
         api.serve(resources());
         Self::serving(api, specs, with_node)
     }
 
-    /// Starts over an API whose discovery answers already.
+    /// Starts on an API whose discovery is already set up.
     pub(crate) fn serving(api: MemoryApi, specs: Vec<ControllerSpec>, with_node: bool) -> Self {
         let cancel = CancellationToken::new();
         let client = api.client();
@@ -149,7 +149,7 @@ impl Cluster {
         self.api.peek_all(&PODS).iter().map(|p| p.to_value()).collect()
     }
 
-    /// Waits until `holds`; prints the workloads where it never does.
+    /// Waits until `holds` is true, and prints the workloads on timeout.
     pub(crate) async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
         if let Err(error) = orlop_testkit::eventually(what, holds).await {
             for gvr in [&DEPLOYMENTS, &REPLICASETS, &CONTROLLERS, &PODS, &EVENTS] {
@@ -162,7 +162,7 @@ impl Cluster {
         }
     }
 
-    /// Merges fields into the object `resource/name`, which is made where it is not there.
+    /// Merges fields into the object `resource/name`, creating it if necessary.
     pub(crate) fn set(&self, at: &str, fields: Value) {
         let (resource, namespace, name) = locate(at);
         let merge = |object: &mut Value| orlop_apimachinery::patch::merge_patch(object, &fields);
@@ -174,7 +174,7 @@ impl Cluster {
         }
     }
 
-    /// A field of `resource/name`; null where there is none.
+    /// Returns a field of `resource/name`, or null.
     pub(crate) fn get(&self, at: &str, pointer: &str) -> Value {
         let (resource, namespace, name) = locate(at);
         value(self.api.peek(&resource.gvr, namespace, name)).pointer(pointer).cloned().unwrap_or_default()
@@ -196,7 +196,7 @@ impl Cluster {
     }
 
     /// Waits for an Event.
-    pub(crate) async fn tells(&self, reason: &str, part: &str) {
+    pub(crate) async fn await_event(&self, reason: &str, part: &str) {
         self.until(part, || {
             self.events(reason).iter().any(|e| e["message"].as_str().unwrap().contains(part))
         })
@@ -221,7 +221,7 @@ pub(crate) fn value(object: Option<Arc<Object>>) -> Value {
     object.map(|o| o.to_value()).unwrap_or_default()
 }
 
-/// Binds every pod, to the node that it asks for by name if any, reports it ready, and ends what is to be deleted.
+/// Binds every pod, to its requested node if any, reports it ready, and completes pod deletions.
 pub(crate) async fn run_pods(api: MemoryApi) {
     use futures::StreamExt;
     let options = WatchOptions { send_initial_events: true, ..WatchOptions::default() };

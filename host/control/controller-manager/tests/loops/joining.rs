@@ -1,4 +1,4 @@
-//! Nodes that join: their certificates and their ranges.
+//! Joining nodes: their certificates and pod CIDRs.
 
 use crate::harness::{Cluster, plugin, value};
 use base64::Engine;
@@ -38,7 +38,7 @@ BMAAAgcwCgYIKoZIzj0EAwIDSQAwRgIhALqpMfCBNrSfRpMOKxwRnwT7ItfeysDu
 ";
 
 #[tokio::test]
-async fn many_nodes_at_once_get_a_range_each() {
+async fn concurrent_nodes_each_get_a_cidr() {
     let api = MemoryApi::new();
     api.put(&NODES, json!({"metadata": {"name": "first"}, "spec": {"podCIDR": "10.244.0.0/24"}})).unwrap();
     let specs = vec![plugin::<NodeIpam>(orlop_plugin_node_ipam::MANIFEST, "{}")];

@@ -1,19 +1,19 @@
-//! Whole loops: the manager, native builds of the plugins, and an API in memory.
+//! Complete control loops: the manager, native builds of the plugins, and an in-memory API.
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod autoscaling;
 mod broken;
 mod budgets;
-mod cleaning;
 mod devices;
+mod dynamic_types;
 mod faults;
+mod garbage_collection;
 mod harness;
 mod joining;
-mod later;
-mod leaving;
 mod namespaces;
 mod nodes;
 mod services;
 mod sets;
+mod stopping;
 mod volumes;
 mod workloads;

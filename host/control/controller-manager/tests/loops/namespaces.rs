@@ -1,6 +1,6 @@
-//! Namespaces: what each gets, and how it ends.
+//! The default objects of namespaces, and namespace deletion.
 
-use crate::cleaning::collector;
+use crate::garbage_collection::collector;
 use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, value};
 use crate::workloads::{deployment, workloads};
 use orlop_apimachinery::Gvr;

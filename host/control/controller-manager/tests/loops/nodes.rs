@@ -1,4 +1,4 @@
-//! A node that falls silent and comes back: its state, its taints, its pods.
+//! A node that stops reporting and recovers: its conditions, taints and pods.
 
 use crate::harness::{Cluster, PODS, plugin, value};
 use orlop_apimachinery::Gvr;
@@ -39,7 +39,7 @@ async fn a_silent_node_loses_its_pods_and_comes_back() {
     for name in ["node-1", "node-2"] {
         cluster.api.put(&NODES, json!({"metadata": {"name": name}, "status": status(0)})).unwrap();
     }
-    // Where no node is left it is this side that is cut off, and no pod goes.
+    // If all nodes are unreachable, the control plane is assumed to be partitioned and no pod is evicted.
     let other = tokio::spawn(report(cluster.api.clone(), "node-2"));
     let tolerant = json!([{"operator": "Exists"}]);
     for (name, tolerations) in [("goes", json!([])), ("stays", tolerant)] {

@@ -164,7 +164,7 @@ async fn endpoints_that_a_user_wrote_become_slices() {
     });
     cluster.until("it follows", || holds("192.0.2.2")).await;
     assert_eq!(slices(&cluster)[0]["metadata"]["name"], slice["metadata"]["name"], "the slice is the same");
-    // With a selector, the pods say where the Service leads.
+    // With a selector, the pods determine the endpoints.
     let is_mirrored = || {
         slices(&cluster).iter().any(|s| {
             s["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"]

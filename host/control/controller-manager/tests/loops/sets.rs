@@ -91,7 +91,7 @@ async fn a_daemonset_follows_the_nodes_and_rolls_out_and_back() {
     cluster.stop().await;
 }
 
-/// Notes what is done to pods and claims.
+/// Records the writes to pods and claims.
 fn note(cluster: &Cluster) -> Arc<Mutex<Vec<String>>> {
     let notes = Arc::new(Mutex::new(Vec::new()));
     let log = notes.clone();
@@ -116,7 +116,7 @@ async fn a_statefulset_grows_rolls_and_shrinks_in_order() {
     let notes = note(&cluster);
     let done = || {
         let mut done = std::mem::take(&mut *notes.lock());
-        // The controller asks for a deletion, and the node ends it.
+        // The controller requests a deletion, and the node completes it.
         done.dedup();
         done
     };
@@ -159,7 +159,7 @@ async fn a_statefulset_grows_rolls_and_shrinks_in_order() {
 }
 
 #[tokio::test]
-async fn a_set_finds_another_name_where_that_of_its_revision_is_taken() {
+async fn a_revision_name_collision_is_resolved() {
     let cluster = start();
     let taken = Arc::new(Mutex::new(Vec::<String>::new()));
     let names = taken.clone();

@@ -1,4 +1,4 @@
-//! Claims and volumes: bound, made, attached, released.
+//! Binding, provisioning, attaching and releasing volumes.
 
 use crate::harness::{Cluster, plugin};
 use orlop_apimachinery::patch::merge_patch;
@@ -60,12 +60,12 @@ async fn a_claim_gets_the_smallest_volume_that_suits_and_no_other_claim_gets_its
     c.becomes(CLAIM, "/status/capacity/storage", "3Gi").await;
     assert_eq!([c.get(CLAIM, "/spec/volumeName"), c.get(VOLUME, PHASE)], ["v", "Bound"]);
     c.set(CLAIM, json!({"spec": {"resources": {"requests": {"storage": "4Gi"}}}}));
-    c.tells("ExternalExpanding", "waiting for an external controller").await;
+    c.await_event("ExternalExpanding", "waiting for an external controller").await;
 
     c.delete(CLAIM).await;
     c.set(CLAIM, claim("2Gi", json!({"volumeName": "v"})));
     c.becomes(VOLUME, PHASE, "Released").await;
-    c.tells("FailedBinding", "already bound to a different claim").await;
+    c.await_event("FailedBinding", "already bound to a different claim").await;
     c.set(VOLUME, json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}}));
     c.becomes(VOLUME, PHASE, "Failed").await;
     c.set(VOLUME, json!({"spec": {"claimRef": null}}));
@@ -73,7 +73,7 @@ async fn a_claim_gets_the_smallest_volume_that_suits_and_no_other_claim_gets_its
     c.delete(VOLUME).await;
     c.becomes(CLAIM, PHASE, "Lost").await;
     c.set("persistentvolumeclaims/d", claim("2Gi", json!({"volumeName": "small"})));
-    c.tells("VolumeMismatch", "requested PV is too small").await;
+    c.await_event("VolumeMismatch", "requested PV is too small").await;
     c.stop().await;
 }
 
@@ -82,7 +82,7 @@ async fn claims_that_come_at_once_get_a_volume_each() {
     let c = start();
     let claims: Vec<String> = (0..20).map(|i| format!("persistentvolumeclaims/c{i}")).collect();
     claims.iter().for_each(|at| c.set(at, claim("1Gi", json!({}))));
-    c.tells("FailedBinding", "no persistent volumes available").await;
+    c.await_event("FailedBinding", "no persistent volumes available").await;
     (0..20).for_each(|i| c.set(&format!("persistentvolumes/v{i}"), volume("1Gi", json!({}))));
     let mut volumes = BTreeSet::new();
     for at in &claims {
@@ -93,17 +93,17 @@ async fn claims_that_come_at_once_get_a_volume_each() {
 }
 
 #[tokio::test]
-async fn a_directory_is_made_where_the_scheduler_says_and_its_volume_stays_until_it_is_removed() {
+async fn a_directory_is_provisioned_on_the_selected_node_and_its_volume_stays_until_cleanup() {
     const SELECTED: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
     let c = start();
     c.set(CLAIM, claim("1Gi", json!({})));
     c.manager.apply(plugin::<local_path::LocalPathProvisioner>(local_path::MANIFEST, "{}"));
     c.becomes(CLAIM, "/spec/storageClassName", "local-path").await;
-    c.tells("WaitForFirstConsumer", "waiting for first consumer").await;
+    c.await_event("WaitForFirstConsumer", "waiting for first consumer").await;
     let selected = json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}});
     c.set("nodes/a", json!({}));
     c.set(CLAIM, selected.clone());
-    c.tells("ProvisioningFailed", "node a has no folder").await;
+    c.await_event("ProvisioningFailed", "node a has no directory").await;
     c.becomes(CLAIM, SELECTED, ()).await;
     c.set("nodes/a", json!({"metadata": {"annotations": {"orlop.dev/local-path-folder": "/v"}}}));
     c.set(CLAIM, selected);
@@ -120,7 +120,7 @@ async fn a_directory_is_made_where_the_scheduler_says_and_its_volume_stays_until
 }
 
 #[tokio::test]
-async fn a_disk_moves_to_another_node_only_when_the_first_has_let_go() {
+async fn a_disk_is_attached_to_another_node_only_after_it_is_detached() {
     // By `printf disk-1csi.example.coma | sha256sum`.
     const ON_A: &str =
         "volumeattachments/csi-5c3950f21f385e14888c2fb73e7ae02e5210f352b3d3ca62edd6a8e4e2471eb6";
@@ -137,14 +137,14 @@ async fn a_disk_moves_to_another_node_only_when_the_first_has_let_go() {
     c.set("pods/one", on("a"));
     c.becomes(ON_A, "/spec/source/persistentVolumeName", "v").await;
     c.set(ON_A, json!({"status": {"attachError": {"message": "busy"}}}));
-    c.tells("FailedAttachVolume", "busy").await;
+    c.await_event("FailedAttachVolume", "busy").await;
     c.set(ON_A, json!({"status": {"attached": true, "attachError": null}}));
     c.becomes("nodes/a", "/status/volumesAttached/0/name", DISK).await;
     c.set("nodes/a", json!({"status": {"volumesInUse": [DISK]}}));
     c.set("pods/two", on("b"));
-    c.tells("FailedAttachVolume", "already used by pod(s) one").await;
+    c.await_event("FailedAttachVolume", "already used by pod(s) one").await;
     c.delete("pods/one").await;
-    c.tells("FailedAttachVolume", "exclusively attached").await;
+    c.await_event("FailedAttachVolume", "exclusively attached").await;
     assert!(c.get(ON_A, "").is_object() && c.get(ON_B, "").is_null());
     c.set("nodes/a", json!({"spec": {"taints": [{"key": "node.kubernetes.io/out-of-service"}]}}));
     c.becomes(ON_B, "/spec/nodeName", "b").await;
@@ -167,7 +167,7 @@ async fn a_pod_brings_its_own_claim_which_keeps_its_attributes() {
         "pods/p",
         json!({"spec": {"volumes": [{"name": "x", "ephemeral": {"volumeClaimTemplate": template}}]}}),
     );
-    c.tells("FailedBinding", "pod is not owner").await;
+    c.await_event("FailedBinding", "pod is not owner").await;
     c.delete(OWN).await;
     c.becomes(OWN, "/metadata/ownerReferences/0/uid", c.get("pods/p", "/metadata/uid")).await;
     c.becomes(OWN, PHASE, "Pending").await;

@@ -146,11 +146,11 @@ async fn a_rollout_never_goes_below_nor_above_its_bounds() {
         use futures::StreamExt;
         use orlop_client::ApiClient;
         let mut stream = api.watch(&REPLICASETS, &Default::default()).await.unwrap();
-        let (mut most, mut least) = (0, i64::MAX);
+        let (mut limit, mut least) = (0, i64::MAX);
         while let Some(Ok(_)) = stream.next().await {
             let sets: Vec<Value> = api.peek_all(&REPLICASETS).iter().map(|o| o.to_value()).collect();
             let total: i64 = sets.iter().map(|s| s["spec"]["replicas"].as_i64().unwrap_or(0)).sum();
-            most = most.max(total);
+            limit = limit.max(total);
             least = least.min(total);
             if sets.len() == 2
                 && sets.iter().all(|s| s["status"]["replicas"] == s["spec"]["replicas"])
@@ -163,12 +163,12 @@ async fn a_rollout_never_goes_below_nor_above_its_bounds() {
                 break;
             }
         }
-        (most, least)
+        (limit, least)
     });
     set_image(&cluster, "web", "b");
     cluster.until("b is rolled out", || is_rolled_out(&cluster, "web", 8) && sets(&cluster).len() == 2).await;
-    let (most, least) = watcher.await.unwrap();
-    assert!(most <= 10 && least >= 7, "between {least} and {most}");
+    let (limit, least) = watcher.await.unwrap();
+    assert!(limit <= 10 && least >= 7, "between {least} and {limit}");
     cluster.stop().await;
 }
 

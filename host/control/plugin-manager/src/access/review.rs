@@ -1,4 +1,4 @@
-//! What the API server's authorizer says of the users that plugins are, asked by SubjectAccessReviews.
+//! Checks the permissions of plugin users with SubjectAccessReviews.
 
 use super::Access;
 use async_trait::async_trait;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
-/// Asks an API server.
+/// Sends SubjectAccessReviews to an API server.
 pub(crate) struct Reviews(Arc<dyn ApiClient>);
 
 impl Reviews {
@@ -36,7 +36,7 @@ impl Access for Reviews {
         match self.0.create(at, review.to_string().into(), &WriteOptions::default()).await {
             Ok(answer) => answer.to_value().pointer("/status/allowed").and_then(Value::as_bool) == Some(true),
             Err(error) => {
-                tracing::warn!(user = user.name, %error, "it could not be asked what a plugin may see");
+                tracing::warn!(user = user.name, %error, "failed to check a plugin's read permissions");
                 false
             }
         }

@@ -1,4 +1,4 @@
-//! The plugins in force, linked, in their order, with their rules.
+//! The admission chain: the linked active plugins in call order, with their rules.
 
 use super::memo::Memo;
 use super::probe::KnownGood;
@@ -14,7 +14,7 @@ use orlop_plugin::{Kind, Plugin, Runtime};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A chain. Immutable.
+/// An immutable admission chain.
 #[derive(Default)]
 pub(super) struct Chain {
     set: Arc<PluginSet>,
@@ -22,30 +22,30 @@ pub(super) struct Chain {
     links: Vec<Arc<Link>>,
 }
 
-/// One plugin of it.
+/// One plugin in the chain.
 pub(super) struct Link {
-    /// The active revision; where there is none yet, the candidate.
+    /// The active revision, or the candidate if there is none yet.
     pub(super) active: Arc<ActivePlugin>,
     pub(super) plugin: Arc<Plugin<AdmissionWorld>>,
-    /// What it said before; only used where its manifest allows that.
+    /// Cached verdicts, used only if the manifest allows that.
     pub(super) memo: Memo,
     pub(super) known_good: Arc<KnownGood>,
     pub(super) selection: Selection,
-    /// Nothing is active: there is only a candidate.
+    /// Whether there is only a candidate and no active revision.
     idle: bool,
     /// The candidate.
     pub(super) trial: Option<Arc<Trial>>,
 }
 
 impl Chain {
-    /// The listed plugins in the order of the policy, then, where the policy allows, the others.
+    /// Links the listed plugins in the policy's order, followed by the others if the policy allows them.
     pub(super) fn link(
         runtime: &Runtime,
         set: Arc<PluginSet>,
         policy: Arc<PluginPolicy>,
         previous: &Self,
     ) -> Self {
-        // By object; the candidates of which nothing is active are among them.
+        // Keyed by object name. This includes candidates without an active revision.
         let mut all: BTreeMap<&str, (&Arc<ActivePlugin>, bool)> = set
             .candidates_of_kind(Kind::Admission)
             .map(|c| (c.plugin.object.as_str(), (&c.plugin, true)))
@@ -74,7 +74,7 @@ impl Chain {
         Arc::ptr_eq(&self.set, set) && self.policy.as_ref().is_some_and(|p| Arc::ptr_eq(p, policy))
     }
 
-    /// Whether any plugin may want such requests; scopes are looked at later.
+    /// Whether any plugin may match such requests. Scopes are checked later.
     pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
         self.links.iter().any(|link| link.handles(operation, gvr, subresource))
     }
@@ -83,7 +83,7 @@ impl Chain {
         &self.links
     }
 
-    /// The plugins that are asked about `request`, with their place in the chain.
+    /// Returns the plugins that match `request`, with their positions in the chain.
     pub(super) fn matching(
         &self,
         phase: Phase,
@@ -102,20 +102,20 @@ impl Link {
                 plugin: Arc::new(plugin),
                 memo: Memo::default(),
                 known_good: before.map(|link| link.known_good.clone()).unwrap_or_default(),
-                // It was checked before it became active.
+                // The selectors were validated during staging.
                 selection: active.facts.spec.selection().unwrap_or_default(),
                 idle: false,
                 trial: None,
             }),
             Err(error) => {
-                // Cannot be: it was linked before it became active.
+                // This cannot happen, because the plugin was linked during staging.
                 tracing::error!(plugin = %active.object, %error, "admission plugin cannot be linked");
                 None
             }
         }
     }
 
-    /// Whether the plugin or its candidate may want such requests; scopes are looked at later.
+    /// Whether the plugin or its candidate may match such requests. Scopes are checked later.
     pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
         let matches = |manifest: &AdmissionManifest| {
             manifest.rules.iter().any(|r| rule(r, operation, gvr, subresource))
@@ -124,17 +124,17 @@ impl Link {
             || self.trial.as_ref().is_some_and(|trial| trial.link.handles(operation, gvr, subresource))
     }
 
-    /// Whether the plugin or its candidate is to be asked.
+    /// Whether the plugin or its candidate matches the request.
     pub(super) fn concerns(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         self.wants(phase, request) || self.is_tried(phase, request)
     }
 
-    /// Whether the candidate is to be asked.
+    /// Whether the candidate matches the request.
     pub(super) fn is_tried(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         self.trial.as_ref().is_some_and(|t| t.link.wants(phase, request))
     }
 
-    /// Bytes that an instance may have: more than that cannot be shown to it.
+    /// Returns the memory limit of an instance, which also limits its input.
     pub(super) fn memory(&self) -> usize {
         self.active.options.limits.memory_bytes
     }
@@ -143,8 +143,8 @@ impl Link {
         self.active.manifest().admission.as_ref()
     }
 
-    /// Users' plugins are not asked about plugins: one that refuses all of them could never be removed again. It is the
-    /// same with Kubernetes' webhooks and their configurations.
+    /// User plugins never see requests about plugins, because one that denied them all could never be removed.
+    /// Kubernetes does the same for webhooks and their configurations.
     fn may_see(&self, gvr: &Gvr) -> bool {
         self.active.builtin || !is_of_plugins(gvr)
     }
@@ -167,12 +167,12 @@ impl Link {
 /// The group of all nodes.
 pub(super) const NODES: &str = "system:nodes";
 
-/// Whether these objects say which plugins run.
+/// Whether objects of this resource control which plugins run.
 pub(super) fn is_of_plugins(gvr: &Gvr) -> bool {
     gvr.group == "orlop.dev" && ["plugins", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
 }
 
-/// A Namespace lies in no namespace, though Kubernetes sets the request's to its own name.
+/// A Namespace is cluster-scoped, although Kubernetes sets the request's namespace to its name.
 pub(super) fn is_namespace(request: &AdmissionRequest) -> bool {
     request.gvr.group.is_empty() && request.gvr.resource == "namespaces"
 }
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_match_as_those_of_webhooks() {
+    fn rules_match_like_webhook_rules() {
         let pods = Gvr::new("", "v1", "pods");
         let with = |resources: &[&str]| Rule {
             operations: vec!["CREATE".into()],

@@ -1,4 +1,4 @@
-//! Objects that plugins declare as context: from informers, and from the store where that is asked for.
+//! Looks up the context objects that plugins declare, in informers or on request in the store.
 
 use super::chain::Chain;
 use super::namespaces;
@@ -18,58 +18,60 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long objects that are about to be made are waited for, all that a request needs together.
+/// The total time that a request waits for objects that are about to be created.
 const WAIT: Duration = Duration::from_millis(1500);
 const POLL: Duration = Duration::from_millis(50);
-/// Longest lookup on a worker thread, of which there are few.
+/// The timeout of a lookup on a worker thread. It is short because there are few workers.
 const LOOKUP: Duration = Duration::from_secs(1);
 const INDEX: &str = "namespace";
 
-/// Why a context object could not be had.
+/// A context object could not be looked up.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum ContextError {
-    /// The API has no such resource, or does not take the request. Its author must repair the plugin.
+    /// The API does not have the resource or rejects the request. The plugin's author must fix it.
     #[error("the context object \"{name}\" cannot be looked up: {message}")]
     Refused {
-        /// As the manifest calls it.
+        /// The context's name in the manifest.
         name: String,
-        /// What the API said.
+        /// The API server's message.
         message: String,
     },
-    /// The API has no answer now. No plugin is to blame; whoever made the request may try again.
+    /// The API is temporarily unavailable. This is not a plugin failure, and the client may retry.
     #[error("the context object \"{name}\" cannot be looked up now: {message}")]
     Unavailable {
-        /// As the manifest calls it.
+        /// The context's name in the manifest.
         name: String,
-        /// What the API said.
+        /// The API server's message.
         message: String,
     },
-    /// What is there finds no room in the plugin. It is the fault of none: the request is decided without it, or refused.
+    /// The objects do not fit in the plugin's memory. This is not a plugin failure; the request skips the plugin or is
+    /// denied.
     #[error(
-        "the context \"{name}\" has no room in the plugin: {resource} of the namespace \"{namespace}\" have more than {most} \
-         bytes; name one object by `objectName`, or ask for more memory by `limits.memoryBytes` in the manifest"
+        "the context \"{name}\" does not fit in the plugin's memory: {resource} of the namespace \
+         \"{namespace}\" have more than {limit} bytes; select one object with `objectName`, or raise \
+         `limits.memoryBytes` in the manifest"
     )]
     TooLarge {
-        /// As the manifest calls it.
+        /// The context's name in the manifest.
         name: String,
-        /// Plural.
+        /// The plural resource name.
         resource: String,
-        /// Where they are.
+        /// The namespace of the objects.
         namespace: String,
-        /// What the plugin has left of its memory.
-        most: usize,
+        /// The plugin's remaining memory in bytes.
+        limit: usize,
     },
 }
 
-/// Lists that were written for the requests of one batch, with the state of their cache: of many pods that are made at once
-/// each is shown the same.
+/// Serialized lists shared by the requests of one batch, each with its cache version. Pods that are created together
+/// get the same list.
 #[derive(Default)]
 pub(super) struct Lists(HashMap<(Gvr, String), (u64, Bytes)>);
 
-/// What one request may take and share.
-struct Room<'l> {
-    /// Bytes.
-    most: usize,
+/// The memory budget of one request, and the lists that it can share.
+struct Budget<'l> {
+    /// The budget in bytes.
+    limit: usize,
     lists: &'l mut Lists,
 }
 
@@ -93,7 +95,7 @@ impl ContextError {
         }
     }
 
-    /// The failure of the plugin that this is; `None` where it is not to blame.
+    /// Returns the corresponding plugin failure, or `None` if the plugin is not at fault.
     pub(super) fn blame(&self) -> Option<PluginError> {
         match self {
             Self::Refused { .. } => Some(PluginError::Denied { message: self.to_string() }),
@@ -102,23 +104,23 @@ impl ContextError {
     }
 }
 
-/// JSON of one context object, or why it could not be had.
+/// The JSON of one context object, or the lookup error.
 pub(super) type Fetched = Result<Bytes, ContextError>;
 
-/// Whom a context object was looked up for.
+/// The revision for which a context object was looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Place {
-    /// The active revision at this place in the chain.
+    /// The active revision at this position in the chain.
     Active(usize),
-    /// The candidate at this place.
+    /// The candidate at this position.
     Candidate(usize),
 }
 
-/// What was looked up for one request: (for whom, number of the context) → (what name, the JSON).
+/// The lookups for one request: (revision, context index) → (object name, JSON).
 pub(super) type Prefetched = HashMap<(Place, usize), (Option<String>, Fetched)>;
 
-/// An informer and how to end it.
-struct Followed {
+/// An informer and its cancellation handle.
+struct Watched {
     cache: Cache,
     cancel: CancellationToken,
 }
@@ -128,12 +130,12 @@ pub(super) struct ContextSource {
     tasks: TaskTracker,
     cancel: CancellationToken,
     handle: Handle,
-    caches: Mutex<HashMap<Gvr, Followed>>,
-    /// Counts what was looked up past the caches.
+    caches: Mutex<HashMap<Gvr, Watched>>,
+    /// Counts the lookups that bypassed the caches.
     lookups: AtomicU64,
 }
 
-/// How far the caches behind some context objects were.
+/// The versions of the caches behind some context objects.
 pub(super) struct Seen {
     caches: Vec<(Cache, u64)>,
     lookups: u64,
@@ -180,11 +182,11 @@ impl ContextSource {
             let cancel = self.cancel.child_token();
             let (cache, run) = informer.start(cancel.clone());
             self.tasks.spawn_on(run, &self.handle);
-            caches.insert(gvr, Followed { cache, cancel });
+            caches.insert(gvr, Watched { cache, cancel });
         }
     }
 
-    /// How far the caches behind these objects are; `None` where one of them knows nothing yet.
+    /// Returns the versions of the caches behind these objects, or `None` if one has not synced yet.
     pub(super) fn seen<'c>(&self, declared: impl Iterator<Item = &'c ContextObject>) -> Option<Seen> {
         let lookups = self.lookups.load(Ordering::Acquire);
         let caches = self.caches.lock();
@@ -195,14 +197,15 @@ impl ContextSource {
         Some(Seen { caches: seen.collect::<Option<_>>()?, lookups })
     }
 
-    /// Whether the caches are as they were. What somebody looked up elsewhere meanwhile may have changed unseen.
-    pub(super) fn is_as(&self, seen: &Seen) -> bool {
+    /// Whether the caches are unchanged. A lookup that bypassed them counts as a change, because it may have seen newer
+    /// data.
+    pub(super) fn matches_snapshot(&self, seen: &Seen) -> bool {
         seen.lookups == self.lookups.load(Ordering::Acquire)
             && seen.caches.iter().all(|(cache, changes)| cache.changes() == *changes)
     }
 
-    /// Looks up what the plugins of the chain want to know about `request`: active revisions, and those candidates that
-    /// decide about it. Others must not keep it waiting.
+    /// Looks up the context of `request` for the active revisions and for the canaries that decide it. Other candidates
+    /// must not delay the request.
     pub(super) async fn prefetch(
         &self,
         chain: &Chain,
@@ -217,15 +220,15 @@ impl ContextSource {
             let trial = link.trial.as_ref().filter(|t| t.decides(request) && t.link.wants(phase, request));
             let candidate = trial.map(|t| (Place::Candidate(at), &t.link));
             for (place, link) in active.map(|l| (Place::Active(at), l)).into_iter().chain(candidate) {
-                let mut most = link.memory();
+                let mut limit = link.memory();
                 let declared = link.manifest().into_iter().flat_map(|m| &m.context).enumerate();
                 for (i, context) in
                     declared.chain(namespaces::wanted(link).map(|it| (namespaces::NUMBER, it)))
                 {
                     let name = resolve(context, request);
-                    let room = Room { most, lists: &mut *lists };
-                    let fetched = self.fetch(context, request, name.as_deref(), until, room).await;
-                    most -= fetched.as_ref().map_or(0, Bytes::len).min(most);
+                    let budget = Budget { limit, lists: &mut *lists };
+                    let fetched = self.fetch(context, request, name.as_deref(), until, budget).await;
+                    limit -= fetched.as_ref().map_or(0, Bytes::len).min(limit);
                     out.insert((place, i), (name, fetched));
                 }
             }
@@ -233,8 +236,8 @@ impl ContextSource {
         out
     }
 
-    /// What was prefetched, unless a plugin before has changed the name to look up; then it is looked up without
-    /// waiting for it to be made. For worker threads.
+    /// Returns the prefetched object. If an earlier plugin changed the name to look up, it is fetched without waiting
+    /// for its creation. For worker threads.
     pub(super) fn get(
         &self,
         prefetched: &mut Prefetched,
@@ -242,7 +245,7 @@ impl ContextSource {
         i: usize,
         context: &ContextObject,
         request: &AdmissionRequest,
-        most: usize,
+        limit: usize,
     ) -> Fetched {
         let name = resolve(context, request);
         if let Some((before, fetched)) = prefetched.remove(&(place, i))
@@ -252,23 +255,23 @@ impl ContextSource {
         }
         self.handle.block_on(async {
             let mut lists = Lists::default();
-            let room = Room { most, lists: &mut lists };
-            let lookup = self.fetch(context, request, name.as_deref(), Instant::now(), room);
+            let budget = Budget { limit, lists: &mut lists };
+            let lookup = self.fetch(context, request, name.as_deref(), Instant::now(), budget);
             tokio::time::timeout(LOOKUP, lookup).await.unwrap_or_else(|_| {
-                let message = format!("no answer within {} s", LOOKUP.as_secs());
+                let message = format!("no response within {} s", LOOKUP.as_secs());
                 Err(ContextError::Unavailable { name: context.name.clone(), message })
             })
         })
     }
 
-    /// Objects that are about to be made are waited for `until` then.
+    /// Fetches a context object, waiting up to `until` for objects that are about to be created.
     async fn fetch(
         &self,
         context: &ContextObject,
         request: &AdmissionRequest,
         name: Option<&str>,
         until: Instant,
-        room: Room<'_>,
+        budget: Budget<'_>,
     ) -> Fetched {
         let gvr = gvr(context);
         let cache =
@@ -288,21 +291,21 @@ impl ContextSource {
                 name: context.name.clone(),
                 resource: gvr.resource.to_string(),
                 namespace: namespace.to_owned(),
-                most: room.most,
+                limit: budget.limit,
             };
             let Some(cache) = cache.filter(|_| context.most.is_none()) else {
                 self.lookups.fetch_add(1, Ordering::AcqRel);
                 let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
                 let mut items = self.client.list(&gvr, &options).await.map_err(failed)?.items;
                 items.truncate(context.most.unwrap_or(usize::MAX));
-                return array(&items, room.most).ok_or_else(too_large);
+                return array(&items, budget.limit).ok_or_else(too_large);
             };
             let changes = cache.changes();
-            if let Some((_, list)) = room.lists.0.get(&at).filter(|(seen, _)| *seen == changes) {
-                return Some(list.clone()).filter(|list| list.len() <= room.most).ok_or_else(too_large);
+            if let Some((_, list)) = budget.lists.0.get(&at).filter(|(seen, _)| *seen == changes) {
+                return Some(list.clone()).filter(|list| list.len() <= budget.limit).ok_or_else(too_large);
             }
-            let list = array(&cache.by_index(INDEX, namespace), room.most).ok_or_else(too_large)?;
-            room.lists.0.insert(at, (changes, list.clone()));
+            let list = array(&cache.by_index(INDEX, namespace), budget.limit).ok_or_else(too_large)?;
+            budget.lists.0.insert(at, (changes, list.clone()));
             return Ok(list);
         };
         if name.is_empty() {
@@ -329,7 +332,7 @@ impl ContextSource {
     }
 }
 
-/// What was prefetched, where it is there and a plugin before has not changed the name to look up.
+/// Returns the prefetched object, unless it is missing or an earlier plugin changed the name to look up.
 pub(super) fn prefetched(
     prefetched: &Prefetched,
     place: Place,
@@ -348,10 +351,10 @@ fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Option<String
     context.resolve(&request.namespace, &request.name, request.object.as_ref().unwrap_or(&Value::Null))
 }
 
-/// `None` where it has more than `most` bytes.
-fn array(items: &[Arc<Object>], most: usize) -> Option<Bytes> {
+/// Serializes the items as an array, or returns `None` if that exceeds `limit` bytes.
+fn array(items: &[Arc<Object>], limit: usize) -> Option<Bytes> {
     let size = items.iter().fold(1, |size: usize, item| size.saturating_add(item.size() + 1));
-    if size > most {
+    if size > limit {
         return None;
     }
     let mut out = Vec::with_capacity(size + 1);
@@ -373,7 +376,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_plugin_is_to_blame_for_what_it_asks_and_not_for_how_the_api_is() {
+    fn invalid_lookups_are_blamed_on_the_plugin_but_api_outages_are_not() {
         let context = json!({ "name": "quotas", "apiVersion": "v1", "resource": "quotas" });
         let context: ContextObject = serde_json::from_value(context).unwrap();
         let blame = |error: &ApiError| ContextError::of(&context, error).blame().map(|e| e.to_string());
@@ -389,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_written_only_where_it_has_room() {
+    fn a_list_is_serialized_only_if_it_fits() {
         let item = Arc::new(Object::from_value(&json!({ "metadata": { "name": "a" } })).unwrap());
         let items = [item.clone(), item];
         let whole = array(&items, 1000).unwrap();
@@ -401,7 +404,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_no_plugin_reads_any_more_is_not_watched() {
+    async fn resources_that_no_plugin_reads_are_no_longer_watched() {
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let client = orlop_testkit::MemoryApi::new().client();
         let source = ContextSource::new(client, tasks.clone(), cancel.clone(), Handle::current());

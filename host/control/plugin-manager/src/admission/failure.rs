@@ -1,7 +1,7 @@
-//! What becomes of a request for which a plugin gives no verdict.
+//! Handles a request for which a plugin returned no verdict.
 //!
-//! It is denied, unless the plugin's failure policy is `Ignore` or the request is needed to keep a cluster with a
-//! broken plugin running and repairable. No request can earn an exemption by making a plugin fail.
+//! The request is denied, unless the plugin's failure policy is `Ignore` or the request is needed to keep a cluster
+//! with a broken plugin running and repairable. No request can earn an exemption by making a plugin fail.
 
 use super::chain::{self, Link};
 use crate::set::FailurePolicy;
@@ -9,10 +9,10 @@ use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Verdict};
 use std::fmt::Display;
 
-/// Longest warning about a plugin that was skipped, in bytes.
+/// The maximum size of the warning about a skipped plugin, in bytes.
 const MAX_WARNING: usize = 256;
 
-/// Whose fault a failure is.
+/// Whether the request or the plugin caused a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     /// The plugin handles ordinary requests, or that is unknown.
@@ -21,7 +21,7 @@ pub(super) enum Cause {
     Plugin,
 }
 
-/// What a request is to the operation of the cluster.
+/// The role of a request in the operation of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// It changes plugins, or an administrator makes it in a system namespace.
@@ -62,9 +62,9 @@ impl Role {
     }
 }
 
-/// Whether the request goes on without the verdict of this plugin.
+/// Whether the request proceeds without this plugin's verdict.
 fn is_exempt(link: &Link, request: &AdmissionRequest, cause: Cause) -> bool {
-    // These are what confines nodes and the control plane in the first place.
+    // These plugins are what restricts nodes and the control plane in the first place.
     let confines = link.active.builtin || link.manifest().is_some_and(|manifest| manifest.nodes_only);
     match Role::of(request) {
         Role::Repair => true,
@@ -75,7 +75,7 @@ fn is_exempt(link: &Link, request: &AdmissionRequest, cause: Cause) -> bool {
     }
 }
 
-/// What is said of a plugin that fails.
+/// Formats the message about a failing plugin.
 pub(super) fn message(name: &str, error: &dyn Display) -> String {
     format!("failed calling admission plugin \"{name}\": {error}")
 }
@@ -95,7 +95,7 @@ pub(super) fn apply(
         verdict.denied = Some(Box::new(Status::internal(message)));
         return;
     }
-    tracing::warn!(plugin = name, %error, "admission plugin failed, the request passes");
+    tracing::warn!(plugin = name, %error, "admission plugin failed; admitting the request");
     message.truncate(message.floor_char_boundary(MAX_WARNING));
     verdict.warnings.push(message);
     verdict.audit_annotations.push((format!("{}/failed-open", link.active.object), reason.to_owned()));

@@ -1,4 +1,4 @@
-//! On what allowing verdicts rest besides the request: the plugins in force, and the objects that they are shown.
+//! The state, other than the request, on which allowing verdicts depend: the active plugins and their context objects.
 
 use super::PluginAdmission;
 use super::context::{ContextSource, Seen};
@@ -9,8 +9,8 @@ use orlop_client::admission::{Grounds, Operation};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// How it was, and where to look how it is.
-pub(super) struct Standing {
+/// A snapshot of that state, and the handles to check whether it still holds.
+pub(super) struct Snapshot {
     set: Arc<PluginSet>,
     policy: Arc<PluginPolicy>,
     seen: Seen,
@@ -19,9 +19,9 @@ pub(super) struct Standing {
     context: Arc<ContextSource>,
 }
 
-impl Standing {
-    /// As it is now. `None` where a plugin promises nothing, or a candidate is to be compared. What nodes ask for rests on
-    /// no such grounds, so plugins that look at nothing else do not count.
+impl Snapshot {
+    /// Takes a snapshot. Returns `None` if a plugin does not declare `memoize` or a candidate is being compared.
+    /// Requests from nodes never rely on a snapshot, so plugins that see only those are ignored.
     pub(super) fn now(
         admission: &PluginAdmission,
         operation: Operation,
@@ -47,10 +47,10 @@ impl Standing {
     }
 }
 
-impl Grounds for Standing {
+impl Grounds for Snapshot {
     fn hold(&self) -> bool {
         Arc::ptr_eq(&self.sets.borrow(), &self.set)
             && Arc::ptr_eq(&self.policies.borrow(), &self.policy)
-            && self.context.is_as(&self.seen)
+            && self.context.matches_snapshot(&self.seen)
     }
 }

@@ -1,10 +1,10 @@
-//! Verdicts that a plugin gave before.
+//! A cache of allowing verdicts.
 //!
-//! A plugin whose manifest says `memoize` promises that an allowing verdict depends on nothing but what
-//! [`key`] reads. Pods of one workload are equal in what plugins read of them, so most requests of a busy
-//! cluster are answered here, without a call. Refusals are never remembered.
+//! A plugin whose manifest sets `memoize` promises that an allowing verdict depends only on what [`key`] reads. Pods of
+//! one workload agree on the fields that plugins read, so most requests in a busy cluster are answered from here
+//! without a call. Denials are never cached.
 //!
-//! A memory belongs to one linked revision with one configuration, and goes with it.
+//! Each cache belongs to one linked revision with one configuration, and is dropped with it.
 
 use super::chain::{Chain, Link};
 use super::context::{self, Place, Prefetched};
@@ -18,25 +18,25 @@ use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Verdicts of one plugin; when there are more, it starts anew.
-const MOST: usize = 1024;
-/// Bytes that they take, about; the same.
-const BYTES: usize = 8 << 20;
+/// The maximum number of verdicts per plugin. The cache is cleared when it is full.
+const MAX_ENTRIES: usize = 1024;
+/// The approximate maximum size in bytes, above which the cache is also cleared.
+const MAX_BYTES: usize = 8 << 20;
 
-/// What a verdict is remembered by.
+/// The cache key of a verdict.
 pub(super) type Key = [u8; 32];
 
 /// An allowing verdict.
 pub(super) struct Known {
-    /// Touches nothing that names the object.
+    /// The patch, which does not touch the object's identity.
     pub(super) patch: Option<Patch>,
     pub(super) warnings: Vec<String>,
-    /// Bytes that it takes, about.
+    /// The approximate size in bytes.
     weight: usize,
 }
 
 impl Known {
-    /// `None` where the patch has to be checked against each object.
+    /// Returns `None` if the patch must be validated against each object.
     pub(super) fn new(patch: &[u8], warnings: &[String]) -> Option<Arc<Self>> {
         let patch: Option<Patch> = match patch {
             [] => None,
@@ -61,13 +61,13 @@ fn weigh_operation(operation: &PatchOperation) -> usize {
     size_of::<PatchOperation>() + operation.path().as_str().len() + value
 }
 
-/// Whether an operation takes something from elsewhere in the object: how much depends on the object, and where it
-/// fails the library cannot give back what it took. All others it takes back.
+/// Whether an operation copies or moves a value within the object. Its cost depends on the object, and the library
+/// cannot undo it on failure, unlike all other operations.
 const fn carries(operation: &PatchOperation) -> bool {
     matches!(operation, PatchOperation::Move(_) | PatchOperation::Copy(_))
 }
 
-/// See the module.
+/// The verdict cache of one plugin.
 #[derive(Default)]
 pub(super) struct Memo {
     verdicts: Mutex<Verdicts>,
@@ -85,11 +85,11 @@ impl Memo {
     }
 
     pub(super) fn put(&self, key: Key, known: Arc<Known>) {
-        if known.weight > BYTES {
+        if known.weight > MAX_BYTES {
             return;
         }
         let mut verdicts = self.verdicts.lock();
-        if verdicts.known.len() >= MOST || verdicts.weight + known.weight > BYTES {
+        if verdicts.known.len() >= MAX_ENTRIES || verdicts.weight + known.weight > MAX_BYTES {
             *verdicts = Verdicts::default();
         }
         verdicts.weight += known.weight;
@@ -99,8 +99,8 @@ impl Memo {
     }
 }
 
-/// All of a request that a plugin may depend on who promises to forget the rest: not its name in a namespace,
-/// its seed and its attributes.
+/// Hashes everything that a memoizing plugin may depend on. This excludes the name of a namespaced object, the seed and
+/// the attributes.
 pub(super) fn key(
     phase: Phase,
     manifest: &AdmissionManifest,
@@ -133,7 +133,7 @@ pub(super) fn key(
     hash.finalize().into()
 }
 
-/// The key of a request whose context objects were looked up before; `None` where the plugin has to be asked.
+/// Returns the key of a request whose context was prefetched, or `None` if the plugin must be called.
 pub(super) fn prefetched_key(
     link: &Link,
     at: usize,
@@ -141,7 +141,7 @@ pub(super) fn prefetched_key(
     request: &AdmissionRequest,
     prefetched: &Prefetched,
 ) -> Option<Key> {
-    // What a candidate is compared with must be decided now. Workers see to a Namespace that could not be looked up.
+    // A candidate needs a fresh verdict to compare with. Workers handle a Namespace that could not be looked up.
     if link.trial.is_some() || link.selection.has_namespaces() {
         return None;
     }
@@ -152,8 +152,7 @@ pub(super) fn prefetched_key(
     Some(key(phase, manifest, request, &context.collect::<Option<Vec<_>>>()?))
 }
 
-/// Whether an object was looked up and is not there without which the plugin has nothing to say, or the namespace
-/// is not selected.
+/// Whether the plugin is skipped, because a required context object does not exist or the namespace is not selected.
 pub(super) fn is_idle(link: &Link, at: usize, request: &AdmissionRequest, prefetched: &Prefetched) -> bool {
     if link.trial.is_none() && namespaces::is_left_out(link, Place::Active(at), request, prefetched) {
         return true;
@@ -166,7 +165,7 @@ pub(super) fn is_idle(link: &Link, at: usize, request: &AdmissionRequest, prefet
         })
 }
 
-/// What the validating plugins said to an equal request; `None` where one of them has to be asked.
+/// Returns the cached verdict of the validating plugins, or `None` if any of them must be called.
 pub(super) fn validated(
     chain: &Chain,
     request: &AdmissionRequest,
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_verdict_may_depend_on_makes_the_key() {
+    fn the_key_covers_everything_that_a_verdict_may_depend_on() {
         let base = key(Phase::Mutate, &request(), &["null"]);
         let same = AdmissionRequest {
             name: "q".into(),
@@ -250,13 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn objects_of_the_cluster_are_told_apart_by_their_names() {
+    fn cluster_scoped_objects_are_keyed_by_name() {
         let of = |name: &str| AdmissionRequest { namespace: String::new(), name: name.into(), ..request() };
         assert_ne!(key(Phase::Validate, &of("a"), &[]), key(Phase::Validate, &of("b"), &[]));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_by_its_bytes() {
+    fn the_cache_is_bounded_in_bytes() {
         let memo = Memo::default();
         let known = |bytes: usize| {
             let patch = json!([{ "op": "add", "path": "/metadata/annotations", "value": "x".repeat(bytes) }]);
@@ -267,21 +266,21 @@ mod tests {
             memo.put(key(i), known(1 << 20));
             let verdicts = memo.verdicts.lock();
             let weight: usize = verdicts.known.values().map(|k| k.weight).sum();
-            assert!(weight == verdicts.weight && weight <= BYTES, "{weight}");
+            assert!(weight == verdicts.weight && weight <= MAX_BYTES, "{weight}");
             assert!(weight >= verdicts.known.len() << 20, "{weight}");
         }
         assert!(memo.get(&key(19)).is_some() && memo.get(&key(0)).is_none());
         memo.put(key(19), known(10));
-        memo.put(key(20), known(BYTES));
+        memo.put(key(20), known(MAX_BYTES));
         assert!(memo.get(&key(20)).is_none(), "nothing else would find room");
         assert!(memo.get(&key(19)).is_some_and(|k| k.weight < 1000));
-        // Many small values take more than their text.
+        // Many small values use more memory than their JSON.
         let patch = json!([{ "op": "add", "path": "/spec/x", "value": vec![0; 1000] }]);
         assert!(Known::new(patch.to_string().as_bytes(), &[]).unwrap().weight > 10_000);
     }
 
     #[test]
-    fn a_patch_that_may_rename_or_fail_by_halves_is_not_remembered() {
+    fn a_patch_that_may_rename_or_partly_fail_is_not_cached() {
         let known = |patch: &str| Known::new(patch.as_bytes(), &[]);
         assert!(known("").is_some_and(|k| k.patch.is_none()));
         assert!(known(r#"[{"op":"add","path":"/spec/x","value":1}]"#).is_some());

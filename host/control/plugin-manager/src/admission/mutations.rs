@@ -1,13 +1,13 @@
-//! What a shadow made of objects in the mutating phase, so that its validating phase sees its own changes.
+//! Keeps a shadow's mutations, so that its validating phase sees its own changes.
 //!
 //! The object that reaches validation has the active revision's changes. Wherever the two revisions differed, the
-//! candidate's value is put in their place.
+//! candidate's value is substituted.
 
 use super::wire;
 use serde_json::Value;
 use std::collections::VecDeque;
 
-/// Requests between their two phases. Those that are denied in between never return, and age out.
+/// The maximum number of requests between their two phases. Those that are denied in between never return, and age out.
 const MAX_ENTRIES: usize = 1024;
 const MAX_BYTES: usize = 32 << 20;
 

@@ -1,4 +1,4 @@
-//! Whether a request lies in a namespace that a plugin selects. The Namespace is looked up as a context object is.
+//! Checks whether a request is in a namespace that a plugin selects. The Namespace is looked up like a context object.
 
 use super::chain::{Link, is_namespace};
 use super::context::{self, ContextError, ContextSource, Place, Prefetched};
@@ -6,7 +6,7 @@ use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::manifest::admission::ContextObject;
 use std::sync::LazyLock;
 
-/// Its number, which no context object of a manifest has.
+/// The context index of the Namespace, which no manifest entry can have.
 pub(super) const NUMBER: usize = usize::MAX;
 
 static NAMESPACE: LazyLock<ContextObject> = LazyLock::new(|| ContextObject {
@@ -22,12 +22,12 @@ static NAMESPACE: LazyLock<ContextObject> = LazyLock::new(|| ContextObject {
     most: None,
 });
 
-/// What must be looked up for this plugin.
+/// Returns the Namespace lookup if this plugin needs one.
 pub(super) fn wanted(link: &Link) -> Option<&'static ContextObject> {
     link.selection.has_namespaces().then(|| &*NAMESPACE)
 }
 
-/// Whether what was prefetched shows that the plugin is not asked.
+/// Whether the prefetched Namespace shows that the plugin is skipped.
 pub(super) fn is_left_out(
     link: &Link,
     place: Place,
@@ -39,7 +39,7 @@ pub(super) fn is_left_out(
     stored.is_some_and(|stored| !takes(link, request, &stored))
 }
 
-/// For worker threads.
+/// Whether the request's namespace is selected. For worker threads.
 pub(super) fn is_selected(
     source: &ContextSource,
     link: &Link,

@@ -1,4 +1,4 @@
-//! Ordinary requests, which tell a request that a plugin cannot handle from a plugin that handles none.
+//! Probe requests, which distinguish a plugin that fails on one request from a plugin that fails on all.
 //!
 //! Their verdicts are discarded.
 
@@ -32,7 +32,7 @@ impl KnownGood {
         self.of(phase).get()
     }
 
-    /// To be called after each successful call. A Secret is not kept beyond its request.
+    /// Must be called after each successful call. A Secret is never kept beyond its request.
     pub(super) fn handled(&self, phase: Phase, requests: &[Request]) {
         if self.get(phase).is_none()
             && let Some(request) =

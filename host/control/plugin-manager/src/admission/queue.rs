@@ -15,16 +15,16 @@ use std::thread;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Threads for ordinary requests; each may be held up by one bad plugin for one deadline.
+/// The number of threads for ordinary requests. A bad plugin can block each for one deadline.
 const THREADS: usize = 2;
-/// Jobs that may wait in one queue; more wait before it.
+/// The capacity of each queue. Senders wait when it is full.
 const CAPACITY: usize = 1024;
-/// Instances that were not called for so long are dropped.
+/// Instances that are idle for this long are dropped.
 const IDLE: Duration = Duration::from_secs(60);
 /// Memory of a request and its context, in bytes, above which it is large.
 const LARGE_BYTES: usize = 512 << 10;
 
-/// Requests, and where the result goes.
+/// A group of requests and the channel for their results.
 pub(super) struct Job {
     pub(super) phase: Phase,
     pub(super) chain: Arc<Chain>,
@@ -46,7 +46,7 @@ struct Queue {
     is_for_large: bool,
 }
 
-/// Handle of the threads; they end when it is dropped.
+/// A handle to the threads, which exit when it is dropped.
 pub(super) struct Workers {
     ordinary: Arc<Queue>,
     large: Arc<Queue>,

@@ -1,4 +1,4 @@
-//! The door, with small plugins of WebAssembly text.
+//! Admission tests with small plugins in WebAssembly text.
 
 mod awaited;
 mod candidates;
@@ -72,7 +72,7 @@ fn denied(verdict: &Verdict) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn verdicts_come_back_in_order_and_objects_too() {
+async fn verdicts_and_objects_are_returned_in_order() {
     let (door, _policy, cancel) = door(admission::plugin("It", admission::ALLOW), &with("It", "{}")).await;
     assert!(door.handles(Operation::Create, &Gvr::new("", "v1", "pods"), ""));
     assert!(!door.handles(Operation::Delete, &Gvr::new("", "v1", "pods"), ""));
@@ -90,18 +90,18 @@ async fn verdicts_come_back_in_order_and_objects_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_without_words_is_forbidden() {
+async fn a_denial_without_a_status_is_forbidden() {
     let (door, policy, cancel) = door(admission::plugin("It", admission::DENY), &with("It", "{}")).await;
     let verdicts = door.mutate(&mut [create("shop", anybody())]).await;
-    assert_eq!(denied(&verdicts[0]), "pods \"web\" is forbidden: an admission plugin refused it");
-    // Off the list means off.
+    assert_eq!(denied(&verdicts[0]), "pods \"web\" is forbidden: denied by an admission plugin");
+    // A plugin that is not listed is disabled.
     policy.send_replace(Arc::new(PluginPolicy::parse(&with("", "{}")).unwrap()));
     assert!(!door.handles(Operation::Create, &Gvr::new("", "v1", "pods"), ""));
     cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_close_the_door_but_for_those_who_repair_it() {
+async fn failures_deny_all_requests_except_repairs() {
     for (what, body, reason) in admission::BAD {
         let (door, _policy, cancel) = door(admission::plugin("It", body), &with("It", "{}")).await;
         let verdicts = door.mutate(&mut [create("shop", anybody())]).await;
@@ -119,7 +119,7 @@ async fn failures_close_the_door_but_for_those_who_repair_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_optional_plugin_that_fails_is_passed_over() {
+async fn an_optional_plugin_that_fails_is_skipped() {
     let policy = with("It", "{It: {failurePolicy: Ignore}}");
     let (door, _policy, cancel) = door(admission::plugin("It", "unreachable"), &policy).await;
     for _ in 0..5 {
@@ -137,7 +137,7 @@ fn the_default_policy_is_the_file_in_the_tree() {
     assert!(PluginPolicy::parse(policy::DEFAULT).is_ok());
 }
 
-/// The embedded plugins, in WebAssembly, over an API with one namespace of its own.
+/// Runs the embedded WebAssembly plugins against an API with one namespace.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let builtins = orlop_plugin_fixtures::built_in();

@@ -1,17 +1,16 @@
-//! Candidates of admission plugins: a canary decides about some requests, a shadow is asked about
-//! requests that were decided.
+//! Admission candidates: a canary decides some requests, and a shadow replays requests that were already decided.
 //!
-//! A request is told by operation, resource, namespace and name of its object, so that all requests about one object
-//! go to the same revision. The shadow has a thread of its own and a queue that is short in number and bytes; what does
-//! not fit in is dropped and counted, and no request waits for it.
+//! Requests are keyed by operation, resource, namespace and object name, so all such requests for one object go to the
+//! same revision. The shadow has its own thread and a queue that is bounded in length and bytes. Overflow is dropped
+//! and counted, so no request waits for the shadow.
 
 use super::chain::Link;
 use super::context::{ContextSource, Place, Prefetched};
 use super::mutations::{Mutation, Mutations, rebase};
 use super::wire;
+use crate::backlog::{Backlog, BacklogPermit};
 use crate::comparison::{Candidate, Example, Mode};
 use crate::health::{MemoryUse, ORDINARY_BYTES};
-use crate::room::{Load, Room};
 use orlop_apimachinery::Status;
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::admission::{AdmissionWorld, Request};
@@ -24,11 +23,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Requests that may wait for the shadow.
+/// The maximum number of requests in the shadow's queue.
 const QUEUE: usize = 256;
-/// Bytes that they take, about.
+/// The approximate maximum size of that queue in bytes.
 const BYTES: usize = 32 << 20;
-/// Instances that were not asked for so long are dropped.
+/// Instances that are idle for this long are dropped.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// A candidate, linked like any plugin of the chain.
@@ -42,7 +41,7 @@ impl Trial {
         self.candidate.mode == Mode::Shadow
     }
 
-    /// Whether the candidate decides about this request, be it by not wanting it.
+    /// Whether the candidate decides this request, even if only by not matching it.
     pub(super) fn decides(&self, request: &AdmissionRequest) -> bool {
         !self.is_shadow() && self.candidate.decides(&key(request))
     }
@@ -52,24 +51,24 @@ pub(super) fn key(request: &AdmissionRequest) -> String {
     format!("{}/{}/{}", request.gvr.resource, request.namespace, request.name)
 }
 
-/// What the active revision made of a request, or the absence of one.
+/// The result of the active revision for a request, or of no plugin if none is active.
 pub(super) struct Decided {
     pub(super) trial: Arc<Trial>,
     pub(super) phase: Phase,
-    /// As it came to the plugin.
+    /// The request as the plugin received it.
     pub(super) request: AdmissionRequest,
     pub(super) denied: Option<Status>,
     pub(super) object: Option<Value>,
     pub(super) took: Option<Duration>,
-    /// Given back with the rest.
-    pub(super) _room: Room,
+    /// Released when this is dropped.
+    pub(super) _permit: BacklogPermit,
 }
 
 /// Handle of the shadow's thread, which ends when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct Shadow {
     inbox: SyncSender<Decided>,
-    load: Arc<Load>,
+    load: Arc<Backlog>,
 }
 
 impl Shadow {
@@ -78,22 +77,22 @@ impl Shadow {
         let watcher =
             Watcher { slots: HashMap::new(), context: context.clone(), mutations: Mutations::default() };
         thread::Builder::new().name("admission-shadow".to_owned()).spawn(move || watcher.run(&questions))?;
-        Ok(Self { inbox, load: Load::new(QUEUE, BYTES) })
+        Ok(Self { inbox, load: Backlog::new(QUEUE, BYTES) })
     }
 
-    /// Room for one more; where there is none, that is counted.
-    pub(super) fn room(&self, trial: &Trial, request: &AdmissionRequest) -> Option<Room> {
-        // Before and after it was decided.
+    /// Reserves queue capacity for a request. If there is none, the request is counted as dropped.
+    pub(super) fn permit(&self, trial: &Trial, request: &AdmissionRequest) -> Option<BacklogPermit> {
+        // The object is stored both before and after the decision.
         let objects = 2 * request.object.as_ref().map_or(0, wire::weigh);
         let old = request.old_object.as_ref().map_or(0, |o| o.size());
-        let room = Room::take(&self.load, objects + old);
-        if room.is_none() {
+        let permit = BacklogPermit::take(&self.load, objects + old);
+        if permit.is_none() {
             trial.candidate.comparison.dropped();
         }
-        room
+        permit
     }
 
-    /// Hands over a decision; never waits.
+    /// Queues a decision for comparison without waiting.
     pub(super) fn watch(&self, decided: Decided) {
         let trial = decided.trial.clone();
         if self.inbox.try_send(decided).is_err() {
@@ -108,7 +107,7 @@ struct Watcher {
     mutations: Mutations,
 }
 
-/// Denial and object afterwards.
+/// The denial, if any, and the resulting object.
 type Outcome = (Option<Status>, Option<Value>);
 
 impl Watcher {
@@ -128,12 +127,12 @@ impl Watcher {
     }
 
     fn compare(&mut self, decided: Decided) {
-        let Decided { trial, phase, mut request, denied, mut object, took, _room } = decided;
+        let Decided { trial, phase, mut request, denied, mut object, took, _permit } = decided;
         let (comparison, revision) = (&trial.candidate.comparison, trial.link.active.revision);
         if phase == Phase::Validate && trial.link.wants(Phase::Mutate, &request) {
             match (self.mutations.take(revision, &request.uid), &mut request.object) {
                 (None, _) => return comparison.dropped(),
-                // The request would not have got this far, which was counted as a difference.
+                // The candidate would have denied the request earlier, which was already counted as a difference.
                 (Some(Mutation::Denied), _) => return,
                 (Some(Mutation::Differs { active, candidate }), Some(own)) => {
                     rebase(own, &active, &candidate);
@@ -230,8 +229,8 @@ impl Watcher {
     }
 }
 
-/// The request as the candidate sees it. Context objects that were not looked up before are looked up now. Where that
-/// fails, the candidate's health is told, unless it is not to blame.
+/// Builds the request for the candidate, fetching any context that was not prefetched. A failed lookup is reported to
+/// the candidate's health if the plugin is at fault.
 pub(super) fn prepare(
     context: &ContextSource,
     link: &Link,
@@ -240,7 +239,8 @@ pub(super) fn prepare(
     request: &AdmissionRequest,
 ) -> Result<Request, PluginError> {
     let denied = |message: String| PluginError::Denied { message };
-    let manifest = link.manifest().ok_or_else(|| denied("it is no admission plugin".to_owned()))?;
+    let manifest =
+        link.manifest().ok_or_else(|| denied("the plugin is not an admission plugin".to_owned()))?;
     let mut found = Vec::with_capacity(manifest.context.len());
     for (i, declared) in manifest.context.iter().enumerate() {
         let fetched = context.get(prefetched, place, i, declared, request, link.memory());
@@ -262,7 +262,7 @@ fn alike(a: &Outcome, b: &Outcome) -> bool {
     }
 }
 
-/// For a reader: the refusal, or what was changed.
+/// Describes the denial or the changes for users.
 fn describe(request: &AdmissionRequest, (denied, object): &Outcome) -> String {
     if let Some(status) = denied {
         return format!("denied ({}): {}", status.code, status.message);
@@ -272,7 +272,7 @@ fn describe(request: &AdmissionRequest, (denied, object): &Outcome) -> String {
     let mut changes = Vec::new();
     list_changes("", before, object.as_ref().unwrap_or(&none), &mut changes);
     if &*request.gvr.resource == "secrets" {
-        // Whoever may read Plugins need not be one who may read Secrets.
+        // Users who may read Plugins may not be allowed to read Secrets.
         for change in &mut changes {
             change.truncate(change.find(": ").unwrap_or(0));
         }
@@ -283,7 +283,7 @@ fn describe(request: &AdmissionRequest, (denied, object): &Outcome) -> String {
     }
 }
 
-/// Where two values differ, as `path: new`; what went is `null`.
+/// Lists the differences between two values as `path: new`. Removed values are `null`.
 fn list_changes(path: &str, before: &Value, after: &Value, out: &mut Vec<String>) {
     if before == after {
         return;

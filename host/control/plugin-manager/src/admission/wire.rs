@@ -1,4 +1,4 @@
-//! Requests on their way into the sandbox, and verdicts on their way out.
+//! Converts requests for the sandbox, and verdicts from it.
 
 use crate::set::ActivePlugin;
 use bytes::Bytes;
@@ -45,7 +45,8 @@ pub(super) fn size(request: &Request) -> usize {
     request.object.len() + request.old_object.len() + request.context.iter().map(Vec::len).sum::<usize>()
 }
 
-/// Adds a plugin's warnings to a verdict, and its audit annotations. Only built-in plugins choose the prefix of their keys.
+/// Adds a plugin's warnings and audit annotations to a verdict. Only built-in plugins may choose the prefix of their
+/// keys.
 pub(super) fn add_warnings(
     plugin: &ActivePlugin,
     warnings: &[String],
@@ -85,17 +86,17 @@ fn attributes(request: &AdmissionRequest) -> Vec<u8> {
     serde_json::to_vec(&attributes).unwrap_or_default()
 }
 
-/// The request's uid is random; the same in both phases.
+/// Derives the seed from the request's UID, which is random and the same in both phases.
 fn seed(uid: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     uid.hash(&mut hasher);
     hasher.finish()
 }
 
-/// What a field of an object takes beside its name and value, about.
+/// The approximate memory overhead of an object field.
 const FIELD: usize = 64;
 
-/// The memory that a value takes, about.
+/// Estimates the memory that a value uses.
 pub(super) fn weigh(value: &Value) -> usize {
     let inner = match value {
         Value::String(text) => text.len(),
@@ -106,7 +107,7 @@ pub(super) fn weigh(value: &Value) -> usize {
     size_of::<Value>() + inner
 }
 
-/// What names the object. No patch may change it.
+/// The fields that identify the object. No patch may change them.
 const IDENTITY: [&str; 6] = [
     "/apiVersion",
     "/kind",
@@ -116,7 +117,7 @@ const IDENTITY: [&str; 6] = [
     "/metadata/resourceVersion",
 ];
 
-/// Whether the patch touches what names the object, or something that holds it.
+/// Whether the patch touches an identifying field or one of its parents.
 pub(super) fn may_rename(patch: &json_patch::Patch) -> bool {
     use json_patch::PatchOperation as P;
     let touches = |path: &str| {
@@ -128,18 +129,18 @@ pub(super) fn may_rename(patch: &json_patch::Patch) -> bool {
     })
 }
 
-/// Applies a verdict's patch. Returns whether the object changed.
+/// Applies a verdict's patch and returns whether the object changed.
 ///
 /// # Errors
-/// [`PluginError::BadOutput`] where the patch does not apply, is too much work, or touches what names the object;
-/// the object must be dropped then.
+/// [`PluginError::BadOutput`] if the patch does not apply, is too expensive, or changes the object's identity. The
+/// object must then be discarded.
 pub(super) fn apply(object: Option<&mut Value>, patch: &[u8]) -> Result<bool, PluginError> {
     if patch.is_empty() {
         return Ok(false);
     }
     let bad = |e: String| PluginError::bad_output(format!("the patch {e}"));
     let patch: json_patch::Patch =
-        serde_json::from_slice(patch).map_err(|e| bad(format!("is no JSON Patch: {e}")))?;
+        serde_json::from_slice(patch).map_err(|e| bad(format!("is not a valid JSON Patch: {e}")))?;
     let Some(object) = object else {
         return Err(bad("is for a request without an object".into()));
     };
@@ -160,17 +161,17 @@ pub(super) fn apply(object: Option<&mut Value>, patch: &[u8]) -> Result<bool, Pl
     Ok(changed)
 }
 
-/// The refusal that the client gets.
+/// Returns the Status that the client gets for a denial.
 ///
 /// # Errors
-/// [`PluginError::BadOutput`] where it is no Status of a failure.
+/// [`PluginError::BadOutput`] if the plugin's Status is not a valid failure.
 pub(super) fn refusal(request: &AdmissionRequest, verdict: &Verdict) -> Result<Status, PluginError> {
     if verdict.status.is_empty() {
-        return Ok(Status::forbidden(&request.gvr, &request.name, "an admission plugin refused it"));
+        return Ok(Status::forbidden(&request.gvr, &request.name, "denied by an admission plugin"));
     }
     let bad = |e: String| PluginError::bad_output(format!("the refusal {e}"));
     let mut status: Status =
-        serde_json::from_slice(&verdict.status).map_err(|e| bad(format!("is no Status: {e}")))?;
+        serde_json::from_slice(&verdict.status).map_err(|e| bad(format!("is not a valid Status: {e}")))?;
     if status.code == 0 {
         status.code = Reason::Forbidden.code();
     }

@@ -1,6 +1,6 @@
-//! What one admission thread does: it leads a batch of requests through the chain, with one call per plugin.
+//! An admission worker thread, which takes a batch of requests through the chain with one call per plugin.
 //!
-//! Each thread has its own instance of a plugin, made when first needed.
+//! Each thread creates its own plugin instances on demand.
 
 use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
@@ -8,8 +8,8 @@ use super::failure::{self, Cause};
 use super::queue::Job;
 use super::trial::{self, Decided, Shadow, Trial};
 use super::{memo, namespaces, probe, wire};
+use crate::backlog::BacklogPermit;
 use crate::health::{MemoryUse, ORDINARY_BYTES};
-use crate::room::Room;
 use bytes::Bytes;
 use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Verdict};
@@ -21,14 +21,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// One request on its way through the chain, with what was looked up for it.
+/// One request in the chain, with its prefetched context.
 pub(super) struct Case {
     pub(super) request: AdmissionRequest,
     prefetched: Prefetched,
     pub(super) verdict: Verdict,
-    /// Place in the chain of the first plugin that still has to be asked.
+    /// The position of the next plugin to call.
     next: usize,
-    /// What the plugin that is asked now remembers it by.
+    /// The request's key in the current plugin's verdict cache.
     key: Option<memo::Key>,
 }
 
@@ -45,7 +45,7 @@ impl Case {
             + context.map(Bytes::len).sum::<usize>()
     }
 
-    /// Goes as far through the chain as plugins remember their verdicts. `true` at its end. Never blocks.
+    /// Advances through the chain as long as verdicts are cached. Returns `true` at the end of the chain. Never blocks.
     pub(super) fn recall(&mut self, phase: Phase, chain: &Chain) -> bool {
         for (at, link) in chain.links().iter().enumerate() {
             self.next = at;
@@ -90,7 +90,7 @@ impl Worker {
         self.slots.clear();
     }
 
-    /// Leads jobs of one phase and one chain through the chain.
+    /// Takes jobs that share a phase and a chain through that chain.
     pub(super) fn process(&mut self, jobs: Vec<Job>) {
         let Some((phase, chain)) = jobs.first().map(|j| (j.phase, j.chain.clone())) else { return };
         let is_of = |link: &Link, revision| {
@@ -111,20 +111,20 @@ impl Worker {
                 .collect();
             for batch in wanted.chunks_mut(MAX_BATCH) {
                 match &link.trial {
-                    Some(trial) => self.ask_both(at, link, trial, phase, batch),
+                    Some(trial) => self.call_both(at, link, trial, phase, batch),
                     None => self.ask(at, link, phase, batch),
                 }
             }
         }
         let mut done = cases.into_iter();
         for (count, reply) in replies {
-            // The client may have gone meanwhile.
+            // The client may have disconnected meanwhile.
             let _ = reply.send(done.by_ref().take(count).collect());
         }
     }
 
-    /// Asks a plugin that has a candidate.
-    fn ask_both(
+    /// Calls a plugin that has a candidate.
+    fn call_both(
         &mut self,
         at: usize,
         link: &Arc<Link>,
@@ -134,15 +134,15 @@ impl Worker {
     ) {
         let mut left: Vec<&mut Case> = Vec::with_capacity(batch.len());
         for case in batch.iter_mut() {
-            if !(trial.decides(&case.request) && self.ask_canary(at, trial, phase, case)) {
+            if !(trial.decides(&case.request) && self.call_canary(at, trial, phase, case)) {
                 left.push(case);
             }
         }
-        let watched: Vec<Option<(Room, AdmissionRequest)>> = left
+        let watched: Vec<Option<(BacklogPermit, AdmissionRequest)>> = left
             .iter()
             .map(|c| {
-                let room = trial.is_shadow().then(|| self.shadow.room(trial, &c.request)).flatten()?;
-                Some((room, c.request.clone()))
+                let permit = trial.is_shadow().then(|| self.shadow.permit(trial, &c.request)).flatten()?;
+                Some((permit, c.request.clone()))
             })
             .collect();
         let mut wanted: Vec<&mut Case> =
@@ -156,15 +156,15 @@ impl Worker {
             trial.candidate.comparison.active.add(took);
         }
         for (case, watched) in left.iter().zip(watched) {
-            let Some((room, request)) = watched else { continue };
+            let Some((permit, request)) = watched else { continue };
             let (denied, object) = (case.verdict.denied.as_deref().cloned(), case.request.object.clone());
             let trial = trial.clone();
-            self.shadow.watch(Decided { trial, phase, request, denied, object, took, _room: room });
+            self.shadow.watch(Decided { trial, phase, request, denied, object, took, _permit: permit });
         }
     }
 
-    /// Lets the candidate decide. `false` where it fails: then the active revision is asked.
-    fn ask_canary(&mut self, at: usize, trial: &Arc<Trial>, phase: Phase, case: &mut Case) -> bool {
+    /// Lets the candidate decide. Returns `false` if it fails, in which case the active revision is called.
+    fn call_canary(&mut self, at: usize, trial: &Arc<Trial>, phase: Phase, case: &mut Case) -> bool {
         if !trial.link.wants(phase, &case.request) {
             return true;
         }
@@ -185,14 +185,14 @@ impl Worker {
             }
             Err(CallError::Suspended) => false,
             Err(CallError::Failed(error)) => {
-                tracing::warn!(plugin = trial.link.active.name(), %error, "canary failed, asking the active revision");
+                tracing::warn!(plugin = trial.link.active.name(), %error, "canary failed, falling back to the active revision");
                 self.diagnose(&trial.link, phase, &case.request, wire::size(&request), &error);
                 false
             }
         }
     }
 
-    /// Asks one plugin about a batch; where that fails, about each request alone.
+    /// Calls one plugin with a batch. If that fails, retries each request individually.
     fn ask(&mut self, at: usize, link: &Arc<Link>, phase: Phase, batch: &mut [&mut Case]) {
         let mut requests = Vec::with_capacity(batch.len());
         let mut asked: Vec<&mut Case> = Vec::with_capacity(batch.len());
@@ -249,7 +249,7 @@ impl Worker {
         }
     }
 
-    /// Records a failure on one request, of which the plugin was given `size` bytes, and finds out whose fault it is.
+    /// Records a failure on one request of `size` bytes, and determines whether the request or the plugin caused it.
     fn diagnose(
         &mut self,
         link: &Link,
@@ -345,7 +345,7 @@ impl Worker {
             return Err(CallError::Suspended);
         }
         let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
-        // Refusals and patches are read before anything is applied, so that a bad one leaves no traces.
+        // Parse all denials and patches first, so that an invalid one has no partial effect.
         let outcomes = cases.iter().zip(&verdicts).map(|(case, verdict)| read(&case.request, verdict));
         let outcomes = outcomes.collect::<Result<Vec<_>, _>>().map_err(|error| {
             self.slots.remove(&link.active.revision);
@@ -373,7 +373,7 @@ impl Worker {
     }
 }
 
-/// The refusal of a verdict, or the object that its patch makes if that is another one.
+/// Returns a verdict's denial, or the patched object if the patch changes it.
 fn read(
     request: &AdmissionRequest,
     verdict: &admission::Verdict,
@@ -390,14 +390,12 @@ fn read(
 
 fn suspended(link: &Link) -> PluginError {
     let name = &link.active.object;
-    let message = format!(
-        "the plugin is suspended after repeated failures; `orlop plugin status {name}` says what to do"
-    );
+    let message =
+        format!("the plugin is suspended after repeated failures; see `orlop plugin status {name}`");
     PluginError::Denied { message }
 }
 
-/// Does what the plugin said to an equal request. `false` where it was not asked before, or its patch does not
-/// fit here.
+/// Applies the cached verdict for an equal request. Returns `false` if there is none or its patch does not apply.
 fn recall(link: &Link, case: &mut Case) -> bool {
     let Some(known) = case.key.and_then(|key| link.memo.get(&key)) else { return false };
     if let Some(patch) = &known.patch {

@@ -1,4 +1,4 @@
-//! Ordinary requests, which tell a key that a controller cannot handle from a controller that handles none.
+//! Probe requests, which distinguish a controller that fails on one key from a controller that fails on all.
 //!
 //! The plans that they produce are discarded.
 
@@ -40,7 +40,7 @@ impl Probe {
         Self { known_good: OnceLock::new(), synthetic }
     }
 
-    /// To be called after each successful call.
+    /// Must be called after each successful call.
     pub(super) fn handled(&self, request: &[u8], items: usize) {
         if request.len() <= PROBE_BYTES {
             self.known_good.get_or_init(|| (request.to_vec(), items));

@@ -1,4 +1,4 @@
-//! What of two lists of permissions is common; candidates of controllers.
+//! Tests of permission intersection and of controller candidates.
 
 mod hostile;
 
@@ -11,7 +11,7 @@ fn permission(groups: &[&str], resources: &[&str], verbs: &[&str]) -> Permission
 }
 
 #[test]
-fn what_both_lists_allow_and_nothing_else() {
+fn permissions_are_intersected() {
     let asked = [
         permission(&[""], &["pods", "pods/status", "secrets"], &["create", "delete", "patch"]),
         permission(&["apps"], &["*"], &["*"]),
@@ -60,7 +60,7 @@ fn publisher(runtime: &Runtime, authority: &str) -> Arc<ActivePlugin> {
     revision(compiled, config)
 }
 
-/// A revision as the manager would have it active.
+/// Builds a revision as the manager would activate it.
 fn revision(compiled: orlop_plugin::Compiled, config: Vec<u8>) -> Arc<ActivePlugin> {
     use crate::object::PluginSpec;
     let facts = crate::set::Facts {
@@ -109,15 +109,14 @@ impl Bench {
         let old = publisher(runtime, OLD);
         let candidate = Arc::new(Candidate { plugin: new, mode, comparison: Arc::default(), serial: 0 });
         let trial = Arc::default();
-        let spec =
-            spec(runtime, active.then_some(&*old), &old, Arc::clone(&trial)).map_err(|e| e.clone()).unwrap();
+        let spec = spec(runtime, active.then_some(&*old), &old, Arc::clone(&trial)).unwrap();
         assert_eq!(spec.user, "system:plugin:publisher");
         let running = Running { revision: 1, name: "publisher".into(), trial };
-        running.try_out(runtime, "publisher", Some(&candidate));
+        running.start_trial(runtime, "publisher", Some(&candidate));
         Self { candidate, instance: spec.plugin.instantiate().unwrap() }
     }
 
-    /// Asks about so many namespaces; the certificate that each would get, empty for none.
+    /// Reconciles `count` namespaces and returns the certificate that each would get, or an empty string.
     fn ask(&mut self, count: usize) -> Vec<String> {
         let item = |i: usize| {
             serde_json::json!({

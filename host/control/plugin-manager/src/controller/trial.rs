@@ -1,8 +1,8 @@
-//! A candidate of a controller: its shadow, and its share of a batch of keys.
+//! The candidate of a controller: its shadow, and its share of a batch of keys.
 
 use super::Linked;
+use crate::backlog::{Backlog, BacklogPermit};
 use crate::comparison::{Candidate, Example, Mode};
-use crate::room::{Load, Room};
 use orlop_plugin::PluginError;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -11,29 +11,29 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-/// Requests that may wait for the shadow.
+/// The maximum number of requests in the shadow's queue.
 const QUEUE: usize = 32;
-/// Bytes that they and their answers take.
+/// The maximum size of the queued requests and responses in bytes.
 const BYTES: usize = 32 << 20;
 
-/// What the active revision was asked and said.
+/// A request and the active revision's response.
 struct Decided {
     request: Vec<u8>,
     answer: Vec<u8>,
     took: Duration,
-    room: Room,
+    permit: BacklogPermit,
 }
 
-/// A candidate that is asked.
+/// A running candidate.
 pub(super) struct Trial {
     pub(super) candidate: Arc<Candidate>,
     pub(super) linked: Linked,
     shadow: Option<SyncSender<Decided>>,
-    load: Arc<Load>,
+    load: Arc<Backlog>,
 }
 
 impl Trial {
-    /// Starts the shadow's thread, where it is one; it ends when the trial is dropped.
+    /// Starts the trial. In shadow mode this starts a thread, which exits when the trial is dropped.
     pub(super) fn start(candidate: Arc<Candidate>, linked: Linked) -> std::io::Result<Self> {
         let shadow = match candidate.mode {
             Mode::Canary { .. } => None,
@@ -46,19 +46,19 @@ impl Trial {
                 Some(sender)
             }
         };
-        Ok(Self { candidate, linked, shadow, load: Load::new(QUEUE, BYTES) })
+        Ok(Self { candidate, linked, shadow, load: Backlog::new(QUEUE, BYTES) })
     }
 
     pub(super) const fn is_shadow(&self) -> bool {
         self.shadow.is_some()
     }
 
-    /// Hands a decision to the shadow; never waits.
+    /// Queues a decision for the shadow without waiting.
     pub(super) fn watch(&self, request: &[u8], answer: &[u8], took: Duration) {
         let Some(shadow) = &self.shadow else { return };
-        let room = Room::take(&self.load, request.len().saturating_add(answer.len()));
-        let sent = room.is_some_and(|room| {
-            let decided = Decided { request: request.to_vec(), answer: answer.to_vec(), took, room };
+        let permit = BacklogPermit::take(&self.load, request.len().saturating_add(answer.len()));
+        let sent = permit.is_some_and(|permit| {
+            let decided = Decided { request: request.to_vec(), answer: answer.to_vec(), took, permit };
             shadow.try_send(decided).is_ok()
         });
         if !sent {
@@ -70,15 +70,15 @@ impl Trial {
 fn serve(candidate: &Candidate, linked: &Linked, inbox: &Receiver<Decided>) {
     let mut loaded = linked.loaded();
     while let Ok(decided) = inbox.recv() {
-        drop(decided.room);
+        drop(decided.permit);
         let began = Instant::now();
         let keys = keys(&decided.request);
         let Ok(answer) = loaded.reconcile(&decided.request, keys.len()) else { continue };
         let comparison = &candidate.comparison;
         comparison.active.add(decided.took);
         comparison.candidate.add(began.elapsed());
-        // Both were found to be lists of plans.
-        let (Ok(before), Ok(now)) = (outline(&decided.answer), outline(&answer)) else { continue };
+        // Both responses were already validated as lists of plans.
+        let (Some(before), Some(now)) = (outline(&decided.answer), outline(&answer)) else { continue };
         for (i, (before, now)) in before.into_iter().zip(now).enumerate() {
             if before == now {
                 comparison.same();
@@ -132,7 +132,7 @@ struct Answer<'a> {
     plans: Vec<&'a RawValue>,
 }
 
-/// The plans of an answer, each as it was written.
+/// Returns the raw JSON of each plan in a response.
 pub(super) fn plans(answer: &[u8], count: usize) -> Result<Vec<String>, PluginError> {
     let answer: Answer<'_> =
         serde_json::from_slice(answer).map_err(|e| PluginError::bad_output(e.to_string()))?;
@@ -149,10 +149,10 @@ pub(super) fn idle(request: &[u8]) -> Result<Vec<u8>, PluginError> {
     Ok(json!({ "plans": vec![json!({}); request.items.len()] }).to_string().into_bytes())
 }
 
-/// What of each plan is compared: what would happen, not what the plugin remembers.
-fn outline(answer: &[u8]) -> Result<Vec<Value>, String> {
-    let answer: Value = serde_json::from_slice(answer).map_err(|e| e.to_string())?;
-    let plans = answer.get("plans").and_then(Value::as_array).ok_or("there are no plans")?;
+/// Returns the parts of each plan that are compared: its effects, but not its memo.
+fn outline(answer: &[u8]) -> Option<Vec<Value>> {
+    let answer: Value = serde_json::from_slice(answer).ok()?;
+    let plans = answer.get("plans").and_then(Value::as_array)?;
     let outline = |plan: &Value| {
         let mut kept = json!({ "writes": [] });
         for field in ["writes", "afterMilliseconds", "error"] {
@@ -162,10 +162,10 @@ fn outline(answer: &[u8]) -> Result<Vec<Value>, String> {
         }
         kept
     };
-    Ok(plans.iter().map(outline).collect())
+    Some(plans.iter().map(outline).collect())
 }
 
-/// A plan for people who may read Plugins, and perhaps no Secrets.
+/// Formats a plan for users who may read Plugins but perhaps not Secrets.
 fn shown(mut plan: Value) -> String {
     for write in plan["writes"].as_array_mut().into_iter().flatten() {
         if write["resource"] == "secrets"
@@ -179,17 +179,17 @@ fn shown(mut plan: Value) -> String {
 
 /// A request in two parts.
 pub(super) struct Split {
-    /// For the candidate.
+    /// The candidate's part.
     pub(super) candidates: Vec<u8>,
     pub(super) count: usize,
-    /// For the active revision; `None` where nothing is left for it.
+    /// The active revision's part, or `None` if it is empty.
     pub(super) others: Option<Vec<u8>>,
     pub(super) others_count: usize,
     /// By item: whether it is the candidate's.
     chosen: Vec<bool>,
 }
 
-/// Splits a request by the keys of its items; `None` where none is chosen.
+/// Splits a request by the keys of its items. Returns `None` if no item is chosen.
 pub(super) fn split(request: &[u8], chosen: impl Fn(&str) -> bool) -> Option<Split> {
     let parsed: Request<'_> = serde_json::from_slice(request).ok()?;
     let chosen: Vec<bool> = parsed.items.iter().map(|item| chosen(&key_of(item))).collect();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_would_happen_is_compared() {
+    fn only_the_effects_of_plans_are_compared() {
         let outline = |plan: Value| outline(json!({ "plans": [plan] }).to_string().as_bytes()).unwrap();
         assert_eq!(outline(json!({})), outline(json!({ "writes": [], "memo": { "seen": 1 }, "error": "" })));
         assert_ne!(outline(json!({})), outline(json!({ "afterMilliseconds": 5 })));

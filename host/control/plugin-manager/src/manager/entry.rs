@@ -1,6 +1,6 @@
-//! What the manager knows of one plugin.
+//! The manager's state for one plugin.
 
-use super::report::{Standing, State};
+use super::report::{PluginStatus, State};
 use super::stage::{Progress, Stage};
 use crate::comparison::{Candidate, Mode, Numbers};
 use crate::discovery::Discovery;
@@ -15,103 +15,103 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// First and longest time until what could not be staged is tried again.
+/// The initial delay before a failed staging is retried.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
-/// The same for what lacks a permission, so many times.
-const SOON_RETRY: Duration = Duration::from_secs(2);
-const SOON: u32 = 60;
+/// The delay for the first retries after a missing permission.
+const FAST_RETRY: Duration = Duration::from_secs(2);
+const FAST_RETRIES: u32 = 60;
 const LAST_RETRY: Duration = Duration::from_secs(300);
 
-/// What is known of one plugin.
+/// The state of one plugin.
 #[derive(Default)]
 pub(super) struct Entry {
-    /// The object was looked at.
+    /// Whether the object has been reconciled.
     pub(super) seen: bool,
-    /// Of the object. Another object of the same name is another plugin.
+    /// The object's UID. Another object with the same name is another plugin.
     pub(super) uid: Box<str>,
-    /// Name in profiles and policies; empty while nobody knows it.
+    /// The name in profiles and policies, or empty while it is unknown.
     pub(super) called: String,
-    /// Spec and policy that were staged last, or are being staged, whatever came of it.
+    /// The fingerprint of the spec and policy of the latest staging, whatever its outcome.
     pub(super) staged: Option<String>,
-    /// What is being staged.
+    /// The staging in progress.
     pub(super) staging: Option<Staging>,
-    /// What decided before this process started, until it does again or is given up.
-    pub(super) earlier: Option<Earlier>,
-    /// Names that another plugin has, for which it was refused.
+    /// The revision that was active before this process started, until it is active again or abandoned.
+    pub(super) earlier: Option<PreviousRevision>,
+    /// The names for which it was refused because another plugin has them.
     pub(super) wants: Option<Names>,
-    /// It was refused because the operator does not want it.
+    /// Whether it was refused because the operator does not allow it.
     pub(super) banned: bool,
-    /// What runs.
+    /// The active revision.
     pub(super) active: Option<Arc<ActivePlugin>>,
-    /// What ran before, without being given up; it takes over at once.
+    /// The previous revision, unless it was abandoned. It can take over immediately.
     pub(super) standby: Option<Arc<ActivePlugin>>,
-    /// Number of the `PluginRevision` to go back to where nothing is on standby, as after a restart.
+    /// The number of the `PluginRevision` to roll back to if there is no standby, as after a restart.
     pub(super) fallback: u64,
-    /// Until when something to go back to is being looked for, or need not be looked for again.
-    pub(super) falling: Option<Instant>,
-    /// What runs is of an object that is gone, and runs until something else can.
+    /// No new search for a fallback starts before this time.
+    pub(super) fallback_not_before: Option<Instant>,
+    /// Whether the active revision belongs to a deleted object and runs only until it can be replaced.
     pub(super) orphan: bool,
-    /// How fast the active revision answered of late, where its budget asks for it.
-    pub(super) pace: Option<Pace>,
-    /// What is in shadow or canary.
+    /// The active revision's recent latency, if it has a latency budget.
+    pub(super) pace: Option<LatencyWatch>,
+    /// The revision in shadow or canary.
     pub(super) candidate: Option<Rolling>,
-    /// What the object says of failures, rollouts and history.
+    /// The object's settings for failures, rollouts and history.
     pub(super) failure_policy: Option<FailurePolicy>,
     pub(super) rollout: Rollout,
     pub(super) history: usize,
-    /// What may not decide, for the record: its facts, its number once recorded, stage and message.
+    /// The most recently refused or abandoned revision, to be recorded.
     pub(super) rejected: Option<Rejected>,
-    /// What the user is told.
-    pub(super) standing: Standing,
-    /// The object's generation that all this is about; 0 without an object.
+    /// The status that is reported to the user.
+    pub(super) standing: PluginStatus,
+    /// The object generation that this state describes, or 0 without an object.
     pub(super) generation: i64,
-    /// When staging is tried again, and how often that was done.
+    /// The time of the next staging retry, and the number of retries so far.
     pub(super) retry: Option<(Instant, u32)>,
 }
 
-/// The answers of the active revision.
-pub(super) struct Pace {
-    /// Of the process, see [`ActivePlugin::revision`].
+/// The latency state of the active revision.
+pub(super) struct LatencyWatch {
+    /// The process-local revision; see [`ActivePlugin::revision`].
     pub(super) revision: u64,
-    /// What was counted when they were judged last.
+    /// The histogram at the last check.
     pub(super) judged: Snapshot,
-    /// How often in a row they were too slow.
+    /// The number of consecutive failed checks.
     pub(super) late: u32,
-    /// What was wrong with them, once that was so too often.
-    pub(super) fault: Option<String>,
+    /// The budget violation, once too many checks have failed.
+    pub(super) violation: Option<String>,
 }
 
-/// What an object's status said at the start.
+/// The state of a plugin at startup, according to its object's status.
 #[derive(Clone, Copy)]
-pub(super) struct Earlier {
-    /// Of the `PluginRevision` that decided.
+pub(super) struct PreviousRevision {
+    /// The number of the `PluginRevision` that was active.
     pub(super) number: u64,
     pub(super) kind: Kind,
-    /// Requests may not pass without it.
+    /// Whether requests must be denied until it is loaded.
     pub(super) is_awaited: bool,
 }
 
-/// A staging under way.
+/// A staging in progress.
 pub(super) struct Staging {
-    /// Tells it from later ones, which replace it.
+    /// Distinguishes it from later stagings, which supersede it.
     pub(super) serial: u64,
     pub(super) progress: Arc<Progress>,
     pub(super) generation: i64,
-    /// Without shadow and canary.
+    /// Whether shadow and canary are skipped.
     pub(super) at_once: bool,
 }
 
-/// A candidate, and what its record was when its mode began.
+/// A candidate, and its health counters when its current mode began.
 pub(super) struct Rolling {
     pub(super) candidate: Arc<Candidate>,
     pub(super) failures_before: u64,
 }
 
-/// A revision that was refused or given up.
+/// A revision that was refused or abandoned.
 pub(super) struct Rejected {
     pub(super) facts: Arc<Facts>,
     pub(super) number: u64,
-    /// Of the `PluginRevision`.
+    /// The stage to record in the `PluginRevision`.
     pub(super) stage: &'static str,
     pub(super) message: String,
 }
@@ -121,51 +121,51 @@ impl Rolling {
         self.candidate.plugin.health.report().budgeted().saturating_sub(self.failures_before)
     }
 
-    /// Figures and examples, for the status.
-    pub(super) fn figures(&self) -> Value {
+    /// Returns the metrics and examples for the status.
+    pub(super) fn rollout_metrics(&self) -> Value {
         let candidate = &self.candidate;
         let numbers = candidate.comparison.numbers();
-        let mut figures = figures(&numbers);
-        figures["revision"] = json!(candidate.plugin.number());
-        figures["failures"] = json!(self.failures());
-        if candidate.comparison.is_with_nothing() {
-            figures["comparedWith"] = json!("nothing");
+        let mut rollout_metrics = rollout_metrics(&numbers);
+        rollout_metrics["revision"] = json!(candidate.plugin.number());
+        rollout_metrics["failures"] = json!(self.failures());
+        if candidate.comparison.is_without_active() {
+            rollout_metrics["comparedWith"] = json!("nothing");
             let left_out = candidate.plugin.left_out();
             if !left_out.is_empty() {
-                figures["notCompared"] = json!(left_out);
+                rollout_metrics["notCompared"] = json!(left_out);
             }
         }
         match candidate.mode {
             Mode::Shadow => {
-                figures["compared"] = json!(numbers.compared);
-                figures["differences"] = json!(numbers.different);
-                figures["dropped"] = json!(numbers.dropped);
+                rollout_metrics["compared"] = json!(numbers.compared);
+                rollout_metrics["differences"] = json!(numbers.different);
+                rollout_metrics["dropped"] = json!(numbers.dropped);
                 let by_hook = candidate.comparison.by_hook();
                 if !by_hook.is_empty() {
                     let each = by_hook.into_iter().map(|(hook, d)| {
                         let nodes = if d.nodes == 0 { Value::Null } else { json!(d.nodes) };
                         (hook, json!({ "inputs": d.inputs, "nodes": nodes }))
                     });
-                    figures["differencesAt"] = Value::Object(each.collect());
+                    rollout_metrics["differencesAt"] = Value::Object(each.collect());
                 }
                 let examples = candidate
                     .comparison
                     .examples()
                     .into_iter()
                     .map(|e| json!({ "key": e.key, "active": e.active, "candidate": e.candidate }));
-                figures["examples"] = examples.collect();
+                rollout_metrics["examples"] = examples.collect();
             }
             Mode::Canary { percent } => {
-                figures["percent"] = json!(percent);
-                figures["requests"] = json!(numbers.candidate.count);
+                rollout_metrics["percent"] = json!(percent);
+                rollout_metrics["requests"] = json!(numbers.candidate.count);
             }
         }
-        figures
+        rollout_metrics
     }
 }
 
-fn figures(numbers: &Numbers) -> Value {
-    #[expect(clippy::cast_possible_truncation, reason = "microseconds of a call fit")]
+fn rollout_metrics(numbers: &Numbers) -> Value {
+    #[expect(clippy::cast_possible_truncation, reason = "a call's duration in microseconds fits")]
     let whole = |micros: f64| micros.round() as i64;
     let times = |t: &crate::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
     json!({
@@ -176,40 +176,40 @@ fn figures(numbers: &Numbers) -> Value {
 }
 
 impl Entry {
-    /// Plans the next try, later each time.
+    /// Schedules the next retry with exponential backoff.
     pub(super) fn try_later(&mut self) {
         let tries = self.retry.map_or(0, |(_, n)| n);
-        if self.standing.reason == FORBIDDEN && tries < SOON {
-            // Whoever installs it is about to give it a role.
-            self.retry = Some((Instant::now() + SOON_RETRY, tries + 1));
+        if self.standing.reason == FORBIDDEN && tries < FAST_RETRIES {
+            // The user who installs it is probably about to grant it a role.
+            self.retry = Some((Instant::now() + FAST_RETRY, tries + 1));
             return;
         }
         let wait = (FIRST_RETRY * 2u32.saturating_pow(tries.min(10))).min(LAST_RETRY);
         self.retry = Some((Instant::now() + wait, tries + 1));
     }
 
-    /// Whether the revision on standby still ends what it began: its adapters hold its health.
+    /// Whether the standby revision is still finishing calls, which is the case while adapters hold its health.
     pub(super) fn is_draining(&self) -> bool {
         self.standby.as_ref().is_some_and(|s| Arc::strong_count(&s.health) > 1 || Arc::strong_count(s) > 1)
     }
 
-    /// Whether users or the operator want, or a trial showed, that it has no say, so that who names it goes without.
+    /// Whether the plugin is disabled, banned or failed its first trial, so that profiles omit it.
     pub(super) fn is_off(&self) -> bool {
         let idle = self.active.is_none() && self.candidate.is_none();
         idle && (self.banned || matches!(self.standing.state, State::Disabled | State::RolledBack))
     }
 
-    /// What is to decide again and does not yet, because it is being staged or its source does not answer.
-    pub(super) fn missing(&self) -> Option<Earlier> {
+    /// Returns the previously active revision while it is being staged or its source is unavailable.
+    pub(super) fn missing(&self) -> Option<PreviousRevision> {
         self.earlier.filter(|_| self.active.is_none())
     }
 
-    /// Whether nothing decides until it is loaded.
+    /// Whether requests are denied until it is loaded.
     pub(super) fn is_awaited(&self) -> bool {
         self.missing().is_some_and(|earlier| earlier.is_awaited)
     }
 
-    /// What kind of plugin it is; `None` while nobody knows.
+    /// Returns the plugin's kind, or `None` while it is unknown.
     pub(super) fn kind(&self) -> Option<Kind> {
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
         let plugin = tried.or(self.active.as_ref()).map(|plugin| plugin.manifest().kind);
@@ -217,18 +217,18 @@ impl Entry {
     }
 
     /// Why the active revision is too slow.
-    pub(super) fn fault(&self) -> Option<&str> {
+    pub(super) fn violation(&self) -> Option<&str> {
         let active = self.active.as_ref()?;
-        self.pace.as_ref().filter(|p| p.revision == active.revision)?.fault.as_deref()
+        self.pace.as_ref().filter(|p| p.revision == active.revision)?.violation.as_deref()
     }
 
-    /// Has the object staged again as soon as may be.
+    /// Schedules the object to be staged again as soon as possible.
     pub(super) fn again(&mut self) {
         self.staged = None;
         self.retry = Some((Instant::now(), 0));
     }
 
-    /// Numbers that must be kept.
+    /// Returns the revision numbers that must not be pruned.
     pub(super) fn used(&self) -> BTreeSet<u64> {
         let plugins = self.active.iter().chain(&self.standby).map(|p| p.number());
         let candidate = self.candidate.iter().map(|r| r.candidate.plugin.number());
@@ -236,15 +236,15 @@ impl Entry {
         plugins.chain(candidate).chain(missing).chain([self.fallback]).filter(|n| *n > 0).collect()
     }
 
-    /// What profiles and policies call the plugin.
+    /// Returns the plugin's names in profiles and policies.
     pub(super) fn names(&self) -> Vec<String> {
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
         let plugins = self.active.iter().chain(tried).map(|plugin| plugin.name().to_owned());
         plugins.chain([self.called.clone()]).collect()
     }
 
-    /// The standing with what health, candidate and staging add.
-    pub(super) fn standing_now(&self, discovery: &Discovery) -> Standing {
+    /// Returns the status, combined with the current health, candidate and staging.
+    pub(super) fn current_status(&self, discovery: &Discovery) -> PluginStatus {
         let mut standing = self.standing.clone();
         standing.generation = self.generation;
         standing.plugin.clone_from(&self.called);
@@ -257,8 +257,8 @@ impl Entry {
             standing.plugin = active.name().to_owned();
             if report.open {
                 standing.suspend(report.last);
-            } else if let Some(fault) = self.fault().filter(|_| standing.state == State::Active) {
-                standing.message = format!("too slow: {fault}");
+            } else if let Some(violation) = self.violation().filter(|_| standing.state == State::Active) {
+                standing.message = format!("too slow: {violation}");
             } else if let Some((reason, message)) = report.last
                 && standing.state == State::Active
             {
@@ -266,7 +266,7 @@ impl Entry {
             }
         }
         if let Some(earlier) = self.missing() {
-            // So that another start knows of it, too.
+            // Keep the number in the status, so that it survives another restart.
             standing.active_revision = earlier.number;
             standing.kind = earlier.kind.as_str();
         }
@@ -280,14 +280,14 @@ impl Entry {
                 standing.plugin = plugin.name().to_owned();
             }
             match rolling.candidate.mode {
-                Mode::Shadow => standing.shadow = rolling.figures(),
-                Mode::Canary { .. } => standing.canary = rolling.figures(),
+                Mode::Shadow => standing.shadow = rolling.rollout_metrics(),
+                Mode::Canary { .. } => standing.canary = rolling.rollout_metrics(),
             }
         }
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
         if let Some(newest) = tried.or(self.active.as_ref()) {
-            standing.tell_unknown(&newest.facts.unknown);
-            standing.tell_awaited(&newest.facts.custom, discovery);
+            standing.note_unknown_names(&newest.facts.unknown);
+            standing.note_awaited_resources(&newest.facts.custom, discovery);
         }
         let refused = self.rejected.as_ref().filter(|_| standing.reason == FORBIDDEN).map(|r| &r.facts);
         let newest = refused.or(tried.or(self.active.as_ref()).map(|plugin| &plugin.facts));
@@ -301,7 +301,7 @@ impl Entry {
         standing
     }
 
-    /// What there is to say about each revision that is in use or was rejected last.
+    /// Returns the status of each revision that is in use or was rejected last.
     pub(super) fn stages(&self) -> Vec<(u64, Value)> {
         let stage = |stage: Stage, message: &str| json!({ "stage": stage.as_str(), "message": message });
         let mut stages = Vec::new();

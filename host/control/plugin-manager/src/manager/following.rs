@@ -1,7 +1,7 @@
-//! What a master does about plugins for which another one speaks: what that one decided, as the object's status says.
+//! Follows the leader's decisions, as recorded in the status, for plugins that another master leads.
 
 use super::entry::Entry;
-use super::report::{self, Standing, State};
+use super::report::{self, PluginStatus, State};
 use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Mode};
 use crate::policy::admission::{IGNORES_FAILURES, is_on_by_default};
@@ -10,19 +10,19 @@ use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
 use std::sync::Arc;
 
-/// What became of a candidate elsewhere.
+/// The leader's decision about a candidate.
 pub(super) enum Verdict {
-    /// It is tried on.
+    /// The trial continues.
     Wait,
-    /// It has a share now.
+    /// The candidate is now a canary.
     Canary,
-    /// It decides.
+    /// The candidate is now active.
     Active,
-    /// It was given up, for this reason.
-    GivenUp(String),
+    /// The candidate was abandoned for this reason.
+    Abandoned(String),
 }
 
-/// Reads what the master that speaks for a plugin did with a candidate.
+/// Reads the leader's decision about a candidate from the object.
 pub(super) fn verdict(object: &Object, candidate: &Candidate) -> Verdict {
     let number = candidate.plugin.number();
     if number == 0 {
@@ -32,7 +32,7 @@ pub(super) fn verdict(object: &Object, candidate: &Candidate) -> Verdict {
         return Verdict::Active;
     }
     if let Some(message) = report::rolled_back(object) {
-        return Verdict::GivenUp(message);
+        return Verdict::Abandoned(message);
     }
     let is_tried = report::number(object, "candidateRevision") == number;
     let is_canary = report::said(object, "state") == State::Canary.as_str();
@@ -40,31 +40,31 @@ pub(super) fn verdict(object: &Object, candidate: &Candidate) -> Verdict {
 }
 
 impl PluginManager {
-    /// The standing of a plugin, and whether this master tells users of it.
-    pub(super) fn standing(&self, name: &str, entry: &Entry) -> Standing {
-        let speaks = self.speaker.speaks_for(entry.kind());
-        let mut standing = Standing { speaks, ..entry.standing_now(&self.discovery) };
+    /// Returns a plugin's status, including whether this master is the one to report it.
+    pub(super) fn standing(&self, name: &str, entry: &Entry) -> PluginStatus {
+        let leads = self.leadership.leads_for(entry.kind());
+        let mut standing = PluginStatus { leads, ..entry.current_status(&self.discovery) };
         if entry.kind() == Some(Kind::Scheduler) {
-            let in_force = self.profiles.lock();
-            standing.tell_profiles(in_force.profiles.get(&standing.plugin));
-            if let Some(reasons) = in_force.uncalled.get(&standing.plugin) {
-                standing.tell_uncalled(&reasons.join("; "));
+            let effective_config = self.profiles.lock();
+            standing.note_profiles(effective_config.profiles.get(&standing.plugin));
+            if let Some(reasons) = effective_config.uncalled.get(&standing.plugin) {
+                standing.note_uncalled(&reasons.join("; "));
             }
         }
         if let Some(active) = entry.active.as_ref().filter(|_| entry.kind() == Some(Kind::Admission)) {
             let policy = self.policy.borrow();
-            if let Some(why) = policy.why_uncalled(active.name(), active.builtin) {
-                standing.tell_uncalled(&format!("it is not called: {why}"));
+            if let Some(reason) = policy.why_uncalled(active.name(), active.builtin) {
+                standing.note_uncalled(&format!("the plugin is not called: {reason}"));
             }
         }
-        if self.stager.names.carried_of_kind(Kind::Admission).any(|carried| carried == name) {
+        if self.stager.names.embedded_of_kind(Kind::Admission).any(|embedded| embedded == name) {
             standing.weakened = self.weakened(entry, &standing);
         }
         standing
     }
 
     /// Why a built-in admission plugin that is on by default does not protect the cluster.
-    fn weakened(&self, entry: &Entry, standing: &Standing) -> Option<String> {
+    fn weakened(&self, entry: &Entry, standing: &PluginStatus) -> Option<String> {
         if !is_on_by_default(&standing.plugin) {
             return None;
         }
@@ -72,23 +72,25 @@ impl PluginManager {
             return (standing.state == report::State::Disabled).then(|| "spec.enabled is false".to_owned());
         };
         let selection = active.facts.spec.selection().unwrap_or_default();
-        let why = self.policy.borrow().why_uncalled(active.name(), true);
-        why.or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
+        let reason = self.policy.borrow().why_uncalled(active.name(), true);
+        reason
+            .or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
             .or((!selection.is_everything()).then_some("a selector hides requests from it"))
             .map(str::to_owned)
     }
 
-    /// Whether this master tells users of what concerns this kind of plugin.
-    pub(crate) fn speaks_for(&self, kind: Kind) -> bool {
-        self.speaker.speaks_for(Some(kind))
+    /// Whether this master reports the status of this kind of plugin.
+    pub(crate) fn leads_for(&self, kind: Kind) -> bool {
+        self.leadership.leads_for(Some(kind))
     }
 
-    /// Leaves revisions from which the master that speaks for them went back to an earlier one.
-    pub(super) fn follow_speaker(self: &Arc<Self>, session: &mut Session) {
+    /// Rolls back the revisions that their leader has rolled back.
+    pub(super) fn follow_leader(self: &Arc<Self>, session: &mut Session) {
         let followed: Vec<(String, Arc<ActivePlugin>)> = {
             let entries = self.entries.lock();
-            let idle =
-                entries.iter().filter(|(_, e)| e.falling.is_none() && !self.speaker.speaks_for(e.kind()));
+            let idle = entries
+                .iter()
+                .filter(|(_, e)| e.fallback_not_before.is_none() && !self.leadership.leads_for(e.kind()));
             idle.filter_map(|(name, e)| Some((name.clone(), e.active.clone()?))).collect()
         };
         for (name, active) in followed {

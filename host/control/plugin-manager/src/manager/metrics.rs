@@ -4,30 +4,29 @@ use super::PluginManager;
 use super::stage::Stage;
 use crate::comparison::Candidate;
 use crate::set::ActivePlugin;
+use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::fmt::Write;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bounds of the buckets of durations, in microseconds.
 const BUCKETS: [u64; 12] = [64, 128, 256, 512, 1024, 2048, 4096, 8192, 16_384, 65_536, 262_144, 1_048_576];
 
-/// What happened since the process began.
+/// Event counters since the process started.
 #[derive(Default)]
-pub(super) struct Counts(Mutex<Happened>);
+pub(super) struct Counts(Mutex<Totals>);
 
 #[derive(Default)]
-struct Happened {
+struct Totals {
     /// By plugin and reason.
     rollbacks: BTreeMap<(String, &'static str), u64>,
     refusals: BTreeMap<(String, &'static str), u64>,
-    /// How often a stage was passed, and the time that this took in all.
+    /// How often each stage was passed, and the total time spent in it.
     stages: BTreeMap<Stage, (u64, Duration)>,
 }
 
 impl Counts {
-    /// An active revision was rolled back, or a candidate given up.
+    /// Counts a rollback or an abandoned candidate.
     pub(super) fn rolled_back(&self, plugin: &str, reason: &'static str) {
         *self.0.lock().rollbacks.entry((plugin.to_owned(), reason)).or_default() += 1;
     }
@@ -36,154 +35,131 @@ impl Counts {
         *self.0.lock().refusals.entry((plugin.to_owned(), reason)).or_default() += 1;
     }
 
-    /// A staging ended; these stages it passed.
+    /// Records the stages that a finished staging passed.
     pub(super) fn passed(&self, stages: &[(Stage, Duration)]) {
-        let mut happened = self.0.lock();
+        let mut totals = self.0.lock();
         for (stage, took) in stages {
-            let (count, sum) = happened.stages.entry(*stage).or_default();
+            let (count, sum) = totals.stages.entry(*stage).or_default();
             *count += 1;
             *sum += *took;
         }
     }
 
-    /// Its object is gone.
+    /// Drops the counters of a deleted plugin.
     pub(super) fn forget(&self, plugin: &str) {
-        let mut happened = self.0.lock();
-        happened.rollbacks.retain(|(name, _), _| name != plugin);
-        happened.refusals.retain(|(name, _), _| name != plugin);
+        let mut totals = self.0.lock();
+        totals.rollbacks.retain(|(name, _), _| name != plugin);
+        totals.refusals.retain(|(name, _), _| name != plugin);
     }
 
-    fn print(&self, out: &mut String) {
-        let happened = self.0.lock();
+    fn expose(&self, out: &mut Exposition) {
+        let totals = self.0.lock();
         for (name, help, counts) in [
-            ("rollbacks_total", "Revisions that were rolled back or given up.", &happened.rollbacks),
-            ("refusals_total", "Revisions that were refused.", &happened.refusals),
+            (
+                "orlop_plugin_rollbacks_total",
+                "Revisions that were rolled back or abandoned.",
+                &totals.rollbacks,
+            ),
+            ("orlop_plugin_refusals_total", "Revisions that were refused.", &totals.refusals),
         ] {
-            head(out, name, "counter", help);
             for ((plugin, reason), count) in counts {
-                let labels = format!("plugin=\"{plugin}\",reason=\"{reason}\"");
-                let _ = writeln!(out, "orlop_plugin_{name}{{{labels}}} {count}");
+                out.counter(name, help, &[("plugin", plugin), ("reason", reason)], *count);
             }
         }
-        head(
-            out,
-            "stage_duration_seconds",
-            "summary",
-            "How long revisions took in a stage that they passed.",
-        );
-        for (stage, (count, sum)) in &happened.stages {
-            let labels = format!("stage=\"{}\"", stage.as_str());
-            let _ = writeln!(
-                out,
-                "orlop_plugin_stage_duration_seconds_sum{{{labels}}} {}\norlop_plugin_stage_duration_seconds_count{{{labels}}} {count}",
-                sum.as_secs_f64()
+        for (stage, (count, sum)) in &totals.stages {
+            out.summary(
+                "orlop_plugin_stage_duration_seconds",
+                "Time that revisions spent in each stage that they passed.",
+                &[("stage", stage.as_str())],
+                *count,
+                sum.as_secs_f64(),
             );
         }
     }
-}
-
-/// One revision that is asked.
-struct Asked {
-    labels: String,
-    role: &'static str,
-    plugin: Arc<ActivePlugin>,
-    candidate: Option<Arc<Candidate>>,
 }
 
 impl PluginManager {
-    /// All metrics of plugins. Costs nothing between two calls.
+    /// Returns all plugin metrics. They are collected on demand, so they cost nothing between scrapes.
     pub(crate) fn metrics(&self) -> String {
         let set = self.sets.borrow().clone();
-        let of = |plugin: &Arc<ActivePlugin>, role, candidate: Option<&Arc<Candidate>>| Asked {
-            labels: format!(
-                "plugin=\"{}\",kind=\"{}\",revision=\"{}\"",
-                plugin.object,
-                plugin.manifest().kind,
-                plugin.number()
-            ),
-            role,
-            plugin: plugin.clone(),
-            candidate: candidate.cloned(),
-        };
-        let active = set.plugins.values().map(|p| of(p, "active", None));
-        let candidates = set.candidates.values().map(|c| of(&c.plugin, "candidate", Some(c)));
-        let asked: Vec<Asked> = active.chain(candidates).collect();
-        let mut out = String::new();
-        head(&mut out, "calls_total", "counter", "Calls of a plugin that ended, well or not.");
-        for a in &asked {
-            let _ = writeln!(out, "orlop_plugin_calls_total{{{}}} {}", a.labels, a.plugin.health.calls());
+        let mut out = Exposition::default();
+        for plugin in set.plugins.values() {
+            expose_revision(&mut out, plugin, None);
         }
-        head(&mut out, "failures_total", "counter", "Calls of a plugin that failed, by reason.");
-        for a in &asked {
-            for (reason, count) in a.plugin.health.reasons() {
-                let _ =
-                    writeln!(out, "orlop_plugin_failures_total{{{},reason=\"{reason}\"}} {count}", a.labels);
-            }
+        for candidate in set.candidates.values() {
+            expose_revision(&mut out, &candidate.plugin, Some(candidate));
         }
-        head(&mut out, "call_duration_seconds", "histogram", "How long calls of a plugin took.");
-        for a in asked.iter().filter(|a| a.plugin.health.latency.count() > 0) {
-            let (labels, latency) = (&a.labels, &a.plugin.health.latency);
-            for micros in BUCKETS {
-                let limit = Duration::from_micros(micros);
-                let _ = writeln!(
-                    out,
-                    "orlop_plugin_call_duration_seconds_bucket{{{labels},le=\"{}\"}} {}",
-                    limit.as_secs_f64(),
-                    latency.within(limit)
-                );
-            }
-            let count = latency.count();
-            let _ =
-                writeln!(out, "orlop_plugin_call_duration_seconds_bucket{{{labels},le=\"+Inf\"}} {count}");
-            let _ = writeln!(out, "orlop_plugin_call_duration_seconds_sum{{{labels}}} {}", latency.seconds());
-            let _ = writeln!(out, "orlop_plugin_call_duration_seconds_count{{{labels}}} {count}");
-        }
-        head(&mut out, "memory_bytes", "gauge", "Linear memory of a plugin's instances.");
-        for a in &asked {
-            let _ =
-                writeln!(out, "orlop_plugin_memory_bytes{{{}}} {}", a.labels, a.plugin.health.memory_bytes());
-        }
-        head(&mut out, "stage", "gauge", "Where the newest revision of a plugin is; 1 for its stage.");
         for (name, entry) in self.entries.lock().iter() {
             let standing = self.standing(name, entry);
-            let _ = writeln!(
-                out,
-                "orlop_plugin_stage{{plugin=\"{name}\",stage=\"{}\",state=\"{}\"}} 1",
-                standing.stage.as_str(),
-                standing.state.as_str()
+            out.gauge(
+                "orlop_plugin_stage",
+                "The stage and state of a plugin's newest revision. The value is always 1.",
+                &[("plugin", name), ("stage", standing.stage.as_str()), ("state", standing.state.as_str())],
+                1,
             );
         }
-        self.counts.print(&mut out);
-        head(&mut out, "shadow_comparisons_total", "counter", "Inputs of a candidate in shadow, by result.");
-        for a in &asked {
-            let Some(candidate) = &a.candidate else { continue };
-            let n = candidate.comparison.numbers();
-            for (result, count) in [
-                ("same", n.compared.saturating_sub(n.different)),
-                ("different", n.different),
-                ("dropped", n.dropped),
-            ] {
-                let _ = writeln!(
-                    out,
-                    "orlop_plugin_shadow_comparisons_total{{{},result=\"{result}\"}} {count}",
-                    a.labels
-                );
-            }
-        }
-        head(&mut out, "revision_info", "gauge", "The revisions that are asked; 1 each.");
-        for a in &asked {
-            let _ = writeln!(
-                out,
-                "orlop_plugin_revision_info{{{},role=\"{}\",digest=\"{}\"}} 1",
-                a.labels,
-                a.role,
-                a.plugin.digest()
-            );
-        }
-        out
+        self.counts.expose(&mut out);
+        out.text()
     }
 }
 
-fn head(out: &mut String, name: &str, kind: &str, help: &str) {
-    let _ = writeln!(out, "# HELP orlop_plugin_{name} {help}\n# TYPE orlop_plugin_{name} {kind}");
+/// Adds the metrics of one running revision. `candidate` is set if the revision is being rolled out.
+fn expose_revision(out: &mut Exposition, plugin: &ActivePlugin, candidate: Option<&Candidate>) {
+    let (health, revision) = (&plugin.health, plugin.number().to_string());
+    let labels = [
+        ("plugin", plugin.object.as_str()),
+        ("kind", plugin.manifest().kind.as_str()),
+        ("revision", &revision),
+    ];
+    out.counter(
+        "orlop_plugin_calls_total",
+        "Completed plugin calls, including failed ones.",
+        &labels,
+        health.calls(),
+    );
+    for (reason, count) in health.reasons() {
+        let labels = [&labels[..], &[("reason", reason)]].concat();
+        out.counter("orlop_plugin_failures_total", "Failed plugin calls, by reason.", &labels, count);
+    }
+    let latency = &health.latency;
+    if latency.count() > 0 {
+        let buckets =
+            BUCKETS.map(Duration::from_micros).map(|bound| (bound.as_secs_f64(), latency.within(bound)));
+        out.histogram(
+            "orlop_plugin_call_duration_seconds",
+            "Duration of plugin calls.",
+            &labels,
+            buckets,
+            latency.count(),
+            latency.seconds(),
+        );
+    }
+    out.gauge(
+        "orlop_plugin_memory_bytes",
+        "Linear memory of a plugin's instances.",
+        &labels,
+        health.memory_bytes(),
+    );
+    if let Some(candidate) = candidate {
+        let numbers = candidate.comparison.numbers();
+        let same = numbers.compared.saturating_sub(numbers.different);
+        for (result, count) in
+            [("same", same), ("different", numbers.different), ("dropped", numbers.dropped)]
+        {
+            out.counter(
+                "orlop_plugin_shadow_comparisons_total",
+                "Inputs of a shadow candidate, by comparison result.",
+                &[&labels[..], &[("result", result)]].concat(),
+                count,
+            );
+        }
+    }
+    let (role, digest) =
+        (if candidate.is_some() { "candidate" } else { "active" }, plugin.digest().to_string());
+    out.gauge(
+        "orlop_plugin_revision_info",
+        "The revisions that receive calls. The value is always 1.",
+        &[&labels[..], &[("role", role), ("digest", &digest)]].concat(),
+        1,
+    );
 }

@@ -1,4 +1,4 @@
-//! What the user is told: `status` of the `Plugin` object, and Events.
+//! Reports to users through the `status` of the `Plugin` object and through Events.
 
 use super::stage::Stage;
 use crate::discovery::Discovery;
@@ -14,19 +14,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Numbers alone are written no oftener.
-const PACE: Duration = Duration::from_secs(2);
+/// The minimum interval between writes that change only metrics.
+const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a status is written that others change meanwhile.
-const TRIES: usize = 5;
+/// The number of attempts to write a status that conflicts with other writers.
+const MAX_ATTEMPTS: usize = 5;
 
-/// Masters that a status names; those that spoke last.
+/// The maximum number of masters in a status. The most recent ones are kept.
 const MASTERS: usize = 16;
 
-/// The message of a plugin of which there is nothing to say.
+/// The message of a healthy active plugin.
 const ACTIVE: &str = "active";
 
-/// Who writes the status.
+/// The field manager that writes the status.
 pub(super) const MANAGER: &str = "orlop-plugin-manager";
 
 /// `status.state`
@@ -35,24 +35,24 @@ pub(crate) enum State {
     /// Being staged for the first time.
     #[default]
     Loading,
-    /// What the object asks for is asked, and its answers are compared with those of what runs.
+    /// The requested revision is called, and its results are compared with the active one's.
     Shadow,
-    /// What the object asks for decides about a part.
+    /// The requested revision decides a share of the inputs.
     Canary,
-    /// What the object asks for runs.
+    /// The requested revision is active.
     Active,
-    /// What the object asks for was refused; what ran before runs on.
+    /// The requested revision was refused, and the previous one stays active.
     Refused,
-    /// What the object asks for failed too often or overdrew a budget, and was replaced by what ran before.
+    /// The requested revision failed too often or exceeded a budget, and the previous one replaced it.
     RolledBack,
-    /// It fails and there is nothing to go back to; it is tried now and then.
+    /// The plugin keeps failing and has no fallback. It is retried periodically.
     Suspended,
-    /// Switched off by the object.
+    /// The object disables the plugin.
     Disabled,
 }
 
 impl State {
-    /// As in the status.
+    /// Returns the name used in the status.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Loading => "Loading",
@@ -67,20 +67,19 @@ impl State {
     }
 }
 
-/// What there is to say about a plugin.
+/// The status of a plugin.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Standing {
+pub(crate) struct PluginStatus {
     pub(crate) state: State,
     /// CamelCase.
     pub(crate) reason: &'static str,
     pub(crate) message: String,
-    /// How far what the object asks for has come.
+    /// The stage that the requested revision has reached.
     pub(crate) stage: Stage,
-    /// The stages that it passed, and what each took.
+    /// The stages that it passed, with their durations.
     pub(crate) passed: Vec<(Stage, Duration)>,
     pub(crate) active_digest: String,
-    /// Numbers of `PluginRevision`s, 0 where there is none: what runs, what is on its way, and what would
-    /// take over.
+    /// The `PluginRevision` numbers of the active, candidate and standby revisions, or 0 for none.
     pub(crate) active_revision: u64,
     pub(crate) candidate_revision: u64,
     pub(crate) standby_revision: u64,
@@ -88,24 +87,24 @@ pub(crate) struct Standing {
     /// Name in profiles and policies.
     pub(crate) plugin: String,
     pub(crate) failures: u64,
-    /// `shadow` and `canary`: the last figures of each.
+    /// The latest metrics of `shadow` and `canary`.
     pub(crate) shadow: Value,
     pub(crate) canary: Value,
-    /// Names in the manifest that stand for nothing.
+    /// The unknown names in the manifest.
     pub(crate) unknown: String,
-    /// Of a built-in admission plugin: why it does not check every request.
+    /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
-    /// That enable it; `None` while the scheduler does not know it.
+    /// The profiles that enable it, or `None` while the scheduler does not know it.
     pub(crate) profiles: Option<Vec<String>>,
-    /// Rights that its newest revision needs.
+    /// The permissions that its newest revision needs.
     pub(crate) needs: Value,
-    /// Of the object; 0 where it was not looked at yet.
+    /// The object's generation, or 0 if it has not been reconciled yet.
     pub(crate) generation: i64,
-    /// Whether this master tells users of the plugin; others speak of themselves only.
-    pub(crate) speaks: bool,
+    /// Whether this master writes the plugin's status. Other masters write only their own entry.
+    pub(crate) leads: bool,
 }
 
-impl Standing {
+impl PluginStatus {
     pub(super) fn active(plugin: &ActivePlugin) -> Self {
         let message = if plugin.builtin { "built in".to_owned() } else { ACTIVE.to_owned() };
         Self { state: State::Active, reason: "Activated", message, stage: Stage::Active, ..Self::default() }
@@ -150,8 +149,8 @@ impl Standing {
         }
     }
 
-    /// A candidate was given up; what ran runs on.
-    pub(super) fn given_up(
+    /// Records that a candidate was abandoned. The active revision keeps running.
+    pub(super) fn abandoned(
         reason: &'static str,
         why: &str,
         stage: Stage,
@@ -160,35 +159,35 @@ impl Standing {
     ) -> Self {
         let on = match active {
             Some(active) => format!("{} stays active", active.digest()),
-            None => "nothing runs in its place".to_owned(),
+            None => "no revision is active".to_owned(),
         };
-        let message = format!("{} was given up in {}: {why}; {on}", candidate.digest(), stage.as_str());
+        let message = format!("{} was abandoned in {}: {why}; {on}", candidate.digest(), stage.as_str());
         let failures = candidate.health.report().failures;
         Self { state: State::RolledBack, reason, message, stage, failures, ..Self::default() }
     }
 
-    /// It runs, and a part of its manifest has no effect.
-    pub(super) fn tell_unknown(&mut self, names: &[String]) {
+    /// Notes that the plugin is active but part of its manifest has no effect.
+    pub(super) fn note_unknown_names(&mut self, names: &[String]) {
         self.unknown = names.join("; ");
         if !names.is_empty() && self.state == State::Active && self.message == ACTIVE {
-            self.message = format!("active, but names in its manifest stand for nothing: {}", self.unknown);
+            self.message = format!("active, but the manifest contains unknown names: {}", self.unknown);
         }
     }
 
-    /// It runs, and does nothing before its resources are served.
-    pub(super) fn tell_awaited(&mut self, custom: &[Gvr], discovery: &Discovery) {
+    /// Notes that the plugin is active but idle until its resources are served.
+    pub(super) fn note_awaited_resources(&mut self, custom: &[Gvr], discovery: &Discovery) {
         let absent: Vec<String> =
             custom.iter().filter(|gvr| discovery.lacks(gvr)).map(ToString::to_string).collect();
         if !absent.is_empty() && self.state == State::Active && self.message == ACTIVE {
             self.message = format!(
-                "active, and waits for {}: no CustomResourceDefinition brings that resource",
+                "active, but waiting for {}: no CustomResourceDefinition defines that resource",
                 absent.join(", ")
             );
         }
     }
 
-    /// A scheduler plugin is asked only by the profiles that enable it.
-    pub(super) fn tell_profiles(&mut self, profiles: Option<&Vec<String>>) {
+    /// Notes which profiles enable a scheduler plugin. Only those call it.
+    pub(super) fn note_profiles(&mut self, profiles: Option<&Vec<String>>) {
         self.profiles = profiles.cloned();
         if profiles.is_some_and(Vec::is_empty)
             && matches!(self.state, State::Active | State::Shadow | State::Canary)
@@ -197,33 +196,35 @@ impl Standing {
         }
     }
 
-    /// It is loaded, but the configuration keeps some or all calls from it.
-    pub(super) fn tell_uncalled(&mut self, why: &str) {
+    /// Notes that the plugin is loaded but the configuration prevents some or all calls.
+    pub(super) fn note_uncalled(&mut self, why: &str) {
         if matches!(self.state, State::Active | State::Shadow | State::Canary) {
             self.message = format!("{}, but {why}", self.message);
         }
     }
 
-    /// While the breaker is open.
+    /// Marks the plugin as suspended while the breaker is open.
     pub(super) fn suspend(&mut self, last: Option<(&'static str, String)>) {
         let (reason, error) = last.unwrap_or(("Failed", String::new()));
         self.state = State::Suspended;
         self.reason = reason;
         self.message =
-            format!("suspended after repeated failures, last: {error}; it is tried again from time to time");
+            format!("suspended after repeated failures, last: {error}; it is retried periodically");
         self.message.push_str(match self.kind {
             "admission" => {
-                ". Apply a fixed version, keep such objects from it by spec.objectSelector or \
-                spec.namespaceSelector, or let requests pass by spec.failurePolicy: Ignore"
+                ". Apply a fixed version, exclude the affected objects with spec.objectSelector or \
+                 spec.namespaceSelector, or admit requests with spec.failurePolicy: Ignore"
             }
-            "scheduler" => ". Apply a fixed version, or let pods pass by spec.failurePolicy: Ignore",
-            _ => ". Apply a fixed version, or switch it off by spec.enabled: false",
+            "scheduler" => {
+                ". Apply a fixed version, or let pods be scheduled with spec.failurePolicy: Ignore"
+            }
+            _ => ". Apply a fixed version, or disable the plugin with spec.enabled: false",
         });
     }
 
-    /// Failures alone are counted in the status without an event each.
+    /// Whether a change deserves an Event. Failure counts alone do not.
     fn differs_in_more_than_numbers(&self, other: &Self) -> bool {
-        // A revision gets its number when it is recorded, which is no news.
+        // A revision gets its number when it is recorded, which is not worth an Event.
         let (now, before) = (self.active_revision, other.active_revision);
         let is_another = now != before && now > 0 && before > 0;
         is_another
@@ -231,8 +232,8 @@ impl Standing {
                 != (other.state, other.reason, &other.active_digest)
     }
 
-    /// Nothing but figures changed, which need not be written at once.
-    fn differs_in_figures_only(&self, other: &Self) -> bool {
+    /// Whether only metrics changed, which need not be written immediately.
+    fn differs_in_metrics_only(&self, other: &Self) -> bool {
         let bare = |s: &Self| Self {
             shadow: Value::Null,
             canary: Value::Null,
@@ -255,25 +256,25 @@ pub(super) fn revisions(object: &Object) -> (u64, u64) {
     (number(object, "activeRevision"), number(object, "standbyRevision"))
 }
 
-/// A number of the object's status; 0 where it is absent.
+/// Returns a number from the object's status, or 0 if it is absent.
 pub(super) fn number(object: &Object, field: &str) -> u64 {
     let value = object.to_value();
     value.pointer("/status").and_then(|s| s.get(field)).and_then(Value::as_u64).unwrap_or(0)
 }
 
-/// A text of the object's status; empty where it is absent.
+/// Returns a string from the object's status, or an empty string if it is absent.
 pub(super) fn said(object: &Object, field: &str) -> String {
     let value = object.to_value();
     let text = value.pointer("/status").and_then(|s| s.get(field)).and_then(Value::as_str);
     text.unwrap_or_default().to_owned()
 }
 
-/// What the object's status says that profiles call the plugin.
+/// Returns the plugin's name in profiles, according to the object's status.
 pub(super) fn called(object: &Object) -> String {
     said(object, "plugin")
 }
 
-/// The message of an object whose present generation was rolled back earlier.
+/// Returns the status message if the object's current generation was rolled back earlier.
 pub(super) fn rolled_back(object: &Object) -> Option<String> {
     let value = object.to_value();
     let status = value.get("status")?;
@@ -283,20 +284,20 @@ pub(super) fn rolled_back(object: &Object) -> Option<String> {
         .then(|| status.get("message").and_then(Value::as_str).unwrap_or_default().to_owned())
 }
 
-/// Writes standings, each change once.
+/// Writes each status change once.
 pub(super) struct Reporter {
     client: Arc<dyn ApiClient>,
-    /// Of this process, in `status.masters`.
+    /// This process's identity in `status.masters`.
     identity: String,
     events: EventRecorder,
-    told: HashMap<String, Told>,
+    told: HashMap<String, LastWritten>,
 }
 
-/// What was told of a plugin.
-struct Told {
-    /// Of its object: another one of the same name was told nothing.
+/// The status that was last written for a plugin.
+struct LastWritten {
+    /// The object's UID. Nothing has been written to another object with the same name.
     uid: Box<str>,
-    standing: Standing,
+    standing: PluginStatus,
     at: Instant,
 }
 
@@ -305,8 +306,8 @@ impl Reporter {
         Self { client, identity, events, told: HashMap::new() }
     }
 
-    /// Returns whether everything that could be told was told.
-    pub(super) async fn publish(&mut self, cache: &Cache, standings: &[(String, Standing)]) -> bool {
+    /// Writes the changed statuses. Returns whether all writes succeeded.
+    pub(super) async fn publish(&mut self, cache: &Cache, standings: &[(String, PluginStatus)]) -> bool {
         let mut complete = true;
         let is_there = |name: &str| standings.iter().any(|(n, _)| n == name);
         self.told.retain(|name, _| is_there(name));
@@ -317,7 +318,9 @@ impl Reporter {
             if told.is_some_and(|t| t.standing == *standing) || standing.generation == 0 {
                 continue;
             }
-            if told.is_some_and(|t| t.at.elapsed() < PACE && standing.differs_in_figures_only(&t.standing)) {
+            if told.is_some_and(|t| {
+                t.at.elapsed() < MIN_WRITE_INTERVAL && standing.differs_in_metrics_only(&t.standing)
+            }) {
                 continue;
             }
             let news = match told {
@@ -331,20 +334,20 @@ impl Reporter {
                 }
                 continue;
             }
-            if news && standing.speaks {
+            if news && standing.leads {
                 self.announce(&object, standing);
             }
             let (uid, standing) = (object.uid().into(), standing.clone());
-            self.told.insert(name.clone(), Told { uid, standing, at: Instant::now() });
+            self.told.insert(name.clone(), LastWritten { uid, standing, at: Instant::now() });
         }
         complete
     }
 
-    /// Writes upon what the object says now: what other masters say of themselves stays.
-    async fn write(&self, object: &Arc<Object>, standing: &Standing) -> Result<(), ApiError> {
+    /// Merges into the object's current status, keeping the entries of other masters.
+    async fn write(&self, object: &Arc<Object>, standing: &PluginStatus) -> Result<(), ApiError> {
         let mut upon = object.clone();
-        for _ in 1..TRIES {
-            match self.write_upon(&upon, standing).await {
+        for _ in 1..MAX_ATTEMPTS {
+            match self.merge_status(&upon, standing).await {
                 Err(error) if error.is(Reason::Conflict) => {
                     upon = self.client.get(ResourceRef::new(&PLUGINS, "", object.name())).await?;
                     if upon.uid() != object.uid() {
@@ -354,10 +357,10 @@ impl Reporter {
                 result => return result,
             }
         }
-        self.write_upon(&upon, standing).await
+        self.merge_status(&upon, standing).await
     }
 
-    async fn write_upon(&self, object: &Object, standing: &Standing) -> Result<(), ApiError> {
+    async fn merge_status(&self, object: &Object, standing: &PluginStatus) -> Result<(), ApiError> {
         let number = |n: u64| if n == 0 { Value::Null } else { json!(n) };
         let mine = json!({
             "name": self.identity,
@@ -365,7 +368,7 @@ impl Reporter {
             "activeRevision": number(standing.active_revision),
             "message": standing.message,
         });
-        if !standing.speaks {
+        if !standing.leads {
             let said = object.to_value().pointer("/status/masters").and_then(Value::as_array).cloned();
             if said.is_some_and(|said| said.iter().any(|one| is_same(one, &mine))) {
                 return Ok(());
@@ -394,7 +397,7 @@ impl Reporter {
         self.patch(object, status).await
     }
 
-    /// Patches the status as long as nobody else did since.
+    /// Patches the status, provided that the object has not changed since it was read.
     async fn patch(&self, object: &Object, status: Value) -> Result<(), ApiError> {
         let version = object.meta().resource_version.to_string();
         let patch = json!({ "metadata": { "resourceVersion": version }, "status": status });
@@ -403,7 +406,7 @@ impl Reporter {
         self.client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await.map(drop)
     }
 
-    fn announce(&self, object: &Object, standing: &Standing) {
+    fn announce(&self, object: &Object, standing: &PluginStatus) {
         let good = matches!(standing.state, State::Active | State::Shadow | State::Canary);
         let reason = match standing.state {
             State::Shadow => "PluginShadow",
@@ -442,13 +445,13 @@ impl Reporter {
     }
 }
 
-/// Whether a master says this of itself already. Fields that are null are absent in the object.
+/// Whether a master's entry is already up to date. Null fields are absent in the object.
 fn is_same(said: &Value, mine: &Value) -> bool {
     let fields = mine.as_object().into_iter().flatten();
     fields.into_iter().all(|(name, value)| said.get(name).unwrap_or(&Value::Null) == value)
 }
 
-/// What each master says of itself; the one that speaks now comes last.
+/// Returns the entries of all masters, with this one last.
 fn masters(object: &Object, mine: Value) -> Vec<Value> {
     let value = object.to_value();
     let said = value.pointer("/status/masters").and_then(Value::as_array).cloned().unwrap_or_default();
@@ -458,8 +461,8 @@ fn masters(object: &Object, mine: Value) -> Vec<Value> {
     all
 }
 
-/// `Ready`, and one condition for each stage: passed, where it stands, or not reached.
-fn conditions(object: &Object, standing: &Standing) -> Vec<Value> {
+/// Builds `Ready` and one condition per stage: passed, current or not reached.
+fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     const STAGES: [(Stage, &str); 8] = [
         (Stage::Fetch, "Fetched"),
         (Stage::Verify, "Verified"),
@@ -506,8 +509,8 @@ fn conditions(object: &Object, standing: &Standing) -> Vec<Value> {
     conditions.collect()
 }
 
-/// Whether the object's status says the same already, such as after a restart.
-fn says(object: &Object, standing: &Standing) -> bool {
+/// Whether the object already has this status, for example after a restart.
+fn says(object: &Object, standing: &PluginStatus) -> bool {
     let value = object.to_value();
     let text = |name: &str| value.pointer("/status").and_then(|s| s.get(name)).and_then(Value::as_str);
     let (revision, _) = revisions(object);

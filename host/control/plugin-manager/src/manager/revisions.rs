@@ -1,10 +1,10 @@
-//! `PluginRevision` objects: what a plugin once was, and can be again.
+//! `PluginRevision` objects, which record past revisions so that they can be restored.
 //!
-//! A revision is found by its content: where one with the same content is there, it is used again and none is made.
-//! So a restart, or a change back, makes no new number.
+//! A revision is identified by its content. An existing revision with the same content is reused, so neither a restart
+//! nor a reverted change creates a new number.
 //!
-//! Anybody who may make such objects can give one a revision's name. Only those that belong to the plugin, by the uid of
-//! their owner, count; and what they say is staged as what a user says, whoever made them.
+//! Anyone who may create these objects can choose a revision's name. Only those whose owner has the plugin's UID count,
+//! and their content is always staged as untrusted user input.
 
 use crate::object::{Fetched, PluginSpec, unpack_text};
 use crate::set::Facts;
@@ -24,40 +24,40 @@ use tokio_util::sync::CancellationToken;
 /// `pluginrevisions.orlop.dev`
 pub(crate) static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
 
-/// Label with what two revisions that are the same have in common.
+/// The label that holds a hash of a revision's content.
 const CONTENT: &str = "orlop.dev/content";
 const INDEX: &str = "plugin";
 const BY_DIGEST: &str = "digest";
 /// Largest number of a revision.
 const MAX_NUMBER: u64 = 1 << 53;
-/// Names that are tried for a revision where others have taken them.
-const TRIES: usize = 16;
+/// The number of names to try for a revision if others are taken.
+const MAX_ATTEMPTS: usize = 16;
 
-/// Stage of a revision that was in use once.
+/// The stage of a revision that is no longer in use.
 const RETIRED: &str = "Retired";
-/// Stage of a revision that may not decide.
+/// The stage of a refused revision.
 pub(super) const REFUSED: &str = "Refused";
-/// Stage of a revision that was given up.
+/// The stage of an abandoned or rolled-back revision.
 pub(super) const ROLLED_BACK: &str = "RolledBack";
-const OVER: [&str; 3] = [RETIRED, REFUSED, ROLLED_BACK];
+const FINAL_STAGES: [&str; 3] = [RETIRED, REFUSED, ROLLED_BACK];
 
 /// Name of the object.
 pub(crate) fn name(plugin: &str, number: u64) -> String {
     format!("{plugin}-{number}")
 }
 
-/// The revisions of all plugins, and what was told of each.
-pub(super) struct Ledger {
+/// The revisions of all plugins, and the status that was written to each.
+pub(super) struct RevisionStore {
     client: Arc<dyn ApiClient>,
     cache: Cache,
-    /// Made here, and perhaps not in the cache yet.
+    /// Revisions that were created here and may not be cached yet.
     made: Mutex<HashMap<String, Arc<Object>>>,
     /// Statuses by plugin and number.
     told: Mutex<HashMap<String, BTreeMap<u64, Value>>>,
 }
 
-impl Ledger {
-    /// A ledger, and the future that follows the objects.
+impl RevisionStore {
+    /// Returns the store, and the future that watches the objects.
     pub(super) fn new(
         client: Arc<dyn ApiClient>,
         cancel: CancellationToken,
@@ -85,20 +85,21 @@ impl Ledger {
         all
     }
 
-    /// Those of the `Plugin` with this uid.
+    /// Returns the revisions of the `Plugin` with this UID.
     fn owned(&self, plugin: &str, uid: &str) -> BTreeMap<u64, Arc<Object>> {
         let mut all = self.all(plugin);
         all.retain(|_, object| is_owned(object, uid));
         all
     }
 
-    /// What a revision of the `Plugin` with this uid asked for, and its module where it keeps one.
+    /// Returns the spec of a revision of the `Plugin` with this UID, and its module if it holds one.
     pub(super) fn find(&self, plugin: &str, uid: &str, number: u64) -> Option<(PluginSpec, Option<Fetched>)> {
         let object = self.owned(plugin, uid).remove(&number)?;
         let mut value = object.to_value();
         let spec = value.get_mut("spec")?.take();
-        let said = (spec.get("plugin").and_then(Value::as_str), spec.get("revision").and_then(Value::as_u64));
-        if said != (Some(plugin), Some(number)) {
+        let message =
+            (spec.get("plugin").and_then(Value::as_str), spec.get("revision").and_then(Value::as_u64));
+        if message != (Some(plugin), Some(number)) {
             return None;
         }
         let field = |name: &str| spec.get(name).filter(|v| !v.is_null()).cloned();
@@ -121,20 +122,20 @@ impl Ledger {
         let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
         let spec_of = PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
         spec_of.check().ok()?;
-        // What came with the program is taken from there alone.
+        // A built-in module is only ever taken from the binary.
         let module = spec.get("module").and_then(Value::as_str);
         let module = module.filter(|m| !m.is_empty() && !spec_of.is_builtin());
         let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
         Some((spec_of, kept))
     }
 
-    /// Whether there is a revision of this module, whoever made it.
+    /// Whether any revision refers to this module, regardless of its owner.
     pub(super) fn refers_to(&self, digest: &str) -> bool {
         let made = self.made.lock().values().any(|o| digest_of(o).as_deref() == Some(digest));
         made || !self.cache.by_index(BY_DIGEST, digest).is_empty()
     }
 
-    /// Whether `spec` asks for what revision `number` is, so that its source need not be asked again.
+    /// Whether `spec` matches revision `number`, so that its source need not be fetched again.
     pub(super) fn is_same(&self, plugin: &str, uid: &str, number: u64, spec: &PluginSpec) -> bool {
         let Some((recorded, kept)) = self.find(plugin, uid, number) else { return false };
         let same_source = match (&spec.source.inline, kept) {
@@ -156,18 +157,18 @@ impl Ledger {
             && spec.object_selector == recorded.object_selector
     }
 
-    /// The number of the revision with these facts; makes it where it is missing.
+    /// Returns the number of the revision with these facts, creating it if necessary.
     pub(super) async fn record(&self, plugin: &Object, facts: &Facts) -> Result<u64, ApiError> {
         let body = body(plugin.name(), facts);
         let label =
             |body: &Value| Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect::<String>();
-        // What the policy calls the key makes no other revision. Labels of 0.1.0 include it.
+        // The policy's name for the signing key does not make a new revision. Labels from 0.1.0 include it.
         let mut unnamed = body.clone();
         if let Some(signature) = unnamed.get_mut("signature").and_then(Value::as_object_mut) {
             signature.remove("signedBy");
         }
         let (content, named) = (label(&unnamed), label(&body));
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let all = self.all(plugin.name());
             let mine = || all.iter().rev().filter(|(_, o)| is_owned(o, plugin.uid()));
             let labelled = |o: &Object| {
@@ -199,7 +200,7 @@ impl Ledger {
             });
             let at = ResourceRef::new(&REVISIONS, "", "");
             match self.client.create(at, object.to_string().into(), &options()).await {
-                // Somebody else made it, and the cache does not show it yet.
+                // Another master created it, and it is not cached yet.
                 Err(error) if error.is(Reason::AlreadyExists) => {
                     let made = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await?;
                     self.made.lock().insert(name, made);
@@ -214,7 +215,7 @@ impl Ledger {
         Err(taken.into())
     }
 
-    /// Removes the oldest revisions beyond `keep`, but none that is `used`.
+    /// Removes the oldest revisions beyond `keep`, except those in `used`.
     pub(super) async fn prune(&self, plugin: &str, uid: &str, keep: usize, used: &BTreeSet<u64>) {
         let idle: Vec<u64> = self.owned(plugin, uid).into_keys().filter(|n| !used.contains(n)).collect();
         for number in idle.iter().take(idle.len().saturating_sub(keep)) {
@@ -229,8 +230,8 @@ impl Ledger {
         }
     }
 
-    /// Tells in the status of each revision how far it is, each change once. Those of `plugin` that are not
-    /// among `stages` are retired.
+    /// Writes each revision's stage to its status when it changes. Revisions of `plugin` that are not in `stages` are
+    /// retired.
     pub(super) async fn tell(
         &self,
         plugin: &str,
@@ -265,17 +266,18 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether a revision that is not in use says so.
+    /// Whether an unused revision's status already shows a final stage.
     fn is_over(&self, plugin: &str, number: u64, object: &Object) -> bool {
-        let over =
-            |status: &Value| status.get("stage").and_then(Value::as_str).is_some_and(|s| OVER.contains(&s));
+        let over = |status: &Value| {
+            status.get("stage").and_then(Value::as_str).is_some_and(|s| FINAL_STAGES.contains(&s))
+        };
         match self.told.lock().get(plugin).and_then(|told| told.get(&number)) {
             Some(told) => over(told),
             None => object.to_value().get("status").is_some_and(over),
         }
     }
 
-    /// Forgets a plugin that is gone.
+    /// Forgets a deleted plugin.
     pub(super) fn forget(&self, plugin: &str) {
         self.made.lock().retain(|_, o| parts(o).0 != plugin);
         self.told.lock().remove(plugin);
@@ -286,7 +288,7 @@ fn options() -> WriteOptions {
     WriteOptions { field_manager: super::report::MANAGER.to_owned(), ..WriteOptions::default() }
 }
 
-/// Plugin and number are in the name.
+/// Parses the plugin and the number from the object's name.
 fn parts(object: &Object) -> (&str, u64) {
     let split = object.name().rsplit_once('-').and_then(|(plugin, n)| Some((plugin, n.parse().ok()?)));
     split.filter(|(plugin, n)| *n < MAX_NUMBER && name(plugin, *n) == object.name()).unwrap_or(("", 0))
@@ -302,7 +304,7 @@ fn plugin_of(object: &Object) -> String {
     parts(object).0.to_owned()
 }
 
-/// Of its module. Reads over the module itself.
+/// Returns the digest of the revision's module without parsing the module itself.
 fn digest_of(object: &Object) -> Option<String> {
     #[derive(Deserialize)]
     struct Revision {
@@ -319,7 +321,7 @@ fn number_of(object: &Object) -> u64 {
     parts(object).1
 }
 
-/// `spec` without number and module: what two revisions are compared by.
+/// Returns `spec` without number and module, which is what revisions are compared by.
 fn body(plugin: &str, facts: &Facts) -> Value {
     let spec = &facts.spec;
     let mut source = json!(spec.source);

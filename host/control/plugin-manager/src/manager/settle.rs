@@ -1,7 +1,7 @@
-//! What follows when a staging ends, and what needs none.
+//! Handles the result of a staging, and changes that need no staging.
 
-use super::entry::{Earlier, Entry, Rejected, Staging};
-use super::report::{self, Standing, State};
+use super::entry::{Entry, PreviousRevision, Rejected, Staging};
+use super::report::{self, PluginStatus, State};
 use super::revisions::{self, REFUSED};
 use super::stage::{Refusal, Stage};
 use super::{PluginManager, Session};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl PluginManager {
-    /// Ends staging `serial`, unless a later one has begun.
+    /// Completes staging `serial`, unless a later one has started.
     pub(super) fn settle(&self, name: &str, serial: u64, result: Result<ActivePlugin, Refusal>) {
         let staging = {
             let mut entries = self.entries.lock();
@@ -28,7 +28,7 @@ impl PluginManager {
             }
         };
         self.counts.passed(&staging.progress.passed());
-        // Another one may have taken its name meanwhile.
+        // Another plugin may have taken its name meanwhile.
         let result = result.and_then(|plugin| match self.stager.names.check(name, &plugin.facts.names) {
             Ok(()) => Ok(plugin),
             Err(error) => {
@@ -70,7 +70,7 @@ impl PluginManager {
         });
     }
 
-    /// What was staged, or passed its rollout, decides from now on; what decided before goes on standby.
+    /// Activates a revision that was staged or passed its rollout. The previous one goes on standby.
     pub(super) fn activate(&self, name: &str, plugin: Arc<ActivePlugin>) {
         tracing::info!(plugin = name, revision = plugin.revision, digest = %plugin.digest(), "plugin is active");
         self.with_entry(name, |entry| {
@@ -83,12 +83,12 @@ impl PluginManager {
             }
             entry.candidate = None;
             entry.rejected = None;
-            (entry.banned, entry.orphan, entry.falling) = (false, false, None);
-            entry.standing = Standing {
+            (entry.banned, entry.orphan, entry.fallback_not_before) = (false, false, None);
+            entry.standing = PluginStatus {
                 passed: before.passed,
                 shadow: before.shadow,
                 canary: before.canary,
-                ..Standing::active(&plugin)
+                ..PluginStatus::active(&plugin)
             };
             entry.active = Some(plugin);
         });
@@ -98,14 +98,14 @@ impl PluginManager {
     fn reject(&self, name: &str, refusal: &Refusal) {
         let Refusal { error, stage, facts, passed } = refusal;
         self.counts.refused(name, error.reason());
-        let is_news = self.with_entry(name, |entry| {
+        let changed = self.with_entry(name, |entry| {
             let message = error.to_string();
-            let refused = Standing::refused(error.reason(), &message, *stage, entry.active.as_deref());
-            let is_news = refused.message != entry.standing.message;
+            let refused = PluginStatus::refused(error.reason(), &message, *stage, entry.active.as_deref());
+            let changed = refused.message != entry.standing.message;
             let passed = passed.iter().filter(|(s, _)| s != stage).copied().collect();
-            entry.standing = Standing { passed, ..refused };
+            entry.standing = PluginStatus { passed, ..refused };
             entry.candidate = None;
-            if !matches!(error, StageError::Fetch { .. }) {
+            if !matches!(error, StageError::Fetch(_)) {
                 entry.earlier = None;
             }
             entry.banned = error.is_ban();
@@ -118,9 +118,9 @@ impl PluginManager {
             } else {
                 entry.retry = None;
             }
-            is_news
+            changed
         });
-        if is_news {
+        if changed {
             tracing::warn!(plugin = name, reason = error.reason(), %error, "plugin was refused");
         }
         self.publish();
@@ -129,7 +129,7 @@ impl PluginManager {
     /// Refuses an object that cannot even be staged.
     pub(super) fn refuse(&self, name: &str, generation: i64, error: StageError) {
         self.with_entry(name, |entry| {
-            // Whatever comes next is news, even what was there before.
+            // Stage the next spec even if it equals the previous one.
             entry.staged = None;
             entry.staging = None;
             entry.seen = true;
@@ -142,7 +142,7 @@ impl PluginManager {
         self.with_entry(name, |entry| {
             let fallback = entry.active.as_ref().map_or(entry.fallback, |a| a.number());
             *entry = Entry {
-                standing: Standing::disabled(),
+                standing: PluginStatus::disabled(),
                 generation,
                 seen: true,
                 uid: std::mem::take(&mut entry.uid),
@@ -163,7 +163,7 @@ impl PluginManager {
         }
     }
 
-    /// Makes a plugin run an earlier revision: at once where it is on standby, else as soon as it is staged.
+    /// Activates an earlier revision: immediately if it is on standby, and otherwise once it is staged.
     pub(super) async fn pin(
         self: &Arc<Self>,
         session: &mut Session,
@@ -180,11 +180,11 @@ impl PluginManager {
         });
         let is_active = active.is_some();
         if let Some(plugin) = active.or(standby)
-            && self.may_return(&plugin).await
+            && self.may_reactivate(&plugin).await
         {
             if is_active {
                 self.with_entry(name, |entry| {
-                    entry.standing = Standing::active(&plugin);
+                    entry.standing = PluginStatus::active(&plugin);
                     entry.banned = false;
                     entry.wants = None;
                 });
@@ -211,8 +211,8 @@ impl PluginManager {
         self.spawn(session, name, fingerprint, task);
     }
 
-    /// After a restart: brings back what ran, from its `PluginRevision`. Returns whether the spec needs no
-    /// staging, because it is what ran, or was given up before.
+    /// Restores the active revision from its `PluginRevision` after a restart. Returns whether the spec needs no
+    /// staging, because it matches that revision or was abandoned earlier.
     pub(super) async fn resume(
         self: &Arc<Self>,
         session: &mut Session,
@@ -223,29 +223,32 @@ impl PluginManager {
         let (name, uid, generation) = (object.name(), object.uid(), object.meta().generation);
         let (active, standby) = report::revisions(object);
         self.with_entry(name, |entry| entry.fallback = standby);
-        let given_up = report::rolled_back(object);
+        let abandoned = report::rolled_back(object);
         let runs_already = self
             .entries
             .lock()
             .get(name)
             .is_some_and(|e| e.active.is_some() && e.staged.as_deref() == Some(fingerprint));
-        if runs_already && given_up.is_none() {
+        if runs_already && abandoned.is_none() {
             return false;
         }
         let kind = report::said(object, "kind");
         let kind = [Kind::Scheduler, Kind::Controller, Kind::Admission, Kind::Cloud]
             .into_iter()
             .find(|k| k.as_str() == kind);
-        let earlier =
-            kind.filter(|_| active > 0).map(|kind| Earlier { number: active, kind, is_awaited: false });
+        let earlier = kind.filter(|_| active > 0).map(|kind| PreviousRevision {
+            number: active,
+            kind,
+            is_awaited: false,
+        });
         self.with_entry(name, |entry| entry.earlier = earlier);
-        let same = spec.pinned().is_none() && session.ledger.is_same(name, uid, active, spec);
-        let restored = self.restore(session, object, active, given_up.is_some()).await;
-        if restored && same && given_up.is_none() {
+        let same = spec.pinned().is_none() && session.revision_store.is_same(name, uid, active, spec);
+        let restored = self.restore(session, object, active, abandoned.is_some()).await;
+        if restored && same && abandoned.is_none() {
             self.with_entry(name, |entry| entry.staged = Some(fingerprint.to_owned()));
             return true;
         }
-        if given_up.is_some()
+        if abandoned.is_some()
             && self.builtins.iter().any(|(n, _)| *n == name)
             && self.entries.lock().get(name).is_none_or(|e| e.active.is_none())
         {
@@ -253,12 +256,14 @@ impl PluginManager {
             let result = task.await;
             self.settle(name, serial, result);
         }
-        // What was given up before is not tried again until its object changes.
-        let Some(message) = given_up else { return self.try_again(session, object, spec, fingerprint).await };
+        // An abandoned spec is not retried until its object changes.
+        let Some(message) = abandoned else {
+            return self.try_again(session, object, spec, fingerprint).await;
+        };
         self.with_entry(name, |entry| {
             entry.staged = Some(fingerprint.to_owned());
             entry.generation = generation;
-            entry.standing = Standing {
+            entry.standing = PluginStatus {
                 state: State::RolledBack,
                 reason: "RolledBack",
                 message,
@@ -269,8 +274,8 @@ impl PluginManager {
         true
     }
 
-    /// Has a revision decide as its record says, where its module is here. Where the object was given up and so nothing
-    /// else would ask the source, that is asked, too.
+    /// Activates a recorded revision if its module is available locally. If the object's spec was abandoned, nothing
+    /// else would fetch the module, so it is also fetched from its source.
     async fn restore(
         self: &Arc<Self>,
         session: &Session,
@@ -289,19 +294,19 @@ impl PluginManager {
         let result = if is_here {
             task.await
         } else {
-            tokio::time::timeout(self.patience, task).await.unwrap_or_else(|_| Err(Refusal::late()))
+            tokio::time::timeout(self.startup_timeout, task).await.unwrap_or_else(|_| Err(Refusal::late()))
         };
         let restored = result.is_ok();
         self.settle(name, serial, result);
         if !is_here {
-            // Another try would be of what was given up.
+            // A retry would stage the abandoned spec.
             self.with_entry(name, |entry| entry.retry = None);
         }
         restored
     }
 
-    /// Has the revision that was in shadow or canary staged from its record, where that is what the object asks for and its
-    /// module is here. Returns whether it does.
+    /// Stages the former shadow or canary revision from its record, if the object still requests it and its module is
+    /// available locally. Returns whether it does.
     async fn try_again(
         self: &Arc<Self>,
         session: &mut Session,
@@ -311,7 +316,7 @@ impl PluginManager {
     ) -> bool {
         let (name, uid, number) = (object.name(), object.uid(), report::number(object, "candidateRevision"));
         let is_it = spec.source.is_fetched() && spec.pinned().is_none();
-        if number == 0 || !is_it || !session.ledger.is_same(name, uid, number, spec) {
+        if number == 0 || !is_it || !session.revision_store.is_same(name, uid, number, spec) {
             return false;
         }
         let Some((recorded, Some(kept))) = self.recorded(session, object, number).await else { return false };
@@ -320,7 +325,7 @@ impl PluginManager {
         true
     }
 
-    /// Names of plugins whose staging is to be tried again now.
+    /// Returns the plugins whose staging retry is due.
     pub(super) fn due(&self) -> Vec<String> {
         let now = Instant::now();
         let mut entries = self.entries.lock();
@@ -333,27 +338,27 @@ impl PluginManager {
         due.map(|(name, entry)| {
             entry.staged = None;
             entry.wants = None;
-            // A staging that goes on plans the next try itself.
+            // The new staging schedules its own retry.
             entry.retry = entry.retry.map(|(_, n)| (now + std::time::Duration::from_secs(300), n));
             name.clone()
         })
         .collect()
     }
 
-    /// Whether something goes on that nobody tells of.
+    /// Whether any work in progress needs polling because it sends no notification.
     pub(super) fn is_moving(&self) -> bool {
         self.entries.lock().values().any(|e| e.candidate.is_some() || e.staging.is_some())
     }
 
-    /// Whether something is to be looked at again soon.
+    /// Whether anything must be checked again soon.
     pub(super) fn is_waiting(&self) -> bool {
         let now = Instant::now();
-        let falls = |e: &Entry| e.falling.is_some_and(|until| until > now);
+        let falls = |e: &Entry| e.fallback_not_before.is_some_and(|until| until > now);
         let waits = |e: &Entry| e.retry.is_some() || falls(e) || e.is_draining();
         self.entries.lock().values().any(waits)
     }
 
-    /// Writes `PluginRevision`s for what has none yet, and how far each is. Returns whether all was written.
+    /// Creates missing `PluginRevision`s and updates their stages. Returns whether all writes succeeded.
     pub(super) async fn record(&self, session: &Session) -> bool {
         let names: Vec<String> = self.entries.lock().keys().cloned().collect();
         let mut complete = true;
@@ -370,7 +375,9 @@ impl PluginManager {
     pub(super) async fn sweep(&self, session: &Session) {
         let modules = &self.stager.modules;
         let kept = modules.digests().await;
-        modules.sweep(kept.into_iter().filter(|digest| session.ledger.refers_to(digest)).collect()).await;
+        modules
+            .sweep(kept.into_iter().filter(|digest| session.revision_store.refers_to(digest)).collect())
+            .await;
     }
 
     async fn record_one(&self, session: &Session, name: &str) -> Result<(), orlop_client::ApiError> {
@@ -383,13 +390,13 @@ impl PluginManager {
             let unrecorded: Vec<_> = plugins.filter(|p| p.number() == 0).cloned().collect();
             (unrecorded, entry.rejected.as_ref().filter(|r| r.number == 0).map(|r| r.facts.clone()))
         };
-        let is_news = !unrecorded.is_empty() || rejected.is_some();
+        let changed = !unrecorded.is_empty() || rejected.is_some();
         for plugin in unrecorded {
-            let number = session.ledger.record(&object, &plugin.facts).await?;
+            let number = session.revision_store.record(&object, &plugin.facts).await?;
             plugin.number.store(number, std::sync::atomic::Ordering::Relaxed);
         }
         if let Some(facts) = rejected {
-            let number = session.ledger.record(&object, &facts).await?;
+            let number = session.revision_store.record(&object, &facts).await?;
             self.with_entry(name, |entry| {
                 if let Some(rejected) = entry.rejected.as_mut().filter(|r| Arc::ptr_eq(&r.facts, &facts)) {
                     rejected.number = number;
@@ -399,14 +406,14 @@ impl PluginManager {
         let (stages, used, history) = {
             let entries = self.entries.lock();
             let Some(entry) = entries.get(name) else { return Ok(()) };
-            if !self.speaker.speaks_for(entry.kind()) {
+            if !self.leadership.leads_for(entry.kind()) {
                 return Ok(());
             }
             (entry.stages(), entry.used(), entry.history)
         };
-        if is_news {
-            session.ledger.prune(name, object.uid(), history, &used).await;
+        if changed {
+            session.revision_store.prune(name, object.uid(), history, &used).await;
         }
-        session.ledger.tell(name, object.uid(), stages.into_iter().collect()).await
+        session.revision_store.tell(name, object.uid(), stages.into_iter().collect()).await
     }
 }

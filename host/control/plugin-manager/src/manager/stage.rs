@@ -1,12 +1,12 @@
-//! The stages that a revision passes before it may decide: fetch, verify, compile, link, self-test, warm.
+//! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
 use super::Builtins;
 use crate::access::{self, Access};
 use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
-use crate::names::{Names, Register};
-use crate::object::{Fetched, PluginSpec, SpecError, StageError, config, pack};
+use crate::names::{NameRegistry, Names};
+use crate::object::{FetchError, Fetched, PluginSpec, SpecError, StageError, config, pack};
 use crate::policy::PluginPolicy;
 use crate::sections;
 use crate::set::{ActivePlugin, Facts};
@@ -17,41 +17,41 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Largest module, gzipped and in base64, that a `PluginRevision` keeps where its source could give it again.
+/// The largest module, gzipped and base64-encoded, that a `PluginRevision` holds if it could also be fetched again.
 const MAX_PACKED: usize = 1 << 20;
-/// The same for a module that came in the object itself.
+/// The same limit for an inline module.
 const MAX_INLINE: usize = 4 << 20;
 
-/// Where a revision is.
+/// The lifecycle stage of a revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// The bytes are on their way.
+    /// The module is being fetched.
     #[default]
     Fetch,
     /// Digest, signature, manifest, permissions and configuration are checked.
     Verify,
-    /// Machine code is made, or taken from the cache.
+    /// The module is compiled or loaded from the cache.
     Compile,
-    /// Imports are joined.
+    /// The imports are resolved.
     Link,
-    /// An instance is made and tests itself.
+    /// An instance is created and runs its self-test.
     SelfTest,
-    /// Further instances are made, so that the first call finds all in place.
+    /// More instances are created, so that the first call is fast.
     Warm,
-    /// It is asked, and its answers are compared.
+    /// The revision is called, and its results are compared.
     Shadow,
-    /// It decides about a part.
+    /// The revision decides a share of the inputs.
     Canary,
-    /// It decides.
+    /// The revision decides all inputs.
     Active,
-    /// It ends what it began.
+    /// The revision finishes its calls in progress.
     Drain,
-    /// It waits to take over again.
+    /// The revision is ready to take over again.
     Standby,
 }
 
 impl Stage {
-    /// As in the status.
+    /// Returns the name used in the status.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Fetch => "Fetch",
@@ -69,12 +69,12 @@ impl Stage {
     }
 }
 
-/// Tells how far a staging is, while it goes on and afterwards.
+/// The progress of a staging, which is readable during and after it.
 #[derive(Default)]
-pub(super) struct Progress(Mutex<Course>);
+pub(super) struct Progress(Mutex<ProgressState>);
 
 #[derive(Default)]
-struct Course {
+struct ProgressState {
     stage: Stage,
     since: Option<Instant>,
     passed: Vec<(Stage, Duration)>,
@@ -95,77 +95,77 @@ impl Progress {
         self.0.lock().stage
     }
 
-    /// The stages that were passed, and what each took.
+    /// Returns the stages that were passed, with their durations.
     pub(super) fn passed(&self) -> Vec<(Stage, Duration)> {
         self.0.lock().passed.clone()
     }
 }
 
-/// What shall be staged.
+/// The input of a staging.
 pub(super) struct Request {
     pub(super) object: String,
     pub(super) spec: PluginSpec,
-    /// The module, where a `PluginRevision` or the disk has it.
+    /// The module, if a `PluginRevision` or the disk has it.
     pub(super) kept: Option<Fetched>,
     pub(super) policy: Arc<PluginPolicy>,
     pub(super) revision: u64,
-    /// Of the `PluginRevision`, where it comes from one.
+    /// The number of the `PluginRevision` that it is restored from, if any.
     pub(super) number: u64,
     pub(super) health: Arc<Health>,
 }
 
-/// Why a revision may not decide, and how far it came.
+/// Why a revision was refused, and how far it got.
 pub(super) struct Refusal {
     pub(super) error: StageError,
     pub(super) stage: Stage,
-    /// What it is made of, where that is known.
+    /// The revision's properties, if they are known.
     pub(super) facts: Option<Arc<Facts>>,
-    /// The stages that it passed, and what each took.
+    /// The stages that it passed, with their durations.
     pub(super) passed: Vec<(Stage, Duration)>,
 }
 
 impl Refusal {
-    /// The source did not answer in time.
+    /// The source did not respond in time.
     pub(super) fn late() -> Self {
-        Self::unfetched("its source does not answer")
+        Self::unfetched(FetchError::SourceTimeout)
     }
 
     /// The staging panicked.
     pub(super) fn aborted() -> Self {
-        Self::unfetched("its staging was aborted by a fault of this program")
+        Self::unfetched(FetchError::Panicked)
     }
 
-    fn unfetched(message: &str) -> Self {
-        let error = StageError::Fetch { message: message.to_owned() };
+    fn unfetched(error: FetchError) -> Self {
+        let error = StageError::Fetch(error);
         Self { error, stage: Stage::Fetch, facts: None, passed: Vec::new() }
     }
 }
 
-/// Everything that staging needs and that does not change.
+/// The immutable dependencies of staging.
 pub(super) struct Stager {
     pub(super) runtime: Arc<Runtime>,
     pub(super) builtins: Builtins,
-    pub(super) names: Register,
+    pub(super) names: NameRegistry,
     pub(super) access: Arc<dyn Access>,
     pub(super) modules: Arc<ModuleStore>,
-    pub(super) room: Room,
+    pub(super) room: StagingLimits,
 }
 
-/// How many of users' plugins are staged at a time, so that many large ones do not take all memory. Registries may take
-/// their time, and have a queue of their own.
-pub(super) struct Room {
+/// Limits concurrent stagings of user plugins, so that many large ones cannot exhaust memory. Registries can be slow,
+/// so pulls have their own queue.
+pub(super) struct StagingLimits {
     pulls: Semaphore,
     others: Semaphore,
 }
 
-impl Default for Room {
+impl Default for StagingLimits {
     fn default() -> Self {
         Self { pulls: Semaphore::new(8), others: Semaphore::new(4) }
     }
 }
 
-impl Room {
-    /// To be held until the module is compiled. Cancel-safe.
+impl StagingLimits {
+    /// Returns a permit that must be held until the module is compiled. Cancel-safe.
     async fn enter(&self, spec: &PluginSpec) -> Option<SemaphorePermit<'_>> {
         let queue = match spec.source.kind()? {
             "image" => &self.pulls,
@@ -176,7 +176,7 @@ impl Room {
 }
 
 impl Stager {
-    /// The module of `PluginRevision` `number`, which is not asked of its source where the record or the disk has it.
+    /// Returns the module of `PluginRevision` `number` from the record or the disk, without contacting its source.
     pub(super) async fn kept(
         &self,
         number: u64,
@@ -190,7 +190,7 @@ impl Stager {
         module.map(|module| (number, module))
     }
 
-    /// All stages, one after the other.
+    /// Runs all stages in order.
     pub(super) async fn stage(
         &self,
         request: Request,
@@ -240,7 +240,7 @@ impl Stager {
             None => Vec::new(),
         };
         if !spec.is_builtin() {
-            access::check_shown(self.access.as_ref(), &object, &manifest, &given).await?;
+            access::check_reads(self.access.as_ref(), &object, &manifest, &given).await?;
         }
         let options =
             policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());
@@ -280,24 +280,22 @@ impl Stager {
     }
 }
 
-/// Whether the policy allows plugins from there at all.
+/// Checks that the policy allows plugins from this source.
 pub(super) fn check_origin(spec: &PluginSpec, policy: &PluginPolicy) -> Result<(), StageError> {
     if spec.is_builtin() || policy.allows_user_plugins() {
         return Ok(());
     }
-    let message = "the plugin policy allows built-in plugins only (userPlugins: false)".to_owned();
-    Err(StageError::Policy { message })
+    Err(StageError::UserPluginsDisabled)
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StageError> + Send + 'static,
 ) -> Result<T, StageError> {
-    let aborted =
-        |e: tokio::task::JoinError| StageError::Fetch { message: format!("staging was aborted: {e}") };
+    let aborted = |e: tokio::task::JoinError| StageError::Fetch(FetchError::Aborted(e));
     tokio::task::spawn_blocking(work).await.map_err(aborted)?
 }
 
-/// Digest, signature, manifest. The manifest is all that is believed of the module before it runs.
+/// Verifies the digest, signature and manifest. The manifest is all that is known about the module before it runs.
 fn verify(
     object: &str,
     spec: &PluginSpec,
@@ -307,7 +305,7 @@ fn verify(
 ) -> Result<(Facts, Manifest), StageError> {
     let digest = Digest::of(module);
     if !spec.digest.is_empty() && spec.digest != digest.to_string() {
-        // The digest of what is no plugin is nobody's business: it may be any file.
+        // Do not reveal the digest of a file that is not a plugin, because it could be any file on the host.
         orlop_plugin::manifest_of(module)?;
         return Err(StageError::Digest { found: digest, wanted: spec.digest.clone() });
     }
@@ -315,12 +313,12 @@ fn verify(
     let manifest = orlop_plugin::manifest_of(module)?;
     sections::check(&manifest)?;
     manifest.config_schema.as_ref().map_or(Ok(()), config::check_schema)?;
-    for (path, said, is) in [
+    for (path, text, is) in [
         ("kind", spec.kind.as_str(), manifest.kind.as_str()),
         ("world", spec.world.as_str(), manifest.world.as_str()),
     ] {
-        if !said.is_empty() && said != is {
-            let message = format!("the module says {is}, the object {said}");
+        if !text.is_empty() && text != is {
+            let message = format!("the module declares {is}, but the object specifies {text}");
             return Err(SpecError::Field { path, message }.into());
         }
     }
@@ -334,7 +332,9 @@ fn verify(
     let custom = manifest_names::custom(&manifest);
     if kind != Kind::Admission && !spec.selection()?.is_everything() {
         let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
-        return Err(SpecError::Field { path, message: "only admission plugins have one".to_owned() }.into());
+        return Err(
+            SpecError::Field { path, message: "may only be set for admission plugins".to_owned() }.into()
+        );
     }
     check_cloud(object, spec, kind)?;
     let needs = if spec.is_builtin() { Vec::new() } else { access::needs(&manifest) };
@@ -344,14 +344,15 @@ fn verify(
     Ok((facts, manifest))
 }
 
-/// A cloud plugin has endpoints, and a name that fits into those of its volumes' driver; no other plugin has endpoints.
+/// Checks that only cloud plugins have endpoints, and that a cloud plugin has some and a name that fits in its volume
+/// driver's name.
 fn check_cloud(object: &str, spec: &PluginSpec, kind: Kind) -> Result<(), SpecError> {
     let wrong = |message: &str| Err(SpecError::Field { path: "endpoints", message: message.to_owned() });
     match (kind == Kind::Cloud, spec.endpoints.is_empty()) {
-        (true, true) => wrong("a cloud plugin needs one at least, with the url of the provider's API"),
-        (false, false) => wrong("only cloud plugins have them"),
+        (true, true) => wrong("a cloud plugin needs at least one, with the url of the provider's API"),
+        (false, false) => wrong("may only be set for cloud plugins"),
         (true, _) if object.len() > 47 || object.contains('.') => Err(SpecError::Syntax {
-            message: "the name of a cloud plugin has at most 47 characters, and no point".to_owned(),
+            message: "the name of a cloud plugin must have at most 47 characters and no dots".to_owned(),
         }),
         _ => Ok(()),
     }
@@ -374,8 +375,8 @@ fn test(
         progress.enter(Stage::SelfTest);
         let tested = plugin.self_test()?;
         progress.enter(Stage::Warm);
-        // A second instance beside the first, as adapters make them: code is paged in, and what `init`
-        // does it must be able to do more than once.
+        // Create a second instance, as adapters do. This pages the code in and checks that `init` can run more than
+        // once.
         let second = plugin.instantiate()?;
         drop((tested, second));
         Ok(())

@@ -1,9 +1,9 @@
-//! Loads what was there at the start; admission first, because requests wait for it.
+//! Loads the plugins that exist at startup, admission plugins first because requests wait for them.
 //!
-//! What ran before and whose module is here, in its `PluginRevision` or on disk, is waited for without limit. A module
-//! that must be fetched is waited for a while: then requests are let in without its plugin, unless it is an admission plugin
-//! that must be asked and decided before. Which requests that one would see nobody knows, and so all are refused until
-//! it is loaded or given up.
+//! Startup waits indefinitely for a previously active revision whose module is in its `PluginRevision` or on disk. It
+//! waits only for a limited time for a module that must be fetched, and then admits requests without that plugin. The
+//! exception is a mandatory admission plugin that was active before: its rules are unknown, so all requests are denied
+//! until it is loaded or abandoned.
 
 use super::entry::Entry;
 use super::report;
@@ -15,29 +15,28 @@ use orlop_plugin::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What an object was before the start, in the order in which they are loaded.
+/// An object's role before the restart, in loading order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Past {
-    /// An admission plugin that decided.
-    Door,
-    /// Perhaps an admission plugin.
+enum PreviousRole {
+    /// An active admission plugin.
+    ActiveAdmission,
+    /// Possibly an admission plugin.
     Unknown,
-    /// Another plugin, or one that decided nothing.
+    /// Another kind of plugin, or one that was not active.
     Other,
 }
 
 impl PluginManager {
-    /// See the module. Returns when everything was staged, or was waited for long enough.
+    /// Loads the initial plugins. Returns when all are staged or the wait has timed out.
     pub(super) async fn start(self: &Arc<Self>, session: &mut Session) {
-        // Until admission is complete, requests wait at its door: the built-in checks first, then
-        // what users added.
+        // Requests wait until admission is complete: first the built-in plugins, then the user plugins.
         self.load_builtins(Kind::Admission).await;
         self.builtins_loaded.send_replace(true);
         session.cache.synced().await;
-        session.ledger.synced().await;
+        session.revision_store.synced().await;
         let mut changed = session.cache.list();
         changed.retain(|object| !self.is_unchanged(object));
-        // What they stand for decides where they are refused.
+        // The built-in plugins that these objects replace stay active if the objects are refused.
         let enabled = |name: &&str| {
             let object = changed.iter().find(|o| o.name() == *name);
             object.is_some_and(|o| PluginSpec::of(o).map_or(true, |s| s.is_enabled()))
@@ -46,17 +45,18 @@ impl PluginManager {
 
         let mut all: Vec<_> = changed.into_iter().map(|object| (self.past(&object), object)).collect();
         all.sort_by(|(a, left), (b, right)| (a, left.name()).cmp(&(b, right.name())));
-        let (doors, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(past, _)| *past != Past::Other);
-        for (past, object) in &doors {
+        let (admission_plugins, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|(past, _)| *past != PreviousRole::Other);
+        for (past, object) in &admission_plugins {
             self.reconcile(session, object.name()).await;
-            let decided = *past == Past::Door && report::rolled_back(object).is_none();
+            let decided = *past == PreviousRole::ActiveAdmission && report::rolled_back(object).is_none();
             if let Some(earlier) =
                 self.entries.lock().get_mut(object.name()).and_then(|entry| entry.earlier.as_mut())
             {
                 earlier.is_awaited = decided;
             }
         }
-        self.wait_for(session, &doors).await;
+        self.wait_for(session, &admission_plugins).await;
         self.publish();
         self.users_loaded.send_replace(true);
 
@@ -64,24 +64,32 @@ impl PluginManager {
             self.reconcile(session, object.name()).await;
         }
         self.wait_for(session, &others).await;
-        // Nodes that join wait for controllers, the scheduler for nodes.
+        // Joining nodes wait for controllers, and the scheduler waits for nodes.
         self.load_builtins(Kind::Controller).await;
         self.load_builtins(Kind::Scheduler).await;
         self.complete.send_replace(true);
     }
 
-    fn past(&self, object: &Object) -> Past {
+    fn past(&self, object: &Object) -> PreviousRole {
         let admission = Kind::Admission.as_str();
-        let carried = self.stager.names.carried_of_kind(Kind::Admission).any(|name| name == object.name());
+        let embedded = self.stager.names.embedded_of_kind(Kind::Admission).any(|name| name == object.name());
         let (kind, state) = (report::said(object, "kind"), report::said(object, "state"));
-        if kind == admission || carried {
-            return if report::revisions(object).0 > 0 { Past::Door } else { Past::Unknown };
+        if kind == admission || embedded {
+            return if report::revisions(object).0 > 0 {
+                PreviousRole::ActiveAdmission
+            } else {
+                PreviousRole::Unknown
+            };
         }
-        if kind.is_empty() && state != report::State::Refused.as_str() { Past::Unknown } else { Past::Other }
+        if kind.is_empty() && state != report::State::Refused.as_str() {
+            PreviousRole::Unknown
+        } else {
+            PreviousRole::Other
+        }
     }
 
-    /// Takes in what is staged until nothing of these is left, or patience ends.
-    async fn wait_for(&self, session: &mut Session, objects: &[(Past, Arc<Object>)]) {
+    /// Processes finished stagings until these objects are done or the timeout expires.
+    async fn wait_for(&self, session: &mut Session, objects: &[(PreviousRole, Arc<Object>)]) {
         let is_staging = || {
             let entries = self.entries.lock();
             objects.iter().any(|(_, o)| entries.get(o.name()).is_some_and(|e| e.staging.is_some()))
@@ -93,12 +101,12 @@ impl PluginManager {
                 self.staged(staged);
             }
         };
-        if tokio::time::timeout(self.patience, all).await.is_err() {
-            tracing::warn!("some users' plugins are still being staged; nobody waits for them any longer");
+        if tokio::time::timeout(self.startup_timeout, all).await.is_err() {
+            tracing::warn!("some user plugins are still being staged; continuing without them");
         }
     }
 
-    /// Names of the admission plugins without which requests are refused for now.
+    /// Returns the admission plugins whose absence currently causes requests to be denied.
     pub(super) fn awaited(&self, entries: &BTreeMap<String, Entry>) -> BTreeSet<String> {
         let policy = self.policy.borrow().clone();
         let is_asked = |entry: &Entry| {

@@ -1,11 +1,11 @@
-//! The manager against an API in memory, with small plugins of WebAssembly text.
+//! Tests the manager against an in-memory API, with small plugins in WebAssembly text.
 
-mod containment;
 mod identity;
 pub(crate) mod modules;
 mod newcomers;
+mod reporting;
+mod rollback;
 mod rollouts;
-mod told;
 mod trust;
 
 use super::*;
@@ -57,7 +57,7 @@ impl Cluster {
         Self::start_over(api, builtins, access, ModuleStore::default()).await
     }
 
-    /// Starts a master of another identity than `local`.
+    /// Starts a master with an identity other than `local`.
     async fn start_as(identity: &str, api: Arc<MemoryApi>) -> Self {
         let access = Arc::new(crate::access::GrantsOnly);
         Self::start_all(identity, api, builtins(), access, ModuleStore::default()).await
@@ -106,7 +106,7 @@ impl Cluster {
         assert!(reached.is_ok(), "{:?}", self.api.peek(&PLUGINS, "", name).map(|o| o.to_value()));
     }
 
-    /// Puts a policy in force, without its head.
+    /// Applies a policy, given without its header.
     fn set_policy(&self, body: &str) {
         let policy = format!("apiVersion: orlop.dev/v1\nkind: PluginPolicy\n{body}");
         self._policy.send_replace(Arc::new(PluginPolicy::parse(&policy).unwrap()));
@@ -117,14 +117,14 @@ impl Cluster {
         self.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     }
 
-    /// The message of the object's status says that.
-    async fn says(&self, name: &str, words: &str) {
-        let said = || self.status(name, "message").as_str().is_some_and(|m| m.contains(words));
-        let said = eventually(words, said).await;
-        assert!(said.is_ok(), "{words}: {:?}", self.api.peek(&PLUGINS, "", name).map(|o| o.to_value()));
+    /// Waits until the object's status message contains `words`.
+    async fn await_message(&self, name: &str, words: &str) {
+        let text = || self.status(name, "message").as_str().is_some_and(|m| m.contains(words));
+        let text = eventually(words, text).await;
+        assert!(text.is_ok(), "{words}: {:?}", self.api.peek(&PLUGINS, "", name).map(|o| o.to_value()));
     }
 
-    /// Reports so many failures of what is active as make it suspect.
+    /// Reports enough failures of the active revision to open its breaker.
     fn fail(&self, name: &str) {
         let active = self.active(name).unwrap();
         for _ in 0..crate::health::FAILURES {
@@ -193,7 +193,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_users_plugin_replaces_a_builtin_until_its_object_goes() {
+async fn a_user_plugin_replaces_a_builtin_until_its_object_is_deleted() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     assert!(cluster.active("good").unwrap().builtin);
@@ -219,14 +219,17 @@ async fn a_users_plugin_replaces_a_builtin_until_its_object_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_refused_leaves_what_ran_before() {
+async fn a_refused_revision_leaves_the_previous_one_active() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     let before = cluster.active("good").unwrap().digest();
     let other = admission::manifest("Good").replace("admission@1.0.0", "admission@9.0.0");
     for (wasm, words) in [
         (b"junk".to_vec(), "not a loadable WebAssembly plugin"),
-        (admission::importing("Good", "other:io/streams@0.2.0"), "it imports \"other:io/streams@0.2.0\""),
+        (
+            admission::importing("Good", "other:io/streams@0.2.0"),
+            "the plugin imports \"other:io/streams@0.2.0\"",
+        ),
         (admission::refusing("Good"), "init failed: no!!"),
         (admission::build(&other, "", "(i32.const 32)", admission::ALLOW), "was built for world"),
         (
@@ -240,8 +243,8 @@ async fn what_is_refused_leaves_what_ran_before() {
         ),
     ] {
         cluster.put("good", &wasm);
-        let said = || cluster.status("good", "message").as_str().is_some_and(|m| m.contains(words));
-        eventually(words, said).await.unwrap();
+        let text = || cluster.status("good", "message").as_str().is_some_and(|m| m.contains(words));
+        eventually(words, text).await.unwrap();
         assert_eq!(cluster.status("good", "state"), "Refused");
         assert!(cluster.status("good", "message").as_str().unwrap().contains("stays active"));
         assert_eq!(cluster.active("good").unwrap().digest(), before);
@@ -252,7 +255,7 @@ async fn what_is_refused_leaves_what_ran_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_keeps_failing_is_rolled_back_and_stays_so_over_a_restart() {
+async fn a_failing_revision_is_rolled_back_and_stays_so_after_a_restart() {
     let api = used_api();
     let cluster = Cluster::start(api.clone()).await;
     cluster.until("good", "Active").await;
@@ -277,7 +280,7 @@ async fn what_keeps_failing_is_rolled_back_and_stays_so_over_a_restart() {
     complete.wait_for(|c| *c).await.unwrap();
     assert!(cluster.active("good").unwrap().builtin);
     assert_eq!(cluster.status("good", "state"), "RolledBack");
-    // A repaired one is taken.
+    // A fixed revision is accepted.
     cluster.put("good", &admission::plugin("Good", admission::DENY));
     cluster.until("good", "Active").await;
     assert!(!cluster.active("good").unwrap().builtin);
@@ -285,7 +288,7 @@ async fn what_keeps_failing_is_rolled_back_and_stays_so_over_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_anything_to_go_back_to_it_is_suspended() {
+async fn a_failing_plugin_without_a_fallback_is_suspended() {
     let cluster = Cluster::start(used_api()).await;
     cluster.put("mine", &admission::plugin("Mine", "unreachable"));
     cluster.until("mine", "Active").await;
@@ -299,7 +302,7 @@ async fn without_anything_to_go_back_to_it_is_suspended() {
         message.as_str().unwrap().contains("suspended after repeated failures, last: trapped"),
         "{message}"
     );
-    // Its name belongs to it alone.
+    // No other plugin may use its name.
     cluster.put("other", &admission::plugin("Mine", admission::ALLOW));
     cluster.until("other", "Refused").await;
     assert!(cluster.status("other", "message").as_str().unwrap().contains("is taken by the plugin \"mine\""));

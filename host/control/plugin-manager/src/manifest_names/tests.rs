@@ -14,7 +14,7 @@ fn unknown_of(kind: &str, section: &Value, permissions: &Value) -> Vec<String> {
 }
 
 #[test]
-fn built_in_plugins_name_only_what_there_is() {
+fn built_in_plugins_use_only_known_names() {
     for (name, wasm) in orlop_plugin_fixtures::built_in() {
         assert_eq!(unknown(&orlop_plugin::inspect(wasm).unwrap().manifest), [""; 0], "{name}");
     }
@@ -33,7 +33,7 @@ fn misspelt_names_are_found_with_their_place() {
         unknown_of("scheduler", &scheduler, &none),
         [
             "scheduler.podFields[0]: a Pod has no field `spec.nodeNmae`; did you mean `spec.nodeName`?",
-            "scheduler.podFields[1]: the host computes no `request`; did you mean `requests`?",
+            "scheduler.podFields[1]: the host computes no field `request`; did you mean `requests`?",
             "scheduler.placedPodFields[0]: a Pod has no field `metadata.lables`; did you mean `metadata.labels`?",
             "scheduler.watches[0].resource: the core group has no resource `configmap`; did you mean `configmaps`?",
             "scheduler.watches[1].fields[0]: a ConfigMap has no field `dat`; did you mean `data`?",
@@ -92,7 +92,7 @@ fn misspelt_names_are_found_with_their_place() {
 }
 
 #[test]
-fn what_a_custom_resource_may_have_is_not_judged() {
+fn custom_resources_are_not_checked() {
     let controller = json!({
         "name": "c", "primary": { "apiVersion": "example.org/v1", "resource": "websites" },
         "watches": [{ "apiVersion": "example.org/v1", "resource": "websites", "changed": ["spec.anything"],

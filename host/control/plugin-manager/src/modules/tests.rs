@@ -1,4 +1,4 @@
-//! The folder, without plugins.
+//! Tests of the module store without plugins.
 
 use super::*;
 use crate::names::Names;
@@ -46,7 +46,7 @@ fn names(directory: &Path) -> Vec<String> {
     names
 }
 
-/// A store in a folder that is not there yet.
+/// Creates a store whose directory does not exist yet.
 fn store() -> (tempfile::TempDir, PathBuf, Arc<ModuleStore>) {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("data/modules");
@@ -55,7 +55,7 @@ fn store() -> (tempfile::TempDir, PathBuf, Arc<ModuleStore>) {
 }
 
 #[tokio::test]
-async fn what_was_fetched_is_found_by_its_digest() {
+async fn a_fetched_module_is_found_by_its_digest() {
     let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     assert!(store.recall(&facts.spec).await.is_none());
@@ -65,7 +65,7 @@ async fn what_was_fetched_is_found_by_its_digest() {
     let name = format!("{}.wasm", facts.digest.hex());
     assert_eq!(names(&directory), [name.as_str()]);
     assert_eq!((mode(&directory), mode(&directory.join(&name))), (0o700, 0o600));
-    // Another process finds it, with no signature but that of the record.
+    // Another process finds it. The signature comes only from the record.
     let other = Arc::new(ModuleStore::open(directory));
     assert!(other.is_used());
     let found = other.recall(&facts.spec).await.unwrap();
@@ -74,7 +74,7 @@ async fn what_was_fetched_is_found_by_its_digest() {
 }
 
 #[tokio::test]
-async fn what_an_object_or_the_program_holds_is_not_kept() {
+async fn inline_and_built_in_modules_are_not_stored() {
     let (_parent, directory, store) = store();
     for source in [
         Source { inline: Some("AAAA".into()), ..Source::default() },
@@ -94,7 +94,7 @@ async fn what_an_object_or_the_program_holds_is_not_kept() {
 }
 
 #[tokio::test]
-async fn what_is_damaged_is_removed_and_can_be_kept_again() {
+async fn a_damaged_module_is_removed_and_can_be_stored_again() {
     let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     store.keep(&facts, MODULE);
@@ -110,7 +110,7 @@ async fn what_is_damaged_is_removed_and_can_be_kept_again() {
     File::create(&path).unwrap().set_len(65 << 20).unwrap();
     assert!(store.recall(&facts.spec).await.is_none());
     assert!(!path.exists());
-    // Damage is found where it is kept, too.
+    // Storing a module also detects damage.
     fs::write(&path, b"other").unwrap();
     store.keep(&facts, MODULE);
     assert_eq!(fs::read(&path).unwrap(), MODULE);
@@ -138,7 +138,7 @@ async fn only_a_digest_becomes_part_of_a_path() {
 }
 
 #[tokio::test]
-async fn a_sweep_removes_what_nobody_refers_to() {
+async fn a_sweep_removes_unreferenced_modules() {
     let (_parent, directory, store) = store();
     let [old, recorded, fresh] = [&b"old"[..], b"recorded", b"fresh"].map(|m| (m, facts(m, file())));
     for (module, facts) in [&old, &recorded, &fresh] {
@@ -159,14 +159,14 @@ async fn a_sweep_removes_what_nobody_refers_to() {
 }
 
 #[tokio::test]
-async fn where_there_is_too_much_the_oldest_that_is_unused_goes_first() {
+async fn the_oldest_unused_module_is_evicted_first() {
     let (_parent, directory, store) = store();
     let store = Arc::new(ModuleStore { most: 40, ..Arc::into_inner(store).unwrap() });
     let ten = |fill: u8| [fill; 10];
     let path = |fill: u8| directory.join(format!("{}.wasm", Digest::of(&ten(fill)).hex()));
     let keep = |fill: u8| store.keep(&facts(&ten(fill), file()), &ten(fill));
     let there = || (1..=6).filter(|fill| path(*fill).exists()).collect::<Vec<u8>>();
-    // Before the first sweep nobody knows what is referred to.
+    // References are unknown before the first sweep.
     (1..=5).for_each(keep);
     assert_eq!(there(), [1, 2, 3, 4, 5]);
     let all = (1..=5).map(|fill| digest(&ten(fill)));
@@ -188,7 +188,7 @@ async fn where_there_is_too_much_the_oldest_that_is_unused_goes_first() {
 }
 
 #[tokio::test]
-async fn a_disk_that_refuses_is_no_failure() {
+async fn a_failing_disk_is_tolerated() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("modules");
     fs::write(&directory, "a file").unwrap();
@@ -198,7 +198,7 @@ async fn a_disk_that_refuses_is_no_failure() {
     assert!(store.recall(&facts.spec).await.is_none());
     store.sweep(BTreeSet::new()).await;
     assert_eq!(fs::read_to_string(&directory).unwrap(), "a file");
-    // Once the disk is well again, so is the store; and it keeps others out.
+    // The store recovers with the disk, and its directory is private.
     fs::remove_file(&directory).unwrap();
     DirBuilder::new().mode(0o755).create(&directory).unwrap();
     store.keep(&facts, MODULE);
@@ -207,7 +207,7 @@ async fn a_disk_that_refuses_is_no_failure() {
 }
 
 #[tokio::test]
-async fn what_was_half_written_is_gone_after_a_restart() {
+async fn partial_files_are_removed_after_a_restart() {
     let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     store.keep(&facts, MODULE);

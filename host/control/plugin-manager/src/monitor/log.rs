@@ -9,8 +9,8 @@ use tokio::sync::broadcast;
 const MAX_LINES: usize = 1000;
 /// Bytes kept.
 const MAX_BYTES: usize = 256 << 10;
-/// Lines that a follower may be behind.
-const BEHIND: usize = 256;
+/// The number of lines by which a follower may lag.
+const MAX_LAG: usize = 256;
 
 /// A log.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Default for Log {
     }
 }
 
-/// Lines as asked for.
+/// A stream of log lines.
 #[derive(Debug)]
 pub struct LogLines {
     kept: VecDeque<Bytes>,
@@ -35,7 +35,7 @@ pub struct LogLines {
 }
 
 impl LogLines {
-    /// The next line, with its line feed; `None` where no more will come. Cancel-safe.
+    /// Returns the next line, including its line feed, or `None` at the end. Cancel-safe.
     pub async fn next(&mut self) -> Option<Bytes> {
         if let Some(line) = self.kept.pop_front() {
             return Some(line);
@@ -43,7 +43,7 @@ impl LogLines {
         match self.coming.as_mut()?.recv().await {
             Ok(line) => Some(line),
             Err(broadcast::error::RecvError::Lagged(lines)) => {
-                Some(Bytes::from(format!("... {lines} lines were left out, they came too fast\n")))
+                Some(Bytes::from(format!("... {lines} lines were dropped because they arrived too fast\n")))
             }
             Err(broadcast::error::RecvError::Closed) => None,
         }
@@ -73,12 +73,12 @@ impl Log {
         let skip = self.lines.len().saturating_sub(tail);
         let kept = self.lines.iter().skip(skip).cloned().collect();
         let coming =
-            follow.then(|| self.followers.get_or_insert_with(|| broadcast::Sender::new(BEHIND)).subscribe());
+            follow.then(|| self.followers.get_or_insert_with(|| broadcast::Sender::new(MAX_LAG)).subscribe());
         LogLines { kept, coming }
     }
 }
 
-/// One line: when, how bad, what.
+/// Formats one line with its time and level.
 pub(super) fn format(level: u32, message: &str) -> String {
     let level = match level {
         0 => "ERROR",

@@ -1,4 +1,4 @@
-//! One recording under way: from calls to lines, through a channel that never blocks.
+//! An active recording, which turns calls into lines and sends them through a non-blocking channel.
 
 use crate::record::{self, Call, Entry, Header, Outcome};
 use crate::tap::Sink;
@@ -13,27 +13,27 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Lines that the listener may be behind.
-const BEHIND: usize = 1024;
+/// The number of lines by which the reader may lag.
+const MAX_LAG: usize = 1024;
 
 /// When a recording ends by itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
-    /// After so many calls.
+    /// The maximum number of calls.
     pub calls: u64,
-    /// After so much time.
+    /// The maximum duration.
     pub time: Duration,
 }
 
 #[derive(Debug)]
 struct State {
-    /// Calls that may still be taken in.
+    /// The number of calls that may still be recorded.
     left: u64,
     /// Instances so far.
     instances: u64,
-    /// Of plugins without a state: the instance of digest and configuration.
+    /// For stateless plugins, the instance number of each digest and configuration.
     known: HashMap<(String, Vec<u8>), u64>,
-    /// Left out since the last line.
+    /// The number of calls dropped since the last line.
     dropped: u64,
     lines: Option<mpsc::Sender<Bytes>>,
 }
@@ -61,7 +61,7 @@ impl Recorded {
         if let Ok(line) = tokio::time::timeout_at(self.until, self.lines.recv()).await {
             return line;
         }
-        // What was written down before the end is still to be had.
+        // Lines that were queued before the end are still delivered.
         self.over.store(true, Ordering::Relaxed);
         self.lines.try_recv().ok()
     }
@@ -74,7 +74,7 @@ impl Drop for Recorded {
 }
 
 pub(super) fn begin(plugin: &str, limit: Limit) -> (Recording, Recorded) {
-    let (sender, lines) = mpsc::channel(BEHIND);
+    let (sender, lines) = mpsc::channel(MAX_LAG);
     let until = Instant::now() + limit.time;
     let over: Arc<AtomicBool> = Arc::default();
     let mut state =
@@ -142,13 +142,13 @@ impl Recording {
         self.over.load(Ordering::Relaxed) || Instant::now() >= self.until || self.state.lock().lines.is_none()
     }
 
-    /// For a plugin that keeps a state: what its fresh instance is written down by.
+    /// Returns the sink for a fresh instance of a stateful plugin.
     pub(super) fn instance(&self, digest: &str, config: &[u8]) -> Option<InstanceSink> {
         let instance = self.state.lock().open(digest, config)?;
         Some(InstanceSink { instance, over: self.over.clone(), until: self.until, state: self.state.clone() })
     }
 
-    /// For a plugin that keeps none.
+    /// Records a call of a stateless plugin.
     pub(super) fn put(&self, digest: &str, config: &[u8], call: &Call, outcome: &Outcome) {
         let mut state = self.state.lock();
         let key = (digest.to_owned(), config.to_vec());
@@ -164,7 +164,7 @@ impl Recording {
     }
 }
 
-/// Writes the calls of one instance. One that had to be left out ends it, for what follows depends on it.
+/// Records the calls of one instance. It stops after a dropped call, because later calls depend on it.
 pub(super) struct InstanceSink {
     instance: u64,
     over: Arc<AtomicBool>,

@@ -1,4 +1,4 @@
-//! Answers the API server's questions about running plugins out of the monitor.
+//! Serves the API server's log and recording requests from the monitor.
 
 use super::{Limit, LogLines, Monitor, Recorded};
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest recording.
+/// The maximum duration of a recording.
 const MAX_SECONDS: u64 = 3600;
 
-/// See the module.
+/// The monitor as the API server's stream provider.
 pub(crate) struct MonitorStreams(pub(crate) Arc<Monitor>);
 
 /// A parameter, or its default.
@@ -22,7 +22,7 @@ fn number(parameters: &BTreeMap<String, String>, name: &str, default: u64) -> Re
         None => Ok(default),
         Some(text) => text
             .parse()
-            .map_err(|_| Status::bad_request(format!("{name}: `{text}` is no number that is 0 or more"))),
+            .map_err(|_| Status::bad_request(format!("{name}: `{text}` is not a non-negative number"))),
     }
 }
 

@@ -9,7 +9,7 @@ fn runtime() -> tokio::runtime::Runtime {
 
 fn reconcile(monitor: &Monitor, plugin: &str, answer: &[u8]) {
     if monitor.listens(plugin) {
-        let call = Asked::Reconcile(br#"{"items":[]}"#, Ok(answer));
+        let call = ObservedCall::Reconcile(br#"{"items":[]}"#, Ok(answer));
         monitor.exchanged(&Exchange { plugin, digest: Digest::of(b"x"), config: b"{}", call });
     }
 }
@@ -37,7 +37,7 @@ fn the_tail_of_a_log_is_kept_and_followed() {
 }
 
 #[test]
-fn a_recording_ends_after_its_calls_and_takes_in_no_other_plugin() {
+fn a_recording_ends_after_its_calls_and_excludes_other_plugins() {
     let monitor = Monitor::default();
     reconcile(&monitor, "p", b"{}");
     let mut begun = monitor.begun();
@@ -78,7 +78,7 @@ fn a_recording_ends_after_its_time_and_with_its_listener() {
 }
 
 #[test]
-fn what_the_listener_is_too_slow_for_is_counted() {
+fn calls_dropped_for_a_slow_reader_are_counted() {
     let monitor = Monitor::default();
     let mut recorded = monitor.record("p", Limit { calls: 10_000, time: Duration::from_secs(60) });
     for _ in 0..2000 {

@@ -1,65 +1,78 @@
-//! `spec.config` against the `configSchema` of a manifest.
+//! Validates `spec.config` against the `configSchema` of a manifest.
 //!
-//! A schema is code that somebody else wrote, and a validator runs it without a deadline. So what lets a small
-//! schema cost without bound (references, which double the work each, and the `unevaluated` keywords, which do
-//! their part again at each level) is refused, as is a schema that is large or deep. Patterns are matched in linear time.
+//! A schema is untrusted code that the validator runs without a deadline. Large or deep schemas are therefore rejected,
+//! as are features that give a small schema unbounded cost: references, each of which can double the work, and the
+//! `unevaluated` keywords, which repeat work at each level. Patterns are matched in linear time.
 //!
-//! Depends on nothing of this crate: the fuzzer includes the file.
+//! This file must not depend on the rest of the crate, because the fuzzer includes it.
 
 use serde_json::Value;
 
-/// Deepest nesting of a schema.
+/// The maximum nesting depth of a schema.
 const MAX_DEPTH: usize = 32;
-/// Most values in a schema.
+/// The maximum number of values in a schema.
 const MAX_VALUES: usize = 4_000;
-/// Most pairs of a value of the schema and a value of the configuration.
+/// The maximum product of the numbers of values in the schema and in the configuration.
 const MAX_PAIRS: usize = 100_000_000;
-/// The same for naming more than one fault, each of which is held in memory.
-const MAX_PAIRS_OF_FAULTS: usize = 1_000_000;
-/// Faults that are named.
-const FAULTS: usize = 5;
-/// Bytes of a compiled pattern.
+/// The same limit for reporting more than one error, because each is held in memory.
+const MAX_PAIRS_FOR_ALL_ERRORS: usize = 1_000_000;
+/// The maximum number of errors to report.
+const MAX_ERRORS: usize = 5;
+/// The maximum size of a compiled pattern in bytes.
 const MAX_PATTERN: usize = 256 << 10;
 
 const REFUSED: [&str; 5] =
     ["$ref", "$dynamicRef", "$recursiveRef", "unevaluatedProperties", "unevaluatedItems"];
 
-/// Why a configuration is not taken.
+/// An invalid configuration or schema.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The manifest's schema is of no use. The author of the plugin must change it.
-    #[error("the configSchema of its manifest {message}")]
-    Schema {
-        /// Why.
-        message: String,
-    },
-    /// The configuration is not as the schema wants it. The user must change it.
+    /// The manifest's schema is unusable. The plugin's author must fix it.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    /// The configuration does not match the schema. The user must fix it.
     #[error("{message}")]
     Config {
-        /// The first faults, with their places.
+        /// The first validation errors, with their paths.
         message: String,
     },
 }
 
-/// Checks that whatever is checked against the schema is checked in bounded time.
-pub fn check_schema(schema: &Value) -> Result<(), ConfigError> {
-    let mut values = 0;
-    bound(schema, 0, &mut values).map_err(|message| ConfigError::Schema { message })
+/// The manifest's `configSchema` is invalid or too expensive to evaluate.
+#[derive(Debug, thiserror::Error)]
+pub enum SchemaError {
+    /// The schema has too many values.
+    #[error("the manifest's configSchema has more than {MAX_VALUES} values")]
+    TooLarge,
+    /// The schema is nested too deeply.
+    #[error("the manifest's configSchema is nested deeper than {MAX_DEPTH} levels")]
+    TooDeep,
+    /// The schema uses a keyword whose cost cannot be bounded.
+    #[error("the manifest's configSchema uses {0}, which is not allowed; write the schema out in full")]
+    Keyword(String),
+    /// The JSON Schema library rejects the schema with this message.
+    #[error("the manifest's configSchema is not a supported JSON Schema: {0}")]
+    Invalid(String),
 }
 
-fn bound(schema: &Value, depth: usize, values: &mut usize) -> Result<(), String> {
+/// Checks that validating any configuration against the schema takes bounded time.
+pub fn check_schema(schema: &Value) -> Result<(), ConfigError> {
+    Ok(bound(schema, 0, &mut 0)?)
+}
+
+fn bound(schema: &Value, depth: usize, values: &mut usize) -> Result<(), SchemaError> {
     *values += 1;
     if *values > MAX_VALUES {
-        return Err(format!("has more than {MAX_VALUES} values"));
+        return Err(SchemaError::TooLarge);
     }
     if depth > MAX_DEPTH {
-        return Err(format!("is nested deeper than {MAX_DEPTH} levels"));
+        return Err(SchemaError::TooDeep);
     }
     match schema {
         Value::Array(items) => items.iter().try_for_each(|item| bound(item, depth + 1, values)),
         Value::Object(fields) => fields.iter().try_for_each(|(key, value)| {
             if REFUSED.contains(&key.as_str()) {
-                return Err(format!("uses {key}, which is not allowed; write out what it stands for"));
+                return Err(SchemaError::Keyword(key.clone()));
             }
             bound(value, depth + 1, values)
         }),
@@ -67,7 +80,7 @@ fn bound(schema: &Value, depth: usize, values: &mut usize) -> Result<(), String>
     }
 }
 
-/// Checks a configuration against a schema, in full. What remains is checked by the plugin's `init`.
+/// Validates a configuration against a schema. The plugin's `init` checks the rest.
 pub fn check(schema: Option<&Value>, config: &Value) -> Result<(), ConfigError> {
     let wrong = |message: String| ConfigError::Config { message };
     let Some(schema) = schema else {
@@ -79,12 +92,13 @@ pub fn check(schema: Option<&Value>, config: &Value) -> Result<(), ConfigError> 
     check_schema(schema)?;
     let pairs = count(schema).saturating_mul(count(config));
     if pairs > MAX_PAIRS {
-        return Err(wrong("it is too large to be checked against the plugin's configSchema".to_owned()));
+        return Err(wrong(
+            "the configuration is too large to validate against the plugin's configSchema".to_owned(),
+        ));
     }
     let patterns = jsonschema::PatternOptions::regex().size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN);
     let validator = jsonschema::options().with_pattern_options(patterns).build(schema);
-    let validator = validator
-        .map_err(|e| ConfigError::Schema { message: format!("is no JSON Schema that is understood: {e}") })?;
+    let validator = validator.map_err(|e| SchemaError::Invalid(e.to_string()))?;
     if validator.is_valid(config) {
         return Ok(());
     }
@@ -92,12 +106,12 @@ pub fn check(schema: Option<&Value>, config: &Value) -> Result<(), ConfigError> 
         path if path.is_empty() => e.to_string(),
         path => format!("{}: {e}", path.trim_start_matches('/').replace('/', ".")),
     };
-    let faults: Vec<String> = if pairs > MAX_PAIRS_OF_FAULTS {
+    let errors: Vec<String> = if pairs > MAX_PAIRS_FOR_ALL_ERRORS {
         validator.validate(config).err().iter().map(named).collect()
     } else {
-        validator.iter_errors(config).take(FAULTS).map(|e| named(&e)).collect()
+        validator.iter_errors(config).take(MAX_ERRORS).map(|e| named(&e)).collect()
     };
-    Err(wrong(faults.join("; ")))
+    Err(wrong(errors.join("; ")))
 }
 
 fn count(value: &Value) -> usize {
@@ -148,10 +162,10 @@ mod tests {
         assert!(check(None, &json!({})).is_ok());
         assert!(check(None, &json!({ "a": 1 })).is_err());
         let broken = check(Some(&json!({ "type": "nonsense" })), &json!({})).unwrap_err();
-        assert!(matches!(broken, ConfigError::Schema { .. }), "{broken}");
+        assert!(matches!(broken, ConfigError::Schema(_)), "{broken}");
     }
 
-    /// Each level asks the next one twice.
+    /// Builds a schema in which each level refers to the next one twice.
     fn doubling(levels: usize) -> Value {
         let mut definitions = serde_json::Map::new();
         for level in 0..levels {
@@ -179,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn many_faults_are_found_without_being_held() {
+    fn many_errors_are_detected_without_being_stored() {
         let schema = json!({ "properties": { "all": { "items": { "allOf": vec![json!({ "type": "string" }); 900] } } } });
         let many = json!({ "all": vec![0; 20_000] });
         let error = check(Some(&schema), &many).unwrap_err().to_string();
@@ -194,6 +208,6 @@ mod tests {
         let config = json!({ "a": format!("{}!", "a".repeat(10_000)) });
         assert!(check(Some(&schema), &config).is_err());
         let behind = json!({ "properties": { "a": { "pattern": "(?=a)b" } } });
-        assert!(matches!(check(Some(&behind), &json!({})), Err(ConfigError::Schema { .. })));
+        assert!(matches!(check(Some(&behind), &json!({})), Err(ConfigError::Schema(_))));
     }
 }

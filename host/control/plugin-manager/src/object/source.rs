@@ -3,7 +3,6 @@
 use super::{SpecError, StageError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::ErrorChain;
 use orlop_container::Registries;
 use orlop_container::image::artifact;
 use serde::{Deserialize, Serialize};
@@ -73,7 +72,7 @@ impl Source {
         Ok(())
     }
 
-    /// `image`, `file` or `inline`; `None` for what came with this program.
+    /// Returns `image`, `file` or `inline`, or `None` for a built-in plugin.
     pub(crate) const fn kind(&self) -> Option<&'static str> {
         match self {
             Self { builtin: Some(_), .. } => None,
@@ -83,7 +82,7 @@ impl Source {
         }
     }
 
-    /// Whether the module lies elsewhere, where it may be gone or another one tomorrow.
+    /// Whether the module is external, so that it may disappear or change.
     pub(crate) const fn is_fetched(&self) -> bool {
         self.image.is_some() || self.file.is_some()
     }
@@ -93,41 +92,84 @@ impl Source {
         &self,
         builtins: &[(&'static str, &'static [u8])],
     ) -> Result<Fetched, StageError> {
-        let failed = |message: String| StageError::Fetch { message };
+        let (failed, unreadable) = (StageError::Fetch, |error| StageError::Fetch(FetchError::Module(error)));
         if let Some(name) = &self.builtin {
             let found = builtins.iter().find(|(n, _)| n == name);
-            let (_, bytes) =
-                found.ok_or_else(|| failed(format!("this program has no built-in plugin \"{name}\"")))?;
+            let (_, bytes) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
             return Ok(Fetched { module: Module::Builtin(bytes), signature: None });
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(
                 MAX_PULL,
-                artifact::pull_module(image, &Registries::of_machine(), MAX_MODULE),
+                artifact::pull_module(image, &Registries::from_host(), MAX_MODULE),
             )
             .await
-            .map_err(|_| failed(format!("{image}: the registry took more than {MAX_PULL:?}")))?
-            .map_err(|e| failed(ErrorChain(&e).to_string()))?;
+            .map_err(|_| failed(FetchError::RegistryTimeout(image.clone())))?
+            .map_err(|e| failed(FetchError::Registry(e.into())))?;
             let signature = artifact.annotations.get(SIGNATURE).cloned();
-            let module = blocking(move || unpack(artifact.module)).await.map_err(failed)?;
+            let module = blocking(move || unpack(artifact.module)).await.map_err(unreadable)?;
             return Ok(Fetched { signature, ..Fetched::owned(module) });
         }
         let source = self.clone();
-        let module = blocking(move || match &source.file {
-            Some(path) => unpack(open(path).and_then(read_module).map_err(|e| format!("{path}: {e}"))?),
-            None => unpack_text(source.inline.as_deref().unwrap_or_default())
-                .map_err(|e| format!("source.inline {e}")),
+        let module = blocking(move || match source.file {
+            Some(path) => unpack(
+                open(&path).and_then(read_module).map_err(|source| ModuleError::File { path, source })?,
+            ),
+            None => unpack_text(source.inline.as_deref().unwrap_or_default()),
         });
-        Ok(Fetched::owned(module.await.map_err(failed)?))
+        Ok(Fetched::owned(module.await.map_err(unreadable)?))
     }
 }
 
-/// Opens a regular file. Others are not even opened: to open a device may do something, and a pipe may keep us for ever.
+/// A module could not be obtained from its source. Staging is retried with backoff.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    #[error("this binary has no built-in plugin \"{0}\"")]
+    UnknownBuiltin(String),
+    #[error("{0}: the registry took more than {MAX_PULL:?}")]
+    RegistryTimeout(String),
+    #[error(transparent)]
+    Registry(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Module(ModuleError),
+    #[error("its source does not respond")]
+    SourceTimeout,
+    #[error("staging was aborted")]
+    Aborted(#[source] tokio::task::JoinError),
+    #[error("staging was aborted by an internal error")]
+    Panicked,
+}
+
+/// A module could not be read or decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum ModuleError {
+    /// The file cannot be read.
+    #[error("cannot read {path}")]
+    File {
+        /// The path in `source.file`.
+        path: String,
+        /// The cause.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The inline module is not base64.
+    #[error("source.inline is not base64")]
+    Base64(#[source] base64::DecodeError),
+    /// The gzip stream is corrupt or expands beyond [`MAX_MODULE`].
+    #[error("cannot decompress the module")]
+    Gzip(#[source] std::io::Error),
+    /// The thread that read the module panicked or was cancelled.
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
+
+/// Opens a regular file. Other types are never opened, because opening a device can have side effects and a pipe can
+/// block forever.
 fn open(path: &str) -> std::io::Result<std::fs::File> {
     use std::os::unix::fs::OpenOptionsExt;
     let is_regular = |meta: std::fs::Metadata| match meta.is_file() {
         true => Ok(()),
-        false => Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "it is no regular file")),
+        false => Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "not a regular file")),
     };
     is_regular(std::fs::metadata(path)?)?;
     let flags = nix::fcntl::OFlag::O_NONBLOCK.bits();
@@ -137,43 +179,42 @@ fn open(path: &str) -> std::io::Result<std::fs::File> {
 }
 
 async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(e.to_string()))
+    work: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
+) -> Result<T, ModuleError> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(e.into()))
 }
 
-/// Decodes base64 with white space in it, and gunzips what it finds.
-pub fn unpack_text(text: &str) -> Result<Vec<u8>, String> {
+/// Decodes base64, ignoring whitespace, and decompresses the result if it is gzip.
+pub fn unpack_text(text: &str) -> Result<Vec<u8>, ModuleError> {
     let text: String = text.split_ascii_whitespace().collect();
-    unpack(STANDARD.decode(text).map_err(|e| format!("is not base64: {e}"))?)
+    unpack(STANDARD.decode(text).map_err(ModuleError::Base64)?)
 }
 
-/// Gunzips what is gzip, and leaves alone what is not.
-pub fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+/// Decompresses gzip, and returns other data unchanged.
+pub fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, ModuleError> {
     if !bytes.starts_with(&[0x1f, 0x8b]) {
         return Ok(bytes);
     }
-    read_module(flate2::read::GzDecoder::new(bytes.as_slice()))
-        .map_err(|e| format!("the module cannot be gunzipped: {e}"))
+    read_module(flate2::read::GzDecoder::new(bytes.as_slice())).map_err(ModuleError::Gzip)
 }
 
-/// Gzip in base64; `None` where that has more than `most` bytes.
-pub(crate) fn pack(module: &[u8], most: usize) -> Option<String> {
+/// Returns the module gzipped and base64-encoded, or `None` if that exceeds `limit` bytes.
+pub(crate) fn pack(module: &[u8], limit: usize) -> Option<String> {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     gzip.write_all(module).ok()?;
     let text = STANDARD.encode(gzip.finish().ok()?);
-    (text.len() <= most).then_some(text)
+    (text.len() <= limit).then_some(text)
 }
 
-/// Reads to the end.
+/// Reads a whole module.
 ///
 /// # Errors
-/// `InvalidData` where that is more than a module may have.
+/// `InvalidData` if it exceeds [`MAX_MODULE`].
 pub(crate) fn read_module(from: impl Read) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(MAX_MODULE + 1).read_to_end(&mut bytes)?;
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > MAX_MODULE {
-        let message = format!("it has more than {MAX_MODULE} bytes");
+        let message = format!("the module has more than {MAX_MODULE} bytes");
         return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, message));
     }
     Ok(bytes)
@@ -198,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_fetched_is_named() {
+    async fn fetch_errors_name_the_source() {
         let of = |source: Source| async move { source.fetch(&[]).await.err().unwrap().to_string() };
         let missing = Source { file: Some("/does/not/exist".into()), ..Source::default() };
         assert!(of(missing).await.contains("/does/not/exist"));

@@ -49,7 +49,7 @@ impl Default for File {
 }
 
 impl File {
-    /// `order`, with each default plugin that it lacks behind the one that precedes it by default, less `disabled`.
+    /// Returns `order` without `disabled`. Each missing default plugin is inserted after its default predecessor.
     pub(super) fn effective_order(&self) -> Vec<String> {
         let (mut order, mut next) = (self.order.clone(), 0);
         for name in DEFAULT_ORDER {

@@ -1,7 +1,7 @@
-//! Who must have signed a plugin: `signatures` of `plugins.yaml`.
+//! The signature policy: `signatures` in `plugins.yaml`.
 //!
-//! What is signed, by ed25519, is [`DOMAIN`] followed by the 32 bytes of the module's SHA-256 (of the
-//! module after gunzipping, as in `status.activeDigest`). The signature is the base64 of its 64 bytes.
+//! The ed25519 signature covers [`DOMAIN`] followed by the 32 bytes of the decompressed module's SHA-256, as in
+//! `status.activeDigest`. It is stored as the base64 of its 64 bytes.
 
 use super::PolicyError;
 use crate::object::Source;
@@ -11,10 +11,10 @@ use ed25519_dalek::{Signature, VerifyingKey};
 use orlop_plugin::Digest;
 use serde::Deserialize;
 
-/// Comes before the digest in what is signed.
+/// The prefix of the signed message.
 pub(crate) const DOMAIN: &[u8] = b"orlop.dev/v1 Plugin sha256\0";
 
-/// What DER puts before the 32 bytes of an ed25519 public key.
+/// The DER prefix of an ed25519 public key.
 const SPKI: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
 /// `signatures`, as written.
@@ -32,18 +32,18 @@ struct KeyFile {
     public_key: String,
 }
 
-/// The first rule that names plugin and source decides.
+/// A signature rule. The first one that matches the plugin and source applies.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Rule {
     /// Names of `Plugin` objects; `*` stands for any text.
     #[serde(default)]
     plugins: Vec<String>,
-    /// `image`, `file`, `inline`; all where there are none.
+    /// `image`, `file` or `inline`. If empty, all sources match.
     #[serde(default)]
     sources: Vec<String>,
     require_signature: bool,
-    /// Names of keys; all where there are none.
+    /// The names of the accepted keys. If empty, all keys are accepted.
     #[serde(default)]
     keys: Vec<String>,
 }
@@ -55,26 +55,29 @@ pub(crate) struct SignaturePolicy {
     rules: Vec<Rule>,
 }
 
-/// Why a module is refused for its signature. The user must have it signed, or the operator must trust the key.
+/// A missing or invalid signature. The user must have the module signed, or the operator must trust the key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SignatureError {
-    /// There is none.
+    /// The module has no signature.
     #[error(
-        "the plugin policy wants modules from {source_kind} signed, and this one is not: set spec.signature, or annotate the artifact"
+        "the plugin policy requires modules from {source_kind} to be signed, and this one is not: set \
+         spec.signature, or annotate the artifact"
     )]
     Missing {
         /// `image`, `file` or `inline`.
         source_kind: &'static str,
     },
-    /// It is no base64 of 64 bytes.
-    #[error("spec.signature is no ed25519 signature: it must be the base64 of 64 bytes")]
+    /// The signature is not the base64 of 64 bytes.
+    #[error("spec.signature is not an ed25519 signature: it must be the base64 of 64 bytes")]
     Malformed,
-    /// None of the keys made it.
-    #[error("the signature of {digest} is of none of the keys that the plugin policy trusts for it ({keys})")]
+    /// No trusted key made the signature.
+    #[error(
+        "the signature of {digest} matches none of the keys that the plugin policy trusts for it ({keys})"
+    )]
     Wrong {
-        /// Of the module.
+        /// The module's digest.
         digest: Digest,
-        /// Names.
+        /// The names of the trusted keys.
         keys: String,
     },
 }
@@ -86,10 +89,10 @@ impl SignaturePolicy {
         for (i, key) in file.keys.into_iter().enumerate() {
             let path = format!("signatures.keys[{i}]");
             if key.name.is_empty() || keys.iter().any(|(name, _)| *name == key.name) {
-                return wrong(format!("{path}.name"), "must be there, and only once".to_owned());
+                return wrong(format!("{path}.name"), "must be set and unique".to_owned());
             }
             let Some(parsed) = public_key(&key.public_key) else {
-                let message = "is no ed25519 public key: give its 32 bytes in base64, or PEM as `openssl pkey -pubout` writes it";
+                let message = "is not an ed25519 public key: use its 32 bytes in base64, or PEM from `openssl pkey -pubout`";
                 return wrong(format!("{path}.publicKey"), message.to_owned());
             };
             keys.push((key.name, parsed));
@@ -117,8 +120,7 @@ impl SignaturePolicy {
         Ok(Self { keys, rules: file.rules })
     }
 
-    /// Checks the signature of a module, as far as a rule wants one. Returns the name of the key that made it, where
-    /// one that is known did.
+    /// Verifies a module's signature if a rule requires one. Returns the name of the signing key if it is known.
     pub(crate) fn check(
         &self,
         object: &str,
@@ -159,20 +161,20 @@ impl Rule {
     }
 }
 
-/// The signature of a module, as objects and artifacts carry it.
+/// Signs a module's digest in the format that objects and artifacts use.
 #[must_use]
 pub fn sign(key: &ed25519_dalek::SigningKey, digest: Digest) -> String {
     STANDARD.encode(ed25519_dalek::Signer::sign(key, &message(digest)).to_bytes())
 }
 
-/// What is signed.
+/// Returns the signed message.
 pub(crate) fn message(digest: Digest) -> Vec<u8> {
     let mut message = DOMAIN.to_vec();
     message.extend(hex::decode(digest.hex()).unwrap_or_default());
     message
 }
 
-/// 32 bytes in base64, or DER or PEM around them.
+/// Parses a key given as 32 bytes in base64, or wrapped in DER or PEM.
 fn public_key(text: &str) -> Option<VerifyingKey> {
     let lines = text.lines().map(str::trim).filter(|l| !l.starts_with("-----"));
     let bytes = STANDARD.decode(lines.collect::<String>()).ok()?;
@@ -180,7 +182,7 @@ fn public_key(text: &str) -> Option<VerifyingKey> {
     VerifyingKey::from_bytes(raw.try_into().ok()?).ok()
 }
 
-/// Whether `text` is like `pattern`, in which `*` stands for any text.
+/// Whether `text` matches `pattern`, in which `*` matches any text.
 fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = parts.next().and_then(|first| text.strip_prefix(first)) else { return false };
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_trusted_key_over_this_very_module_counts() {
+    fn only_a_trusted_signature_of_this_module_is_accepted() {
         let policy = policy(
             "[{plugins: [\"team-*\"], requireSignature: true, keys: [release]}, {sources: [image], requireSignature: true}]",
         );
@@ -268,16 +270,16 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_named() {
-        for (body, fault) in [
-            ("keys: [{name: a, publicKey: x}]", "signatures.keys[0].publicKey: is no ed25519"),
+    fn errors_name_the_field() {
+        for (body, violation) in [
+            ("keys: [{name: a, publicKey: x}]", "signatures.keys[0].publicKey: is not an ed25519"),
             ("rules: [{requireSignature: true}]", "signatures.rules[0].requireSignature: needs"),
             ("rules: [{requireSignature: false, keys: [b]}]", "\"b\" is not among"),
             ("rules: [{requireSignature: false, sources: [url]}]", "\"url\" is neither"),
         ] {
             let error =
                 PluginPolicy::parse(&format!("{HEAD}signatures: {{{body}}}")).unwrap_err().to_string();
-            assert!(error.contains(fault), "{error}");
+            assert!(error.contains(violation), "{error}");
         }
     }
 

@@ -8,56 +8,56 @@ use std::fmt;
 /// Requests of one call of an admission plugin.
 pub type Requests = Vec<AdmissionRequest>;
 
-/// One call of a plugin of any kind. Objects are kept as the very text that was sent.
+/// One call of a plugin of any kind. Objects are stored as the exact text that was sent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "hook", rename_all = "kebab-case", rename_all_fields = "camelCase")]
 pub enum Call {
-    /// The host started the instance anew.
+    /// The host restarted the instance.
     Reset,
     /// The mirror is brought up to date.
     Sync {
         /// What changed.
         delta: Delta,
     },
-    /// A class is introduced.
+    /// A class is prepared.
     Prepare {
         /// Its number.
         class: u32,
         /// JSON.
         pod: String,
     },
-    /// A class is forgotten.
+    /// A class is released.
     Release {
         /// Its number.
         class: u32,
     },
     /// Which nodes fit.
     Filter {
-        /// Of which class.
+        /// The class.
         class: u32,
-        /// Among which slots; all where absent.
+        /// The slots, or all if absent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rows: Option<Vec<u32>>,
     },
-    /// How well they fit.
+    /// Scores nodes.
     Score {
-        /// Of which class.
+        /// The class.
         class: u32,
-        /// Which slots; all where absent.
+        /// The slots, or all if absent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rows: Option<Vec<u32>>,
     },
-    /// The same, to be normalised.
+    /// Returns raw scores for normalization.
     ScoreRaw {
-        /// Of which class.
+        /// The class.
         class: u32,
-        /// Which slots; all where absent.
+        /// The slots, or all if absent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rows: Option<Vec<u32>>,
     },
     /// From raw scores to 0 to 100.
     Normalize {
-        /// Of which class.
+        /// The class.
         class: u32,
         /// Bit set over slots.
         feasible: String,
@@ -66,21 +66,21 @@ pub enum Call {
     },
     /// Why nodes were rejected.
     Explain {
-        /// Of which class.
+        /// The class.
         class: u32,
-        /// Which slots.
+        /// The slots.
         rows: Vec<u32>,
     },
-    /// The filter under other circumstances.
+    /// Filters hypothetical rows.
     Overlay {
-        /// Of which class.
+        /// The class.
         class: u32,
-        /// The circumstances.
+        /// The hypothetical rows.
         delta: Delta,
     },
     /// Watched objects.
     Objects {
-        /// All there are.
+        /// Whether this is the complete set of objects.
         full: bool,
         /// What changed.
         changes: Vec<ObjectChange>,
@@ -90,65 +90,65 @@ pub enum Call {
         /// JSON.
         pod: String,
     },
-    /// Where a pod stands in the queue.
+    /// Returns a pod's queue sort key.
     SortKey {
         /// JSON.
         pod: String,
     },
-    /// A pod is booked.
+    /// Reserves resources for a pod.
     Reserve {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
-    /// The booking is taken back.
+    /// Undoes a reservation.
     Unreserve {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
     /// Whether it may be bound.
     Permit {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
-    /// What has to be done before.
+    /// Returns the writes that must precede the binding.
     PreBind {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
-    /// Who binds it.
+    /// Returns how the pod is bound.
     Bind {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
-    /// It is bound.
+    /// The pod was bound.
     PostBind {
-        /// Which, and where.
+        /// The pod and its node.
         placement: Placement,
     },
     /// Whether a pod may evict others.
     Eligible {
         /// JSON.
         pod: String,
-        /// So many there are.
+        /// The number of nodes.
         nodes: u32,
-        /// Victims of an earlier try still end.
+        /// Whether victims of an earlier attempt are still terminating.
         terminating: bool,
     },
-    /// Whom it may evict.
+    /// Returns the pods that may be evicted.
     Victims {
         /// JSON.
         pod: String,
-        /// On the candidates.
+        /// The pods on the candidate nodes.
         pods: CandidatePods,
     },
     /// Which candidate is best.
     Choose {
         /// JSON.
         pod: String,
-        /// On the candidates.
+        /// The victims on the candidate nodes.
         victims: CandidatePods,
     },
-    /// A controller decides about keys.
+    /// A controller reconciles keys.
     Reconcile {
         /// JSON, as in `orlop:controller`.
         request: String,
@@ -158,7 +158,7 @@ pub enum Call {
         /// The batch.
         requests: Requests,
     },
-    /// An admission plugin may refuse.
+    /// An admission plugin may deny requests.
     Validate {
         /// The batch.
         requests: Requests,
@@ -166,7 +166,7 @@ pub enum Call {
 }
 
 impl Call {
-    /// As in the manifest and in the WIT.
+    /// Returns the hook's name in the manifest and the WIT.
     #[must_use]
     pub const fn hook(&self) -> &'static str {
         match self {
@@ -199,13 +199,13 @@ impl Call {
     }
 }
 
-/// Why there was no answer.
+/// A failed call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failure {
     /// `Trap`, `Deadline`, `MemoryLimit`, `BadOutput`, `Refused`, …
     pub reason: String,
-    /// A sentence.
+    /// The human-readable message.
     pub message: String,
 }
 
@@ -219,15 +219,15 @@ impl fmt::Display for Failure {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Outcome {
-    /// What the plugin answered.
+    /// The plugin's result.
     Answer(Value),
     /// It failed.
     Failure(Failure),
 }
 
 impl Outcome {
-    /// Whether two calls ended alike. Failures are alike where their reasons are: the words of a trap are
-    /// those of the runtime, and it matters not whether time or fuel was short.
+    /// Whether two outcomes are equivalent. Failures are compared only by reason, because trap messages come from the
+    /// runtime and a deadline may be measured in time or fuel.
     #[must_use]
     pub fn same_as(&self, other: &Self) -> bool {
         match (self, other) {

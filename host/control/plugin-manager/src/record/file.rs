@@ -12,24 +12,24 @@ pub enum RecordingError {
     /// The file cannot be read.
     #[error("cannot read the recording {}", .path.display())]
     Io {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is something else.
-    #[error("{} is no recording that this version reads: its first line must be a header of format {FORMAT}", .path.display())]
+    /// The file is not a recording.
+    #[error("{} is not a recording that this version can read: its first line must be a header of format {FORMAT}", .path.display())]
     NoRecording {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
     },
     /// A line is damaged.
     #[error("{}, line {line}: not an entry of a recording", .path.display())]
     Line {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Which line.
+        /// The line number.
         line: usize,
         /// What is wrong.
         #[source]
@@ -48,7 +48,7 @@ pub struct Reader {
 /// Opens a recording and reads its header.
 ///
 /// # Errors
-/// Where it cannot be read or is none.
+/// Fails if the file cannot be read or is not a recording.
 pub fn open(path: &Path) -> Result<Reader, RecordingError> {
     let failed = |source| RecordingError::Io { path: path.to_owned(), source };
     let mut file = BufReader::new(File::open(path).map_err(failed)?);
@@ -99,16 +99,16 @@ impl Iterator for Reader {
 /// Writes the first line.
 ///
 /// # Errors
-/// Where the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn write_header(to: &mut impl Write, header: &Header) -> io::Result<()> {
     serde_json::to_writer(&mut *to, header)?;
     to.write_all(b"\n")
 }
 
-/// Writes another line.
+/// Writes an entry.
 ///
 /// # Errors
-/// Where the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn write_entry(to: &mut impl Write, entry: &Entry) -> io::Result<()> {
     serde_json::to_writer(&mut *to, entry)?;
     to.write_all(b"\n")

@@ -1,4 +1,4 @@
-//! From a call to an outcome, for scheduler plugins: the one place that says how answers are written down.
+//! Performs recorded scheduler calls, and defines how their results are serialized.
 
 use super::call::{Call, Failure, Outcome};
 use super::wire::{bits, unpack_bits};
@@ -8,7 +8,7 @@ use orlop_scheduler::framework::{
 };
 use serde_json::{Value, json};
 
-/// Makes a recorded call. Calls of other kinds of plugins fail.
+/// Replays a recorded call. Calls for other kinds of plugins fail.
 pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
     match call {
         Call::Reset => of(plugin.reset(), |()| Value::Null),
@@ -49,20 +49,20 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
     }
 }
 
-/// A failure in the words of recordings.
+/// Converts a failure to the recording format.
 #[must_use]
 pub fn failure_of(error: &PluginError) -> Failure {
     let reason = match error {
         PluginError::Trap { .. } => "Trap",
         PluginError::Deadline => "Deadline",
         PluginError::MemoryLimit => "MemoryLimit",
-        PluginError::Nonsense { .. } => "BadOutput",
+        PluginError::BadOutput { .. } => "BadOutput",
         PluginError::Refused { .. } => "Refused",
     };
     Failure { reason: reason.to_owned(), message: error.to_string() }
 }
 
-/// An outcome of what the host's trait answered.
+/// Converts the result of a trait method to an outcome.
 pub(crate) fn of<T>(answer: Result<T, PluginError>, value: impl FnOnce(T) -> Value) -> Outcome {
     match answer {
         Ok(answer) => Outcome::Answer(value(answer)),
@@ -106,7 +106,7 @@ pub(crate) fn prepared(p: Prepared) -> Value {
         "readsObjects": p.reads_objects,
         "rejected": p.rejected.as_ref().map(reason),
     });
-    // Recordings from before there was such a thing go without it.
+    // Write the field only if it is set, because older recordings do not have it.
     if p.until_stale {
         answer["untilStale"] = json!(true);
     }

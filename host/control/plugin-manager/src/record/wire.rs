@@ -1,4 +1,4 @@
-//! Inputs as recordings hold them, and how they come from and become what the host uses.
+//! The recording format of call inputs, and its conversions to and from the host's types.
 
 use orlop_plugin::admission as runtime;
 use orlop_scheduler::framework as host;
@@ -10,7 +10,7 @@ pub fn bits(words: &[u64]) -> String {
     words.iter().map(|word| format!("{word:016x}")).collect()
 }
 
-/// The words of [`bits`]; what is no digit counts as 0.
+/// Parses the output of [`bits`]. Invalid digits count as 0.
 #[must_use]
 pub fn unpack_bits(text: &str) -> Vec<u64> {
     let digits = text.as_bytes();
@@ -29,7 +29,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Delta {
-    /// From nothing.
+    /// Whether this is a full sync.
     pub full: bool,
     /// Number of slots.
     pub slots: u32,
@@ -171,7 +171,7 @@ pub struct ObjectChange {
     pub namespace: String,
     /// `metadata.name`
     pub name: String,
-    /// JSON; empty where it went.
+    /// JSON, or empty if the object was deleted.
     pub object: String,
 }
 
@@ -202,11 +202,11 @@ impl From<&ObjectChange> for host::ObjectChange {
 pub struct Placement {
     /// Number of the pod.
     pub pod: u64,
-    /// Of the pod.
+    /// The pod's namespace.
     pub namespace: String,
-    /// Of the pod.
+    /// The pod's name.
     pub name: String,
-    /// Of the pod.
+    /// The pod's UID.
     pub uid: String,
     /// JSON.
     pub fields: String,
@@ -249,13 +249,13 @@ impl From<&Placement> for host::Placement {
 pub struct CandidatePods {
     /// One more than candidates.
     pub offsets: Vec<u32>,
-    /// Of the pods.
+    /// The pods' priorities.
     pub priorities: Vec<i32>,
     /// Milliseconds since the epoch.
     pub started: Vec<i64>,
-    /// 1 where a PodDisruptionBudget would be violated.
+    /// 1 if a PodDisruptionBudget would be violated.
     pub violating: Vec<u8>,
-    /// 1 where it is being deleted.
+    /// 1 if the pod is being deleted.
     pub terminating: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! What is opened of a set of plugins.
+//! Tests of opening plugins from a set.
 
 use super::*;
 use crate::names::Names;
@@ -11,7 +11,7 @@ use orlop_testkit::eventually;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::watch;
 
-/// A revision of the plugin `Fixture`, as the manager would have it ready.
+/// Builds a revision of the plugin `Fixture` as the manager would stage it.
 fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<ActivePlugin> {
     let wasm = fixture::build(&fixture::manifest(section), &fixture::OPTIONAL, bodies);
     let compiled = runtime.compile(&wasm).unwrap();
@@ -43,7 +43,7 @@ fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<Ac
     })
 }
 
-/// The factory of a set that has these.
+/// Builds a factory for a set with these plugins.
 fn factory(
     runtime: &Arc<Runtime>,
     active: Option<&Arc<ActivePlugin>>,
@@ -65,7 +65,7 @@ fn factory(
 }
 
 #[tokio::test]
-async fn what_starts_later_is_in_its_trial_all_the_same() {
+async fn a_plugin_that_starts_late_still_gets_its_trial() {
     let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
     let section = r#"{"hooks": ["filter"]}"#;
     let args = Value::Object(Map::new());
@@ -79,12 +79,12 @@ async fn what_starts_later_is_in_its_trial_all_the_same() {
         let mut later = plugins.open_later("Fixture", &args).unwrap();
         eventually("the candidate runs", || candidate.health.memory_bytes() > 0).await.unwrap();
         let delta = Delta { full: true, slots: 3, ..Delta::default() };
-        let said = later.sync(&delta).unwrap_err().to_string();
-        assert!(said.contains("unreachable"), "{mode:?}: the scheduler is told why: {said}");
+        let message = later.sync(&delta).unwrap_err().to_string();
+        assert!(message.contains("unreachable"), "{mode:?}: the scheduler is told why: {message}");
         if mode == Mode::Shadow {
             eventually("it is told the same", || candidate.health.latency.count() > 0).await.unwrap();
         }
-        // Whenever the scheduler tries to start the active revision, both begin anew.
+        // Whenever the scheduler tries to start the active revision, both revisions restart.
         assert!(later.reset().is_err());
         eventually("the candidate runs again", || candidate.health.memory_bytes() > 0).await.unwrap();
         assert_eq!(broken.health.report().failures, 2, "{mode:?}");
@@ -98,7 +98,7 @@ async fn what_starts_later_is_in_its_trial_all_the_same() {
 }
 
 #[test]
-fn whoever_sorts_the_queue_is_known_by_its_manifest() {
+fn queue_sort_plugins_are_identified_by_their_manifest() {
     let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
     let sorter = revision(&runtime, r#"{"hooks": ["filter", "queue-sort"]}"#, &[]);
     let other = revision(&runtime, r#"{"hooks": ["filter"]}"#, &[]);

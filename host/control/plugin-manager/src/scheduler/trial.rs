@@ -1,11 +1,10 @@
-//! Candidates of scheduler plugins: a shadow is asked what the active revision is asked, a canary decides about
-//! its share of the pod classes.
+//! Scheduler candidates: a shadow gets the same calls as the active revision, and a canary decides its share of the pod
+//! classes.
 //!
-//! A plugin's answers depend on all that it was told before. So a candidate that failed, or that could not
-//! keep up, has *lost the thread*: it is asked nothing more until it has rested, starts from nothing and is
-//! told everything again, which the scheduler is asked for.
+//! A plugin's results depend on all earlier calls. A candidate that failed or fell behind is therefore *out of sync*:
+//! it gets no calls during a backoff, then restarts and requests a full resync from the scheduler.
 //!
-//! A candidate of a plugin that has no active revision stands beside an [`Absent`] one.
+//! A candidate without an active revision is paired with an [`Absent`] baseline.
 
 mod absent;
 mod canary;
@@ -22,37 +21,37 @@ use orlop_scheduler::framework::{
 pub(super) use shadow::Shadow;
 use std::time::{Duration, Instant};
 
-/// A candidate that lost the thread rests so long.
-const REST: Duration = Duration::from_secs(1);
+/// The backoff of a candidate that is out of sync.
+const RESYNC_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Starts an instance of the candidate; counts it where that fails.
+/// Starts an instance of the candidate, and counts any failure.
 pub(super) type Open = Box<dyn Fn() -> Result<Box<dyn SchedulerPlugin>, PluginError> + Send>;
 
-/// How well the candidate follows.
+/// The sync state of a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Course {
-    /// It was told all that the active revision was told.
+enum SyncState {
+    /// It has received everything that the active revision has.
     Following,
-    /// It lost the thread.
+    /// It has been out of sync since this time.
     Lost(Instant),
-    /// It started from nothing, and a full delta is to come.
+    /// It has restarted and is waiting for a full delta.
     Resuming,
 }
 
-impl Course {
-    /// Where a candidate stands that was just started: it waits for a full delta, where it is sent any.
+impl SyncState {
+    /// Returns the state of a newly started candidate, which waits for a full delta if it receives deltas at all.
     fn resumed(descriptor: &Descriptor) -> Self {
         let mirrored = Hooks(!Hooks::PRE_ENQUEUE.or(Hooks::QUEUE_SORT).0);
         if descriptor.hooks.intersects(mirrored) { Self::Resuming } else { Self::Following }
     }
 
-    /// Whether it may start again.
-    fn has_rested(self) -> bool {
-        matches!(self, Self::Lost(since) if since.elapsed() >= REST)
+    /// Whether its backoff has passed.
+    fn backoff_passed(self) -> bool {
+        matches!(self, Self::Lost(since) if since.elapsed() >= RESYNC_BACKOFF)
     }
 }
 
-/// What `prepare` says, with a refusal as the scheduler takes it: no node fits.
+/// Converts a refusal from `prepare` to a rejection of all nodes, as the scheduler does.
 fn or_rejected(prepared: Result<Prepared, PluginError>) -> Result<Prepared, PluginError> {
     match prepared {
         Err(PluginError::Refused { message: text }) => {
@@ -67,8 +66,8 @@ fn bit(words: &[u64], at: usize) -> bool {
     words.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1)
 }
 
-/// The mask of a plugin that is not asked about so many rows; `None` where it is to be asked.
-fn unasked_mask(prepared: &Prepared, rows: usize) -> Option<Vec<u64>> {
+/// Returns the implied mask for `rows` rows if the plugin skips the filter, or `None` if it must be called.
+fn implied_mask(prepared: &Prepared, rows: usize) -> Option<Vec<u64>> {
     match prepared {
         Prepared { rejected: Some(_), .. } => Some(vec![0; rows.div_ceil(64)]),
         Prepared { skip_filter: true, .. } => Some(vec![u64::MAX; rows.div_ceil(64)]),
@@ -76,12 +75,12 @@ fn unasked_mask(prepared: &Prepared, rows: usize) -> Option<Vec<u64>> {
     }
 }
 
-/// Scores of a plugin that is not asked about so many rows.
-fn unasked_scores<T: Clone + Default>(prepared: &Prepared, rows: usize) -> Option<Vec<T>> {
+/// Returns the implied scores for `rows` rows if the plugin skips scoring.
+fn implied_scores<T: Clone + Default>(prepared: &Prepared, rows: usize) -> Option<Vec<T>> {
     (prepared.skip_score || prepared.rejected.is_some()).then(|| vec![T::default(); rows])
 }
 
-/// A delta that brings nothing but the dictionary entries of another one.
+/// Returns a delta with only the dictionary entries of another.
 fn entries(delta: &Delta, slots: usize) -> Delta {
     let s64 = delta.s64_columns.iter().map(|c| Column { column: c.column, values: Vec::new() });
     let u32s = delta.u32_columns.iter().map(|c| Column { column: c.column, values: Vec::new() });

@@ -1,11 +1,11 @@
-//! One scheduler plugin in WebAssembly, behind the scheduler's trait.
+//! A WebAssembly scheduler plugin behind the scheduler's trait.
 //!
-//! An answer that the interface does not allow is a failure like a trap: it is counted, told to the user, and
-//! ends the instance. Only answers about pods clear the record of a plugin that failed: one that starts
-//! and mirrors well but traps when it is asked must not look healthy in between.
+//! A result that violates the interface is a failure like a trap: it is counted and reported, and the instance is
+//! discarded. Only successful calls about pods reset a plugin's health, so a plugin that starts and syncs correctly but
+//! traps on every pod never looks healthy.
 
 mod convert;
-mod silent;
+mod skip_cache;
 #[cfg(test)]
 mod tests;
 
@@ -17,43 +17,43 @@ use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
     Prepared, Reason, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
-use silent::Silent;
+use skip_cache::SkipCache;
 use std::time::{Duration, Instant};
 
-/// Keeps the record of a plugin, and knows what it may do.
+/// Tracks a plugin's health and permissions.
 pub trait Supervisor: Send {
-    /// A call failed, or gave a valid answer about pods.
+    /// Records a failed call, or a successful call about pods.
     fn ended(&self, outcome: Result<(), &RuntimeError>);
 
     /// The last failure was the plugin's own, not that of one pod.
     fn blame(&self) {}
 
-    /// Whether the plugin may be asked now. After `true` the outcome is told by [`Self::ended`].
+    /// Whether the plugin may be called now. After `true`, the outcome is reported to [`Self::ended`].
     fn admits(&self) -> bool;
 
-    /// A call took so long.
+    /// Records the duration of a call.
     fn took(&mut self, duration: Duration) {
         let _ = duration;
     }
 
-    /// The instance holds so many bytes now; none where it is gone.
+    /// Records the instance's memory use, which is 0 once it is discarded.
     fn holds(&mut self, bytes: usize) {
         let _ = bytes;
     }
 
-    /// Who the plugin is to the API server; empty for the scheduler's own user.
+    /// Returns the plugin's API user, or an empty string for the scheduler's own.
     fn user(&self) -> &str {
         ""
     }
 
-    /// Why the plugin may not do a write, where it may not.
+    /// Returns an error message if the plugin may not perform a write.
     fn refuses(&self, write: &[u8]) -> Option<String> {
         let _ = write;
         None
     }
 
-    /// Whether it is remembered what the plugin leaves out for good, so that it is not asked about each class of such
-    /// pods. Not where its answers are measured.
+    /// Whether to cache that the plugin permanently skips a kind of pod, to avoid a call per class. This is off when
+    /// calls are being measured.
     fn remembers(&self) -> bool {
         true
     }
@@ -66,7 +66,7 @@ pub struct WasmPlugin {
     instance: Option<Instance<SchedulerWorld>>,
     /// Why there is no instance.
     failure: String,
-    silent: Silent,
+    silent: SkipCache,
     required: bool,
     supervisor: Box<dyn Supervisor>,
 }
@@ -75,7 +75,7 @@ impl WasmPlugin {
     /// Starts an instance.
     ///
     /// # Errors
-    /// Where the manifest says what this scheduler does not know, or the instance does not start.
+    /// Fails if the manifest has names that this scheduler does not know, or the instance does not start.
     pub fn new(
         plugin: Plugin<SchedulerWorld>,
         required: bool,
@@ -87,10 +87,10 @@ impl WasmPlugin {
         Ok(this)
     }
 
-    /// The same without an instance: calls fail until [`SchedulerPlugin::reset`] starts one.
+    /// Creates the plugin without an instance. Calls fail until [`SchedulerPlugin::reset`] starts one.
     ///
     /// # Errors
-    /// Where the manifest says what this scheduler does not know.
+    /// Fails if the manifest has names that this scheduler does not know.
     pub(crate) fn unstarted(
         plugin: Plugin<SchedulerWorld>,
         required: bool,
@@ -102,12 +102,12 @@ impl WasmPlugin {
         let descriptor =
             Descriptor::from_manifest(&manifest.name, &section).map_err(|e| refused(e.to_string()))?;
         let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
-        let silent = Silent::new(if supervisor.remembers() { major } else { 0 });
-        let failure = "it was not started".to_owned();
+        let silent = SkipCache::new(if supervisor.remembers() { major } else { 0 });
+        let failure = "the plugin has not been started".to_owned();
         Ok(Self { descriptor, plugin, instance: None, failure, silent, required, supervisor })
     }
 
-    /// Records a failure and gives the instance's memory back at once, not when it is needed again.
+    /// Records a failure and frees the instance's memory immediately.
     fn fail(&mut self, error: &RuntimeError) -> PluginError {
         self.instance = None;
         self.failure = error.to_string();
@@ -135,7 +135,7 @@ impl WasmPlugin {
         self.supervisor.holds(self.instance.as_ref().map_or(0, Instance::memory_bytes));
     }
 
-    /// Writes that it may not do are not even tried.
+    /// Rejects writes that the plugin may not perform before they are attempted.
     fn permitted(&self, writes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, PluginError> {
         match writes.iter().find_map(|write| self.supervisor.refuses(write)) {
             Some(message) => Err(PluginError::Refused { message }),
@@ -143,7 +143,7 @@ impl WasmPlugin {
         }
     }
 
-    /// As [`Self::call`], for an answer about pods: a good one clears the record.
+    /// Like [`Self::call`], for a call about pods, whose success resets the plugin's health.
     fn answer<R>(
         &mut self,
         f: impl FnOnce(&mut Instance<SchedulerWorld>) -> Result<R, RuntimeError>,
@@ -153,7 +153,7 @@ impl WasmPlugin {
         Ok(answer)
     }
 
-    /// As [`Self::answer`]; on the wire no rows stand for all of them, so it is not called about none.
+    /// Like [`Self::answer`], but skips the call for zero rows, because an empty list means all rows on the wire.
     fn about<R: Default>(
         &mut self,
         asked: Rows<'_>,
@@ -187,7 +187,7 @@ impl SchedulerPlugin for WasmPlugin {
         self.supervisor.admits()
     }
 
-    fn nonsense(&mut self, message: String) -> PluginError {
+    fn reject_output(&mut self, message: String) -> PluginError {
         self.fail(&RuntimeError::BadOutput { message })
     }
 

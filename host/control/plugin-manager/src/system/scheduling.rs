@@ -1,7 +1,7 @@
 //! The scheduler, its plugins and its leadership.
 
 use super::{PLUGIN_MANAGER, profiles};
-use crate::acceptance::Followed;
+use crate::acceptance::Watched;
 use crate::manager::PluginManager;
 use crate::monitor::Monitor;
 use crate::scheduler::{self, ActiveSchedulerPlugins};
@@ -29,24 +29,21 @@ pub(super) struct Scheduling {
     pub(super) decisions: orlop_scheduler::Decisions,
 }
 
-/// How often a configuration that is refused is looked at again.
-const REPAIRED: Duration = Duration::from_secs(1);
+/// How often a rejected configuration is retried.
+const CONFIG_RETRY: Duration = Duration::from_secs(1);
 
-/// The scheduler, once there is a configuration that it can begin with.
+/// Creates the scheduler once its configuration is valid.
 async fn start(options: SchedulerOptions, cancel: &CancellationToken) -> Option<Scheduler> {
-    let mut said = String::new();
+    let mut message = String::new();
     loop {
         let options = options.clone();
         match tokio::task::spawn_blocking(move || Scheduler::new(options)).await {
             Ok(Ok(scheduler)) => return Some(scheduler),
             Ok(Err(error)) => {
                 let error = ErrorChain(&error).to_string();
-                if error != said {
-                    tracing::error!(
-                        error,
-                        "the scheduler does not start before its configuration is repaired"
-                    );
-                    said = error;
+                if error != message {
+                    tracing::error!(error, "the scheduler cannot start until its configuration is fixed");
+                    message = error;
                 }
             }
             Err(error) => {
@@ -56,7 +53,7 @@ async fn start(options: SchedulerOptions, cancel: &CancellationToken) -> Option<
         }
         tokio::select! {
             () = cancel.cancelled() => return None,
-            () = tokio::time::sleep(REPAIRED) => {}
+            () = tokio::time::sleep(CONFIG_RETRY) => {}
         }
     }
 }
@@ -87,11 +84,11 @@ impl Scheduling {
 
         let client = (self.clients)(PLUGIN_MANAGER);
         let objects =
-            Followed::start(client, "SchedulerProfile", "schedulerprofiles", &self.tasks, cancel.clone());
+            Watched::start(client, "SchedulerProfile", "schedulerprofiles", &self.tasks, cancel.clone());
         let Some(objects) = objects.await else { return };
         self.tasks.spawn(profiles::start(objects, scheduler.clone(), self.manager.clone()).await);
 
-        // The Lease is given back after the scheduler has ended, so that two never decide at once.
+        // Release the Lease only after the scheduler has stopped, so that two never run at once.
         let electing = CancellationToken::new();
         let (leader, elect) = LeaderElector::start(self.client.clone(), self.lease.clone(), electing.clone());
         let election = self.tasks.spawn(elect);
@@ -119,7 +116,7 @@ impl Scheduling {
                 );
                 if let Err(error) = outcome {
                     let error = ErrorChain(&error).to_string();
-                    tracing::error!(error, "the scheduler ended");
+                    tracing::error!(error, "the scheduler stopped");
                     // Another member may do better; this one tries again when the Lease is renewed.
                 }
             }

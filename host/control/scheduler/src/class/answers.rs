@@ -1,104 +1,104 @@
-//! One plugin's answers about a class, and what they add to its totals.
+//! One plugin's results for a class, and their contribution to the totals.
 
-use super::memory::{Memory, Opinion};
+use super::row_cache::{RowCache, RowResult};
 use super::{BLOCK, MAX_NODE_SCORE, bit, put_bit};
 use crate::framework::{Normalize, Prepared, Rows};
 use crate::table::Slot;
 use std::borrow::Cow;
 
-/// Below it the product of a raw score and 100, and its quotient, are exact in an `f64`.
+/// Below this bound, multiplying a raw score by 100 and dividing it is exact in an `f64`.
 const EXACT: i64 = 1 << 45;
 
-/// One plugin's answers. Arrays are by slot; they are empty where the plugin was not asked.
+/// One plugin's results. Arrays are indexed by slot and are empty if the plugin was not called.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// Instance of the plugin that the class was introduced to; 0 for none.
+    /// The plugin instance that prepared the class, or 0 for none.
     pub(crate) generation: u64,
-    /// Counts the plugin's calls for a new round.
+    /// The plugin's round when these results were computed. A new round makes all results stale.
     pub(crate) round: u64,
-    /// Of the watched objects that it was prepared with.
+    /// The round of watched objects with which the class was prepared.
     pub(crate) objects_round: u64,
     pub(crate) prepared: Prepared,
-    /// Whether `mask` counts.
+    /// Whether `mask` applies.
     pub(crate) filters: bool,
     pub(crate) mask: Vec<u64>,
-    /// 0 to 100; with a normalisation, what it made of `raw`.
+    /// Scores from 0 to 100. With normalization, they are derived from `raw`.
     bytes: Vec<u8>,
-    /// Empty where all are 0.
+    /// Empty if all raw scores are 0.
     raw: Vec<i64>,
     pub(crate) normalize: Normalize,
-    /// 0 where the plugin does not score this class.
+    /// 0 if the plugin does not score this class.
     pub(crate) weight: i64,
-    /// What it adds to all totals then: in reverse, a score of 0 everywhere is 100.
+    /// The constant that the plugin then adds to all totals: with reverse normalization, an all-zero score becomes 100.
     pub(crate) everywhere: i64,
     /// Highest raw score among the feasible nodes, and how many have it.
     top: i64,
     at_top: u32,
-    /// The plugin was asked for `raw`; it gave others than before for all rows.
+    /// The plugin was called for `raw`, and whether its scores were replaced for all rows.
     raw_changed: bool,
     raw_replaced: bool,
     top_changed: bool,
-    /// `bytes` as totals hold them; where all were replaced since.
+    /// The `bytes` that the totals still contain, if all scores were replaced since.
     before: Option<Vec<u8>>,
-    /// Else what rows gained since.
+    /// Otherwise, the score change of each updated row.
     gains: Vec<(Slot, i64)>,
     /// Bit set of the slots whose score is out of range; usually empty. It is an error only on a feasible node.
     out_of_range: Vec<u64>,
-    /// Only of a plugin that answers row by row.
-    pub(crate) memory: Memory,
+    /// Used only for plugins that declare `rowByRow`.
+    pub(crate) memory: RowCache,
 }
 
 impl Answers {
-    /// Forgets everything; the plugin has to be introduced to the class again. Totals are to be added up anew.
+    /// Drops all results. The class must be prepared again and the totals recomputed.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// To be called once the plugin was introduced to the class: what it will say is all new.
+    /// Must be called after the class was prepared, because all following results are new.
     pub(crate) fn begin(&mut self) {
         self.raw_changed = true;
         self.raw_replaced = true;
     }
 
-    /// Whether the plugin is asked about nodes.
-    pub(crate) const fn are_asked_for(&self) -> bool {
+    /// Whether the plugin is called for nodes.
+    pub(crate) const fn is_called(&self) -> bool {
         self.filters || self.weight != 0
     }
 
-    /// What the plugin says of a row.
-    pub(crate) fn opinion(&self, slot: Slot) -> Opinion {
+    /// Returns the plugin's result for a row.
+    pub(crate) fn row_result(&self, slot: Slot) -> RowResult {
         let at = slot as usize;
         let score = match self.normalize {
             Normalize::None => self.bytes.get(at).copied().map_or(0, i64::from),
             _ => self.raw.get(at).copied().unwrap_or(0),
         };
-        Opinion { passes: bit(&self.mask, at), score }
+        RowResult { passes: bit(&self.mask, at), score }
     }
 
-    /// What counts of the plugin for a row, from 0 to 100, before its weight.
+    /// Returns the plugin's unweighted score for a row, from 0 to 100.
     pub(crate) fn score(&self, slot: Slot) -> u8 {
         if self.everywhere != 0 { 100 } else { self.bytes.get(slot as usize).copied().unwrap_or(0).min(100) }
     }
 
-    /// Takes in what was said of other rows like these.
-    pub(crate) fn repeat(&mut self, rows: &[Slot], opinions: &[Opinion]) {
+    /// Stores cached results from identical rows.
+    pub(crate) fn repeat(&mut self, rows: &[Slot], row_results: &[RowResult]) {
         if self.filters {
-            for (slot, opinion) in rows.iter().zip(opinions) {
-                put_bit(&mut self.mask, *slot as usize, opinion.passes);
+            for (slot, row_result) in rows.iter().zip(row_results) {
+                put_bit(&mut self.mask, *slot as usize, row_result.passes);
             }
         }
         if self.weight == 0 {
             return;
         }
         if self.normalize == Normalize::None {
-            let bytes = opinions.iter().map(|opinion| u8::try_from(opinion.score).unwrap_or(0));
+            let bytes = row_results.iter().map(|row_result| u8::try_from(row_result.score).unwrap_or(0));
             self.put_bytes(Rows::Some(rows), bytes.collect());
         } else {
-            self.put_raw(Rows::Some(rows), opinions.iter().map(|opinion| opinion.score).collect());
+            self.put_raw(Rows::Some(rows), row_results.iter().map(|row_result| row_result.score).collect());
         }
     }
 
-    /// Makes room for all slots, where not all are asked about.
+    /// Resizes the arrays to all slots before a partial update.
     pub(crate) fn resize(&mut self, slots: usize) {
         if self.filters {
             self.mask.resize(slots.div_ceil(64), 0);
@@ -111,7 +111,7 @@ impl Answers {
         }
     }
 
-    /// The raw scores of all slots, as the plugin's own normalisation wants them.
+    /// Returns the raw scores of all slots as input for custom normalization.
     pub(crate) fn raw_scores(&self, slots: usize) -> Cow<'_, [i64]> {
         if self.raw.is_empty() && self.normalize.has_raw() {
             return Cow::Owned(vec![0; slots]);
@@ -119,8 +119,8 @@ impl Answers {
         Cow::Borrowed(&self.raw)
     }
 
-    /// The plugin's own normalisation has to be asked again.
-    pub(crate) fn expect_news(&mut self) {
+    /// Marks the custom normalization as outdated.
+    pub(crate) fn invalidate_normalization(&mut self) {
         self.raw_changed = true;
     }
 
@@ -143,7 +143,7 @@ impl Answers {
         })
     }
 
-    /// `any` is whether one of the `values` is bad, which the callers find many at a time.
+    /// `any` is whether any of `values` is out of range. Callers compute it with vectorized code.
     fn mark_range<T>(&mut self, rows: Rows<'_>, values: &[T], any: bool, is_bad: impl Fn(&T) -> bool) {
         if matches!(rows, Rows::All) {
             self.out_of_range.clear();
@@ -163,13 +163,13 @@ impl Answers {
         }
     }
 
-    /// Takes in raw scores.
+    /// Stores raw scores.
     pub(crate) fn put_raw(&mut self, rows: Rows<'_>, values: Vec<i64>) {
         let bits = values.iter().fold(0, |bits, raw| bits | raw);
         if self.is_scaled() {
             self.mark_range(rows, &values, bits < 0, |raw| *raw < 0);
         }
-        // A plugin's own normalisation may see more than these numbers, so that equal ones are news as well.
+        // Custom normalization may depend on more than these numbers, so even unchanged ones trigger it.
         self.raw_changed = true;
         match rows {
             Rows::All => {
@@ -190,7 +190,7 @@ impl Answers {
         }
     }
 
-    /// Takes in scores from 0 to 100.
+    /// Stores scores from 0 to 100.
     pub(crate) fn put_bytes(&mut self, rows: Rows<'_>, values: Vec<u8>) {
         if !self.is_scaled() {
             let highest = values.iter().fold(0, |highest, score| highest.max(*score));
@@ -222,7 +222,7 @@ impl Answers {
         }
     }
 
-    /// Before the rows change: they do not hold the highest score any more.
+    /// Removes rows that are about to change from the count of the highest score.
     pub(super) fn forget_top(&mut self, feasible: &[u64], rows: &[Slot]) {
         for slot in rows {
             let slot = *slot as usize;
@@ -232,7 +232,7 @@ impl Answers {
         }
     }
 
-    /// Finds the highest raw score again, after [`Answers::forget_top`] and changes of these rows, or `elsewhere`. Says
+    /// Recomputes the highest raw score after [`Answers::forget_top`] and changes in these rows or `elsewhere`. Returns
     /// whether there are new raw scores.
     pub(super) fn settle_top(&mut self, feasible: &[u64], rows: &[Slot], elsewhere: bool) -> bool {
         if self.is_scaled() {
@@ -245,7 +245,7 @@ impl Answers {
         std::mem::take(&mut self.raw_changed)
     }
 
-    /// Looks at the rows alone; `false` where that does not suffice.
+    /// Updates the highest score from these rows only. Returns `false` if a full scan is needed.
     fn raise_top(&mut self, feasible: &[u64], rows: &[Slot]) -> bool {
         for slot in rows {
             let slot = *slot as usize;
@@ -278,7 +278,7 @@ impl Answers {
         }
     }
 
-    /// Works out `bytes` from `raw`, where they may have changed.
+    /// Recomputes `bytes` from `raw` for the slots that may have changed.
     pub(super) fn scale(&mut self, slots: usize, rows: &[Slot], everywhere: bool) {
         if std::mem::take(&mut self.raw_replaced) | std::mem::take(&mut self.top_changed) | everywhere {
             self.put_bytes(Rows::All, self.scaled(slots));
@@ -296,7 +296,7 @@ impl Answers {
         }
         if self.top < EXACT {
             let top = self.top as f64;
-            // Rows that are not feasible may lie above the top; nobody reads them.
+            // Infeasible rows may exceed the maximum, but they are never read.
             let share = |raw: &i64| (*raw as f64 * MAX_NODE_SCORE as f64 / top).min(100.0) as u8;
             return self.raw.iter().map(|raw| self.turn(share(raw))).collect();
         }
@@ -315,7 +315,7 @@ impl Answers {
         if self.normalize == Normalize::Reverse { 100 - share } else { share }
     }
 
-    /// Adds the scores to totals that hold nothing of them.
+    /// Adds the scores to totals that do not contain them yet.
     pub(super) fn add_all(&mut self, totals: &mut [i64]) {
         self.before = None;
         self.gains.clear();
@@ -327,13 +327,13 @@ impl Answers {
         }
     }
 
-    /// A score with its weight. Weights have 31 bits, and a product of 32 bits by 32 is made many at a time.
+    /// Applies the weight. Weights have 31 bits, so the 32-bit multiplication can be vectorized.
     fn weigh(&self) -> impl Fn(u8) -> i64 + use<> {
         let weight = u64::from(u32::try_from(self.weight).unwrap_or(u32::MAX));
         move |score| (u64::from(score) * weight).cast_signed()
     }
 
-    /// Takes the scores out of totals that hold them.
+    /// Subtracts the scores from totals that contain them.
     pub(crate) fn take_from(&self, totals: &mut [i64]) {
         if self.weight != 0 {
             let weigh = self.weigh();
@@ -343,7 +343,7 @@ impl Answers {
         }
     }
 
-    /// Adds what changed to totals that hold the scores as they were, and marks the blocks.
+    /// Applies the score changes to totals that contain the old scores, and marks the affected blocks.
     pub(super) fn add_changes(&mut self, totals: &mut [i64], dirty: &mut [bool]) {
         if let Some(before) = self.before.take() {
             let blocks =

@@ -1,23 +1,23 @@
-//! Why a class fits nowhere, in Kubernetes' words.
+//! Explains why a class fits on no node, with Kubernetes' messages.
 
 use crate::preemption::Preemption;
 
-/// Why a class fits nowhere.
+/// Why a class fits on no node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfit {
     /// How many nodes there are.
     pub nodes: u32,
-    /// Rejected as a whole, before any node was looked at.
+    /// Set if the class was rejected before any node was evaluated.
     pub rejected: Option<String>,
-    /// How many nodes gave which reason; a node may give several.
+    /// The number of nodes per reason. A node may have several reasons.
     pub reasons: Vec<(String, u32)>,
     /// Nodes where evicting pods cannot help.
     pub unresolvable: u32,
     /// The other nodes, as a packed bit set over slots.
     pub resolvable: Vec<u64>,
-    /// Whether the profile also looks for claims that could be given up, which is told with the rest.
+    /// Whether the profile also tries to deallocate ResourceClaims, which the message then mentions.
     pub deallocates: bool,
-    /// What may help.
+    /// The events that may make the class schedulable.
     pub events: crate::framework::EventSet,
 }
 
@@ -38,7 +38,7 @@ impl Unfit {
         let preemption = match preemption {
             Preemption::Found => return message,
             Preemption::Unavailable => None,
-            Preemption::Ineligible(why) => Some(format!("preemption: {why}")),
+            Preemption::Ineligible(reason) => Some(format!("preemption: {reason}")),
             Preemption::NotFound(reasons) => {
                 let reasons = histogram(reasons.iter().cloned());
                 Some(format!("preemption: 0/{nodes} nodes are available: {reasons}."))
@@ -65,7 +65,7 @@ mod tests {
     use crate::framework::EventSet;
 
     #[test]
-    fn what_was_tried_after_the_filters_is_told_in_one_sentence() {
+    fn post_filter_outcomes_are_reported_in_one_sentence() {
         let mut unfit = Unfit {
             nodes: 3,
             rejected: None,

@@ -1,12 +1,13 @@
-//! SchedulerProfile objects on top of the file.
+//! Merges SchedulerProfile objects into the configuration file.
 //!
-//! An object adds to the profile of its name, or makes one. Where both name a plugin, the file wins.
+//! An object extends the profile of the same name, or creates it. If both name a plugin, the file wins.
 
 use super::{ConfigError, DEFAULT_CONFIG, File, FileProfile, invalid};
+use orlop_apimachinery::json::items;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// By profile: what of its object has no effect.
+/// The settings of each profile's object that have no effect.
 pub(crate) type Remarks = BTreeMap<String, BTreeSet<String>>;
 
 /// Specs by the name of their profile.
@@ -14,7 +15,7 @@ pub(crate) type Remarks = BTreeMap<String, BTreeSet<String>>;
 pub(crate) struct Overlays(BTreeMap<String, Value>);
 
 impl Overlays {
-    /// Sets or removes one.
+    /// Sets or removes the spec of a profile.
     pub(crate) fn set(&mut self, name: &str, spec: Option<&Value>) -> Result<(), ConfigError> {
         let Some(spec) = spec else {
             self.0.remove(name);
@@ -22,10 +23,10 @@ impl Overlays {
         };
         let profile: FileProfile =
             serde_json::from_value(spec.clone()).map_err(|e| invalid("spec", e.to_string()))?;
-        if profile.scheduler_name.as_ref().is_some_and(|said| said != name) {
-            return Err(invalid("spec.schedulerName", "must be the name of the object, or be left out"));
+        if profile.scheduler_name.as_ref().is_some_and(|message| message != name) {
+            return Err(invalid("spec.schedulerName", "must match the object's name or be omitted"));
         }
-        // By itself, so that a fault is named by its place in the object.
+        // Validate the object on its own, so that errors refer to paths in the object.
         let named: Vec<String> =
             profile.plugins.sets().iter().flat_map(|set| &set.enabled).map(|p| p.name.clone()).collect();
         let defaults = super::DEFAULT_PLUGINS.map(|(name, _)| name.to_owned());
@@ -34,7 +35,8 @@ impl Overlays {
         Ok(())
     }
 
-    /// The whole configuration as text. `file` is `None` where there is none; `known` are the plugins that exist.
+    /// Returns the merged configuration as text. `file` is `None` if there is no file. `known` lists the existing
+    /// plugins.
     pub(crate) fn upon(
         &self,
         file: Option<&str>,
@@ -69,13 +71,13 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
     let mut remarks = BTreeSet::new();
     for (point, list, plugin) in choices(spec) {
         let name = name_of(plugin);
-        // A `*` would take away what the file enables.
+        // A `*` would disable plugins that the file enables.
         let collides =
             |(_, list, other): (_, &str, _)| name_of(other) == name || name == "*" && list == "enabled";
         if choices(file).any(collides) {
-            remarks.insert(format!("scheduler.yaml decides about {name}"));
+            remarks.insert(format!("scheduler.yaml takes precedence for {name}"));
         } else if name != "*" && !known.iter().any(|known| known == name) {
-            remarks.insert(format!("{name} is no active scheduler plugin"));
+            remarks.insert(format!("{name} is not an active scheduler plugin"));
         } else {
             edit(profile, &["plugins", point, list], |plugins| plugins.push(plugin.clone()));
         }
@@ -83,9 +85,9 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
     for args in items(&spec["pluginConfig"]) {
         let name = name_of(args);
         if items(&file["pluginConfig"]).any(|other| name_of(other) == name) {
-            remarks.insert(format!("scheduler.yaml has the arguments of {name}"));
+            remarks.insert(format!("scheduler.yaml already sets the arguments of {name}"));
         } else if !known.iter().any(|known| known == name) {
-            remarks.insert(format!("{name} is no active scheduler plugin"));
+            remarks.insert(format!("{name} is not an active scheduler plugin"));
         } else {
             edit(profile, &["pluginConfig"], |all| {
                 all.retain(|built_in| name_of(built_in) != name);
@@ -104,15 +106,11 @@ fn choices(profile: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
     lists.flat_map(|(point, list, plugins)| items(plugins).map(move |plugin| (point, list, plugin)))
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn name_of(plugin: &Value) -> &str {
     plugin["name"].as_str().unwrap_or_default()
 }
 
-/// Changes the list at `path`, which is made where it is missing.
+/// Edits the list at `path`, creating it if necessary.
 fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>)) {
     for field in path {
         if !at.is_object() {
@@ -156,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_named_by_their_place_in_the_object() {
+    fn errors_refer_to_paths_in_the_object() {
         let fault = |spec| Overlays::default().set("p", Some(&spec)).unwrap_err().to_string();
         assert!(fault(json!({"plugins": {"scor": {}}})).contains("unknown field `scor`"));
         let heavy = json!({"plugins": {"score": {"enabled": [{"name": "A", "weight": -1}]}}});

@@ -1,14 +1,14 @@
-//! Which plugins a profile has at which extension point, in which order, and with which weight.
+//! Resolves the plugins, their order and their weights at each extension point of a profile.
 //!
-//! As upstream resolves it: at each point come first the plugins of `multiPoint` that the point names
-//! itself, in its own order; then the others of `multiPoint`; then those that only the point names.
+//! The order is upstream's: first the `multiPoint` plugins that the point also lists, in the point's order; then the
+//! other `multiPoint` plugins; then those that only the point lists.
 
 use super::{ConfigError, DEFAULT_PLUGINS, FilePlugin, FilePlugins, FileSet, invalid};
 use crate::framework::Hooks;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
-/// Default plugins that were warned of because they do not exist.
+/// Missing default plugins for which a warning was already logged.
 static MISSING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 const MAX_WEIGHT: i64 = 1_000_000;
@@ -18,7 +18,7 @@ const MAX_WEIGHT: i64 = 1_000_000;
 pub(super) struct Points {
     /// Name, hooks, weight; in the order in which they filter.
     pub(super) plugins: Vec<(String, Hooks, i64)>,
-    /// The order at other points, where it is another one.
+    /// The order at extension points where it differs from the filter order.
     pub(super) orders: Vec<(Hooks, Vec<String>)>,
 }
 
@@ -29,7 +29,7 @@ pub(super) fn resolve(sets: &FilePlugins, path: &str, known: &[String]) -> Resul
     let multi: Vec<FilePlugin> =
         multi_point(&sets.multi_point).into_iter().filter(|plugin| exists(&plugin.name, known)).collect();
     let at = |set| at_point(set, &multi, known);
-    // What takes part in a filter before it filters belongs to it; so does what scores.
+    // PreFilter counts as part of Filter, and PreScore as part of Score.
     let filters = with_first(at(&sets.filter), &sets.pre_filter, &sets.filter, known);
     let scores = at(&sets.score);
     let points = [
@@ -113,19 +113,19 @@ fn check(point: &str, set: &FileSet, path: &str, known: &[String]) -> Result<(),
     Ok(())
 }
 
-/// Whether there is such a plugin; a default one that there is not is warned of once.
+/// Whether the plugin exists. A missing default plugin is logged once.
 fn exists(name: &str, known: &[String]) -> bool {
     let exists = known.iter().any(|k| k == name);
     if !exists
         && DEFAULT_PLUGINS.iter().any(|(default, _)| *default == name)
         && MISSING.lock().insert(name.to_owned())
     {
-        tracing::warn!(plugin = name, "default scheduler plugin does not exist, profiles go without it");
+        tracing::warn!(plugin = name, "default scheduler plugin does not exist; omitting it from profiles");
     }
     exists
 }
 
-/// The default plugins as the profile changes them, and what it adds.
+/// Returns the default plugins with the profile's changes and additions.
 fn multi_point(set: &FileSet) -> Vec<FilePlugin> {
     let own = |name: &str| set.enabled.iter().find(|p| p.name == name).cloned();
     let mut plugins: Vec<FilePlugin> = Vec::new();
@@ -155,7 +155,7 @@ fn at_point(set: &FileSet, multi: &[FilePlugin], known: &[String]) -> Vec<String
     replaced.chain(rest).chain(own().filter(|name| !wide(name))).collect()
 }
 
-/// With the plugins that `set` enables by name, unless `off` disables them.
+/// Adds the plugins that `set` enables by name, unless `off` disables them.
 fn with_first(mut names: Vec<String>, set: &FileSet, off: &FileSet, known: &[String]) -> Vec<String> {
     for plugin in set.enabled.iter().filter(|p| exists(&p.name, known) && !off.disables(&p.name)) {
         if !names.contains(&plugin.name) {

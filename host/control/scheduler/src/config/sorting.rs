@@ -1,10 +1,11 @@
-//! Hooks that one plugin answers alone. All profiles share one queue, so they must also agree on who sorts it.
+//! Exclusive hooks, which only one plugin handles. All profiles share one queue, so they must also use the same queue
+//! sort plugin.
 
 use super::{ConfigError, PluginSpec, ProfileSpec, SchedulerConfig, invalid};
 use crate::framework::Hooks;
 use serde_json::{Map, Value};
 
-/// Orders the queue by priority, as the scheduler does by itself where no plugin sorts.
+/// Orders the queue by priority, which is also the scheduler's behaviour without a queue sort plugin.
 pub const PRIORITY_SORT: &str = "PrioritySort";
 
 /// A hook at which plugins after the first are not called.
@@ -23,11 +24,11 @@ pub(crate) const EXCLUSIVE_HOOKS: [ExclusiveHook; 3] = [
 ];
 
 impl SchedulerConfig {
-    /// Refuses profiles that differ in the plugin that sorts the queue, or in its arguments. `sorts` says of a plugin
-    /// whether it does so.
+    /// Rejects profiles that differ in their queue sort plugin or its arguments. `sorts` returns whether a plugin
+    /// implements the hook.
     ///
     /// # Errors
-    /// [`ConfigError::Invalid`], in Kubernetes' words, with both profiles and both plugins.
+    /// [`ConfigError::Invalid`] with Kubernetes' message, naming both profiles and both plugins.
     pub fn check_queue_sort(&self, sorts: impl Fn(&str) -> bool) -> Result<(), ConfigError> {
         let none = Value::Object(Map::new());
         let sorter = |profile: &ProfileSpec| match profile.sorter(&sorts) {
@@ -47,7 +48,7 @@ impl SchedulerConfig {
             }
             if its != args {
                 let message = format!(
-                    "different queue sort plugin args for profile {name:?}: {found:?} has others in profile {first:?}"
+                    "different queue sort plugin args for profile {name:?}: {found:?} has other args in profile {first:?}"
                 );
                 return Err(invalid(format!("profiles[{i}].pluginConfig"), message));
             }
@@ -65,7 +66,7 @@ impl ProfileSpec {
         named.chain(others).filter(move |p| p.hooks.has(hook))
     }
 
-    /// The plugin that is asked where its pods stand in the queue.
+    /// Returns the profile's queue sort plugin.
     fn sorter(&self, sorts: impl Fn(&str) -> bool) -> Option<&PluginSpec> {
         self.at_hook(Hooks::QUEUE_SORT).find(|p| sorts(&p.name))
     }

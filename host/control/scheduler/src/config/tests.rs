@@ -1,4 +1,4 @@
-//! Profiles as users write them.
+//! Tests of profiles as users write them.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn plugin<'a>(config: &'a SchedulerConfig, name: &str) -> Option<&'a PluginSpec>
 }
 
 #[test]
-fn the_file_that_we_ship_is_the_default() {
+fn the_shipped_file_is_the_default() {
     let shipped = SchedulerConfig::parse(DEFAULT_CONFIG, &known()).unwrap();
     assert_eq!(shipped.profiles.len(), 1);
     let names: Vec<&str> = shipped.profiles[0].plugins.iter().map(|p| p.name.as_str()).collect();
@@ -37,7 +37,7 @@ fn a_default_plugin_that_does_not_exist_is_left_out() {
 }
 
 #[test]
-fn a_plugin_that_is_switched_off_is_left_out_and_an_unknown_one_is_refused() {
+fn a_disabled_plugin_is_omitted_and_an_unknown_one_is_rejected() {
     let yaml = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\nprofiles:\n- plugins:\n    \
                 multiPoint: {enabled: [{name: Off}, {name: Custom}]}\n    score: {enabled: [{name: Off, weight: 2}]}\n";
     let off = ["Off".to_owned(), "Custom".to_owned()];
@@ -48,17 +48,17 @@ fn a_plugin_that_is_switched_off_is_left_out_and_an_unknown_one_is_refused() {
 }
 
 #[test]
-fn whatever_is_there_can_be_started_with() {
+fn missing_plugins_can_be_omitted_at_startup() {
     let yaml = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\nprofiles:\n- plugins:\n    \
                 multiPoint: {enabled: [{name: Gone}, {name: Custom}]}\n    permit: {enabled: [{name: Gone}]}\n";
-    let (config, missing) = SchedulerConfig::parse_what_exists(yaml, &known()).unwrap();
+    let (config, missing) = SchedulerConfig::parse_omitting_missing(yaml, &known()).unwrap();
     assert_eq!(missing.into_iter().collect::<Vec<_>>(), ["Gone"]);
     assert!(plugin(&config, "Gone").is_none() && plugin(&config, "Custom").is_some());
-    assert!(SchedulerConfig::parse_what_exists("apiVersion: v1", &known()).is_err());
+    assert!(SchedulerConfig::parse_omitting_missing("apiVersion: v1", &known()).is_err());
 }
 
 #[test]
-fn points_have_an_order_of_their_own() {
+fn extension_points_have_their_own_order() {
     let config = parse(
         "profiles:
 - plugins:
@@ -74,7 +74,7 @@ fn points_have_an_order_of_their_own() {
     assert_eq!(names, ["TaintToleration", "NodeName", "SchedulingGates", "PrioritySort"]);
     let ports = plugin(&config, "NodePorts").unwrap().hooks;
     assert!(!ports.has(Hooks::FILTER) && !ports.has(Hooks::OVERLAY) && ports.has(Hooks::SCORE));
-    // A default plugin that is configured again without a weight counts once.
+    // A default plugin that is listed again without a weight gets the weight 1.
     assert_eq!(plugin(&config, "NodeAffinity").unwrap().weight, 1);
     let custom = plugin(&config, "Custom").unwrap();
     assert_eq!(custom.weight, 4);
@@ -134,7 +134,7 @@ fn everything_off_but_one() {
 }
 
 #[test]
-fn all_profiles_sort_the_queue_alike() {
+fn all_profiles_must_use_the_same_queue_sort() {
     const ALONE: &str = "queueSort: {enabled: [{name: Custom}], disabled: [{name: '*'}]}";
     let sorts = |name: &str| [PRIORITY_SORT, "Custom"].contains(&name);
     let check = |first: &str, second: &str| {
@@ -153,26 +153,26 @@ fn all_profiles_sort_the_queue_alike() {
         (String::new(), String::new()),
         (with(ALONE, 1), with(ALONE, 1)),
         (plugins(ALONE), plugins(&first)),
-        // Who comes first has the say, and the scheduler itself sorts by priority.
+        // The first plugin decides, and the default is to sort by priority.
         (String::new(), with(wide, 1)),
         (plugins(none), String::new()),
-        // Of plugins that do not sort nothing is asked.
+        // Plugins that do not implement queue sort are ignored.
         (plugins("queueSort: {enabled: [{name: NodeName}]}"), String::new()),
     ] {
         assert_eq!(check(&one, &other), Ok(()), "{one} / {other}");
     }
-    let told = "profiles[1].plugins.queueSort: different queue sort plugins for profile \"b\": \"Custom\", \
+    let reported = "profiles[1].plugins.queueSort: different queue sort plugins for profile \"b\": \"Custom\", \
                 first: \"PrioritySort\" of profile \"a\"";
     for second in [plugins(ALONE), plugins(&first)] {
         let refused = check("", &second).unwrap_err();
-        assert!(refused.ends_with(told), "{refused}");
+        assert!(refused.ends_with(reported), "{refused}");
     }
     let refused = check(&with(ALONE, 1), &plugins(none)).unwrap_err();
     assert!(refused.contains("\"PrioritySort\", first: \"Custom\""), "{refused}");
     let refused = check(&with(ALONE, 1), &with(ALONE, 2)).unwrap_err();
-    let told = "profiles[1].pluginConfig: different queue sort plugin args for profile \"b\": \"Custom\" has others in \
+    let reported = "profiles[1].pluginConfig: different queue sort plugin args for profile \"b\": \"Custom\" has other args in \
                 profile \"a\"";
-    assert!(refused.ends_with(told), "{refused}");
+    assert!(refused.ends_with(reported), "{refused}");
 }
 
 #[test]
@@ -180,13 +180,13 @@ fn names_without_an_effect_are_found() {
     let yaml = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
                 profiles: [{plugins: {score: {disabled: [{name: '*'}, {name: NodeNmae}]}},\n\
                             pluginConfig: [{name: Other, args: {}}, {name: NodeName, args: {}}]}]\n";
-    let found = SchedulerConfig::strangers(yaml, &["NodeName".to_owned()]);
+    let found = SchedulerConfig::unknown_plugins(yaml, &["NodeName".to_owned()]);
     let expected = [("profiles[0].plugins", "NodeNmae"), ("profiles[0].pluginConfig", "Other")];
     assert_eq!(found, expected.map(|(place, name)| (place.to_owned(), name.to_owned())));
 }
 
 #[test]
-fn mistakes_are_named() {
+fn errors_name_the_field() {
     for (yaml, says) in [
         ("profiles: [{plugins: {multiPoint: {enabled: [{name: Nope}]}}}]", "plugin \"Nope\" does not exist"),
         ("profiles: [{}, {}]", "profiles[1].schedulerName: Duplicate value"),

@@ -1,19 +1,19 @@
-//! One pod at a time: choose a node, account, go on to the binding.
+//! The scheduling cycle for one pod: choose a node, account the pod, and start its binding.
 
-use super::hints::Wants;
+use super::hints::WaitReason;
 use super::reasons::{reasons_under, reserved};
 use super::{Engine, State, draw};
 use crate::action::Action;
 use crate::class::{Class, Unfit, bit, put_bit};
 use crate::framework::EventSet;
 use crate::pod::{ScheduledCondition, Uid};
-use crate::profile::{ClassDef, Failed, Judged, Row};
+use crate::profile::{ClassDef, Failed, FilterResult, Row};
 use crate::table::Slot;
 use std::sync::Arc;
 use std::time::Instant;
 
 impl Engine {
-    /// Schedules the next pod. `false` where there is none now.
+    /// Schedules the next pod. Returns `false` if no pod is ready.
     pub fn cycle(&mut self, now: Instant) -> bool {
         self.expire(now);
         self.take_hints(now);
@@ -23,7 +23,7 @@ impl Engine {
             return true;
         }
         if self.pods.get(&uid).is_some_and(|pod| pod.class.is_none()) {
-            self.define_again(&uid, now);
+            self.reclassify(&uid, now);
         }
         let Some((at, def)) = self.pods.get(&uid).and_then(|pod| pod.class.clone()) else {
             self.queue.remove(&uid);
@@ -32,9 +32,9 @@ impl Engine {
         match self.gate(&uid, at, &def, now) {
             Ok(None) => self.attempt(&uid, at, &def, now),
             Ok(Some(group)) => self.queue.gate(&uid, group),
-            Err(message) => {
+            Err(failed) => {
                 self.queue.retry_later(&uid, now);
-                self.failed(&uid, "SchedulerError", message.into());
+                self.failed(&uid, "SchedulerError", failed.message.into());
             }
         }
         self.settle(now);
@@ -47,7 +47,7 @@ impl Engine {
         let picked = profile.evaluate(id, &self.table, now).and_then(|()| self.pick(uid, at, id, now));
         if let (Ok(slot), Some(profile), Some(pod)) = (&picked, self.profiles.get_mut(at), self.pods.get(uid))
         {
-            profile.tell_choice(id, (&pod.key.0, &pod.key.1), *slot, &self.table);
+            profile.report_choice(id, (&pod.key.0, &pod.key.1), *slot, &self.table);
         }
         self.pods.get_mut(uid).into_iter().for_each(|pod| pod.tries.chose(now));
         self.note(uid, (at, id), &picked, now);
@@ -64,7 +64,7 @@ impl Engine {
         }
     }
 
-    /// The best node for a pod of an evaluated class, nominated pods considered.
+    /// Returns the best node for a pod of an evaluated class, taking nominated pods into account.
     fn pick(&mut self, uid: &Uid, at: usize, id: u32, now: Instant) -> Result<Option<Slot>, Failed> {
         let Self { profiles, table, nominated, pods, .. } = self;
         let Some(profile) = profiles.get_mut(at) else { return Ok(None) };
@@ -104,13 +104,13 @@ impl Engine {
         }
         let preemption = self.preempt(uid, (at, def, id), &unfit, now);
         let priority = self.pods.get(uid).map_or(0, |pod| pod.priority);
-        let group = self.hints.group(at, def, unfit.events, Wants::Node, priority);
+        let group = self.hints.group(at, def, unfit.events, WaitReason::Node, priority);
         self.queue.unschedulable(uid, group, now);
         self.failed(uid, "Unschedulable", unfit.message(&preemption).into());
         Ok(())
     }
 
-    /// Counts the nodes that the pod would fit, were it not for nominated pods. Other pods may be evicted there.
+    /// Also counts the nodes that fail only because of nominated pods. Preemption may succeed there.
     fn with_reserved(
         &mut self,
         uid: &Uid,
@@ -126,9 +126,9 @@ impl Engine {
         let rows =
             reserved((&*table, nominated, pods), (uid, priority), |slot| bit(&feasible, slot as usize));
         let judged = profile.judge(id, table, &rows, now)?;
-        let rejected = |(row, judged): (_, Judged)| match judged {
-            Judged::Rejected(by) => Some((row, by)),
-            Judged::Fits | Judged::Out => None,
+        let rejected = |(row, judged): (_, FilterResult)| match judged {
+            FilterResult::Rejected(by) => Some((row, by)),
+            FilterResult::Fits | FilterResult::Out => None,
         };
         let rows: Vec<(Row<'_>, usize)> = rows.into_iter().zip(judged).filter_map(rejected).collect();
         let reasons = reasons_under((profile, table), id, &rows, now)?;
@@ -157,8 +157,8 @@ impl Engine {
         pod.state = State::Assumed(slot);
         let priority = pod.priority;
         self.table.add_pod_at(slot, &pod.footprint);
-        self.settle_in(uid, slot, priority);
-        self.denominate(uid);
+        self.track_on_node(uid, slot, priority);
+        self.remove_nomination(uid);
         let plugins = self.profiles.get(at).map_or_else(Vec::new, |profile| profile.placing(id));
         if plugins.is_empty() {
             self.hints.note(EventSet::POD_ADD);
@@ -182,11 +182,11 @@ impl Engine {
         self.condition(uid, reason, message);
     }
 
-    /// Asks for the condition PodScheduled=False where the API server does not have it, and for the
-    /// nomination of a node where there is one that it does not know of.
+    /// Requests the condition PodScheduled=False unless the API server already has it, along with any nomination that
+    /// has not been written yet.
     pub(super) fn condition(&mut self, uid: &Uid, reason: &'static str, message: Arc<str>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
-        // As upstream: it counts from the last change of the status, whatever is said of it.
+        // As upstream, the transition time changes only with the status, not with the reason or message.
         let since = pod.condition.as_ref().filter(|c| c.status == "False").map(|c| c.since.clone());
         let wanted = ScheduledCondition {
             status: "False".to_owned(),
@@ -210,7 +210,7 @@ impl Engine {
     }
 }
 
-/// The best node that is not held; `draw` chooses among equals.
+/// Returns the best node that is not in `held`. `draw` breaks ties.
 fn choose_other(class: &Class, held: &[Slot], draw: u64) -> Option<Slot> {
     let slots = (0_u32..).zip(class.feasible()).flat_map(|(block, word)| {
         let word = *word;

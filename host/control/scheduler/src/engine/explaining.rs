@@ -1,7 +1,7 @@
-//! Notes decisions, and answers questions about pods without deciding anything.
+//! Records decisions, and answers queries about pods without side effects.
 
 use super::{Engine, State};
-use crate::decisions::{Decision, Decisions, Question, Verdicts};
+use crate::decisions::{Decision, Decisions, ExplainError, Question, Verdicts};
 use crate::pod::Uid;
 use crate::profile::Failed;
 use crate::table::Slot;
@@ -9,12 +9,12 @@ use serde_json::Value;
 use std::time::Instant;
 
 impl Engine {
-    /// Writes decisions into this book, as soon as that keeps any.
+    /// Records decisions in this log once it is enabled.
     pub fn explain_to(&mut self, decisions: Decisions) {
         self.decisions = decisions;
     }
 
-    /// To be called as soon as a node, or none, was picked for a pod of the class `id`.
+    /// Must be called right after node selection for a pod of class `id`, even if no node was found.
     pub(super) fn note(
         &self,
         uid: &Uid,
@@ -39,28 +39,24 @@ impl Engine {
         );
     }
 
-    /// What the plugins say now of a pod, as if it had no node. Pods that are nominated for a node do not count.
+    /// Evaluates a pod against the current cluster as if it were unscheduled. Nominated pods are ignored.
     ///
     /// # Errors
-    /// Why there is no answer, for the user.
-    pub fn answer(&mut self, question: &Question, now: Instant) -> Result<Verdicts, String> {
-        let unknown = || "the scheduler does not know the pod: it has ended, or is very new".to_owned();
-        let object = self.pods.get(question.uid.as_str()).ok_or_else(unknown)?.object.clone();
+    /// See [`ExplainError`].
+    pub fn answer(&mut self, question: &Question, now: Instant) -> Result<Verdicts, ExplainError> {
+        let object = self.pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?.object.clone();
         let mut facts = self.facts(&object);
         if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("nodeName");
         }
         let Self { profiles, table, pods, .. } = self;
-        let pod = pods.get(question.uid.as_str()).ok_or_else(unknown)?;
+        let pod = pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?;
         let Some(profile) = profiles.iter_mut().find(|profile| profile.name() == facts.scheduler) else {
-            return Err(format!(
-                "the pod is for the scheduler {:?}, which is no profile here",
-                facts.scheduler
-            ));
+            return Err(ExplainError::UnknownProfile(facts.scheduler.to_string()));
         };
         let def = profile.define(&facts.value);
         let id = profile.open(&def);
-        // It must not stand in its own way. The slot of a node that is gone would be given away meanwhile.
+        // Remove the pod so that it does not conflict with itself. Skip a deleted node, whose slot would be freed.
         let own = match pod.state {
             State::Assumed(slot) | State::Bound(slot) => table.is_live(slot).then_some(slot),
             State::Foreign | State::Waiting => None,
@@ -68,6 +64,6 @@ impl Engine {
         own.inspect(|slot| table.remove_pod(*slot, &pod.footprint));
         let answer = profile.evaluate(id, table, now).and_then(|()| profile.answer(id, question, table, now));
         own.inspect(|slot| table.add_pod_at(*slot, &pod.footprint));
-        answer.map_err(|failed| failed.message)
+        answer.map_err(ExplainError::Plugin)
     }
 }

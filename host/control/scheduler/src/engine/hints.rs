@@ -1,7 +1,7 @@
-//! Queueing hints: which events bring which pods back.
+//! Queueing hints: which events requeue which pods.
 //!
-//! Pods that wait for an event lie in groups of the same class, told apart by what may help them.
-//! Events are noted as they come and looked at together, before the next pod is scheduled.
+//! Pods that wait for an event are grouped by class and by the events that may help them. Events are collected as they
+//! arrive and processed together before the next pod is scheduled.
 
 use super::Engine;
 use crate::framework::{EventSet, Hooks};
@@ -12,15 +12,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Placements that are only noted, while other pods are active, before hints are looked at.
-const PATIENCE: u32 = 64;
+/// The number of placements for which hint processing is postponed while other pods are active.
+const MAX_POSTPONED: u32 = 64;
 
 /// What a group waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Wants {
+pub(super) enum WaitReason {
     /// A node that fits.
     Node,
-    /// That a plugin lets it into the queue.
+    /// A plugin must admit it to the queue.
     Gate,
     /// Any of its events.
     Event,
@@ -29,33 +29,33 @@ pub(super) enum Wants {
 #[derive(Debug)]
 struct Info {
     profile: usize,
-    /// Kept, so that its address names it.
+    /// Kept alive so that its address stays a unique key.
     def: Arc<ClassDef>,
-    /// Those that it was made with.
+    /// The events with which the group was created.
     first: EventSet,
-    /// And those that were found later, when other plugins than at first kept the pods waiting.
+    /// Those, plus events added later when other plugins kept the pods waiting.
     events: EventSet,
-    wants: Wants,
-    /// Highest among its pods.
+    wants: WaitReason,
+    /// The highest priority among its pods.
     priority: i32,
 }
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Hints {
-    ids: HashMap<(usize, EventSet, Wants), Group>,
+    ids: HashMap<(usize, EventSet, WaitReason), Group>,
     groups: BTreeMap<Group, Info>,
     next: u64,
     noted: EventSet,
-    /// Calls since something was noted that was not looked at.
+    /// The number of calls for which pending events were postponed.
     postponed: u32,
-    /// By kind of event: when it was last noted, in numbers of notes.
+    /// For each kind of event, the value of the event counter when it last occurred.
     last: [u64; 32],
     notes: u64,
 }
 
 impl Hints {
-    /// Notes that something happened.
+    /// Records events.
     pub(super) fn note(&mut self, events: EventSet) {
         if events.is_empty() {
             return;
@@ -69,23 +69,23 @@ impl Hints {
         }
     }
 
-    /// Now, to be compared by [`Hints::since`].
+    /// Returns the current position, for use with [`Hints::since`].
     pub(super) const fn mark(&self) -> u64 {
         self.notes
     }
 
-    /// Whether any of `events` was noted after `mark`.
+    /// Whether any of `events` occurred after `mark`.
     pub(super) fn since(&self, mark: u64, events: EventSet) -> bool {
         self.last.iter().enumerate().any(|(bit, last)| events.0 >> bit & 1 == 1 && *last > mark)
     }
 
-    /// The group of such pods.
+    /// Returns the group for pods with these properties.
     pub(super) fn group(
         &mut self,
         profile: usize,
         def: &Arc<ClassDef>,
         events: EventSet,
-        wants: Wants,
+        wants: WaitReason,
         priority: i32,
     ) -> Group {
         let id = (Arc::as_ptr(def).addr(), events, wants);
@@ -100,11 +100,11 @@ impl Hints {
     }
 
     /// What the pods of a group wait for.
-    pub(super) fn waits_for(&self, group: Group) -> Option<(EventSet, Wants)> {
+    pub(super) fn waits_for(&self, group: Group) -> Option<(EventSet, WaitReason)> {
         self.groups.get(&group).map(|info| (info.events, info.wants))
     }
 
-    /// Forgets all groups; numbers go on.
+    /// Forgets all groups. Their numbers are not reused.
     pub(super) fn clear(&mut self) {
         self.ids.clear();
         self.groups.clear();
@@ -118,22 +118,22 @@ impl Hints {
 }
 
 impl Engine {
-    /// Looks at what was noted and wakes the pods that it helps.
+    /// Processes the recorded events and wakes the pods that they may help.
     pub(super) fn take_hints(&mut self, now: Instant) {
         let noted = self.hints.noted;
         if noted.is_empty() {
             return;
         }
-        // A placement makes room for few: it can wait until others are placed too.
-        if noted == EventSet::POD_ADD && self.queue.has_active() && self.hints.postponed < PATIENCE {
+        // A placement rarely helps other pods, so several are batched.
+        if noted == EventSet::POD_ADD && self.queue.has_active() && self.hints.postponed < MAX_POSTPONED {
             self.hints.postponed += 1;
             return;
         }
-        self.look_at_hints(now);
+        self.process_hints(now);
     }
 
-    /// The same, at once: whoever joins a group from now on is not woken by what came before.
-    pub(super) fn look_at_hints(&mut self, now: Instant) {
+    /// Processes the events immediately, so that pods that join a group later are not woken by them.
+    pub(super) fn process_hints(&mut self, now: Instant) {
         let noted = self.hints.noted;
         self.hints.noted = EventSet::NONE;
         self.hints.postponed = 0;
@@ -155,10 +155,10 @@ impl Engine {
         }
         let Some(profile) = self.profiles.get_mut(info.profile) else { return true };
         match info.wants {
-            Wants::Event => true,
-            // Where the plugin fails, the pods are let through and told so when they are tried.
-            Wants::Gate => profile.gate(&info.def, true, &self.table, now).map_or(true, |b| b.is_none()),
-            Wants::Node => {
+            WaitReason::Event => true,
+            // If the plugin fails, the pods are woken and the failure is reported when they are tried.
+            WaitReason::Gate => profile.gate(&info.def, true, &self.table, now).map_or(true, |b| b.is_none()),
+            WaitReason::Node => {
                 let nodes = EventSet::NODE_ADD
                     .or(EventSet::NODE_ALLOCATABLE)
                     .or(EventSet::NODE_LABELS)
@@ -168,7 +168,7 @@ impl Engine {
                 match profile.fits_now(&info.def, &self.table, now) {
                     Ok(Fits::Nowhere(events)) => {
                         info.events = info.events.or(events);
-                        // On a changed node, or one with a pod less, it may now be enough to evict somebody.
+                        // On a node that changed or lost a pod, preemption may now succeed.
                         noted.intersects(nodes)
                             && lower
                             && profile.with_hook(Hooks::POST_FILTER).next().is_some()

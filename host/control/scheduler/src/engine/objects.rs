@@ -1,4 +1,4 @@
-//! Objects that plugins watch, and what else of the cluster says something about pods.
+//! Objects that plugins watch, and other objects that affect a pod's computed fields.
 
 use super::{Engine, Pod, State};
 use crate::framework::EventSet;
@@ -17,18 +17,18 @@ impl Engine {
         self.profiles.iter().flat_map(|p| p.watches().cloned()).collect()
     }
 
-    /// An object that plugins watch appeared, changed, or went. To be followed by [`Engine::objects_changed`], once for
-    /// many of them.
+    /// Records that a watched object was added, updated or deleted. Call [`Engine::objects_changed`] once after a
+    /// batch.
     pub fn watched(&mut self, watch: &WatchKey, namespace: &str, name: &str, object: Option<Arc<Object>>) {
         self.table.objects_mut().change(watch, namespace, name, object);
     }
 
-    /// A watch began: all objects of it will be told of, and those that are known from before do not count.
+    /// Records that a watch restarted. All its objects will be delivered again, so the known ones are dropped.
     pub fn watch_begun(&mut self, watch: &WatchKey) {
         self.table.objects_mut().forget(watch);
     }
 
-    /// Tells plugins of watched objects, and tries again the pods that it may help.
+    /// Sends watched objects to the plugins and requeues the pods that this may help.
     pub fn objects_changed(&mut self, now: Instant) {
         for profile in &mut self.profiles {
             let events = profile.sync_objects(&self.table, now);
@@ -37,12 +37,12 @@ impl Engine {
         self.recheck(now);
     }
 
-    pub(super) fn watch_what_profiles_watch(&mut self) {
+    pub(super) fn update_watches(&mut self) {
         let watches = self.watches();
         self.table.objects_mut().retain(&watches);
     }
 
-    /// An object that says something about pods appeared, changed, or went.
+    /// Records that an object that affects computed pod fields was added, updated or deleted.
     pub fn surrounding(
         &mut self,
         kind: Surrounding,
@@ -55,7 +55,7 @@ impl Engine {
             return self.budget(namespace, name, object);
         }
         let affected = self.surroundings.change(kind, namespace, name, object);
-        // A controller that is gone is followed again only once one of its pods is read.
+        // A deleted controller is tracked again only once one of its pods is read.
         if affected.is_some() || object.is_none() {
             self.siblings.forget();
         }
@@ -64,24 +64,24 @@ impl Engine {
             self.pods.iter().filter(|(_, p)| p.state == State::Waiting && affected.concerns(&p.object));
         let waiting: Vec<Uid> = waiting.map(|(uid, _)| uid.clone()).collect();
         for uid in waiting {
-            self.define_again(&uid, now);
+            self.reclassify(&uid, now);
         }
         if affected.placed() {
-            self.account_anew(|pod| affected.concerns(&pod.object));
+            self.reaccount(|pod| affected.concerns(&pod.object));
             self.hints.note(EventSet::POD_ADD);
             self.recheck(now);
         }
     }
 
-    /// A pod with all that is computed for plugins.
+    /// Parses a pod and adds the computed fields for plugins.
     pub(super) fn facts(&mut self, object: &Object) -> PodFacts {
         let mut facts = PodFacts::from_object(object);
         self.surroundings.complete(&mut facts.value);
         facts
     }
 
-    /// Reads the placed pods again for which `affected` holds, as plugins read something else of them now.
-    pub(super) fn account_anew(&mut self, affected: impl Fn(&Pod) -> bool) {
+    /// Reparses the placed pods that match `affected`, because the fields that plugins read have changed.
+    pub(super) fn reaccount(&mut self, affected: impl Fn(&Pod) -> bool) {
         for pod in self.pods.values_mut().filter(|p| affected(p)) {
             let mut facts = PodFacts::from_object(&pod.object);
             self.surroundings.complete(&mut facts.value);

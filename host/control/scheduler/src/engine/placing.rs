@@ -1,12 +1,11 @@
-//! From the choice of a node to the binding: Reserve, Permit, PreBind, Bind, PostBind.
+//! The steps from node selection to binding: Reserve, Permit, PreBind, Bind and PostBind.
 //!
-//! Pods of classes that no plugin wants to see here go to the API server at once. The others have a
-//! record of where they stand. A record ends by the binding or by [`Engine::give_back`], which takes
-//! back what plugins reserved, in reverse order.
+//! If no plugin needs these hooks for a class, its pods are bound immediately. Other pods get a record of their
+//! progress. A record ends with the binding or with [`Engine::requeue`], which undoes reservations in reverse order.
 
-mod back;
 mod binding;
 mod exchange;
+mod requeue;
 
 pub(super) use exchange::Moves;
 
@@ -14,34 +13,34 @@ use super::Engine;
 use crate::action::Action;
 use crate::framework::{Decision, EventSet, Hooks, Placement, PluginError, SchedulerPlugin, Verdict};
 use crate::pod::Uid;
-use crate::profile::{ClassDef, NoAnswer};
+use crate::profile::{CallError, ClassDef};
 use crate::table::Slot;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Nobody waits longer than this.
+/// The maximum time that a pod may wait.
 const MAX_WAIT: Duration = Duration::from_mins(15);
-/// Who binds where no plugin says so.
+/// The name under which the host binds if no plugin does.
 const HOST: &str = "DefaultBinder";
 
-/// Where a pod stands.
+/// The stage that a pod has reached.
 #[derive(Debug)]
 enum Stage {
     /// These plugins want it to wait.
     Permit(BTreeMap<usize, Pending>),
-    /// The plugin's writes are under way; then this is its verdict.
+    /// The plugin's writes are in progress. Its verdict applies when they complete.
     PreBindWrites(usize, Verdict),
-    /// The plugin wants to be asked again when objects change; what is said where that takes too long.
+    /// The plugin is called again when objects change. The message is reported on timeout.
     PreBindWaits(usize, Instant, String),
-    /// The binding is under way.
+    /// The binding is in progress.
     Bind,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     deadline: Instant,
-    /// Of the plugin; another one knows nothing of the pod.
+    /// The plugin instance that was called. A later instance does not know the pod.
     instance: u64,
 }
 
@@ -50,35 +49,35 @@ struct Pending {
 struct Record {
     profile: usize,
     def: Arc<ClassDef>,
-    /// Those that want to be asked.
+    /// The plugins that take part in this placement.
     plugins: Vec<usize>,
     base: Placement,
     stage: Stage,
     since: Instant,
-    /// When PreBind of the plugin that waits was first asked.
+    /// When the waiting plugin's PreBind was first called.
     pre_bind_since: Option<Instant>,
-    /// It got past Reserve and Permit, so that other pods were placed beside it.
+    /// Whether the pod got past Reserve and Permit, so that other pods were scheduled around it.
     parked: bool,
-    /// What the hints had noted when it began.
+    /// The hints' position when the placement began.
     mark: u64,
-    /// Of the write under way.
+    /// Identifies the write in progress.
     ticket: u64,
 }
 
 /// Why a pod goes back to the queue.
 #[derive(Debug)]
 pub(super) enum Cause {
-    /// A plugin wants it so.
+    /// A plugin rejected it.
     Rejected(usize, String),
-    /// It makes room for another pod.
+    /// It was preempted.
     Preempted,
     /// Something failed.
     Failed(String),
-    /// The plugins are exchanged.
+    /// The plugins are being replaced.
     Exchanged,
 }
 
-/// With which plugin PreBind goes on.
+/// The plugin with which PreBind continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum From {
     Start,
@@ -89,7 +88,7 @@ enum From {
 #[derive(Debug)]
 enum Work {
     Proceed(Uid),
-    GiveBack(Uid, Cause),
+    Requeue(Uid, Cause),
 }
 
 /// All records.
@@ -120,7 +119,7 @@ impl Placing {
         self.deadlines.len()
     }
 
-    /// Takes the record out of all books.
+    /// Removes the record from all indexes.
     fn take(&mut self, uid: &Uid) -> Option<Record> {
         let record = self.records.remove(uid)?;
         self.numbers.remove(&record.base.pod);
@@ -128,7 +127,7 @@ impl Placing {
         Some(record)
     }
 
-    /// It waits no more.
+    /// Removes the record's deadline and recheck.
     fn rest(&mut self, record: &Record) {
         if let Some(deadline) = record.deadline() {
             self.deadlines.remove(&(deadline, record.base.pod));
@@ -152,7 +151,7 @@ impl Record {
 }
 
 impl Engine {
-    /// Asks Reserve and Permit, and goes on as they say. The pod is accounted already.
+    /// Calls Reserve and Permit and acts on their results. The pod is already accounted.
     pub(super) fn place(
         &mut self,
         uid: &Uid,
@@ -199,8 +198,8 @@ impl Engine {
         self.placing.records.insert(uid.clone(), record);
         match (cause, deadline) {
             (Some(cause), _) => {
-                // So that the deadline that is not in the books is not looked for there.
-                self.placing.work.push_front(Work::GiveBack(uid.clone(), cause));
+                // This avoids looking up a deadline that was never registered.
+                self.placing.work.push_front(Work::Requeue(uid.clone(), cause));
             }
             (None, Some(deadline)) => _ = self.placing.deadlines.insert((deadline, number)),
             (None, None) => self.placing.work.push_front(Work::Proceed(uid.clone())),
@@ -212,8 +211,8 @@ impl Engine {
         for plugin in self.with(record, Hooks::RESERVE) {
             match self.ask(record, plugin, now, |p, placement| p.reserve(placement)) {
                 Ok(()) => {}
-                Err(NoAnswer::Refused(message)) => return Some(Cause::Rejected(plugin, message)),
-                Err(NoAnswer::Failed(message)) => {
+                Err(CallError::Refused(message)) => return Some(Cause::Rejected(plugin, message)),
+                Err(CallError::Failed(message)) => {
                     return Some(self.failure(record, "Reserve", plugin, &message));
                 }
             }
@@ -230,8 +229,8 @@ impl Engine {
                     self.decide(record.profile, plugin, decisions);
                     verdict
                 }
-                Err(NoAnswer::Refused(message)) => Verdict::Reject { message },
-                Err(NoAnswer::Failed(message)) => {
+                Err(CallError::Refused(message)) => Verdict::Reject { message },
+                Err(CallError::Failed(message)) => {
                     return Some(self.failure(record, "Permit", plugin, &message));
                 }
             };
@@ -249,7 +248,7 @@ impl Engine {
         None
     }
 
-    /// Lets others, such as an autoscaler, know where the pod will be, as its binding may take a while.
+    /// Publishes the pod's expected node, for example for an autoscaler, because its binding may take a while.
     fn expect(&mut self, uid: &Uid, node: Arc<str>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         if pod.nominated.as_ref() == Some(&node) {
@@ -277,9 +276,9 @@ impl Engine {
         plugin: usize,
         now: Instant,
         ask: impl FnOnce(&mut dyn SchedulerPlugin, &Placement) -> Result<R, PluginError>,
-    ) -> Result<R, NoAnswer> {
+    ) -> Result<R, CallError> {
         let Some(profile) = self.profiles.get_mut(record.profile) else {
-            return Err(NoAnswer::Failed("the profile is not there any more".to_owned()));
+            return Err(CallError::Failed("the scheduler profile no longer exists".to_owned()));
         };
         let placement = Placement { fields: profile.fields_of(plugin, &record.def), ..record.base.clone() };
         profile.call(plugin, &record.def, &self.table, true, now, |p| ask(p, &placement))
@@ -290,7 +289,7 @@ impl Engine {
         Cause::Failed(format!("running {point} plugin {name:?}: {message}"))
     }
 
-    /// Notes what a plugin says about other pods that wait.
+    /// Queues a plugin's decisions about other waiting pods.
     fn decide(&mut self, profile: usize, plugin: usize, decisions: Vec<Decision>) {
         for decision in decisions {
             let Some(uid) = self.placing.numbers.get(&decision.pod) else { continue };
@@ -302,7 +301,7 @@ impl Engine {
             }
             if let Some(message) = decision.rejected {
                 let cause = Cause::Rejected(plugin, message);
-                self.placing.work.push_back(Work::GiveBack(uid.clone(), cause));
+                self.placing.work.push_back(Work::Requeue(uid.clone(), cause));
                 continue;
             }
             pending.remove(&plugin);
@@ -318,12 +317,12 @@ impl Engine {
         }
     }
 
-    /// Does what plugins decided about pods, and what follows from it.
+    /// Applies the queued decisions and their consequences.
     pub(super) fn settle(&mut self, now: Instant) {
         while let Some(work) = self.placing.work.pop_front() {
             match work {
                 Work::Proceed(uid) => self.pre_bind(&uid, From::Start, now),
-                Work::GiveBack(uid, cause) => self.give_back(&uid, cause, now),
+                Work::Requeue(uid, cause) => self.requeue(&uid, cause, now),
             }
         }
     }

@@ -1,29 +1,29 @@
-//! Pods come, change and go.
+//! Handles pod additions, updates and deletions.
 
-use super::hints::Wants;
-use super::siblings::Reading;
+use super::hints::WaitReason;
+use super::siblings::ParsedPod;
 use super::{Engine, Pod, State};
 use crate::action::{Action, Key};
 use crate::framework::EventSet;
 use crate::pod::{PodFacts, Uid};
-use crate::profile::ClassDef;
+use crate::profile::{ClassDef, Failed};
 use crate::queue::Group;
 use crate::table::Slot;
 use orlop_apimachinery::{Object, raw};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// What upstream's API server says of a pod with scheduling gates.
+/// The message that upstream's API server sets on a pod with scheduling gates.
 pub(super) const GATED: &str = "Scheduling is blocked due to non-empty scheduling gates";
 
-/// Whether a binding to `node` is all that happened to a pod.
+/// Whether the only change to a pod is its binding to `node`.
 fn is_only_bound(before: &Object, after: &Object, node: &str) -> bool {
     let same = |part: &str, except: &[&str]| match (before.part(part), after.part(part)) {
         (Some(before), Some(after)) => raw::same_but(&before, &after, except),
         (before, after) => before == after,
     };
     let bound = after.written("spec.nodeName");
-    // Names of nodes need no escapes.
+    // Node names need no JSON escaping.
     bound.as_ref().and_then(|name| name.strip_prefix(b"\"")?.strip_suffix(b"\"")) == Some(node.as_bytes())
         && same("metadata", &["resourceVersion"])
         && same("spec", &["nodeName"])
@@ -31,7 +31,7 @@ fn is_only_bound(before: &Object, after: &Object, node: &str) -> bool {
 }
 
 impl Engine {
-    /// A pod appeared, changed, or went.
+    /// Records that a pod was added, updated or deleted.
     pub fn pod(&mut self, namespace: &str, name: &str, object: Option<&Arc<Object>>, now: Instant) {
         let key: Key = (namespace.into(), name.into());
         let known = self.by_key.get(&key).cloned();
@@ -45,9 +45,9 @@ impl Engine {
             && !self.confirm(&uid, object, now)
         {
             let is_new = !self.pods.contains_key(&uid);
-            if let Some(reading) = self.siblings.find(object).filter(|_| is_new) {
+            if let Some(parsed) = self.siblings.find(object).filter(|_| is_new) {
                 self.by_key.insert(key, uid.clone());
-                self.enter(&uid, object, reading, now);
+                self.enter(&uid, object, parsed, now);
             } else {
                 self.read(key, &uid, object, now);
             }
@@ -68,13 +68,13 @@ impl Engine {
         }
     }
 
-    /// Takes the news of our own binding, if that is all there is: the pod needs not be read again, for it takes what it
-    /// took since its node was chosen.
+    /// A fast path for an update that only confirms our own binding. The pod's footprint is unchanged, so it is not
+    /// parsed again.
     fn confirm(&mut self, uid: &Uid, object: &Arc<Object>, now: Instant) -> bool {
         let Some(pod) = self.pods.get_mut(uid) else { return false };
         let State::Assumed(slot) = pod.state else { return false };
         let node = self.table.name(slot);
-        if self.table.placed().tells_bindings()
+        if self.table.placed().reads_binding_fields()
             || !node.is_some_and(|n| is_only_bound(&pod.object, object, n))
         {
             return false;
@@ -84,8 +84,8 @@ impl Engine {
         (pod.class, pod.has_gates, pod.gated, pod.condition) = (None, false, None, None);
         (pod.nominated, pod.unconfirmed) = (None, false);
         self.queue.remove(uid);
-        self.denominate(uid);
-        // Somebody else may have bound a pod that waits for our plugins.
+        self.remove_nomination(uid);
+        // Another client may have bound a pod that is waiting for our plugins.
         if self.placing.is_waiting(uid) {
             self.abandon(uid, now);
         }
@@ -98,36 +98,36 @@ impl Engine {
             self.by_key.remove(&pod.key);
         }
         self.queue.remove(uid);
-        self.denominate(uid);
+        self.remove_nomination(uid);
         if let State::Assumed(slot) | State::Bound(slot) = pod.state {
             self.table.remove_pod(slot, &pod.footprint);
-            self.move_out(uid, slot, pod.priority);
+            self.untrack_on_node(uid, slot, pod.priority);
             self.hints.note(EventSet::POD_DELETE.or(EventSet::POD_LEFT));
         }
         self.abandon(uid, now);
     }
 
-    /// The API server says that the pod is on a node.
+    /// Handles a pod that the API server reports as bound.
     fn placed(&mut self, uid: &Uid, object: &Arc<Object>, facts: &PodFacts, now: Instant) {
         let footprint = facts.footprint(&mut self.table);
         let before = self.pods.remove(uid);
         self.queue.remove(uid);
-        self.denominate(uid);
+        self.remove_nomination(uid);
         let at = before.as_ref().and_then(|p| match p.state {
             State::Assumed(slot) | State::Bound(slot) => Some((slot, p)),
             State::Foreign | State::Waiting => None,
         });
-        let condemned = before.as_ref().is_some_and(|p| p.condemned);
+        let evicting = before.as_ref().is_some_and(|p| p.evicting);
         let slot = match at {
             Some((slot, p)) if p.footprint == footprint && self.is_called(slot, &facts.node) => {
-                self.move_out(uid, slot, p.priority);
+                self.untrack_on_node(uid, slot, p.priority);
                 slot
             }
             Some((slot, p)) => {
-                // Take the new place first, so that the slot is not given away in between.
+                // Add before removing, so that the slot is not freed in between.
                 let to = self.table.add_pod(&facts.node, &footprint);
                 self.table.remove_pod(slot, &p.footprint);
-                self.move_out(uid, slot, p.priority);
+                self.untrack_on_node(uid, slot, p.priority);
                 if to != slot || p.footprint.shrinks_to(&footprint) {
                     self.hints.note(EventSet::POD_DELETE.or(EventSet::POD_LEFT));
                 }
@@ -139,8 +139,8 @@ impl Engine {
                 self.table.add_pod(&facts.node, &footprint)
             }
         };
-        self.settle_in(uid, slot, facts.priority);
-        // Somebody else may have bound a pod that waits for our plugins.
+        self.track_on_node(uid, slot, facts.priority);
+        // Another client may have bound a pod that is waiting for our plugins.
         if self.placing.is_waiting(uid) || at.is_none_or(|(before, _)| before != slot) {
             self.abandon(uid, now);
         }
@@ -158,7 +158,7 @@ impl Engine {
             condition: None,
             nominated: None,
             unconfirmed: false,
-            condemned,
+            evicting,
         };
         self.pods.insert(uid.clone(), pod);
     }
@@ -167,7 +167,7 @@ impl Engine {
         self.table.name(slot).is_some_and(|n| n.as_ref() == node)
     }
 
-    /// The API server says that the pod is on no node.
+    /// Handles a pod that the API server reports as unbound.
     pub(super) fn unplaced(&mut self, uid: &Uid, object: &Arc<Object>, facts: &PodFacts, now: Instant) {
         let state = self.pods.get(uid).map(|p| p.state.clone());
         if let Some(State::Assumed(slot) | State::Bound(slot)) = state {
@@ -177,7 +177,7 @@ impl Engine {
             }
             let leaves = object.is_being_deleted() && self.placing.is_waiting(uid);
             if !leaves {
-                // Our binding is newer than this news; should it fail, the pod is read again.
+                // Our binding is newer than this update. If it fails, the pod is parsed again.
                 return;
             }
             self.release(uid, slot);
@@ -187,7 +187,7 @@ impl Engine {
         let profile = self.profiles.iter().position(|p| p.name() == facts.scheduler);
         let ours = profile.filter(|_| !object.is_being_deleted());
         let told = facts.value.pointer("/status/nominatedNodeName").and_then(serde_json::Value::as_str);
-        let reading = Reading {
+        let parsed = ParsedPod {
             class: ours.and_then(|at| Some((at, self.profiles.get_mut(at)?.define(&facts.value)))),
             footprint: facts.footprint(&mut self.table),
             scheduler: facts.scheduler.as_str().into(),
@@ -196,20 +196,20 @@ impl Engine {
             condition: facts.scheduled.clone(),
             nominated: told.filter(|node| !node.is_empty()).map(Into::into),
         };
-        self.siblings.note(object, facts, &reading);
-        self.enter(uid, object, reading, now);
+        self.siblings.note(object, facts, &parsed);
+        self.enter(uid, object, parsed, now);
     }
 
-    /// A pod that is on no node is known from now on as what it was read as.
-    fn enter(&mut self, uid: &Uid, object: &Arc<Object>, reading: Reading, now: Instant) {
-        let Reading { class, footprint, scheduler, priority, has_gates, condition, nominated: told } =
-            reading;
+    /// Stores an unbound pod with its parsed form.
+    fn enter(&mut self, uid: &Uid, object: &Arc<Object>, parsed: ParsedPod, now: Instant) {
+        let ParsedPod { class, footprint, scheduler, priority, has_gates, condition, nominated: told } =
+            parsed;
         let before = self.pods.remove(uid);
         let same = match (before.as_ref().and_then(|p| p.class.as_ref()), &class) {
             (Some((at, old)), Some((now_at, new))) => at == now_at && Arc::ptr_eq(old, new),
             _ => false,
         };
-        // What we told the API server may not be in this news yet.
+        // This update may not include our latest write yet.
         let kept =
             before.as_ref().filter(|p| told.is_none() && p.unconfirmed).and_then(|p| p.nominated.clone());
         let (unconfirmed, is_known) = (kept.is_some(), before.is_some());
@@ -228,17 +228,17 @@ impl Engine {
             condition,
             nominated: nominated.clone(),
             unconfirmed,
-            condemned: false,
+            evicting: false,
         };
         self.pods.insert(uid.clone(), pod);
         let Some((at, def)) = class else {
             self.queue.remove(uid);
-            self.denominate(uid);
+            self.remove_nomination(uid);
             return;
         };
         match &nominated {
             Some(node) => self.nominated.put(uid, node, priority),
-            None => self.denominate(uid),
+            None => self.remove_nomination(uid),
         }
         let gate = self.gate(uid, at, &def, now).unwrap_or_default();
         let Some(profile) = self.profiles.get_mut(at) else { return };
@@ -249,8 +249,8 @@ impl Engine {
         }
     }
 
-    /// A pod that waits reads otherwise than before: it is tried again where that may help, and else
-    /// waits for the same in its new class.
+    /// Handles a waiting pod whose class changed. It is retried if that may help; otherwise it waits for the same
+    /// events in its new class.
     fn changed_class(&mut self, uid: &Uid, at: usize, def: &Arc<ClassDef>, priority: i32, now: Instant) {
         let Some(group) = self.queue.group_of(uid) else { return };
         match self.hints.waits_for(group) {
@@ -262,41 +262,41 @@ impl Engine {
         }
     }
 
-    /// Reads the pod again, for other profiles or after it was given back.
-    pub(super) fn define_again(&mut self, uid: &Uid, now: Instant) {
+    /// Reclassifies the pod after the profiles changed or the pod was requeued.
+    pub(super) fn reclassify(&mut self, uid: &Uid, now: Instant) {
         let Some(pod) = self.pods.get(uid) else { return };
         let object = pod.object.clone();
         let facts = self.facts(&object);
         self.unplaced(uid, &object, &facts, now);
     }
 
-    /// The group in which the pod is gated, if it is; says so to the user.
+    /// Returns the pod's group if it is gated, and reports that to the user.
     ///
     /// # Errors
-    /// What the user is told where a plugin gave no answer.
+    /// Fails if a required plugin failed.
     pub(super) fn gate(
         &mut self,
         uid: &Uid,
         at: usize,
         def: &Arc<ClassDef>,
         now: Instant,
-    ) -> Result<Option<Group>, String> {
+    ) -> Result<Option<Group>, Failed> {
         let Some(pod) = self.pods.get(uid) else { return Ok(None) };
-        let (has_gates, priority, was_told) = (pod.has_gates, pod.priority, pod.gated.is_some());
+        let (has_gates, priority, was_reported) = (pod.has_gates, pod.priority, pod.gated.is_some());
         let Some(profile) = self.profiles.get_mut(at) else { return Ok(None) };
-        let blocked = profile.gate(def, false, &self.table, now).map_err(|failed| failed.message)?;
+        let blocked = profile.gate(def, false, &self.table, now)?;
         let (events, message) = match blocked {
             Some(blocked) => (blocked.events, blocked.message.clone()),
-            // The API server binds no pod that has gates, whoever looks at them.
+            // The API server never binds a pod with gates, whichever plugins are enabled.
             None if has_gates => (EventSet::NONE, GATED.into()),
             None => {
-                if was_told {
+                if was_reported {
                     self.gated(uid, None);
                 }
                 return Ok(None);
             }
         };
-        let group = self.hints.group(at, def, events, Wants::Gate, priority);
+        let group = self.hints.group(at, def, events, WaitReason::Gate, priority);
         if has_gates {
             self.condition(uid, "SchedulingGated", GATED.into());
         } else {
@@ -305,8 +305,8 @@ impl Engine {
         Ok(Some(group))
     }
 
-    /// Tells the user once what keeps a pod without scheduling gates from the queue. The pod has no condition for
-    /// that, as upstream.
+    /// Reports once why a pod without scheduling gates is kept out of the queue. As upstream, no condition is set for
+    /// this.
     fn gated(&mut self, uid: &Uid, message: Option<Arc<str>>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         if pod.gated == message {

@@ -1,8 +1,8 @@
-//! PostFilter: whom to evict so that a pod fits.
+//! PostFilter: chooses the victims whose eviction makes a pod fit.
 //!
-//! The host finds nodes where it would fit without all pods of lower priority, gives those pods back
-//! one by one in the order that the plugin wants, on all candidates at once, and lets the plugin
-//! choose among what is left. Source: `k8s.io/kubernetes/pkg/scheduler/framework/preemption`.
+//! The host finds the nodes where the pod would fit without all lower-priority pods. It then adds those pods back one
+//! by one, in the plugin's order and on all candidates at once, and lets the plugin choose among the results. Source:
+//! `k8s.io/kubernetes/pkg/scheduler/framework/preemption`.
 
 mod candidates;
 
@@ -16,7 +16,7 @@ use crate::pod::Uid;
 use crate::preemption::Preemption;
 use crate::profile::{ClassDef, Failed};
 use crate::table::{PodChange, Slot};
-use candidates::{Candidate, Lost, Lower, Preemptor, started};
+use candidates::{Candidate, PotentialVictim, Preemptor, RejectedRow, started};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -25,11 +25,11 @@ use std::time::Instant;
 
 const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
 const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
-/// Nodes that are looked at together, at least.
+/// The minimum number of nodes that are evaluated together.
 const BATCH: usize = 64;
 
 impl Engine {
-    /// Tries to make room for a pod that fits nowhere. Where none is to be had, none is held for it either.
+    /// Tries preemption for a pod that fits on no node. If it fails, the pod's nomination is withdrawn.
     pub(super) fn preempt(
         &mut self,
         uid: &Uid,
@@ -64,7 +64,7 @@ impl Engine {
             .call(plugin, def, &self.table, false, now, |p| p.eligible(&fields, possible, terminating));
         let wanted = match eligible {
             Ok(Ok(wanted)) => wanted as usize,
-            Ok(Err(why)) => return Preemption::Ineligible(why),
+            Ok(Err(cause)) => return Preemption::Ineligible(cause),
             Err(error) => return Preemption::Ineligible(format!("{}.", error.message())),
         };
         let mut reasons = BTreeMap::new();
@@ -78,10 +78,10 @@ impl Engine {
             }
             return Preemption::NotFound(reasons.into_iter().collect());
         }
-        // Nothing has changed since this was tried in vain for such a pod.
+        // Nothing has changed since preemption last failed for an equivalent pod.
         let state = (self.hints.mark(), self.budget_changes);
         let key = (Arc::as_ptr(def).addr(), priority);
-        if let Some((then, _, known)) = self.vain.get(&key)
+        if let Some((then, _, known)) = self.failed_preemptions.get(&key)
             && *then == state
         {
             return known.clone();
@@ -94,28 +94,28 @@ impl Engine {
             }
             Ok(None) => {
                 let preemption = Preemption::NotFound(reasons.into_iter().collect());
-                if self.vain.len() >= BATCH {
-                    self.vain.clear();
+                if self.failed_preemptions.len() >= BATCH {
+                    self.failed_preemptions.clear();
                 }
-                self.vain.insert(key, (state, def.clone(), preemption.clone()));
+                self.failed_preemptions.insert(key, (state, def.clone(), preemption.clone()));
                 preemption
             }
             Err(failed) => Preemption::Ineligible(format!("{}.", failed.message)),
         }
     }
 
-    /// Whether room is being made already where the pod is nominated.
+    /// Whether victims are already terminating on the pod's nominated node.
     fn victims_are_leaving(&self, uid: &Uid, priority: i32, unfit: &Unfit) -> bool {
         let slot = self.nominated.node_of(uid).and_then(|node| self.table.slot(node));
         let Some(slot) = slot.filter(|slot| bit(&unfit.resolvable, *slot as usize)) else { return false };
         let pods = self.on_node.get(slot as usize).into_iter().flatten();
         pods.filter_map(|pod| self.pods.get(pod)).any(|pod| {
-            pod.priority < priority && (pod.condemned || (pod.object.is_being_deleted() && is_preempted(pod)))
+            pod.priority < priority && (pod.evicting || (pod.object.is_being_deleted() && is_preempted(pod)))
         })
     }
 
-    /// The best node, and the uids of those to evict there.
-    #[expect(clippy::too_many_arguments, reason = "what the search is about")]
+    /// Returns the best node and the UIDs of its victims.
+    #[expect(clippy::too_many_arguments, reason = "the search needs all of these inputs")]
     fn search(
         &mut self,
         uid: &Uid,
@@ -135,22 +135,22 @@ impl Engine {
         let offset = draw(self.seed, uid) % slots.len().max(1) as u64;
         slots.rotate_left(usize::try_from(offset).unwrap_or(0));
         let mut found: Vec<Candidate<'_>> = Vec::new();
-        let mut unhelped: Vec<Lost<'_>> = Vec::new();
+        let mut unhelped: Vec<RejectedRow<'_>> = Vec::new();
         for batch in slots.chunks(wanted.max(BATCH)) {
             let mut candidates = Vec::new();
             for slot in batch {
                 let on_it = on_node.get(*slot as usize).into_iter().flatten();
                 let on_it = on_it.filter_map(|uid| pods.get(uid).map(|pod| (uid, pod)));
-                let mut lower: Vec<Lower<'_>> = on_it
+                let mut lower: Vec<PotentialVictim<'_>> = on_it
                     .filter(|(_, pod)| pod.priority < priority)
-                    .map(|(uid, pod)| Lower { uid, pod, started: started(pod), violating: false })
+                    .map(|(uid, pod)| PotentialVictim { uid, pod, started: started(pod), violating: false })
                     .collect();
                 if lower.is_empty() {
                     *reasons.entry(NO_VICTIMS.to_owned()).or_insert(0) += 1;
                     continue;
                 }
                 lower.sort_by(|a, b| {
-                    let key = |l: &Lower<'_>| (Reverse(l.pod.priority), l.started);
+                    let key = |l: &PotentialVictim<'_>| (Reverse(l.pod.priority), l.started);
                     key(a).cmp(&key(b)).then_with(|| a.uid.cmp(b.uid))
                 });
                 let mut allowance = Allowance::default();
@@ -187,7 +187,7 @@ impl Engine {
         }))
     }
 
-    /// Evicts the pods and nominates their node for the one that they make room for.
+    /// Evicts the victims and nominates their node for the preemptor.
     fn evict(&mut self, uid: &Uid, priority: i32, slot: Slot, victims: &[Uid]) {
         let Some(node) = self.table.name(slot).cloned() else { return };
         let Some(by) = self.pods.get(uid).map(|pod| pod.reference(uid)) else { return };
@@ -196,13 +196,13 @@ impl Engine {
         }
         self.nominated.put(uid, &node, priority);
         crate::metrics::preempts(victims.len());
-        let said: Arc<str> = format!("Preempted by pod {uid} on node {node}").into();
+        let reported: Arc<str> = format!("Preempted by pod {uid} on node {node}").into();
         for victim in victims {
             let Some(pod) = self.pods.get_mut(victim) else { continue };
-            if pod.object.is_being_deleted() || pod.condemned {
+            if pod.object.is_being_deleted() || pod.evicting {
                 continue;
             }
-            pod.condemned = true;
+            pod.evicting = true;
             let since = disrupted_since(pod);
             let mut reference = pod.reference(victim);
             reference.scheduler = by.scheduler.clone();
@@ -213,36 +213,36 @@ impl Engine {
                     normal: true,
                     reason: "Preempted",
                     action: "Preempting",
-                    message: said.clone(),
+                    message: reported.clone(),
                 });
             } else {
                 let by = uid.clone();
-                self.actions.push(Action::Evict { pod: reference, by, since, message: said.clone() });
+                self.actions.push(Action::Evict { pod: reference, by, since, message: reported.clone() });
             }
         }
     }
 
-    /// Other pods may have the room that was held for this one.
-    pub(super) fn denominate(&mut self, uid: &Uid) {
+    /// Releases the capacity that was held for this pod.
+    pub(super) fn remove_nomination(&mut self, uid: &Uid) {
         if self.nominated.node_of(uid).is_some() {
             self.nominated.remove(uid);
             self.hints.note(EventSet::POD_DELETE);
         }
     }
 
-    /// The pod is not nominated any more, which the API server is told.
+    /// Removes the pod's nomination and clears it on the API server.
     fn withdraw(&mut self, uid: &Uid) {
-        self.denominate(uid);
+        self.remove_nomination(uid);
         if let Some(pod) = self.pods.get_mut(uid) {
             pod.nominated = None;
             self.actions.push(Action::Withdraw { pod: pod.reference(uid) });
         }
     }
 
-    /// A pod could not be evicted to make room for another, which has to look for room again.
+    /// Handles a failed eviction. The preemptor must try again.
     pub fn eviction_failed(&mut self, victim: &Uid, by: &Uid, now: Instant) {
         if let Some(pod) = self.pods.get_mut(victim) {
-            pod.condemned = false;
+            pod.evicting = false;
         }
         if self.nominated.node_of(by).is_some() {
             self.withdraw(by);
@@ -251,7 +251,7 @@ impl Engine {
     }
 }
 
-/// Whether the pod is going because the scheduler wanted it so.
+/// Whether the pod is terminating because the scheduler preempted it.
 fn is_preempted(pod: &Pod) -> bool {
     let value = pod.object.to_value();
     let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
@@ -261,7 +261,7 @@ fn is_preempted(pod: &Pod) -> bool {
     })
 }
 
-/// Since when the pod has the condition DisruptionTarget.
+/// Returns when the pod got the condition DisruptionTarget.
 fn disrupted_since(pod: &Pod) -> Option<Arc<str>> {
     let value = pod.object.to_value();
     let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
@@ -274,5 +274,5 @@ fn disrupted_since(pod: &Pod) -> Option<Arc<str>> {
     conditions.into_iter().flatten().find(is_it).and_then(|condition| text(condition, "lastTransitionTime"))
 }
 
-/// Preemptions that were tried in vain, by class and priority: what the world was like then, and the answer.
-pub(super) type Vain = HashMap<(usize, i32), ((u64, u64), Arc<ClassDef>, Preemption)>;
+/// Failed preemptions by class and priority, with the cluster state at the time and the result.
+pub(super) type FailedPreemptions = HashMap<(usize, i32), ((u64, u64), Arc<ClassDef>, Preemption)>;

@@ -1,4 +1,4 @@
-//! Why nodes are out if other pods were on them: nominated ones, or fewer.
+//! Rejection reasons for nodes with hypothetical pods: nominated pods added, or victims removed.
 
 use super::Pod;
 use crate::framework::Reason;
@@ -9,10 +9,10 @@ use crate::table::{NodeTable, PodChange, Slot};
 use std::collections::HashMap;
 use std::time::Instant;
 
-/// Moved pods up to which reasons are those of the rows as they would be, and not as they are.
-const MOVES: usize = 1024;
+/// Up to this many moved pods, reasons are computed for the hypothetical rows instead of the actual ones.
+const MAX_MOVES: usize = 1024;
 
-/// The nodes for which pods are nominated that matter to a pod of this priority, with these pods on them.
+/// Returns the nodes that have nominated pods relevant to this priority, with those pods added.
 pub(super) fn reserved<'a>(
     (table, nominated, pods): (&NodeTable, &Nominated, &'a HashMap<Uid, Pod>),
     (uid, priority): (&Uid, i32),
@@ -29,10 +29,10 @@ pub(super) fn reserved<'a>(
     rows
 }
 
-/// Why the plugin that is named with each row rejects it after its changes.
+/// Returns why each row's plugin rejects it after the row's changes.
 ///
-/// Plugins tell this of the table as it is, so the pods are moved there for the question, and back. Beyond
-/// [`MOVES`] that is done only for the rows that the plugin passes as they are.
+/// Plugins can only explain the actual table, so the pods are moved temporarily. Beyond [`MAX_MOVES`], that is done only
+/// for rows that the plugin currently passes.
 pub(super) fn reasons_under(
     (profile, table): (&mut Profile, &mut NodeTable),
     class: u32,
@@ -41,7 +41,7 @@ pub(super) fn reasons_under(
 ) -> Result<Vec<Vec<Reason>>, Failed> {
     let asked: Vec<(Slot, usize)> = rows.iter().map(|((slot, _), by)| (*slot, *by)).collect();
     let mut reasons = profile.reasons_of(class, &asked, table, now)?;
-    let few = rows.iter().map(|((_, pods), _)| pods.len()).sum::<usize>() <= MOVES;
+    let few = rows.iter().map(|((_, pods), _)| pods.len()).sum::<usize>() <= MAX_MOVES;
     let moved: Vec<&Row<'_>> = rows
         .iter()
         .zip(&reasons)
@@ -50,13 +50,13 @@ pub(super) fn reasons_under(
         .collect();
     if !moved.is_empty() {
         moved.iter().for_each(|(slot, pods)| pods.iter().for_each(|pod| shift(table, *slot, *pod)));
-        let told =
+        let reported =
             profile.evaluate(class, table, now).and_then(|()| profile.reasons_of(class, &asked, table, now));
         moved.iter().for_each(|(slot, pods)| pods.iter().for_each(|pod| shift(table, *slot, undone(*pod))));
         profile.evaluate(class, table, now)?;
-        for (known, told) in reasons.iter_mut().zip(told?) {
-            if !told.is_empty() {
-                *known = told;
+        for (known, reported) in reasons.iter_mut().zip(reported?) {
+            if !reported.is_empty() {
+                *known = reported;
             }
         }
     }

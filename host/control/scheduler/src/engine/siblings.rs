@@ -1,7 +1,7 @@
-//! Pods of one workload read alike: what was made of the first is good for those that follow.
+//! Caches the parsed form of a pod for other pods of the same workload.
 //!
-//! Invariant: a pod is read as its sibling was only where it differs from it in nothing but [`OWN`], where no plugin
-//! reads any of these, and where nothing that other objects say about pods has changed since.
+//! Invariant: a cached result is reused only if the pods differ in nothing but [`OWN`], no plugin reads those fields,
+//! and no related object has changed since.
 
 use crate::pod::{PodFacts, ScheduledCondition};
 use crate::profile::{ClassDef, Profile};
@@ -11,15 +11,15 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// What each pod has of its own in `metadata`, whatever it was made from.
+/// The `metadata` fields that are unique to each pod.
 const OWN: [&str; 5] = ["creationTimestamp", "managedFields", "name", "resourceVersion", "uid"];
-/// Pods that are remembered; when there are more, it starts anew.
-const MOST: usize = 256;
+/// The maximum number of cached pods. The cache is cleared when it is full.
+const MAX_ENTRIES: usize = 256;
 
-/// What a pod without a node is to the scheduler.
+/// The parsed form of an unbound pod.
 #[derive(Clone)]
-pub(super) struct Reading {
-    /// Index of the profile and definition of the class; `None` where it is not ours to place.
+pub(super) struct ParsedPod {
+    /// The profile's index and the class definition, or `None` if this scheduler must not place the pod.
     pub(super) class: Option<(usize, Arc<ClassDef>)>,
     pub(super) footprint: Footprint,
     pub(super) scheduler: Arc<str>,
@@ -30,48 +30,48 @@ pub(super) struct Reading {
     pub(super) nominated: Option<Arc<str>>,
 }
 
-/// The pods that were read last, by what siblings have in common.
+/// Recently parsed pods, keyed by what siblings have in common.
 #[derive(Default)]
 pub(super) struct Siblings {
-    known: HashMap<u64, (Arc<Object>, Reading)>,
-    /// Some plugin reads what each has of its own.
-    are_told_apart: bool,
+    known: HashMap<u64, (Arc<Object>, ParsedPod)>,
+    /// Whether any plugin reads one of the [`OWN`] fields.
+    reads_unique_fields: bool,
 }
 
 impl Siblings {
-    /// None yet, for these plugins.
+    /// Creates an empty cache for these profiles.
     pub(super) fn of(profiles: &[Profile]) -> Self {
         let is_read = |own: &&str| super::reads(profiles, &format!("metadata.{own}"));
-        Self { known: HashMap::new(), are_told_apart: OWN.iter().any(is_read) }
+        Self { known: HashMap::new(), reads_unique_fields: OWN.iter().any(is_read) }
     }
 
-    /// What a sibling of this pod was read as.
-    pub(super) fn find(&self, pod: &Object) -> Option<Reading> {
-        let (sibling, reading) = self.known.get(&likeness(pod))?;
-        are_siblings(sibling, pod).then(|| reading.clone())
+    /// Returns the parsed form of a sibling of this pod.
+    pub(super) fn find(&self, pod: &Object) -> Option<ParsedPod> {
+        let (sibling, parsed) = self.known.get(&sibling_hash(pod))?;
+        are_siblings(sibling, pod).then(|| parsed.clone())
     }
 
-    /// Remembers how a pod was read.
-    pub(super) fn note(&mut self, pod: &Arc<Object>, facts: &PodFacts, reading: &Reading) {
-        // A claim that is made for one pod alone is named after it.
+    /// Caches the parsed form of a pod.
+    pub(super) fn note(&mut self, pod: &Arc<Object>, facts: &PodFacts, parsed: &ParsedPod) {
+        // A claim that is generated for one pod is named after that pod.
         let claims = facts.value.get("computed").map(ToString::to_string).unwrap_or_default();
-        if self.are_told_apart || claims.contains(pod.name()) || claims.contains(pod.uid()) {
+        if self.reads_unique_fields || claims.contains(pod.name()) || claims.contains(pod.uid()) {
             return;
         }
-        if self.known.len() >= MOST {
+        if self.known.len() >= MAX_ENTRIES {
             self.known.clear();
         }
-        self.known.insert(likeness(pod), (pod.clone(), reading.clone()));
+        self.known.insert(sibling_hash(pod), (pod.clone(), parsed.clone()));
     }
 
-    /// Other objects say something else about pods now.
+    /// Clears the cache after a related object changed.
     pub(super) fn forget(&mut self) {
         self.known.clear();
     }
 }
 
-/// The same for siblings, and mostly another for others.
-fn likeness(pod: &Object) -> u64 {
+/// Returns a hash that is equal for siblings and usually differs for other pods.
+fn sibling_hash(pod: &Object) -> u64 {
     let mut hash = DefaultHasher::new();
     let meta = pod.meta();
     (&meta.namespace, &meta.labels, pod.part("spec").map(|spec| spec.len())).hash(&mut hash);

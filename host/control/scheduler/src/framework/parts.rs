@@ -1,11 +1,11 @@
-//! A delta about very many nodes, cut into calls that a plugin answers in time and that need little of its memory.
+//! Splits a large delta into calls that stay within a plugin's deadline and memory.
 
 use super::{Column, Delta, DictionaryDelta, ListColumn};
 use std::ops::Range;
 
 impl Delta {
-    /// The same news in deltas of at most `rows` rows, a multiple of 64, and about as many dictionary entries; those
-    /// come before any row. The first is the one that is `full`, where this is.
+    /// Splits the delta into parts of at most `rows` rows, a multiple of 64, and about as many dictionary entries.
+    /// Dictionary entries precede all rows. Only the first part can be `full`.
     #[must_use]
     pub fn into_parts(mut self, rows: usize) -> Vec<Self> {
         let entries: usize = self.dictionaries.iter().map(|d| d.entries.len()).sum();
@@ -15,9 +15,9 @@ impl Delta {
         let mut parts: Vec<Self> = Vec::new();
         for dictionary in std::mem::take(&mut self.dictionaries) {
             for part in in_parts(dictionary, rows) {
-                let room = parts.last().map_or(0, |last| rows.saturating_sub(entries_of(last)));
+                let capacity = parts.last().map_or(0, |last| rows.saturating_sub(entries_of(last)));
                 match parts.last_mut() {
-                    Some(last) if part.entries.len() <= room => last.dictionaries.push(part),
+                    Some(last) if part.entries.len() <= capacity => last.dictionaries.push(part),
                     _ => parts.push(Self { slots: self.slots, dictionaries: vec![part], ..Self::default() }),
                 }
             }
@@ -34,7 +34,7 @@ impl Delta {
         parts
     }
 
-    /// Some rows, without dictionaries; they begin at a multiple of 64.
+    /// Copies a range of rows without dictionaries. The range begins at a multiple of 64.
     fn cut(&self, rows: Range<usize>) -> Self {
         fn values<T: Copy>(column: &Column<T>, rows: &Range<usize>) -> Column<T> {
             Column { column: column.column, values: slice(&column.values, rows.clone()) }
@@ -90,7 +90,7 @@ mod tests {
     /// Slot, whether it holds a node, and its cells of each type.
     type Row = (u32, bool, Vec<i64>, Vec<u32>, Vec<Vec<u64>>);
 
-    /// Row after row, what a delta says.
+    /// Returns the contents of a delta row by row.
     fn rows(delta: &Delta) -> Vec<Row> {
         let lists = |i: usize| -> Vec<Vec<u64>> {
             let cell = |c: &ListColumn| c.values[c.offsets[i] as usize..c.offsets[i + 1] as usize].to_vec();
@@ -138,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parts_say_the_same_in_the_same_order(
+        fn parts_have_the_same_contents_in_the_same_order(
             count in 0_usize..700,
             cells in proptest::collection::vec(proptest::collection::vec(0_u64..9, 0..4), 1..5),
             names in 0_usize..700,

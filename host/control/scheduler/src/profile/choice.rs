@@ -1,13 +1,19 @@
-//! Tells plugins that want to know it what was chosen, and from what.
+//! Reports the outcome of node selection to the plugins that request it.
 
 use super::Profile;
 use crate::framework::Choice;
 use crate::table::{NodeTable, Slot};
 
 impl Profile {
-    /// To be called when a node, or none, was chosen for a pod of an evaluated class. Costs nothing where no plugin
-    /// wants to know it, else a pass over all nodes for each that does.
-    pub(crate) fn tell_choice(&mut self, id: u32, pod: (&str, &str), slot: Option<Slot>, table: &NodeTable) {
+    /// Must be called after node selection for a pod of an evaluated class, even if no node was found. It costs one
+    /// pass over all nodes for each plugin that requests it, and nothing otherwise.
+    pub(crate) fn report_choice(
+        &mut self,
+        id: u32,
+        pod: (&str, &str),
+        slot: Option<Slot>,
+        table: &NodeTable,
+    ) {
         for at in 0..self.plugins.len() {
             let Some(loaded) = self.plugins.get_mut(at) else { return };
             if !loaded.judges() || !loaded.enabled.plugin.follows_choices() {
@@ -15,7 +21,7 @@ impl Profile {
             }
             let Some(class) = self.classes.get(&id) else { return };
             let Some(own) = class.answers.get(at).filter(|own| own.generation != 0) else { continue };
-            // Whoever comes after a plugin that rejects the class as a whole was not asked.
+            // Plugins after one that rejects the whole class were not called.
             if class.rejection().is_some() {
                 continue;
             }

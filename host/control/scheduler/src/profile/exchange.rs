@@ -1,4 +1,4 @@
-//! A profile that follows another one: plugins that stay take all that they know with them.
+//! Replaces a profile while kept plugins retain their state.
 
 use super::{ClassDef, Profile, gates, loaded::Loaded};
 use crate::plan::{Plan, Planned};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl Profile {
-    /// Whether it has what a plan keeps.
+    /// Whether the profile has all plugins that the plan keeps.
     pub(crate) fn has_all_of(&self, plan: &Plan) -> bool {
         plan.plugins.iter().all(|planned| match planned {
             Planned::Opened(_) => true,
@@ -27,7 +27,7 @@ impl Profile {
         plan.plugins.iter().filter_map(name).collect()
     }
 
-    /// The profile of a plan, and where each plugin of `old` is now. Open classes are closed.
+    /// Builds the profile for a plan and returns the new position of each plugin of `old`. Open classes are closed.
     pub(crate) fn following(plan: Plan, old: Option<Self>) -> (Self, Vec<Option<usize>>) {
         let mut old = old.unwrap_or_else(|| Self::of(plan.name.clone(), Vec::new()));
         let kept = old.kept_by(&plan);
@@ -61,15 +61,15 @@ impl Profile {
                 }
             }
         }
-        // Numbers of classes go on, so that nobody takes one for another.
+        // Continue the class numbers, so that kept plugins do not confuse old and new classes.
         let new = Self { next_class: old.next_class, clock: old.clock, ..Self::of(plan.name, plugins) };
         (new.with_orders(&plan.orders), places)
     }
 }
 
 impl ClassDef {
-    /// The same for other positions of plugins.
-    pub(crate) fn anew(&self) -> Arc<Self> {
+    /// Returns a copy without the results that are cached by plugin position.
+    pub(crate) fn without_cached_results(&self) -> Arc<Self> {
         let (key, pod) = (self.key.clone(), self.pod.clone());
         Arc::new(Self { key, pod, known: gates::Known::default() })
     }

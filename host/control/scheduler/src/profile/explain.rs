@@ -1,4 +1,4 @@
-//! Why a class fits nowhere, in numbers of nodes per reason.
+//! Explains why a class fits on no node, as the number of nodes per reason.
 
 use super::{Failed, Loaded, Profile};
 use crate::class::{Unfit, bit, put_bit};
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The plugin whose PreFilter names the nodes that come into question.
+/// The plugin whose PreFilter restricts the candidate nodes by name.
 const NAMES_NODES: &str = "NodeAffinity";
 
 impl Profile {
-    /// Why an evaluated class fits nowhere. A node counts for the first plugin that rejected it, as
-    /// in Kubernetes, where no filter sees the nodes that are not named if a PreFilter names some; the
-    /// answer is kept until the class changes.
+    /// Explains why an evaluated class fits on no node. As in Kubernetes, a node counts for the first plugin that
+    /// rejected it, and if a PreFilter names nodes, no filter sees the others. The result is cached until the class
+    /// changes.
     ///
     /// # Errors
-    /// [`Failed`] where a plugin could not say.
+    /// [`Failed`] if a plugin failed.
     pub fn explain(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<Arc<Unfit>, Failed> {
         let Self { plugins, classes, .. } = self;
         let nodes = table.nodes();
@@ -79,7 +79,7 @@ impl Profile {
             let explained = loaded.explain((id, &class.key), &rows, table, now)?;
             tally(&explained, &rows, &loaded.descriptor.name, &mut counts, &mut unfit);
         }
-        // Nodes that fit are no business of evictions.
+        // Preemption does not consider nodes that already fit.
         for (word, feasible) in unfit.resolvable.iter_mut().zip(&class.feasible) {
             *word &= !feasible;
         }
@@ -89,10 +89,10 @@ impl Profile {
         Ok(unfit)
     }
 
-    /// Why the plugin that is named with a row rejects it for an evaluated class; nothing where it does not.
+    /// Returns why each row's plugin rejects it for an evaluated class, or no reasons if it passes.
     ///
     /// # Errors
-    /// [`Failed`] where a plugin could not say.
+    /// [`Failed`] if a plugin failed.
     pub(crate) fn reasons_of(
         &mut self,
         class: u32,
@@ -130,18 +130,18 @@ impl Profile {
         Ok(all)
     }
 
-    /// The nodes that no filter rejected for good, as a packed bit set over slots: where evicting pods could
-    /// make the class fit.
+    /// Returns the nodes where preemption could help, as a packed bit set over slots: those that no filter rejected as
+    /// unresolvable.
     ///
     /// # Errors
-    /// [`Failed`] where a plugin could not say.
+    /// [`Failed`] if a plugin failed.
     pub fn resolvable(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<Vec<u64>, Failed> {
         Ok(self.explain(id, table, now)?.resolvable.clone())
     }
 }
 
 impl Loaded {
-    /// What the plugin says of rows that it rejected.
+    /// Calls the plugin's `explain` for rows that it rejected.
     pub(super) fn explain(
         &mut self,
         (class, key): (u32, &[u8]),
@@ -158,7 +158,7 @@ impl Loaded {
         })
     }
 
-    /// Those of the rows, all of which it rejects, that it rejects for this reason.
+    /// Returns those of the rejected rows that the plugin rejects for this reason.
     fn rejects_by(
         &mut self,
         text: &str,
@@ -178,7 +178,7 @@ impl Loaded {
     }
 }
 
-/// Whether each required term of the pod's node affinity asks for fields, such as the name.
+/// Whether every required term of the pod's node affinity matches on fields, such as the name.
 fn names_nodes(pod: &Value) -> bool {
     let required =
         "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms";
@@ -201,7 +201,9 @@ fn check(explanation: Explanation, rows: usize) -> Result<Explanation, PluginErr
     let ordered = offsets.is_sorted() && offsets.first() == Some(&0);
     let ends = offsets.last().is_some_and(|end| *end as usize == refs.len());
     if offsets.len() != rows + 1 || !ordered || !ends || refs.iter().any(|r| *r as usize >= reasons.len()) {
-        return Err(PluginError::Nonsense { message: "an explanation whose parts do not fit".to_owned() });
+        return Err(PluginError::BadOutput {
+            message: "the parts of the explanation are inconsistent".to_owned(),
+        });
     }
     Ok(explanation)
 }

@@ -1,4 +1,4 @@
-//! What the queue and placing ask of plugins: gates, sort keys, and calls that tell a no from a failure.
+//! Plugin calls for the queue and for placement: gates, sort keys, and calls that distinguish a refusal from a failure.
 
 use super::{ClassDef, Failed, Profile};
 use crate::framework::{EventSet, Hooks, PluginError, SchedulerPlugin};
@@ -8,34 +8,34 @@ use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-/// What plugins said about the pods of a definition; kept as long as the definition is.
+/// Cached plugin results for a class definition, which live as long as the definition.
 #[derive(Debug, Default)]
 pub(crate) struct Known {
-    /// By plugin: the pod as it reads it.
+    /// Each plugin's projection of the pod.
     fields: Mutex<Vec<Option<Arc<[u8]>>>>,
     gate: Mutex<Option<Option<Arc<Blocked>>>>,
     sort: OnceLock<SortKey>,
 }
 
-/// Why a pod may not be tried.
+/// Why a pod may not be scheduled yet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Blocked {
-    /// For the user.
+    /// The message for the user.
     pub(crate) message: Arc<str>,
-    /// What may change the plugin's mind.
+    /// The events that may unblock the pod.
     pub(crate) events: EventSet,
 }
 
-/// Why a hook has no answer.
+/// Why a hook returned no result.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NoAnswer {
-    /// The plugin says no, in these words.
+pub(crate) enum CallError {
+    /// The plugin refused with this message.
     Refused(String),
-    /// The plugin failed, or rests after it did.
+    /// The plugin failed or is backing off.
     Failed(String),
 }
 
-impl NoAnswer {
+impl CallError {
     pub(crate) fn message(&self) -> &str {
         match self {
             Self::Refused(message) | Self::Failed(message) => message,
@@ -63,7 +63,7 @@ impl Profile {
         self.plugins.get(plugin).map_or(EventSet::ALL, |p| p.descriptor.events)
     }
 
-    /// Which instance of a plugin this is: another one has lost its books.
+    /// Returns the plugin's instance number. A new instance has lost its reservations.
     pub(crate) fn instance(&self, plugin: usize) -> u64 {
         self.plugins.get(plugin).map_or(0, |p| p.generation + u64::from(p.needs_reset))
     }
@@ -73,12 +73,12 @@ impl Profile {
         (0..self.plugins.len()).map(|plugin| self.instance(plugin)).sum()
     }
 
-    /// The plugins that want to be asked from Reserve to PostBind about pods of an evaluated class.
+    /// Returns the plugins that take part in Reserve to PostBind for pods of an evaluated class.
     pub(crate) fn placing(&self, class: u32) -> Vec<usize> {
         self.with_hook(PLACING).filter(|at| !self.skips_placing(class, *at)).collect()
     }
 
-    /// The pod of a definition as a plugin reads it; worked out once.
+    /// Returns a plugin's projection of the definition's pod, which is computed once.
     pub(crate) fn fields_of(&self, plugin: usize, def: &ClassDef) -> Arc<[u8]> {
         let mut fields = def.known.fields.lock();
         if fields.len() < self.plugins.len() {
@@ -97,9 +97,9 @@ impl Profile {
         mirror: bool,
         now: Instant,
         ask: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<R, PluginError>,
-    ) -> Result<R, NoAnswer> {
+    ) -> Result<R, CallError> {
         let Some(loaded) = self.plugins.get_mut(plugin) else {
-            return Err(NoAnswer::Failed("the plugin is not there any more".to_owned()));
+            return Err(CallError::Failed("the plugin no longer exists".to_owned()));
         };
         let answer =
             loaded.quarantine.check(&def.key, now).and_then(|()| loaded.ask(table, mirror, now, ask));
@@ -109,15 +109,15 @@ impl Profile {
                 loaded.handled(&def.key, &def.pod);
                 Ok(answer)
             }
-            Err(PluginError::Refused { message }) if !loaded.needs_reset => Err(NoAnswer::Refused(message)),
-            Err(error) => Err(NoAnswer::Failed(error.to_string())),
+            Err(PluginError::Refused { message }) if !loaded.needs_reset => Err(CallError::Refused(message)),
+            Err(error) => Err(CallError::Failed(error.to_string())),
         }
     }
 
-    /// Why pods of the definition may not be tried; asked once, and again with `again`.
+    /// Returns why pods of the definition are blocked. The result is cached unless `again` is set.
     ///
     /// # Errors
-    /// [`Failed`] where a required plugin gave no answer.
+    /// [`Failed`] if a required plugin failed.
     pub(crate) fn gate(
         &mut self,
         def: &ClassDef,
@@ -155,7 +155,7 @@ impl Profile {
         Ok(blocked)
     }
 
-    /// Where pods of the definition stand in the queue: by the plugin, else by priority.
+    /// Returns the queue sort key of the definition, from the plugin or otherwise by priority.
     pub(crate) fn sort_key(
         &mut self,
         def: &ClassDef,
@@ -175,10 +175,10 @@ impl Profile {
         }
     }
 
-    /// Whether a pod of the definition would fit somewhere now.
+    /// Whether a pod of the definition would fit on any node now.
     ///
     /// # Errors
-    /// [`Failed`] where a required filter plugin gave no answer.
+    /// [`Failed`] if a required filter plugin failed.
     pub(crate) fn fits_now(
         &mut self,
         def: &ClassDef,
@@ -203,7 +203,7 @@ impl Profile {
 /// Whether pods fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fits {
-    /// The class is not open, so that the answer would cost more than an attempt.
+    /// The class is not open, so finding out would cost more than a scheduling attempt.
     Unknown,
     /// On some node.
     Somewhere,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl Profile {
-    /// Positions of the plugins that have one of the hooks enabled, in the order in which they are asked.
+    /// Returns the positions of the plugins that have one of the hooks enabled, in call order.
     pub fn with_hook(&self, hook: Hooks) -> impl Iterator<Item = usize> {
         let has = move |at: &usize| self.plugins.get(*at).is_some_and(|p| p.hooks.intersects(hook));
         let order = self.orders.iter().find(|(of, _)| of.intersects(hook)).map(|(_, order)| order.as_slice());
@@ -16,7 +16,7 @@ impl Profile {
         order.unwrap_or(&[]).iter().copied().chain(rest).filter(has)
     }
 
-    /// Says at which hooks the plugins are asked in another order, by their names; those that are not named come last.
+    /// Overrides the call order at some hooks, by plugin name. Unlisted plugins come last.
     #[must_use]
     pub fn with_orders(mut self, orders: &[(Hooks, Vec<String>)]) -> Self {
         let position = |name: &String| self.plugins.iter().position(|p| p.descriptor.name == *name);
@@ -32,31 +32,30 @@ impl Profile {
         self.plugins.get(at).map(|p| &p.descriptor)
     }
 
-    /// Who the plugin at a position is; empty for the scheduler's own user.
+    /// Returns the user of the plugin at a position, or an empty string for the scheduler's own.
     #[must_use]
     pub fn user(&self, at: usize) -> Arc<str> {
         self.plugins.get(at).map_or_else(|| "".into(), |p| p.enabled.user.clone())
     }
 
-    /// What the plugin at a position gets of a pod, in JSON; computed fields must be there.
+    /// Returns the JSON projection of a pod for the plugin at a position. The pod must have its computed fields.
     #[must_use]
     pub fn fields(&self, at: usize, pod: &Value) -> Arc<[u8]> {
         self.plugins.get(at).map_or_else(|| b"{}".to_vec(), |p| p.projection.text(pod)).into()
     }
 
-    /// Whether the plugin at a position said, when an open class was introduced to it, that the hooks from Reserve to
-    /// PostBind are not to be called for its pods.
+    /// Whether the plugin at a position opted out of Reserve to PostBind when it prepared this open class.
     #[must_use]
     pub fn skips_placing(&self, class: u32, at: usize) -> bool {
         let answers = self.classes.get(&class).and_then(|c| c.answers.get(at));
         answers.is_some_and(|a| a.generation != 0 && a.prepared.skip_placing)
     }
 
-    /// Asks the plugin at a position something, after it was told of watched objects and, with `mirror`, of the table. A
-    /// failure is recorded against the plugin as a whole.
+    /// Calls the plugin at a position after syncing its watched objects and, with `mirror`, the table. A failure is
+    /// recorded against the plugin as a whole.
     ///
     /// # Errors
-    /// If it gave no answer, or is in a back-off.
+    /// Fails if the call failed or the plugin is backing off.
     pub fn ask<T>(
         &mut self,
         at: usize,

@@ -1,10 +1,10 @@
-//! One plugin of a profile: what it was told, and whether it is to be called.
+//! One plugin of a profile: its sync state, and whether it may be called.
 
 use super::Enabled;
 use super::quarantine::{Quarantine, backoff};
 use crate::columns::ColumnSet;
 use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, SchedulerPlugin, Stale};
-use crate::objects::Told;
+use crate::objects::SyncState;
 use crate::projection::Projection;
 use crate::table::{MirrorState, NodeTable};
 use serde_json::Value;
@@ -12,13 +12,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// So many objects go to a plugin in one call, so that it answers in time however many there are.
-const OBJECTS_AT_ONCE: usize = 500;
+/// The maximum number of objects per call, so that a plugin meets its deadline in a cluster of any size.
+const OBJECTS_PER_CALL: usize = 500;
 
-/// The same for rows of the table, where they are also copied into the plugin's memory, which never shrinks.
-const ROWS_AT_ONCE: usize = 1024;
+/// The maximum number of rows per call. Rows are also copied into the plugin's memory, which never shrinks.
+const ROWS_PER_CALL: usize = 1024;
 
-/// Stale classes that are remembered one by one; beyond, all are.
+/// The maximum number of individually tracked stale classes. Beyond it, all classes count as stale.
 const MAX_STALE: usize = 1024;
 
 /// How long a successful probe vouches for the plugin.
@@ -38,10 +38,10 @@ pub(crate) struct Loaded {
     pub(super) generation: u64,
     /// Counts the times when all answers became stale.
     pub(super) round: u64,
-    /// Classes about which everything has to be asked again.
+    /// The classes whose results must all be recomputed.
     pub(super) stale: HashSet<u32>,
-    pub(super) objects: Told,
-    /// Counts the times when it was told of objects.
+    pub(super) objects: SyncState,
+    /// Counts the updates of watched objects that it received.
     pub(super) objects_round: u64,
     pub(super) needs_reset: bool,
     pub(super) failures: u32,
@@ -59,7 +59,7 @@ impl Loaded {
             hooks: Hooks(enabled.hooks.0 & descriptor.hooks.0),
             projection: Projection::new(descriptor.pod_fields.iter().map(String::as_str)),
             state: MirrorState::of(&descriptor),
-            objects: Told::new(&enabled.user, &descriptor.watches),
+            objects: SyncState::new(&enabled.user, &descriptor.watches),
             enabled,
             descriptor,
             generation: 1,
@@ -91,12 +91,12 @@ impl Loaded {
         self.hooks.has(Hooks::SCORE)
     }
 
-    /// Whether it is to be told of classes.
+    /// Whether classes must be prepared on this plugin.
     pub(super) const fn judges(&self) -> bool {
         self.filters() || self.scores()
     }
 
-    /// Records a failure of the plugin as a whole. It is not called during a back-off, and then starts from nothing.
+    /// Records a failure of the plugin as a whole. It is not called during a backoff, and then restarts with no state.
     pub(super) fn fail(&mut self, error: &PluginError, now: Instant) {
         if matches!(error, PluginError::Refused { .. }) || self.resting.is_some() {
             return;
@@ -133,7 +133,7 @@ impl Loaded {
         }
     }
 
-    /// Whether it may be called; starts it again where it failed and has rested.
+    /// Checks whether the plugin may be called, and restarts it once its backoff has passed.
     fn wake(&mut self, now: Instant) -> Result<(), PluginError> {
         if let Some((until, message)) = &self.resting {
             if now < *until {
@@ -143,7 +143,7 @@ impl Loaded {
         }
         if self.needs_reset {
             if !self.enabled.plugin.admits() {
-                let message = "the plugin is not called for a while after repeated failures".to_owned();
+                let message = "the plugin is temporarily suspended after repeated failures".to_owned();
                 return Err(PluginError::Refused { message });
             }
             let reset = self.enabled.plugin.reset();
@@ -156,7 +156,7 @@ impl Loaded {
             self.stale.clear();
             self.state.clear();
             self.objects.clear();
-        } else if self.enabled.plugin.wants_everything() {
+        } else if self.enabled.plugin.needs_full_sync() {
             self.round += 1;
             self.stale.clear();
             self.state.clear();
@@ -165,7 +165,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// Tells the plugin of watched objects. Says whether there was news.
+    /// Sends watched objects to the plugin. Returns whether any had changed.
     pub(super) fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
         self.send_objects(table, now).inspect_err(|error| self.fail(error, now))
     }
@@ -173,10 +173,10 @@ impl Loaded {
     fn send_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
         self.wake(now)?;
         let Some(news) = self.objects.news(table.objects()) else { return Ok(false) };
-        let (first, rest) = news.changes.split_at(news.changes.len().min(OBJECTS_AT_ONCE));
+        let (first, rest) = news.changes.split_at(news.changes.len().min(OBJECTS_PER_CALL));
         let stale = self.enabled.plugin.objects(news.full, first)?;
         self.mark(stale);
-        for part in rest.chunks(OBJECTS_AT_ONCE) {
+        for part in rest.chunks(OBJECTS_PER_CALL) {
             let stale = self.enabled.plugin.objects(false, part)?;
             self.mark(stale);
         }
@@ -184,15 +184,15 @@ impl Loaded {
         Ok(true)
     }
 
-    /// Whether what it said of a row holds for every row that has the same values.
+    /// Whether its result for a row applies to every row with the same values.
     pub(super) fn answers_by_row(&self) -> bool {
         self.descriptor.row_by_row && !self.normalize().is_own()
     }
 
-    /// Whether it may be told of the latest changes of the table later, with those that follow.
+    /// Whether the latest table changes may be deferred and sent with later ones.
     pub(super) fn may_lag(&self, table: &NodeTable) -> bool {
         !self.enabled.plugin.is_observed()
-            && table.behind(&self.state).is_some_and(|changes| changes < ROWS_AT_ONCE as u64)
+            && table.behind(&self.state).is_some_and(|changes| changes < ROWS_PER_CALL as u64)
     }
 
     /// Makes a call after updating the watched objects and, with `mirror`, the nodes. The caller records a failure.
@@ -216,7 +216,7 @@ impl Loaded {
         self.sync_mirror(table, now)
     }
 
-    /// Tells the plugin what changed in the table, after [`Loaded::sync_objects`].
+    /// Sends the table changes to the plugin. Call it after [`Loaded::sync_objects`].
     pub(super) fn sync_mirror(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
         self.send_delta(table).inspect_err(|error| self.fail(error, now))
     }
@@ -236,13 +236,13 @@ impl Loaded {
             self.round += 1;
         }
         let message = "the checksum of its mirror is wrong after a full sync".to_owned();
-        Err(self.enabled.plugin.nonsense(message))
+        Err(self.enabled.plugin.reject_output(message))
     }
 
-    /// Tells it what changed in the table; answers the checksum of its mirror.
+    /// Sends a delta and returns the checksum of the plugin's mirror.
     fn tell(&mut self, delta: Delta, table: &NodeTable) -> Result<u64, PluginError> {
         let mut checksum = 0;
-        let mut parts = delta.into_parts(ROWS_AT_ONCE).into_iter().peekable();
+        let mut parts = delta.into_parts(ROWS_PER_CALL).into_iter().peekable();
         while let Some(part) = parts.next() {
             let is_last = parts.peek().is_none();
             let expected = || if is_last { table.checksum(self.descriptor.columns, &self.state) } else { 0 };
@@ -261,7 +261,7 @@ impl Loaded {
             Stale::Classes(classes) => self.stale.extend(classes),
             Stale::Everything => self.round += 1,
         }
-        // A plugin that names classes which nobody opened must not fill the memory.
+        // A plugin that lists classes that were never opened must not exhaust memory.
         if self.stale.len() > MAX_STALE {
             self.stale.clear();
             self.round += 1;

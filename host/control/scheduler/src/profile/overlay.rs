@@ -1,4 +1,4 @@
-//! What filters would say if other pods were on some nodes.
+//! Runs filters on nodes with hypothetical pods added or removed.
 
 use super::{Failed, Profile};
 use crate::class::bit;
@@ -6,29 +6,28 @@ use crate::framework::Hooks;
 use crate::table::{NodeTable, PodChange, Slot};
 use std::time::Instant;
 
-/// A row and the pods that are thought onto it or away from it.
+/// A row and the pods that are hypothetically added to or removed from it.
 pub(crate) type Row<'a> = (Slot, Vec<PodChange<'a>>);
 
-/// What filters say of a row.
+/// The filter result for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Judged {
-    /// All pass it.
+pub(crate) enum FilterResult {
+    /// The row passes all filters.
     Fits,
     /// The plugin at this position rejects it; those before it do not.
     Rejected(usize),
-    /// It holds no node, or no node is of use for the class.
+    /// The row holds no node, or the class is rejected on every node.
     Out,
 }
 
 impl Profile {
-    /// Which of the rows would pass all filters for the class if the pods were added to or taken from each
-    /// of them, each row on its own. A slot may come several times. A plugin that has no overlay is taken at
-    /// what it says of the row as it is.
+    /// Returns which rows would pass all filters for the class after their pod changes. Rows are independent, and a
+    /// slot may appear several times. For a plugin without the overlay hook, the result for the unchanged row is used.
     ///
-    /// The class is brought up to date first.
+    /// The class is updated first.
     ///
     /// # Errors
-    /// [`Failed`] where a required filter plugin gave no answer.
+    /// [`Failed`] if a required filter plugin failed.
     pub fn overlay(
         &mut self,
         id: u32,
@@ -37,21 +36,21 @@ impl Profile {
         now: Instant,
     ) -> Result<Vec<bool>, Failed> {
         let judged = self.judge(id, table, rows, now)?;
-        Ok(judged.into_iter().map(|judged| judged == Judged::Fits).collect())
+        Ok(judged.into_iter().map(|judged| judged == FilterResult::Fits).collect())
     }
 
-    /// The same, and who is against it.
+    /// Like [`Profile::overlay`], but also returns the rejecting plugin.
     ///
     /// # Errors
-    /// [`Failed`] where a required filter plugin gave no answer.
+    /// [`Failed`] if a required filter plugin failed.
     pub(crate) fn judge(
         &mut self,
         id: u32,
         table: &NodeTable,
         rows: &[Row<'_>],
         now: Instant,
-    ) -> Result<Vec<Judged>, Failed> {
-        let mut judged = vec![Judged::Out; rows.len()];
+    ) -> Result<Vec<FilterResult>, Failed> {
+        let mut judged = vec![FilterResult::Out; rows.len()];
         self.evaluate(id, table, now)?;
         let Some(class) = self.classes.get_mut(&id) else { return Ok(judged) };
         if class.rejection().is_some() {
@@ -60,7 +59,7 @@ impl Profile {
         let mut left: Vec<usize> = Vec::with_capacity(rows.len());
         for (at, ((slot, _), judged)) in rows.iter().zip(&mut judged).enumerate() {
             if table.is_live(*slot) {
-                *judged = Judged::Fits;
+                *judged = FilterResult::Fits;
                 left.push(at);
             }
         }
@@ -83,7 +82,7 @@ impl Profile {
                         Ok(mask) if mask.len() != words => {
                             let message =
                                 format!("a mask of {} words for {} overlay rows", mask.len(), left.len());
-                            Err(plugin.nonsense(message))
+                            Err(plugin.reject_output(message))
                         }
                         other => other,
                     }
@@ -108,7 +107,7 @@ impl Profile {
             left.retain(|at| {
                 let passes = passes.next().unwrap_or(false);
                 if !passes && let Some(judged) = judged.get_mut(*at) {
-                    *judged = Judged::Rejected(position);
+                    *judged = FilterResult::Rejected(position);
                 }
                 passes
             });

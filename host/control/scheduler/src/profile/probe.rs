@@ -1,9 +1,9 @@
-//! Tells a pod that a plugin cannot handle from a plugin that handles no pod.
+//! Distinguishes a plugin that fails on one pod from a plugin that fails on all pods.
 //!
 //! After a failure on one pod, a fresh instance is taken through all its hooks with an ordinary pod, against the real
 //! nodes. Plugins only return decisions, and these are discarded, so a probe has no effect on the cluster.
 
-use super::ask::question;
+use super::evaluate::question;
 use super::loaded::Loaded;
 use crate::class::{Answers, bit};
 use crate::framework::{CandidatePods, Hooks, Placement, PluginError, Rows};
@@ -33,7 +33,7 @@ static ORDINARY_POD: LazyLock<Arc<Value>> = LazyLock::new(|| {
     Arc::new(PodFacts::from_value(pod).value)
 });
 
-/// An error of the plugin's own is an answer, not a failure.
+/// An error that the plugin itself returns is a valid result, not a failure.
 fn answered<T>(result: Result<T, PluginError>) -> Result<Option<T>, PluginError> {
     match result {
         Err(PluginError::Refused { .. }) => Ok(None),
@@ -87,7 +87,7 @@ impl Loaded {
     /// Returns whether the placing hooks apply to the pod.
     fn exercise_class(&mut self, pod: &Value, table: &NodeTable) -> Result<bool, PluginError> {
         let (mut answers, slots) = (Answers::default(), table.slots() as usize);
-        if answered(super::ask::introduce(self, CLASS, pod, &mut answers))?.is_none()
+        if answered(super::evaluate::prepare_class(self, CLASS, pod, &mut answers))?.is_none()
             || answers.prepared.rejected.is_some()
         {
             return Ok(false);

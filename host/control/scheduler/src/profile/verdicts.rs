@@ -1,15 +1,15 @@
-//! What each plugin said of single nodes, read out of an evaluated class.
+//! Extracts each plugin's results for individual nodes from an evaluated class.
 
 use super::{Failed, Profile};
 use crate::class::{Class, MAX_NODE_SCORE, bit};
-use crate::decisions::{Question, REJECTS, Verdicts, Voice};
+use crate::decisions::{PluginColumn, Question, REJECTS, Verdicts};
 use crate::table::{NodeTable, Slot};
 use std::cmp::Reverse;
 use std::time::Instant;
 
-/// Up to so many nodes a decision keeps all.
+/// Up to this many nodes, a decision records all of them.
 const ALL_UP_TO: u32 = 16;
-/// Else so many of the best, and of those that each plugin rejects.
+/// Otherwise it records this many of the best nodes, and [`REJECTED`] of the nodes that each plugin rejects.
 const BEST: usize = 8;
 const REJECTED: usize = 2;
 
@@ -26,7 +26,7 @@ fn total(class: &Class, slot: Slot) -> Option<i64> {
 }
 
 impl Profile {
-    /// The verdicts about the node that was chosen, its rivals, and some that are out. No plugin is called.
+    /// Returns the results for the chosen node, the runners-up and some rejected nodes. No plugin is called.
     pub(crate) fn sample(&self, id: u32, chosen: Option<Slot>, table: &NodeTable) -> Verdicts {
         let Some(class) = self.classes.get(&id) else { return Verdicts::default() };
         let mut rows: Vec<Slot> = Vec::with_capacity(ALL_UP_TO as usize);
@@ -48,10 +48,10 @@ impl Profile {
         self.verdicts(class, &rows, table)
     }
 
-    /// The verdicts about the nodes of a question, with the reasons of those that reject them.
+    /// Returns the results for the nodes of a query, with the reasons for rejections.
     ///
     /// # Errors
-    /// [`Failed`] where a plugin could not say.
+    /// [`Failed`] if a plugin failed.
     pub(crate) fn answer(
         &mut self,
         id: u32,
@@ -64,13 +64,15 @@ impl Profile {
             |slot: &Slot| table.name(*slot).is_some_and(|name| name.contains(&question.containing));
         let mut rows: Vec<Slot> = slots(table.live().iter().copied()).filter(is_meant).collect();
         let matching = rows.len();
-        // Of those that are out, the near misses first.
+        // Among rejected nodes, those with the fewest objections come first.
         let objections =
             |slot: Slot| class.answers.iter().filter(|a| a.filters && !bit(&a.mask, slot as usize)).count();
         rows.sort_by_cached_key(|slot| (Reverse(total(class, *slot)), objections(*slot), table.name(*slot)));
         let rows: Vec<Slot> = rows.into_iter().skip(question.offset).take(question.limit).collect();
         let mut verdicts = Verdicts { matching: Some(matching), ..self.verdicts(class, &rows, table) };
-        let pairs = rows.iter().flat_map(|slot| verdicts.voices.iter().map(|voice| (*slot, voice.plugin)));
+        let pairs = rows.iter().flat_map(|slot| {
+            verdicts.plugin_columns.iter().map(|plugin_column| (*slot, plugin_column.plugin))
+        });
         let cells = pairs.zip(0..).zip(&verdicts.cells).filter(|(_, cell)| **cell & REJECTS != 0);
         let mut rejected: Vec<((Slot, usize), usize)> = cells.map(|(place, _)| place).collect();
         rejected.sort_unstable();
@@ -91,19 +93,21 @@ impl Profile {
         }
         verdicts.feasible = class.feasible().iter().map(|word| word.count_ones()).sum();
         let all_fit = verdicts.feasible == verdicts.nodes;
-        let heard =
-            || class.answers.iter().enumerate().filter(|(_, a)| a.are_asked_for() || a.everywhere != 0);
-        verdicts.voices.reserve_exact(heard().count());
-        verdicts.voices.extend(heard().map(|(plugin, answers)| {
+        let heard = || class.answers.iter().enumerate().filter(|(_, a)| a.is_called() || a.everywhere != 0);
+        verdicts.plugin_columns.reserve_exact(heard().count());
+        verdicts.plugin_columns.extend(heard().map(|(plugin, answers)| {
             let out = table.live().iter().zip(&answers.mask).map(|(live, mask)| (live & !mask).count_ones());
             let rejects = answers.filters.then(|| if all_fit { 0 } else { out.sum() });
-            Voice { plugin, rejects, weight: answers.weight + answers.everywhere / MAX_NODE_SCORE }
+            PluginColumn { plugin, rejects, weight: answers.weight + answers.everywhere / MAX_NODE_SCORE }
         }));
         let row = |slot: &Slot| (table.name(*slot).cloned().unwrap_or_default(), total(class, *slot));
         verdicts.rows = rows.iter().map(row).collect();
-        verdicts.cells.reserve_exact(rows.len() * verdicts.voices.len());
+        verdicts.cells.reserve_exact(rows.len() * verdicts.plugin_columns.len());
         for slot in rows {
-            let answers = verdicts.voices.iter().filter_map(|voice| class.answers.get(voice.plugin));
+            let answers = verdicts
+                .plugin_columns
+                .iter()
+                .filter_map(|plugin_column| class.answers.get(plugin_column.plugin));
             verdicts.cells.extend(answers.map(|answers| {
                 let is_out = answers.filters && !bit(&answers.mask, *slot as usize);
                 answers.score(*slot) | if is_out { REJECTS } else { 0 }

@@ -1,11 +1,11 @@
 //! The claims of a pod, as `computed.requestedClaims` and `computed.resourceClaims`.
 //!
-//! The pod's own name and uid are part of them only where a claim is made for this one pod, so that
-//! pods that share claims, or have none, stay one class.
+//! The pod's name and UID are included only if a claim is generated for this pod, so pods that share claims or have
+//! none stay in one class.
 
 use serde_json::{Map, Value, json};
 
-/// Adds the claims of `pod` to its `computed` fields, where it has any.
+/// Adds the claims of `pod`, if any, to its `computed` fields.
 pub fn add_claims(computed: &mut Map<String, Value>, pod: &Value) {
     for (key, claims) in
         [("requestedClaims", requested_claims(pod)), ("resourceClaims", resource_claims(pod))]
@@ -39,9 +39,9 @@ fn requested_claims(pod: &Value) -> Vec<Value> {
         .collect()
 }
 
-/// The ResourceClaims of a pod, in order: those that it names, and those made for it from a template.
+/// The ResourceClaims of a pod, in order: those that it names, and those generated from a template.
 ///
-/// `name` is null where no claim was needed for a template, and missing where none was made yet.
+/// `name` is null if a template needed no claim, and missing if the claim has not been created yet.
 fn resource_claims(pod: &Value) -> Vec<Value> {
     let meta = |key: &str| pod.pointer("/metadata").and_then(|m| m.get(key)).and_then(Value::as_str);
     let namespace = meta("namespace").unwrap_or("");
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claims_of_volumes_name_the_pod_only_where_they_are_its_own() {
+    fn volume_claims_name_the_pod_only_if_they_are_ephemeral() {
         let pod = json!({
             "metadata": {"namespace": "shop", "name": "web-0", "uid": "u"},
             "spec": {"volumes": [

@@ -1,4 +1,4 @@
-//! Laws of the queue, with a clock of our own.
+//! Properties of the queue, tested with a fake clock.
 
 use super::*;
 use proptest::prelude::*;
@@ -41,7 +41,7 @@ fn only_its_own_group_wakes_a_pod_and_not_before_its_backoff() {
     queue.wake(STUCK, now + seconds(61));
     assert_eq!(queue.pop(now + seconds(61)), Some(uid("a")));
 
-    // The second failure waits two seconds, for as long as others are active.
+    // The second failure backs off for two seconds while other pods are active.
     let now = now + seconds(61);
     queue.unschedulable(&uid("a"), STUCK, now);
     queue.wake(STUCK, now + seconds(1));
@@ -55,7 +55,7 @@ fn only_its_own_group_wakes_a_pod_and_not_before_its_backoff() {
 }
 
 #[test]
-fn an_error_is_sat_out() {
+fn an_error_waits_for_the_full_backoff() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     queue.update(&uid("a"), key(0), None, now);
     assert!(queue.pop(now).is_some());
@@ -66,7 +66,7 @@ fn an_error_is_sat_out() {
 }
 
 #[test]
-fn the_backoff_that_ends_first_is_cut_short_and_in_the_same_second_that_of_the_most_important() {
+fn early_pops_are_ordered_by_backoff_second_then_priority() {
     let backoff = Backoff { initial: seconds(5), ..Backoff::default() };
     let (mut queue, now) = (Queue::new(backoff), Instant::now());
     for (name, priority, ms) in [("low", 0, 0), ("high", 5, 300), ("later", 9, 1_500)] {
@@ -104,7 +104,7 @@ fn backoff_doubles_up_to_ten_seconds() {
 }
 
 #[test]
-fn five_minutes_are_an_event() {
+fn unschedulable_pods_are_retried_after_five_minutes() {
     let (mut queue, now) = (Queue::default(), Instant::now());
     queue.update(&uid("a"), key(0), None, now);
     assert!(queue.pop(now).is_some());

@@ -1,4 +1,4 @@
-//! Writing cells: every write keeps the sums of the columns.
+//! Cell writes, which keep the column sums up to date.
 
 use super::{NodeTable, Slot};
 use crate::columns::{self, COLUMNS, ColumnSet, EXTENDED, EXTENDED_BASE, S64, TABLE, U32, dictionary};
@@ -37,7 +37,7 @@ impl NodeTable {
             let cell = self.lists.get(index - S64 - U32).and_then(|c| c.get(at));
             columns::mix(slot, number, columns::fold(cell.map_or(&[], |c| c)))
         } else if index == columns::PODS {
-            // Every mirror has numbers of its own there, and its own sum.
+            // Each mirror has its own numbers and sum for this column.
             0
         } else {
             let mut sum = 0_u64;
@@ -46,7 +46,7 @@ impl NodeTable {
                 for (cell, number) in
                     [(allocatable, EXTENDED_BASE + 2 * id), (requested, EXTENDED_BASE + 2 * id + 1)]
                 {
-                    // A cell of 0 is as good as none: columns appear while mirrors exist.
+                    // A cell of 0 is equivalent to no cell, because columns are added while mirrors exist.
                     let value = cell.copied().unwrap_or(0);
                     if value != 0 {
                         sum = sum.wrapping_add(columns::mix(slot, number, value.cast_unsigned()));

@@ -1,18 +1,18 @@
-//! The log of changes: who mirrors the table reads it from its own cursor.
+//! The change log. Each reader of the table has its own cursor.
 
 use crate::columns::ColumnSet;
 use crate::table::Slot;
 use std::collections::VecDeque;
 
-/// Entries that are always kept; twice the number of slots are kept where that is more.
-const KEPT: usize = 4096;
+/// The minimum number of entries to keep. Twice the number of slots is kept if that is more.
+const MIN_RETAINED: usize = 4096;
 
 /// How far a mirror has read. The default has read nothing and starts with everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor(Option<(u64, u64)>);
 
 impl Cursor {
-    /// Whether the mirror has to start over, whatever the log holds.
+    /// Whether the mirror needs a full resync regardless of the log.
     #[must_use]
     pub const fn is_unset(self) -> bool {
         self.0.is_none()
@@ -36,7 +36,7 @@ impl Changes {
         }
         self.highest_slot = self.highest_slot.max(slot);
         self.log.push_back((slot, columns));
-        let kept = KEPT.max(2 * self.highest_slot as usize);
+        let kept = MIN_RETAINED.max(2 * self.highest_slot as usize);
         if self.log.len() > 2 * kept {
             self.log.drain(..kept);
             self.base += kept as u64;
@@ -51,13 +51,13 @@ impl Changes {
         Cursor(Some((self.structure, self.base + self.log.len() as u64)))
     }
 
-    /// How many entries `cursor` has not seen; `None` where the reader has to start over.
+    /// Returns the number of entries after `cursor`, or `None` if the reader needs a full resync.
     pub(super) fn behind(&self, cursor: Cursor) -> Option<u64> {
         let (_, position) = cursor.0.filter(|(structure, _)| *structure == self.structure)?;
         (position >= self.base).then(|| (self.base + self.log.len() as u64).saturating_sub(position))
     }
 
-    /// The entries after `cursor`; `None` where the reader has to start over.
+    /// Returns the entries after `cursor`, or `None` if the reader needs a full resync.
     pub(super) fn since(&self, cursor: Cursor) -> Option<impl Iterator<Item = (Slot, ColumnSet)> + '_> {
         let (structure, position) = cursor.0?;
         if structure != self.structure {

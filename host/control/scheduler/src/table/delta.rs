@@ -1,4 +1,4 @@
-//! What a mirror is told: rows, values and new dictionary entries since its cursor.
+//! Builds deltas: the rows, values and dictionary entries that changed since a mirror's cursor.
 
 use super::{Cursor, NodeTable, Slot};
 use crate::columns::{
@@ -7,36 +7,36 @@ use crate::columns::{
 use crate::framework::{Column, Delta, Descriptor, DictionaryDelta, ListColumn};
 use crate::placed_pods::PlacedEntries;
 
-/// What a mirror was told: its place in the log, and the dictionary entries that it has.
+/// The state of a mirror: its position in the log, and the dictionary entries that it has.
 #[derive(Debug, Default)]
 pub struct MirrorState {
     pub(super) cursor: Cursor,
     pub(super) entries: [u32; dictionary::COUNT],
     pub(super) pods: PlacedEntries,
-    /// Of its plugin's descriptor.
+    /// Copied from the plugin's descriptor.
     only_changed_columns: bool,
 }
 
-/// Those of the columns in which a row changed; all where one came or went.
-fn with_news(columns: ColumnSet, changed: &[(Slot, ColumnSet)]) -> ColumnSet {
+/// Returns the columns in which any row changed, or all columns if a node was added or removed.
+fn changed_columns(columns: ColumnSet, changed: &[(Slot, ColumnSet)]) -> ColumnSet {
     let all = changed.iter().fold(ColumnSet::NONE, |all, (_, changed)| all.or(*changed));
     if all.intersects(ColumnSet::PRESENCE) { columns } else { columns.and(all) }
 }
 
 impl MirrorState {
-    /// Of a mirror that was told nothing yet and reads `fields` of placed pods.
+    /// Creates the state of an empty mirror that reads `fields` of placed pods.
     #[must_use]
     pub fn new(fields: &[String]) -> Self {
         Self { pods: PlacedEntries::new(fields), ..Self::default() }
     }
 
-    /// Of a plugin's mirror that was told nothing yet.
+    /// Creates the state of a plugin's empty mirror.
     #[must_use]
     pub fn of(plugin: &Descriptor) -> Self {
         Self { only_changed_columns: plugin.only_changed_columns, ..Self::new(&plugin.placed_pod_fields) }
     }
 
-    /// Forgets what was told: the mirror starts over.
+    /// Resets the state, which forces a full resync.
     pub fn clear(&mut self) {
         self.cursor = Cursor::default();
         self.entries = Default::default();
@@ -45,19 +45,20 @@ impl MirrorState {
 }
 
 impl NodeTable {
-    /// The place in the log that has seen everything.
+    /// Returns the cursor at the end of the log.
     #[must_use]
     pub fn head(&self) -> Cursor {
         self.changes.head()
     }
 
-    /// How many changes a mirror was not told of; `None` where it has to start over.
+    /// Returns the number of changes that a mirror has not received, or `None` if it needs a full resync.
     #[must_use]
     pub fn behind(&self, state: &MirrorState) -> Option<u64> {
         self.changes.behind(state.cursor)
     }
 
-    /// The values of a live slot in columns of numbers; `false` where there are others among them, or no node.
+    /// Collects a live slot's values in numeric columns. Returns `false` if a column is not numeric or the slot has no
+    /// node.
     pub(crate) fn numbers(&self, columns: ColumnSet, slot: Slot, values: &mut Vec<i64>) -> bool {
         let at = slot as usize;
         if !self.is_live(slot) || columns.intersects(ColumnSet::LISTS) {
@@ -74,8 +75,8 @@ impl NodeTable {
         true
     }
 
-    /// The changed rows since `cursor` with the columns that changed, in ascending order, each row
-    /// once; `None` where the reader has to start over.
+    /// Returns each row that changed since `cursor` once, in ascending order, with its changed columns. Returns `None`
+    /// if the reader needs a full resync.
     #[must_use]
     pub fn changed_since(&self, cursor: Cursor, of: ColumnSet) -> Option<Vec<(Slot, ColumnSet)>> {
         let mut rows: Vec<(Slot, ColumnSet)> =
@@ -93,7 +94,7 @@ impl NodeTable {
         Some(rows)
     }
 
-    /// The checksum that a mirror of `columns` has that was told everything.
+    /// Returns the checksum of an up-to-date mirror of `columns`.
     #[must_use]
     pub fn checksum(&self, columns: ColumnSet, state: &MirrorState) -> u64 {
         let sums = self.sums.iter().enumerate().filter(|(i, _)| columns.has(*i));
@@ -101,17 +102,17 @@ impl NodeTable {
         if columns.has(PODS) { sum.wrapping_add(state.pods.sum()) } else { sum }
     }
 
-    /// What a mirror of `columns` that stands at `state` has to be told; afterwards `state` is as if it had
-    /// been. `None` where nothing changed. Anything is told that changed `columns`, and that alone.
+    /// Returns the delta for a mirror of `columns` and advances `state`. The delta contains exactly the changes to
+    /// `columns`, and is `None` if there are none.
     pub fn delta(&self, columns: ColumnSet, state: &mut MirrorState) -> Option<Delta> {
         let mut changed = self.changed_since(state.cursor, columns.or(ColumnSet::PRESENCE));
-        if changed.as_ref().is_some_and(|rows| !rows.is_empty()) && state.pods.is_crowded() {
+        if changed.as_ref().is_some_and(|rows| !rows.is_empty()) && state.pods.needs_rebuild() {
             changed = None;
         }
         let full = changed.is_none();
         let rows: Vec<Slot> = match &changed {
             Some(changed) if changed.is_empty() => {
-                // What does not concern this mirror is not looked at again.
+                // Skip the changes that are irrelevant to this mirror from now on.
                 state.cursor = self.head();
                 return None;
             }
@@ -122,7 +123,7 @@ impl NodeTable {
             state.clear();
         }
         let told = match &changed {
-            Some(changed) if state.only_changed_columns => with_news(columns, changed),
+            Some(changed) if state.only_changed_columns => changed_columns(columns, changed),
             _ => columns,
         };
         let mut delta = Delta { full, slots: self.slots(), live: self.pack_live(&rows), ..Delta::default() };
@@ -148,7 +149,7 @@ impl NodeTable {
         Some(delta)
     }
 
-    /// Adds the dictionary entries that the mirror was not told of.
+    /// Adds the dictionary entries that the mirror does not have.
     pub(super) fn tell(&self, columns: ColumnSet, state: &mut MirrorState, delta: &mut Delta) {
         for (dict, known) in state.entries.iter_mut().enumerate() {
             if columns.intersects(columns::readers_of(dict)) {
@@ -184,7 +185,7 @@ impl NodeTable {
 
     /// The values of the columns that are the same for every mirror.
     pub(super) fn fill(&self, columns: ColumnSet, rows: &[Slot], delta: &mut Delta) {
-        // An empty slot may still account pods; nobody is told.
+        // A slot without a node may still account pods, but these are not sent.
         let known = |slot: &Slot| self.is_live(*slot);
         for index in (0..COLUMNS).filter(|i| columns.has(*i)) {
             if let Some(cells) = self.s64.get(index) {
@@ -240,7 +241,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_mirror_may_do_without_the_columns_that_did_not_change() {
+    fn unchanged_columns_can_be_omitted() {
         let section = json!({
             "hooks": [], "onlyChangedColumns": true,
             "columns": ["allocatable.cpu", "requested.cpu", "requested.pods", "node.unschedulable", "node.labels", "node.pods"],
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_concern_a_mirror_does_not_make_it_start_over() {
+    fn irrelevant_changes_do_not_force_a_full_resync() {
         let node = |unschedulable: bool| {
             let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": unschedulable}});
             NodeFacts::from_value(&node)

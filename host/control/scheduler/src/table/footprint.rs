@@ -1,11 +1,11 @@
-//! What pods take from nodes.
+//! The resources that pods occupy on nodes.
 
 use super::{NodeTable, Slot, cells::replace_cell};
 use crate::columns::{self, ColumnSet, EXTENDED, EXTENDED_BASE, S64, U32};
 use crate::placed_pods::PlacedPod;
 use std::sync::Arc;
 
-/// What one pod takes from a node, in the table's terms.
+/// The resources that one pod occupies on a node, in the table's representation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// Milli-CPU.
@@ -22,7 +22,7 @@ pub struct Footprint {
     pub extended: Box<[(u32, i64)]>,
     /// Packed as in column `node.host-ports`.
     pub host_ports: Box<[u64]>,
-    /// What plugins read of it once it is placed; `None` where none reads anything.
+    /// The fields that plugins read once the pod is placed, or `None` if they read none.
     pub placed: Option<Arc<PlacedPod>>,
 }
 
@@ -39,7 +39,7 @@ impl Footprint {
         ]
     }
 
-    /// Whether `other` takes less of something than this.
+    /// Whether `other` uses less of any resource.
     #[must_use]
     pub fn shrinks_to(&self, other: &Self) -> bool {
         other.cpu < self.cpu

@@ -1,9 +1,9 @@
-//! What the table wants to know of a Node object.
+//! The parts of a Node object that the table stores.
 
 use crate::resources::amounts;
 use serde_json::{Value, json};
 
-/// The facts of one node, before they are numbered.
+/// The properties of one node, before interning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
     /// Milli-CPU, bytes of memory, bytes of ephemeral storage, pods.

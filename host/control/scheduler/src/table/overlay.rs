@@ -1,11 +1,11 @@
-//! Rows as they would be with other pods on them.
+//! Hypothetical rows, with pods added or removed.
 
 use super::delta::{list_column, number_of};
 use super::{Footprint, MirrorState, NodeTable, Slot};
 use crate::columns::{self, ColumnSet, EXTENDED_BASE, HOST_PORTS, PODS};
 use crate::framework::Delta;
 
-/// A pod that is thought onto a row or away from it.
+/// A pod that is hypothetically added to or removed from a row.
 #[derive(Clone, Copy, Debug)]
 pub enum PodChange<'a> {
     /// As if it were there.
@@ -24,8 +24,8 @@ impl<'a> PodChange<'a> {
 }
 
 impl NodeTable {
-    /// The rows, in the given order and each on its own, as a mirror that stands at `state` would be told of
-    /// them after the changes. The mirror is told of nothing but dictionary entries.
+    /// Builds a delta of the rows after their changes, in the given order and independently of each other. Only the
+    /// dictionary entries in it advance the mirror's `state`.
     pub(crate) fn overlay(
         &self,
         columns: ColumnSet,
@@ -95,7 +95,7 @@ fn apply(cell: &mut Vec<u64>, sign: i64, items: impl Iterator<Item = u64>) {
     }
 }
 
-/// What a pod takes, by the number of the column.
+/// Returns a pod's contribution to the column with this number.
 fn taken(pod: &Footprint, column: u32) -> i64 {
     if let Some(at) = column.checked_sub(EXTENDED_BASE) {
         let requested = pod.extended.iter().find(|(id, _)| at == 2 * id + 1);

@@ -1,4 +1,4 @@
-//! The batched answers are those of the reference, whatever happened before.
+//! Batched results equal the reference's after any sequence of changes.
 
 use crate::cluster::{cases, node, pod};
 use crate::reference::State;
@@ -38,7 +38,7 @@ enum Step {
     /// A placed pod is being deleted.
     Terminate(usize),
     /// Class.
-    Ask(usize),
+    PendingCall(usize),
 }
 
 fn steps() -> impl Strategy<Value = (Vec<Value>, Vec<Step>)> {
@@ -48,7 +48,7 @@ fn steps() -> impl Strategy<Value = (Vec<Value>, Vec<Step>)> {
         4 => (0..3_usize, 0..9_u8).prop_map(|(c, n)| Step::Place(c, n)),
         2 => any::<usize>().prop_map(Step::Remove),
         1 => any::<usize>().prop_map(Step::Terminate),
-        6 => (0..3_usize).prop_map(Step::Ask),
+        6 => (0..3_usize).prop_map(Step::PendingCall),
     ];
     (prop::collection::vec(pod(), 3), prop::collection::vec(step, 1..60))
 }
@@ -129,7 +129,7 @@ impl World {
                 self.table.remove_pod(slot, &before);
                 self.placed.insert(name, (slot, footprint));
             }
-            Step::Ask(_) => {}
+            Step::PendingCall(_) => {}
         }
     }
 }
@@ -143,7 +143,7 @@ proptest! {
         let now = Instant::now();
         for step in &steps {
             world.step(step, &pods);
-            let Step::Ask(class) = step else { continue };
+            let Step::PendingCall(class) = step else { continue };
             let pod = &pods[*class];
             let def = profile.define(&world.facts(pod).value);
             let id = profile.open(&def);
@@ -173,7 +173,7 @@ proptest! {
     }
 
     #[test]
-    fn overlays_say_what_would_be((pods, steps) in steps()) {
+    fn overlays_match_the_hypothetical_state((pods, steps) in steps()) {
         let mut profile = profile();
         let mut world = World::new(&profile);
         let now = Instant::now();
@@ -189,8 +189,8 @@ proptest! {
         let both = world.placed.values().map(|(slot, pod)| (*slot, vec![PodChange::Remove(pod), PodChange::Add(&guest)]));
         let rows: Vec<(Slot, Vec<PodChange<'_>>)> =
             gone.chain(come).chain(both).filter(|(slot, _)| world.table.is_live(*slot)).collect();
-        let said = profile.overlay(id, &world.table, &rows, now).unwrap();
-        for ((slot, changes), said) in rows.iter().zip(said) {
+        let message = profile.overlay(id, &world.table, &rows, now).unwrap();
+        for ((slot, changes), message) in rows.iter().zip(message) {
             for change in changes {
                 match change {
                     PodChange::Add(pod) => world.table.add_pod_at(*slot, pod),
@@ -200,7 +200,7 @@ proptest! {
             profile.evaluate(id, &world.table, now).unwrap();
             let feasible = profile.class(id).unwrap().feasible();
             let fits = feasible.get(*slot as usize / 64).is_some_and(|w| w >> (slot % 64) & 1 == 1);
-            prop_assert_eq!(said, fits, "slot {} with {:?}", slot, changes);
+            prop_assert_eq!(message, fits, "slot {} with {:?}", slot, changes);
             for change in changes.iter().rev() {
                 match change {
                     PodChange::Add(pod) => world.table.remove_pod(*slot, pod),
@@ -219,18 +219,18 @@ proptest! {
         let (mut mirror, mut state) = (Mirror::default(), MirrorState::new(&fields));
         for step in &steps {
             world.step(step, &pods);
-            let Step::Ask(_) = step else { continue };
+            let Step::PendingCall(_) = step else { continue };
             if let Some(delta) = world.table.delta(columns, &mut state) {
                 mirror.apply(convert(&delta));
             }
             prop_assert_eq!(mirror.checksum(), world.table.checksum(columns, &state));
             prop_assert_eq!(mirror.nodes(), world.table.nodes() as usize);
-            // A mirror that starts now is told the same, with entries of its own.
-            let mut told = MirrorState::new(&fields);
-            if let Some(full) = world.table.delta(columns, &mut told) {
+            // A new mirror receives the same contents, with its own entries.
+            let mut reported = MirrorState::new(&fields);
+            if let Some(full) = world.table.delta(columns, &mut reported) {
                 let mut fresh = Mirror::default();
                 fresh.apply(convert(&full));
-                prop_assert_eq!(fresh.checksum(), world.table.checksum(columns, &told));
+                prop_assert_eq!(fresh.checksum(), world.table.checksum(columns, &reported));
             }
         }
     }

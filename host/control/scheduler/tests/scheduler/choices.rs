@@ -1,8 +1,9 @@
-//! The engine on random clusters: each choice is among those that the reference calls best, and no pod that fits waits.
+//! The engine on random clusters: each choice is among the reference's best nodes, and no schedulable pod stays
+//! pending.
 
 use crate::batched::profile;
 use crate::cluster::{cases, node, pod};
-use crate::engine::{add_node, add_pod, bindings, named, patient};
+use crate::engine::{add_node, add_pod, bindings, named, no_periodic_retry};
 use crate::reference::State;
 use orlop_scheduler::engine::{BindResult, Engine};
 use proptest::prelude::*;
@@ -17,7 +18,7 @@ enum Step {
     NoNode(u8),
     Pod(u8, Value),
     NoPod(u8),
-    /// The oldest binding succeeds, fails, or its news comes before its answer.
+    /// The oldest binding succeeds, fails, or is observed before its response arrives.
     Answer(u8),
     Swap,
 }
@@ -51,7 +52,7 @@ impl Api {
     }
 }
 
-/// Lets the engine place what it can, and holds each choice against the reference. Says whether it placed any.
+/// Runs the engine and checks each choice against the reference. Returns whether any pod was placed.
 fn place(engine: &mut Engine, api: &mut Api, now: Instant) -> Result<bool, TestCaseError> {
     let mut placed = false;
     loop {
@@ -75,7 +76,7 @@ proptest! {
     #![proptest_config(cases(60))]
     #[test]
     fn every_choice_is_among_the_best_and_nothing_is_lost(steps in steps()) {
-        let mut engine = Engine::new(vec![profile()], patient(), 7);
+        let mut engine = Engine::new(vec![profile()], no_periodic_retry(), 7);
         let (mut now, mut api) = (Instant::now(), Api::default());
         for step in steps {
             // Longer than any backoff.
@@ -98,7 +99,7 @@ proptest! {
                 }
                 Step::NoPod(n) => {
                     let name = format!("p{n}");
-                    // A binding under way is answered first, as the API server would order them.
+                    // A binding in progress completes first, as on a real API server.
                     if !api.pending.iter().any(|(pod, _)| *pod == name) && api.pods.remove(&name).is_some() {
                         engine.pod("ns", &name, None, now);
                         api.state.placed.remove(&name);
@@ -125,7 +126,7 @@ proptest! {
                         }
                     }
                 }
-                Step::Swap => engine.set_profiles(vec![profile()], patient(), now),
+                Step::Swap => engine.set_profiles(vec![profile()], no_periodic_retry(), now),
             }
             place(&mut engine, &mut api, now)?;
             prop_assert_eq!(engine.in_flight(), api.pending.len());

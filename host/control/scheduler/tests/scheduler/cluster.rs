@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 const GI: i64 = 1 << 30;
 
-/// As many cases as `PROPTEST_CASES` says, or else so many.
+/// Uses `PROPTEST_CASES` if it is set, and `cases` otherwise.
 pub(crate) fn cases(cases: u32) -> ProptestConfig {
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => ProptestConfig::default(),
@@ -13,7 +13,7 @@ pub(crate) fn cases(cases: u32) -> ProptestConfig {
     }
 }
 
-/// A node of a small vocabulary, so that pods and nodes meet often.
+/// A node with values from a small set, so that pods and nodes often match.
 pub(crate) fn node() -> impl Strategy<Value = Value> {
     let resources = (0..5_i64, 0..5_i64, 0..5_i64, 0..3_i64);
     let labels = (0..3_u8, 0..3_u8, prop::bool::ANY);
@@ -50,7 +50,7 @@ pub(crate) fn node() -> impl Strategy<Value = Value> {
     )
 }
 
-/// A pod of the same vocabulary.
+/// A pod with values from the same set.
 pub(crate) fn pod() -> impl Strategy<Value = Value> {
     let cpu = prop_oneof![Just(None), (0..9_i64).prop_map(|n| Some(format!("{}m", n * 100)))];
     let memory = prop_oneof![Just(None), (0..5_i64).prop_map(|n| Some((n * GI / 2).to_string()))];
@@ -145,7 +145,7 @@ fn topology() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("zone"), Just("kubernetes.io/hostname"), Just("disk")]
 }
 
-/// Constraints of spreading; no two for the same key and effect.
+/// Topology spread constraints, at most one per key and effect.
 fn spread() -> impl Strategy<Value = Vec<Value>> {
     let policies = prop_oneof![
         3 => Just(json!({})),

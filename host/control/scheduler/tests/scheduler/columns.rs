@@ -1,4 +1,4 @@
-//! The numbers of the host are those of the SDK and of the WIT.
+//! The host's column numbers match the SDK and the WIT.
 
 use orlop_scheduler::columns::{TABLE, dictionary};
 use orlop_sdk::scheduler as sdk;

@@ -1,4 +1,4 @@
-//! The engine, driven by hand: what it decides.
+//! Tests of the engine's decisions, without an API server.
 
 use crate::batched::profile;
 use orlop_apimachinery::Object;
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Nobody is tried again only because of its age, so that what wakes a pod is an event.
-pub(crate) fn patient() -> Backoff {
+/// Disables time-based retries, so that only events wake pods.
+pub(crate) fn no_periodic_retry() -> Backoff {
     Backoff { unschedulable: Duration::from_hours(24), ..Backoff::default() }
 }
 
@@ -91,7 +91,7 @@ fn pods_fill_the_nodes_and_the_last_one_waits() {
 }
 
 #[test]
-fn messages_in_kubernetes_words() {
+fn messages_match_kubernetes() {
     let (mut engine, now) = (engine(), Instant::now());
     add_pod(&mut engine, &plain_pod("p", "64"), now);
     assert_eq!(
@@ -122,28 +122,28 @@ fn messages_in_kubernetes_words() {
 }
 
 #[test]
-fn only_a_helpful_event_brings_a_pod_back() {
+fn only_a_relevant_event_requeues_a_pod() {
     let (mut engine, now) = (engine(), Instant::now());
     add_node(&mut engine, "a", &plain_node("1"), now);
     add_pod(&mut engine, &plain_pod("big", "2"), now);
     assert_eq!(bindings(&run(&mut engine, now)), []);
-    // New labels do not make room.
+    // New labels add no capacity.
     let mut labelled = plain_node("1");
     labelled["metadata"]["labels"] = json!({"x": "y"});
     let later = now + Duration::from_secs(20);
     add_node(&mut engine, "a", &labelled, later);
     assert!(run(&mut engine, later).is_empty());
-    // More room does.
+    // More CPU does.
     add_node(&mut engine, "a", &plain_node("3"), later);
     assert_eq!(bindings(&run(&mut engine, later)), [("big".into(), "a".into())]);
 }
 
 #[test]
-fn what_a_pod_waits_for_changes_while_it_waits() {
-    let (mut engine, now) = (Engine::new(vec![profile()], patient(), 7), Instant::now());
+fn the_awaited_events_change_while_a_pod_waits() {
+    let (mut engine, now) = (Engine::new(vec![profile()], no_periodic_retry(), 7), Instant::now());
     add_pod(&mut engine, &plain_pod("p", "1"), now);
     assert_eq!(bindings(&run(&mut engine, now)), []);
-    // The first node is no help as it comes.
+    // The first node does not help in its initial state.
     let mut node = plain_node("0");
     node["spec"]["taints"] = json!([{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]);
     let later = now + Duration::from_secs(20);
@@ -157,8 +157,8 @@ fn what_a_pod_waits_for_changes_while_it_waits() {
 }
 
 #[test]
-fn a_node_that_goes_may_be_what_a_pod_waits_for() {
-    let (mut engine, now) = (Engine::new(vec![profile()], patient(), 7), Instant::now());
+fn deleting_a_node_can_make_a_pod_schedulable() {
+    let (mut engine, now) = (Engine::new(vec![profile()], no_periodic_retry(), 7), Instant::now());
     let mut node = plain_node("1");
     node["metadata"]["labels"] = json!({"zone": "z"});
     add_node(&mut engine, "a", &node, now);
@@ -178,15 +178,15 @@ fn a_node_that_goes_may_be_what_a_pod_waits_for() {
 }
 
 #[test]
-fn a_refused_binding_gives_the_place_back() {
+fn a_rejected_binding_frees_the_slot() {
     let (mut engine, now) = (engine(), Instant::now());
     add_node(&mut engine, "a", &plain_node("1"), now);
     add_pod(&mut engine, &plain_pod("p", "1"), now);
     assert_eq!(bindings(&run(&mut engine, now)).len(), 1);
     engine.bound(&"uid-p".into(), "a", BindResult::Failed("no".into()), now);
-    let said = conditions(&engine.take_actions());
+    let text = conditions(&engine.take_actions());
     assert_eq!(
-        said,
+        text,
         [("SchedulerError", "binding rejected: running Bind plugin \"DefaultBinder\": no".into())]
     );
     assert_eq!(engine.in_flight(), 0);
@@ -196,14 +196,14 @@ fn a_refused_binding_gives_the_place_back() {
 }
 
 #[test]
-fn the_api_server_has_the_last_word() {
+fn the_api_server_overrides_assumptions() {
     let (mut engine, now) = (engine(), Instant::now());
     for name in ["a", "b"] {
         add_node(&mut engine, name, &plain_node("1"), now);
     }
     add_pod(&mut engine, &plain_pod("p", "1"), now);
     let [(_, node)] = &bindings(&run(&mut engine, now))[..] else { panic!("not placed") };
-    // Somebody else was faster, on the other node.
+    // Another client bound the pod to the other node first.
     let other = if node == "a" { "b" } else { "a" };
     let mut moved = plain_pod("p", "1");
     moved["spec"]["nodeName"] = json!(other);
@@ -211,7 +211,7 @@ fn the_api_server_has_the_last_word() {
     engine.bound(&"uid-p".into(), node, BindResult::Failed("conflict".into()), now);
     add_pod(&mut engine, &plain_pod("q", "1"), now);
     assert_eq!(bindings(&run(&mut engine, now)), [("q".into(), node.clone())]);
-    // And one that ended leaves.
+    // A terminated pod frees its resources.
     moved["status"] = json!({"phase": "Succeeded"});
     add_pod(&mut engine, &moved, now);
     add_pod(&mut engine, &plain_pod("r", "1"), now);
@@ -219,7 +219,7 @@ fn the_api_server_has_the_last_word() {
 }
 
 #[test]
-fn gated_foreign_and_dying_pods_are_left_alone() {
+fn gated_foreign_and_terminating_pods_are_not_scheduled() {
     let (mut engine, now) = (engine(), Instant::now());
     add_node(&mut engine, "a", &plain_node("4"), now);
     let mut gated = plain_pod("gated", "1");
@@ -288,7 +288,7 @@ impl SchedulerPlugin for Faulty {
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         self.resets += 1;
-        // The second life is a good one.
+        // The restarted instance works.
         self.fault = || Ok(vec![u64::MAX]);
         Ok(())
     }
@@ -333,13 +333,13 @@ fn a_failing_required_filter_keeps_pods_pending_until_it_recovers() {
         add_pod(&mut engine, &plain_pod("q", "1"), now);
         let actions = run(&mut engine, now);
         assert_eq!(bindings(&actions), []);
-        let said = conditions(&actions);
+        let text = conditions(&actions);
         assert!(
-            said.iter()
+            text.iter()
                 .all(|(r, m)| *r == "SchedulerError" && m.starts_with("running \"Faulty\" filter plugin: "))
         );
-        assert_eq!(said.len(), 2);
-        // A fresh instance is asked after its rest, and both pods are placed.
+        assert_eq!(text.len(), 2);
+        // A fresh instance is called after the backoff, and both pods are placed.
         assert_eq!(bindings(&run(&mut engine, now + Duration::from_secs(1))).len(), 2);
     }
 }

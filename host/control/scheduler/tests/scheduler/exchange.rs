@@ -1,7 +1,7 @@
-//! Some plugins are exchanged, and others stay.
+//! Replacing some plugins while keeping others.
 
 use crate::listener::Listener;
-use crate::scripted::{Shared, add_node, bound, pod, put, run, said, scripted, ticket, wait};
+use crate::scripted::{Shared, add_node, bound, pod, put, run, scripted, summarize, ticket, wait};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::engine::Engine;
 use orlop_scheduler::framework::{Decision, Hooks, PluginFactory, Verdict};
@@ -38,7 +38,7 @@ fn calls(script: &Shared) -> Vec<String> {
 const BOOKS: Hooks = Hooks(Hooks::RESERVE.0 | Hooks::PERMIT.0 | Hooks::POST_BIND.0);
 
 #[test]
-fn who_waits_for_a_plugin_that_stays_goes_on_waiting() {
+fn pods_keep_waiting_for_a_kept_plugin() {
     let (gang, other) = (Shared::default(), Shared::default());
     let (mut engine, now) =
         engine(vec![fit(), scripted("Other", Hooks::PRE_ENQUEUE, &other), scripted("Gang", BOOKS, &gang)]);
@@ -46,29 +46,29 @@ fn who_waits_for_a_plugin_that_stays_goes_on_waiting() {
     for name in ["p0", "late"] {
         put(&mut engine, &pod(name, "1", 0), now);
     }
-    assert_eq!(said(&run(&mut engine, now)), ["nominate p0 for a", "nominate late for a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p0 for a", "nominate late for a"]);
     calls(&gang);
 
-    // Others come, go and move; its position is another one, too.
+    // Other plugins are added, removed and moved, so its position changes too.
     let other = Planned::Opened(scripted("Other", Hooks::PRE_ENQUEUE, &Shared::default()));
     let licences = Shared::default();
     let new = Planned::Opened(scripted("Licences", Hooks::RESERVE, &licences));
     follow(&mut engine, vec![kept("Gang"), other, new, Planned::Opened(fit())], now);
     assert_eq!((calls(&gang), engine.waiting()), (vec![], 2));
-    assert_eq!(said(&run(&mut engine, now)), Vec::<String>::new());
+    assert_eq!(summarize(&run(&mut engine, now)), Vec::<String>::new());
 
-    // Its time is up when it would have been.
+    // The original timeout still applies.
     let late = now + Duration::from_secs(20);
     assert_eq!(engine.next_wakeup(), Some(late));
     let message = "late Unschedulable: 0/1 nodes are available: 1 rejected due to timeout after waiting 20s at plugin Gang.";
-    assert_eq!(said(&run(&mut engine, late)), ["withdraw late", message]);
+    assert_eq!(summarize(&run(&mut engine, late)), ["withdraw late", message]);
     assert_eq!(calls(&gang), ["Gang unreserve late"]);
 
-    // The gang is completed by one that came later; who was not asked then is not asked now.
+    // A later pod completes the gang. Plugins that were not involved before are not called now.
     let p0 = Decision { pod: gang.lock().unwrap().numbers["p0"], rejected: None };
     gang.lock().unwrap().permit.push_back((Verdict::Allow, vec![p0]));
     put(&mut engine, &pod("p1", "1", 0), late);
-    let mut bindings = said(&run(&mut engine, late));
+    let mut bindings = summarize(&run(&mut engine, late));
     bindings.sort();
     assert_eq!(bindings, ["bind p0 to a", "bind p1 to a"]);
     assert_eq!(calls(&licences), ["Licences reserve p1"]);
@@ -77,7 +77,7 @@ fn who_waits_for_a_plugin_that_stays_goes_on_waiting() {
 }
 
 #[test]
-fn who_waits_for_or_was_booked_by_a_plugin_that_is_replaced_goes_back() {
+fn pods_held_or_reserved_by_a_replaced_plugin_are_requeued() {
     let (gang, licences) = (Shared::default(), Shared::default());
     let (mut engine, now) =
         engine(vec![fit(), scripted("Gang", BOOKS, &gang), scripted("Licences", Hooks::RESERVE, &licences)]);
@@ -87,27 +87,31 @@ fn who_waits_for_or_was_booked_by_a_plugin_that_is_replaced_goes_back() {
     calls(&gang);
     calls(&licences);
 
-    // The plugin that it waits for stays, but another one has lost its books.
+    // The plugin that it waits for is kept, but another one has lost its reservations.
     let again = Shared::default();
     let new = Planned::Opened(scripted("Licences", Hooks::RESERVE, &again));
     follow(&mut engine, vec![kept("NodeResourcesFit"), kept("Gang"), new], now);
     assert_eq!(calls(&gang), ["Gang unreserve p"]);
     assert_eq!(engine.waiting(), 0);
     gang.lock().unwrap().permit.push_back(wait(60));
-    assert_eq!(said(&run(&mut engine, now)), Vec::<String>::new(), "it is tried again at once, and waits");
+    assert_eq!(
+        summarize(&run(&mut engine, now)),
+        Vec::<String>::new(),
+        "it is tried again at once, and waits"
+    );
     assert_eq!(calls(&gang), ["Gang reserve p", "Gang permit p"]);
     assert_eq!(calls(&again), ["Licences reserve p"]);
 
-    // The plugin that it waits for goes.
+    // The plugin that it waits for is removed.
     follow(&mut engine, vec![kept("NodeResourcesFit"), kept("Licences")], now);
     assert_eq!(calls(&again), ["Licences unreserve p"]);
-    assert_eq!(said(&run(&mut engine, now)), ["bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind p to a"]);
     assert_eq!(calls(&again), ["Licences reserve p"]);
     assert_eq!(engine.table().s64(orlop_scheduler::columns::REQUESTED_CPU, 0), 1000, "accounted once");
 }
 
 #[test]
-fn who_goes_back_takes_along_whom_a_plugin_that_stays_says() {
+fn a_kept_plugin_can_reject_other_pods_when_one_is_requeued() {
     let gang = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("Gang", BOOKS, &gang)]);
     gang.lock().unwrap().permit.extend([wait(60), wait(60)]);
@@ -125,27 +129,27 @@ fn who_goes_back_takes_along_whom_a_plugin_that_stays_says() {
     follow(&mut engine, vec![kept("NodeResourcesFit"), licences(), kept("Gang")], now);
     assert_eq!(calls(&gang), ["Gang unreserve booked", "Gang unreserve other"]);
     assert_eq!(engine.waiting(), 0);
-    let gone = said(&engine.take_actions());
+    let gone = summarize(&engine.take_actions());
     assert_eq!(gone, ["withdraw other", "other Unschedulable: 0/1 nodes are available: 1 broken."]);
 }
 
 #[test]
-fn writes_and_bindings_under_way_are_brought_to_their_end_by_those_who_stay() {
+fn kept_plugins_finish_writes_and_bindings_in_progress() {
     let (stays, goes) = (Shared::default(), Shared::default());
     let hooks = Hooks(Hooks::PRE_BIND.0 | Hooks::POST_BIND.0);
     let (mut engine, now) =
         engine(vec![fit(), scripted("Goes", Hooks::POST_BIND, &goes), scripted("Stays", hooks, &stays)]);
     put(&mut engine, &pod("binding", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["nominate binding for a", "bind binding to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate binding for a", "bind binding to a"]);
     follow(&mut engine, vec![kept("Stays"), kept("NodeResourcesFit")], now);
     stays.lock().unwrap().pre_bind.push_back((Verdict::Allow, vec![b"1".to_vec()]));
     put(&mut engine, &pod("written", "1", 0), now);
     let actions = run(&mut engine, now);
-    assert_eq!(said(&actions), ["nominate written for a", "write written of Stays: 1"]);
+    assert_eq!(summarize(&actions), ["nominate written for a", "write written of Stays: 1"]);
     follow(&mut engine, vec![Planned::Opened(fit()), kept("Stays")], now);
     calls(&stays);
     engine.written(&"uid-written".into(), ticket(&actions), Ok(()), now);
-    assert_eq!(said(&engine.take_actions()), ["bind written to a"]);
+    assert_eq!(summarize(&engine.take_actions()), ["bind written to a"]);
     for name in ["binding", "written"] {
         bound(&mut engine, name, "a", now);
     }
@@ -154,29 +158,29 @@ fn writes_and_bindings_under_way_are_brought_to_their_end_by_those_who_stay() {
 }
 
 #[test]
-fn a_plugin_that_stays_keeps_its_mirror_and_gets_its_new_weight() {
+fn a_kept_plugin_keeps_its_mirror_and_gets_its_new_weight() {
     let section = json!({ "hooks": ["score"], "columns": ["node.labels"], "podFields": ["metadata.name"] });
-    let (mut listener, heard) = Listener::new(&section);
+    let (mut listener, recorded) = Listener::new(&section);
     listener.favourite = Some(1);
     let listener = Enabled::new(Box::new(listener));
     let against = scripted("Against", Hooks::SCORE, &Shared::default());
     let (mut engine, now) = engine(vec![fit(), against, listener]);
     add_node(&mut engine, "b", "64");
     put(&mut engine, &pod("p", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["bind p to b"]);
-    assert_eq!(heard.take(), ["sync all [0, 1]", "prepare 1"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind p to b"]);
+    assert_eq!(recorded.take(), ["sync all [0, 1]", "prepare 1"]);
 
     let heavy = Planned::Kept { name: "Listener".into(), weight: 5 };
     follow(&mut engine, vec![heavy, Planned::Opened(fit())], now);
     add_node(&mut engine, "c", "0");
     put(&mut engine, &pod("q", "1", 0), now);
     run(&mut engine, now);
-    let told = heard.take();
-    assert_eq!(told, ["release 1", "sync [2]", "prepare 2"], "no reset, and nothing twice");
+    let reported = recorded.take();
+    assert_eq!(reported, ["release 1", "sync [2]", "prepare 2"], "no reset, and nothing twice");
 }
 
 #[test]
-fn a_plan_that_keeps_what_is_not_there_changes_nothing() {
+fn a_plan_that_keeps_a_missing_plugin_changes_nothing() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("Gang", BOOKS, &script)]);
     script.lock().unwrap().permit.push_back(wait(60));

@@ -1,8 +1,8 @@
-//! What is told of decisions, on random clusters, against the reference.
+//! Checks explanations against the reference on random clusters.
 
 use crate::batched::profile;
 use crate::cluster::{cases, node, pod};
-use crate::engine::{add_node, add_pod, bindings, named, patient};
+use crate::engine::{add_node, add_pod, bindings, named, no_periodic_retry};
 use crate::reference::State;
 use orlop_scheduler::decisions::Question;
 use orlop_scheduler::{Decisions, Engine};
@@ -15,7 +15,7 @@ fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
     value[name].as_array().unwrap()
 }
 
-/// The nodes that are said to fit, with totals that are the sums of their cells.
+/// Returns the nodes reported as feasible, and checks that each total is the sum of its cells.
 fn totals(verdicts: &Value) -> BTreeMap<String, i64> {
     let of = |row: &Value| {
         let cells = items(row, "cells").iter().zip(items(verdicts, "plugins"));
@@ -32,13 +32,13 @@ fn totals(verdicts: &Value) -> BTreeMap<String, i64> {
 proptest! {
     #![proptest_config(cases(20))]
     #[test]
-    fn what_is_told_is_what_decided_and_asking_changes_nothing(
+    fn explanations_match_decisions_and_queries_have_no_side_effects(
         nodes in prop_oneof![prop::collection::vec(node(), 1..12), prop::collection::vec(node(), 130..150)],
         pods in prop::collection::vec(pod(), 1..8),
     ) {
-        let (mut engine, book) = (Engine::new(vec![profile()], patient(), 7), Decisions::default());
-        book.keep();
-        engine.explain_to(book.clone());
+        let (mut engine, log) = (Engine::new(vec![profile()], no_periodic_retry(), 7), Decisions::default());
+        log.keep();
+        engine.explain_to(log.clone());
         let (now, mut state) = (Instant::now(), State::default());
         for (i, node) in nodes.into_iter().enumerate() {
             add_node(&mut engine, &format!("n{i}"), &node, now);
@@ -51,7 +51,7 @@ proptest! {
             add_pod(&mut engine, &pod, now);
             while engine.cycle(now) {}
             let chosen = bindings(&engine.take_actions()).pop().map(|(_, node)| node);
-            let decision = book.of(&uid).pop().unwrap();
+            let decision = log.of(&uid).pop().unwrap();
             prop_assert_eq!(decision["node"].as_str(), chosen.as_deref());
             prop_assert_eq!(decision["message"].is_string(), chosen.is_none());
             prop_assert_eq!(&decision["verdicts"]["feasible"], wanted.len());
@@ -75,7 +75,7 @@ proptest! {
             let mut cells = items(&answer, "rows").iter().flat_map(|row| items(row, "cells"));
             prop_assert!(cells.all(|cell| (cell["passes"] == false) == cell["reason"].is_string()));
             prop_assert!(engine.take_actions().is_empty());
-            // One that waits could be placed because of the next.
+            // A pending pod could become schedulable because of the next one.
             if !state.placed.contains_key(&name) {
                 engine.pod("ns", &name, None, now);
             }
@@ -89,13 +89,13 @@ fn cost() {
     let pod =
         json!({"spec": {"containers": [{"resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}]}});
     for is_kept in [false, true].repeat(4) {
-        let (mut engine, book) = (Engine::new(vec![profile()], patient(), 7), Decisions::default());
-        is_kept.then(|| book.keep());
-        engine.explain_to(book);
+        let (mut engine, log) = (Engine::new(vec![profile()], no_periodic_retry(), 7), Decisions::default());
+        is_kept.then(|| log.keep());
+        engine.explain_to(log);
         let now = Instant::now();
         for i in 0..5000 {
-            let room = json!({"cpu": "32", "memory": "128Gi", "pods": "110"});
-            let node = json!({"spec": {"unschedulable": i % 100 == 0}, "status": {"allocatable": room}});
+            let capacity = json!({"cpu": "32", "memory": "128Gi", "pods": "110"});
+            let node = json!({"spec": {"unschedulable": i % 100 == 0}, "status": {"allocatable": capacity}});
             add_node(&mut engine, &format!("n{i}"), &node, now);
         }
         (0..30_000).for_each(|i| add_pod(&mut engine, &named(pod.clone(), &format!("p{i}")), now));

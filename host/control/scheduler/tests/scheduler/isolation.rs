@@ -1,6 +1,6 @@
 //! A plugin's failure on one pod or one node affects nothing else.
 
-use crate::scripted::{add_node, pod, put, run, said};
+use crate::scripted::{add_node, pod, put, run, summarize};
 use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::engine::Engine;
 use orlop_scheduler::framework::{
@@ -20,7 +20,7 @@ struct Counts {
 }
 
 /// Traps on pods whose name contains `poison`, rejects the second of two nodes, and scores both.
-struct Picky {
+struct PoisonPlugin {
     descriptor: Descriptor,
     poison: &'static str,
     scores: [i64; 2],
@@ -34,7 +34,7 @@ fn slots(rows: Rows<'_>) -> Vec<u32> {
     }
 }
 
-impl SchedulerPlugin for Picky {
+impl SchedulerPlugin for PoisonPlugin {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
     }
@@ -88,7 +88,7 @@ fn engine(poison: &'static str, normalize: Normalize, scores: [i64; 2]) -> (Engi
         events: EventSet::ALL,
     };
     let counts = Arc::new(Counts::default());
-    let plugin = Enabled::new(Box::new(Picky { descriptor, poison, scores, counts: counts.clone() }));
+    let plugin = Enabled::new(Box::new(PoisonPlugin { descriptor, poison, scores, counts: counts.clone() }));
     let profile = Profile::new("default-scheduler".into(), vec![plugin]);
     let mut engine = Engine::new(vec![profile], Backoff::default(), 7);
     add_node(&mut engine, "a", "4");
@@ -104,10 +104,10 @@ fn a_failure_on_one_pod_leaves_only_that_pod_pending() {
     for second in 0..120 {
         let now = start + Duration::from_secs(second);
         put(&mut engine, &pod(&format!("p{second}"), "1m", 0), now);
-        let said = said(&run(&mut engine, now));
-        assert!(said.contains(&format!("bind p{second} to a")), "{said:?}");
+        let summarize = summarize(&run(&mut engine, now));
+        assert!(summarize.contains(&format!("bind p{second} to a")), "{summarize:?}");
         let failed = "poison SchedulerError: running \"Picky\" filter plugin: plugin trapped: unreachable";
-        assert_eq!(said.iter().any(|line| line == failed), second == 0, "{said:?}");
+        assert_eq!(summarize.iter().any(|line| line == failed), second == 0, "{summarize:?}");
     }
     assert_eq!(counts.blamed.load(Ordering::Relaxed), 0);
     assert!((2..=8).contains(&counts.traps.load(Ordering::Relaxed)), "it is retried with a back-off");
@@ -118,7 +118,7 @@ fn a_plugin_that_fails_on_every_pod_is_blamed() {
     let (mut engine, counts) = engine("name", Normalize::None, [0, 0]);
     let now = Instant::now();
     (0..10).for_each(|i| put(&mut engine, &pod(&format!("p{i}"), "1", 0), now));
-    assert!(said(&run(&mut engine, now)).iter().all(|line| line.contains("SchedulerError")));
+    assert!(summarize(&run(&mut engine, now)).iter().all(|line| line.contains("SchedulerError")));
     assert_eq!(counts.blamed.load(Ordering::Relaxed), 1);
     assert_eq!(counts.traps.load(Ordering::Relaxed), 2, "one pod and the probe");
 }
@@ -134,13 +134,16 @@ fn a_score_out_of_range_is_a_failure_only_on_a_feasible_node() {
         let now = Instant::now();
         let (mut infeasible, counts) = engine("poison", normalize, [50, bad]);
         put(&mut infeasible, &pod("p", "1", 0), now);
-        assert_eq!(said(&run(&mut infeasible, now)), ["bind p to a"]);
+        assert_eq!(summarize(&run(&mut infeasible, now)), ["bind p to a"]);
         assert_eq!(counts.blamed.load(Ordering::Relaxed), 0);
 
         let (mut feasible, counts) = engine("poison", normalize, [bad, 50]);
         put(&mut feasible, &pod("p", "1", 0), now);
-        let said = said(&run(&mut feasible, now));
-        assert!(said[0].starts_with("p SchedulerError") && said[0].ends_with(message), "{said:?}");
+        let summarize = summarize(&run(&mut feasible, now));
+        assert!(
+            summarize[0].starts_with("p SchedulerError") && summarize[0].ends_with(message),
+            "{summarize:?}"
+        );
         assert_eq!(counts.blamed.load(Ordering::Relaxed), 1);
     }
 }

@@ -1,7 +1,7 @@
-//! Plugins are told and asked no more than their answers need.
+//! Plugins receive no more syncs and calls than necessary.
 
 use crate::listener::Listener;
-use crate::scripted::{add_node, pod, put, run, said};
+use crate::scripted::{add_node, pod, put, run, summarize};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::engine::Engine;
 use orlop_scheduler::framework::{PluginFactory, Prepared};
@@ -25,63 +25,63 @@ fn engine(listener: Listener) -> (Engine, Instant) {
 fn place(engine: &mut Engine, names: std::ops::Range<u32>, cpu: &str, now: Instant) {
     for name in names {
         put(engine, &pod(&format!("p{name}"), cpu, 0), now);
-        assert_eq!(said(&run(engine, now)).len(), 1);
+        assert_eq!(summarize(&run(engine, now)).len(), 1);
     }
 }
 
 #[test]
-fn who_answers_row_by_row_is_asked_once_for_nodes_that_are_alike() {
+fn a_row_by_row_plugin_is_called_once_for_identical_nodes() {
     let section = json!({ "hooks": ["score"], "columns": ["requested.pods"], "rowByRow": true });
-    let (listener, heard) = Listener::new(&section);
+    let (listener, calls) = Listener::new(&section);
     let (mut engine, now) = engine(listener);
     place(&mut engine, 0..2, "1", now);
-    let told = heard.take();
-    assert_eq!((told.len(), &*told[0], &*told[1]), (4, "sync all [0, 1, 2, 3]", "prepare 1"));
+    let reported = calls.take();
+    assert_eq!((reported.len(), &*reported[0], &*reported[1]), (4, "sync all [0, 1, 2, 3]", "prepare 1"));
     assert!(
-        told[2].starts_with("sync [") && told[3].starts_with("score ["),
-        "the first node with a pod: {told:?}"
+        reported[2].starts_with("sync [") && reported[3].starts_with("score ["),
+        "the first node with a pod: {reported:?}"
     );
     place(&mut engine, 2..5, "1", now);
-    assert!(heard.take().is_empty(), "all others with one pod are like the first");
+    assert!(calls.take().is_empty(), "all others with one pod are like the first");
     place(&mut engine, 5..6, "1", now);
-    let told = heard.take();
-    assert_eq!(told.len(), 2, "the first node with two pods: {told:?}");
+    let reported = calls.take();
+    assert_eq!(reported.len(), 2, "the first node with two pods: {reported:?}");
     assert!(
-        told[0].starts_with("sync [") && told[0].matches(',').count() == 3,
-        "all that was kept back: {told:?}"
+        reported[0].starts_with("sync [") && reported[0].matches(',').count() == 3,
+        "all that was kept back: {reported:?}"
     );
 }
 
 #[test]
-fn who_has_no_say_in_a_class_is_told_later_what_changed() {
+fn a_plugin_that_skips_a_class_is_synced_later() {
     let section =
         json!({ "hooks": ["score"], "columns": ["requested.pods"], "podFields": ["computed.requests"] });
     let nothing = Prepared { skip_filter: true, skip_score: true, ..Prepared::default() };
     for is_observed in [false, true] {
-        let (mut listener, heard) = Listener::new(&section);
+        let (mut listener, calls) = Listener::new(&section);
         (listener.prepared, listener.is_observed) = (nothing.clone(), is_observed);
         let (mut engine, now) = engine(listener);
         place(&mut engine, 0..4, "1", now);
-        let told = heard.take();
-        assert_eq!(told.len(), if is_observed { 5 } else { 2 }, "{told:?}");
+        let reported = calls.take();
+        assert_eq!(reported.len(), if is_observed { 5 } else { 2 }, "{reported:?}");
         place(&mut engine, 4..5, "2", now);
-        let told = heard.take();
-        assert_eq!((told.len(), &*told[1]), (2, "prepare 2"), "{told:?}");
+        let reported = calls.take();
+        assert_eq!((reported.len(), &*reported[1]), (2, "prepare 2"), "{reported:?}");
     }
 }
 
 #[test]
-fn a_mirror_never_falls_behind_so_far_that_it_has_to_start_over() {
+fn a_mirror_never_lags_enough_to_need_a_full_resync() {
     let section = json!({ "hooks": ["score"], "columns": ["requested.pods"] });
-    let (mut listener, heard) = Listener::new(&section);
+    let (mut listener, calls) = Listener::new(&section);
     listener.prepared = Prepared { skip_filter: true, skip_score: true, ..Prepared::default() };
     let (mut engine, now) = engine(listener);
     for _ in 0..10_000 {
         place(&mut engine, 0..1, "1", now);
         crate::scripted::remove(&mut engine, "p0", now);
     }
-    let told = heard.take();
-    let full = told.iter().filter(|told| told.starts_with("sync all")).count();
+    let reported = calls.take();
+    let full = reported.iter().filter(|reported| reported.starts_with("sync all")).count();
     assert_eq!(full, 1);
-    assert!((10..30).contains(&told.len()), "told {} times", told.len());
+    assert!((10..30).contains(&reported.len()), "told {} times", reported.len());
 }

@@ -1,4 +1,4 @@
-//! A plugin that writes down what it is told and asked.
+//! A plugin that records its calls.
 
 use orlop_scheduler::framework::{
     Delta, Descriptor, Explanation, PluginError, Prepared, Rows, SchedulerPlugin, Synced,
@@ -6,11 +6,11 @@ use orlop_scheduler::framework::{
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
 
-/// What it was told and asked, in order; questions about all nodes are left out.
+/// The calls in order, except those about all nodes.
 #[derive(Clone, Default)]
-pub(crate) struct Heard(Arc<Mutex<Vec<String>>>);
+pub(crate) struct CallLog(Arc<Mutex<Vec<String>>>);
 
-impl Heard {
+impl CallLog {
     fn note(&self, what: String) {
         self.0.lock().unwrap().push(what);
     }
@@ -22,9 +22,9 @@ impl Heard {
 
 pub(crate) struct Listener {
     descriptor: Descriptor,
-    heard: Heard,
+    heard: CallLog,
     slots: u32,
-    /// What it says of every class.
+    /// The result of every `prepare`.
     pub(crate) prepared: Prepared,
     /// The slot that it scores 10; all others have 0.
     pub(crate) favourite: Option<u32>,
@@ -32,9 +32,9 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(section: &Value) -> (Self, Heard) {
+    pub(crate) fn new(section: &Value) -> (Self, CallLog) {
         let descriptor = Descriptor::from_manifest("Listener", section).unwrap();
-        let (heard, prepared) = (Heard::default(), Prepared::default());
+        let (heard, prepared) = (CallLog::default(), Prepared::default());
         let listener = Self {
             descriptor,
             heard: heard.clone(),

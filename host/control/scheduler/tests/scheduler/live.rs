@@ -19,7 +19,7 @@ pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 pub(crate) static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 pub(crate) struct Live {
-    /// Users whose clients were asked for.
+    /// The users for which a client was requested.
     pub(crate) users: Arc<Mutex<BTreeSet<String>>>,
     pub(crate) scheduler: Scheduler,
     cancel: CancellationToken,
@@ -31,7 +31,7 @@ impl Live {
         Self::with(api, config_file, Arc::new(Builtin))
     }
 
-    /// With plugins of one's own.
+    /// Starts a scheduler with custom plugins.
     pub(crate) fn with(
         api: MemoryApi,
         config_file: Option<PathBuf>,
@@ -98,7 +98,7 @@ fn bound(api: &MemoryApi) -> HashMap<String, u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pods_are_bound_and_told() {
+async fn pods_are_bound_and_get_events() {
     let api = MemoryApi::new();
     api.put(&NODES, node("a", "4")).unwrap();
     let live = Live::start(api.clone(), None);
@@ -161,7 +161,7 @@ async fn a_restart_under_load_places_every_pod_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_file_is_put_to_work_and_a_bad_one_is_not() {
+async fn a_changed_file_is_applied_and_an_invalid_one_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scheduler.yaml");
     let with = |profiles: &str| {

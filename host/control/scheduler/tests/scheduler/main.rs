@@ -1,9 +1,8 @@
 //! The scheduler with the real plugins' logic, natively.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
-mod acting;
+mod actions;
 mod batched;
-mod bearing;
 mod choices;
 mod cluster;
 mod columns;
@@ -21,4 +20,5 @@ mod reload;
 mod scripted;
 mod siblings;
 mod sorting;
+mod startup;
 mod storm;

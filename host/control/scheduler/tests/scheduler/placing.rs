@@ -1,6 +1,8 @@
-//! From the choice of a node to the binding: gangs, timeouts, order of taking back, writes.
+//! The steps from node selection to binding: gangs, timeouts, the order of Unreserve, and writes.
 
-use crate::scripted::{Shared, add_node, bound, on, pod, put, remove, run, said, scripted, ticket, wait};
+use crate::scripted::{
+    Shared, add_node, bound, on, pod, put, remove, run, scripted, summarize, ticket, wait,
+};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::engine::{Action, Engine};
 use orlop_scheduler::framework::{Binder, Decision, Hooks, PluginFactory, Verdict};
@@ -35,11 +37,11 @@ fn allow(number: u64) -> Decision {
 }
 
 #[test]
-fn every_hook_is_asked_in_order() {
+fn every_hook_is_called_in_order() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", PLACING, &script)]);
     put(&mut engine, &pod("p", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["nominate p for a", "bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p for a", "bind p to a"]);
     assert_eq!(calls(&script), ["S reserve p", "S permit p", "S pre-bind p", "S bind p"]);
     bound(&mut engine, "p", "a", now);
     put(&mut engine, &on(pod("p", "1", 0), "a"), now);
@@ -54,8 +56,8 @@ fn a_gang_is_bound_when_it_is_complete() {
     script.lock().unwrap().permit.extend([wait(60), wait(60)]);
     put(&mut engine, &pod("p0", "1", 0), now);
     put(&mut engine, &pod("p1", "1", 0), now);
-    // So that others know where they will be.
-    assert_eq!(said(&run(&mut engine, now)), ["nominate p0 for a", "nominate p1 for a"]);
+    // The expected nodes are published.
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p0 for a", "nominate p1 for a"]);
     assert_eq!((engine.waiting(), engine.in_flight()), (2, 0));
     {
         let mut script = script.lock().unwrap();
@@ -63,14 +65,14 @@ fn a_gang_is_bound_when_it_is_complete() {
         script.permit.push_back((Verdict::Allow, others));
     }
     put(&mut engine, &pod("p2", "1", 0), now);
-    let mut said = said(&run(&mut engine, now));
-    said.sort();
-    assert_eq!(said, ["bind p0 to a", "bind p1 to a", "bind p2 to a"]);
+    let mut summarize = summarize(&run(&mut engine, now));
+    summarize.sort();
+    assert_eq!(summarize, ["bind p0 to a", "bind p1 to a", "bind p2 to a"]);
     assert_eq!((engine.waiting(), engine.in_flight()), (0, 3));
 }
 
 #[test]
-fn who_waits_too_long_is_rejected_and_takes_the_gang_along() {
+fn a_permit_timeout_rejects_the_whole_gang() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("Gang", Hooks::PERMIT, &script)]);
     script.lock().unwrap().permit.extend([wait(10), wait(20)]);
@@ -78,22 +80,22 @@ fn who_waits_too_long_is_rejected_and_takes_the_gang_along() {
     put(&mut engine, &pod("p1", "2", 0), now);
     run(&mut engine, now);
     assert_eq!(engine.next_wakeup(), Some(now + Duration::from_secs(10)));
-    assert_eq!(said(&run(&mut engine, now + Duration::from_millis(9_999))), Vec::<String>::new());
+    assert_eq!(summarize(&run(&mut engine, now + Duration::from_millis(9_999))), Vec::<String>::new());
     {
         let mut script = script.lock().unwrap();
         let other = Decision { pod: script.numbers["p1"], rejected: Some("p0 has gone".into()) };
         script.unreserve.push_back(vec![other]);
         script.permit.extend([wait(60), wait(60)]);
     }
-    let said = said(&run(&mut engine, now + Duration::from_secs(10)));
+    let summarize = summarize(&run(&mut engine, now + Duration::from_secs(10)));
     assert_eq!(
-        said,
+        summarize,
         [
             "withdraw p0",
             "p0 Unschedulable: 0/1 nodes are available: 1 rejected due to timeout after waiting 10s at plugin Gang.",
             "withdraw p1",
             "p1 Unschedulable: 0/1 nodes are available: 1 p0 has gone.",
-            // What one gave back helps the other, and nobody else is there for whom they would have to back off.
+            // Each pod's release wakes the other, and the backoff is skipped because no other pod is active.
             "nominate p0 for a",
             "nominate p1 for a",
         ]
@@ -102,7 +104,7 @@ fn who_waits_too_long_is_rejected_and_takes_the_gang_along() {
 }
 
 #[test]
-fn a_pod_that_permit_rejects_at_once_is_not_tried_for_its_own_sake() {
+fn a_pod_rejected_by_permit_is_not_woken_by_its_own_release() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", Hooks::PERMIT, &script)]);
     let reject = || (Verdict::Reject { message: "no".into() }, vec![]);
@@ -110,18 +112,18 @@ fn a_pod_that_permit_rejects_at_once_is_not_tried_for_its_own_sake() {
     put(&mut engine, &pod("p", "1", 0), now);
     put(&mut engine, &pod("q", "1", 0), now);
     assert_eq!(
-        said(&run(&mut engine, now)),
+        summarize(&run(&mut engine, now)),
         ["p", "q"].map(|name| format!("{name} Unschedulable: 0/1 nodes are available: 1 no."))
     );
     assert_eq!(engine.queue().depths(), [0, 0, 2, 0]);
 }
 
 #[test]
-fn who_makes_room_while_waiting_goes_to_the_back_off_queue() {
+fn a_preempted_waiting_pod_goes_to_the_backoff_queue() {
     let script = Shared::default();
     let preempts = |name| Enabled::new(Builtin.open(name, &json!({})).unwrap());
     let plugins = || vec![preempts("PrioritySort"), fit(), preempts("DefaultPreemption")];
-    for (hooks, told) in [
+    for (hooks, reported) in [
         (Hooks::PERMIT, "low Unschedulable: 0/1 nodes are available: 1 preempted."),
         (Hooks::PRE_BIND, "low SchedulerError: running PreBind plugin \"S\": preempted"),
     ] {
@@ -136,20 +138,27 @@ fn who_makes_room_while_waiting_goes_to_the_back_off_queue() {
         }
         drop(answers);
         put(&mut engine, &pod("low", "4", 0), now);
-        assert_eq!(said(&run(&mut engine, now)), ["nominate low for a"]);
+        assert_eq!(summarize(&run(&mut engine, now)), ["nominate low for a"]);
         put(&mut engine, &pod("high", "4", 9), now);
-        let said = said(&run(&mut engine, now));
-        assert_eq!(said[0], "low Preempted: Preempted by pod uid-high on node a");
-        assert!(said.contains(&"withdraw low".to_owned()) && said.contains(&told.to_owned()), "{said:?}");
-        // The room is there at once.
+        let summarize = summarize(&run(&mut engine, now));
+        assert_eq!(summarize[0], "low Preempted: Preempted by pod uid-high on node a");
+        assert!(
+            summarize.contains(&"withdraw low".to_owned()) && summarize.contains(&reported.to_owned()),
+            "{summarize:?}"
+        );
+        // The capacity is available immediately.
         let last = run(&mut engine, now + Duration::from_secs(2));
-        let bound = said.iter().cloned().chain(self::said(&last)).any(|said| said == "bind high to a");
-        assert!(bound, "{said:?}");
+        let bound = summarize
+            .iter()
+            .cloned()
+            .chain(self::summarize(&last))
+            .any(|summarize| summarize == "bind high to a");
+        assert!(bound, "{summarize:?}");
     }
 }
 
 #[test]
-fn what_was_reserved_is_taken_back_in_reverse_order() {
+fn unreserve_runs_in_reverse_order() {
     let (first, second) = (Shared::default(), Shared::default());
     let all = Shared::default();
     second.lock().unwrap().reserve.push_back(Err("no licence is left".into()));
@@ -162,7 +171,7 @@ fn what_was_reserved_is_taken_back_in_reverse_order() {
     let (mut engine, now) = engine(plugins);
     put(&mut engine, &pod("p", "1", 0), now);
     let actions = run(&mut engine, now);
-    assert_eq!(said(&actions), ["p Unschedulable: 0/1 nodes are available: 1 no licence is left."]);
+    assert_eq!(summarize(&actions), ["p Unschedulable: 0/1 nodes are available: 1 no licence is left."]);
     assert_eq!(calls(&first), ["One reserve p", "One unreserve p"]);
     assert_eq!(calls(&second), ["Two reserve p", "Two unreserve p"]);
     assert_eq!(calls(&all), ["Three unreserve p"]);
@@ -186,7 +195,7 @@ fn what_was_reserved_is_taken_back_in_reverse_order() {
 }
 
 #[test]
-fn a_pod_that_goes_while_it_waits_is_taken_back() {
+fn a_pod_deleted_while_waiting_is_unreserved() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", Hooks::RESERVE.or(Hooks::PERMIT), &script)]);
     script.lock().unwrap().permit.extend([wait(60), wait(60), wait(60)]);
@@ -204,11 +213,11 @@ fn a_pod_that_goes_while_it_waits_is_taken_back() {
     assert_eq!(calls(&script), ["S unreserve gone", "S unreserve dying", "S unreserve bound-elsewhere"]);
     assert_eq!(engine.waiting(), 0);
     assert_eq!(engine.table().s64(orlop_scheduler::columns::REQUESTED_CPU, 0), 0);
-    assert_eq!(said(&run(&mut engine, now + Duration::from_secs(100))), Vec::<String>::new());
+    assert_eq!(summarize(&run(&mut engine, now + Duration::from_secs(100))), Vec::<String>::new());
 }
 
 #[test]
-fn other_plugins_let_waiting_pods_start_over_and_bindings_go_on() {
+fn replacing_plugins_requeues_waiting_pods_and_continues_bindings() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", Hooks::RESERVE.or(Hooks::PERMIT), &script)]);
     put(&mut engine, &pod("binding", "1", 0), now);
@@ -219,7 +228,7 @@ fn other_plugins_let_waiting_pods_start_over_and_bindings_go_on() {
     calls(&script);
     engine.set_profiles(vec![profile(vec![fit()])], Backoff::default(), now);
     assert_eq!(calls(&script), ["S unreserve waiting"]);
-    assert_eq!(said(&run(&mut engine, now)), ["bind waiting to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind waiting to a"]);
     bound(&mut engine, "binding", "a", now);
     assert_eq!(calls(&script), Vec::<String>::new());
     assert_eq!(engine.in_flight(), 1);
@@ -237,19 +246,24 @@ fn writes_come_before_the_binding_and_a_failed_one_stops_it() {
     }
     put(&mut engine, &pod("p", "1", 0), now);
     let actions = run(&mut engine, now);
-    assert_eq!(said(&actions), ["nominate p for a", "write p of S: 1 2"]);
-    // News of other writes say nothing.
+    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 1 2"]);
+    // A result with another ticket is ignored.
     engine.written(&"uid-p".into(), ticket(&actions) + 1000, Ok(()), now);
     assert_eq!(engine.take_actions(), []);
-    engine.written(&"uid-p".into(), ticket(&actions), Err("conflict".into()), now);
+    engine.written(
+        &"uid-p".into(),
+        ticket(&actions),
+        Err(orlop_client::ApiError::from(orlop_apimachinery::Status::bad_request("conflict")).into()),
+        now,
+    );
     let failed = "p SchedulerError: running PreBind plugin \"S\": conflict";
-    assert_eq!(said(&engine.take_actions()), ["withdraw p", failed]);
+    assert_eq!(summarize(&engine.take_actions()), ["withdraw p", failed]);
     let later = now + Duration::from_secs(1);
     let actions = run(&mut engine, later);
-    assert_eq!(said(&actions), ["nominate p for a", "write p of S: 3"]);
+    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 3"]);
     engine.written(&"uid-p".into(), ticket(&actions), Ok(()), later);
     let actions = engine.take_actions();
-    assert_eq!(said(&actions), ["write p of S: bind"]);
+    assert_eq!(summarize(&actions), ["write p of S: bind"]);
     calls(&script);
     engine.written(&"uid-p".into(), ticket(&actions), Ok(()), later);
     assert_eq!(calls(&script), ["S post-bind p"]);
@@ -258,63 +272,63 @@ fn writes_come_before_the_binding_and_a_failed_one_stops_it() {
 }
 
 #[test]
-fn pre_bind_is_asked_again_when_objects_change_until_its_time_is_up() {
+fn pre_bind_is_called_again_when_objects_change_until_it_times_out() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", Hooks::PRE_BIND, &script)]);
     script.lock().unwrap().pre_bind.extend((0..2).map(|_| (wait(30).0, vec![])));
     put(&mut engine, &pod("p", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["nominate p for a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p for a"]);
     engine.objects_changed(now + Duration::from_secs(20));
     assert_eq!(calls(&script), ["S pre-bind p", "S pre-bind p"]);
     // The time is counted from the first call.
     let timed_out = "p SchedulerError: running PreBind plugin \"S\": not yet";
-    assert_eq!(said(&run(&mut engine, now + Duration::from_secs(30))), ["withdraw p", timed_out]);
+    assert_eq!(summarize(&run(&mut engine, now + Duration::from_secs(30))), ["withdraw p", timed_out]);
     // The next try is allowed at once, after the backoff.
     let later = now + Duration::from_secs(31);
-    assert_eq!(said(&run(&mut engine, later)), ["nominate p for a", "bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, later)), ["nominate p for a", "bind p to a"]);
 }
 
 #[test]
-fn a_refusal_in_pre_bind_is_no_reason_to_wait_for_an_event() {
+fn a_pre_bind_refusal_is_retried_without_an_event() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", Hooks::PRE_BIND, &script)]);
     let reject = || Verdict::Reject { message: "the disk is gone".into() };
     script.lock().unwrap().pre_bind.extend([(reject(), vec![]), (reject(), vec![b"1".to_vec()])]);
     put(&mut engine, &pod("p", "1", 0), now);
     let failed = "p SchedulerError: running PreBind plugin \"S\": the disk is gone";
-    assert_eq!(said(&run(&mut engine, now)), ["nominate p for a", "withdraw p", failed]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p for a", "withdraw p", failed]);
     let later = now + Duration::from_secs(1);
     let actions = run(&mut engine, later);
-    assert_eq!(said(&actions), ["nominate p for a", "write p of S: 1"]);
+    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 1"]);
     engine.written(&"uid-p".into(), ticket(&actions), Ok(()), later);
-    assert_eq!(said(&engine.take_actions()), ["withdraw p", failed]);
+    assert_eq!(summarize(&engine.take_actions()), ["withdraw p", failed]);
     assert_eq!(engine.queue().depths(), [0, 1, 0, 0]);
 }
 
 #[test]
-fn the_binder_is_the_first_that_does_not_pass() {
+fn the_first_plugin_that_does_not_skip_binds() {
     let (first, second) = (Shared::default(), Shared::default());
     first.lock().unwrap().bind.push_back(Binder::Next);
     let plugins = vec![scripted("One", Hooks::BIND, &first), scripted("Two", Hooks::BIND, &second)];
     let (mut engine, now) = engine(plugins);
     put(&mut engine, &pod("p", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind p to a"]);
     assert_eq!((calls(&first), calls(&second)), (vec!["One bind p".into()], vec!["Two bind p".into()]));
-    // Nobody binds.
+    // No plugin binds.
     first.lock().unwrap().bind.push_back(Binder::Next);
     second.lock().unwrap().bind.push_back(Binder::Next);
     put(&mut engine, &pod("q", "1", 0), now);
-    assert_eq!(said(&run(&mut engine, now)), ["q SchedulerError: no Bind plugin binds the pod"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["q SchedulerError: no Bind plugin bound the pod"]);
 }
 
 #[test]
-fn a_gate_is_asked_once_per_class_and_again_after_its_events() {
+fn a_gate_is_checked_once_per_class_and_again_after_its_events() {
     let script = Shared::default();
     let (mut engine, now) =
         engine(vec![fit(), scripted("S", Hooks::PRE_ENQUEUE.or(Hooks::QUEUE_SORT), &script)]);
     script.lock().unwrap().gates.insert("p".into(), "no quota".into());
     put(&mut engine, &pod("p", "1", 0), now);
-    // The condition is for scheduling gates; this is told by an event, once.
+    // The condition is only for scheduling gates, so this is reported once as an event.
     let actions = run(&mut engine, now);
     let [Action::Event { reason: "FailedScheduling", message, .. }] = &actions[..] else {
         panic!("{actions:?}")
@@ -331,8 +345,8 @@ fn a_gate_is_asked_once_per_class_and_again_after_its_events() {
     assert_eq!(calls(&script), Vec::<String>::new());
     script.lock().unwrap().gates.clear();
     remove(&mut engine, "other", now);
-    let said = said(&run(&mut engine, now));
-    assert!(said.len() == 1 && said[0].starts_with("bind p to "), "{said:?}");
+    let summarize = summarize(&run(&mut engine, now));
+    assert!(summarize.len() == 1 && summarize[0].starts_with("bind p to "), "{summarize:?}");
     assert_eq!(calls(&script), ["pre-enqueue p"]);
 }
 
@@ -344,5 +358,5 @@ fn the_plugin_sorts_the_queue() {
     for name in ["az", "by", "cx"] {
         put(&mut engine, &pod(name, "1", 0), now);
     }
-    assert_eq!(said(&run(&mut engine, now)), ["bind cx to a", "bind by to a", "bind az to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind cx to a", "bind by to a", "bind az to a"]);
 }

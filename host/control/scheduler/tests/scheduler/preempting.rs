@@ -1,6 +1,6 @@
 //! Preemption, budgets, nominated pods, and which events bring pods back.
 
-use crate::scripted::{add_node, object, on, pod, put, remove, run, said};
+use crate::scripted::{add_node, object, on, pod, put, remove, run, summarize};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::engine::{Action, Engine};
 use orlop_scheduler::framework::PluginFactory;
@@ -50,7 +50,7 @@ fn attempts(actions: &[Action]) -> usize {
 }
 
 #[test]
-fn the_cheapest_victims_make_room_and_the_pod_comes_when_they_are_gone() {
+fn the_cheapest_victims_are_evicted_and_the_pod_is_bound_afterwards() {
     let (mut engine, now) = engine(&[("a", "4"), ("b", "4")]);
     for pod in [
         running("mid", "4", 50, "a", 1),
@@ -61,18 +61,18 @@ fn the_cheapest_victims_make_room_and_the_pod_comes_when_they_are_gone() {
         put(&mut engine, &pod, now);
     }
     put(&mut engine, &pod("high", "2", 100), now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     // b has the victim of lowest priority; the lower one there alone would not do, both are not needed.
     assert_eq!(
         decided,
         ["evict low for uid-high", "high Unschedulable: 0/2 nodes are available: 2 Insufficient cpu. [b]"]
     );
-    // While the victim ends nobody else is evicted, whatever happens.
+    // No other pod is evicted while the victim terminates.
     let later = now + Duration::from_secs(2);
     put(&mut engine, &dying(running("low", "2", 10, "b", 1)), later);
     add_node(&mut engine, "c", "1");
     put(&mut engine, &running("x", "1", 0, "c", 1), later);
-    let decided = said(&run(&mut engine, now + Duration::from_secs(301)));
+    let decided = summarize(&run(&mut engine, now + Duration::from_secs(301)));
     assert_eq!(
         decided,
         [
@@ -80,11 +80,11 @@ fn the_cheapest_victims_make_room_and_the_pod_comes_when_they_are_gone() {
           terminating pod on the nominated node."
         ]
     );
-    // The room is not for pods that are less important.
+    // Lower-priority pods cannot use the freed capacity.
     remove(&mut engine, "low", now + Duration::from_secs(302));
     put(&mut engine, &pod("thief", "2", 40), now + Duration::from_secs(302));
-    let decided = said(&run(&mut engine, now + Duration::from_secs(302)));
-    // On b the other victim is not enough. The pod for which the room is need not sit out its backoff.
+    let decided = summarize(&run(&mut engine, now + Duration::from_secs(302)));
+    // On b, the other victim is not enough. The preemptor does not have to wait for its backoff.
     assert_eq!(
         decided,
         [
@@ -97,36 +97,36 @@ fn the_cheapest_victims_make_room_and_the_pod_comes_when_they_are_gone() {
 }
 
 #[test]
-fn a_pod_that_goes_may_make_it_enough_to_evict_another() {
+fn deleting_a_pod_can_make_preemption_succeed() {
     let (mut engine, now) = engine(&[("a", "4")]);
     put(&mut engine, &running("same", "2", 100, "a", 1), now);
     put(&mut engine, &running("low", "2", 10, "a", 2), now);
     put(&mut engine, &pod("p", "3", 100), now);
-    let before = said(&run(&mut engine, now));
+    let before = summarize(&run(&mut engine, now));
     assert!(before.len() == 1 && before[0].starts_with("p Unschedulable"), "{before:?}");
     let later = now + Duration::from_secs(20);
     remove(&mut engine, "same", later);
-    let decided = said(&run(&mut engine, later));
+    let decided = summarize(&run(&mut engine, later));
     assert_eq!(decided.first().map(String::as_str), Some("evict low for uid-p"), "{decided:?}");
 }
 
 #[test]
-fn a_node_that_is_held_is_a_candidate_with_the_pods_that_it_is_held_for() {
+fn a_candidate_node_includes_its_nominated_pods() {
     let (mut engine, now) = engine(&[("a", "4")]);
     put(&mut engine, &running("low", "1", 1, "a", 1), now);
     put(&mut engine, &running("gone", "3", 1, "a", 2), now);
     put(&mut engine, &pod("high", "2", 100), now);
-    assert_eq!(said(&run(&mut engine, now))[0], "evict gone for uid-high");
+    assert_eq!(summarize(&run(&mut engine, now))[0], "evict gone for uid-high");
     remove(&mut engine, "gone", now);
-    // 4 - 1 - 2 is free: too little, but for the pod that is less important still.
+    // 4 - 1 - 2 is free, which is too little unless the lowest-priority pod is evicted.
     put(&mut engine, &pod("mid", "2", 50), now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     assert_eq!(decided[0], "evict low for uid-mid", "{decided:?}");
     assert_eq!(decided[1], "mid Unschedulable: 0/1 nodes are available: 1 Insufficient cpu. [a]");
 }
 
 #[test]
-fn reasons_of_a_preemption_in_vain_are_those_after_it() {
+fn a_failed_preemption_reports_the_reasons_without_the_victims() {
     let (mut engine, now) = engine(&[("a", "4")]);
     let mut keep = running("keep", "1", 100, "a", 1);
     keep["spec"]["containers"][0]["resources"]["requests"]["memory"] = json!("6Gi");
@@ -135,9 +135,9 @@ fn reasons_of_a_preemption_in_vain_are_those_after_it() {
     let mut wants = pod("p", "2", 50);
     wants["spec"]["containers"][0]["resources"]["requests"]["memory"] = json!("4Gi");
     put(&mut engine, &wants, now);
-    // The CPU could be had.
+    // Preemption could free the CPU.
     assert_eq!(
-        said(&run(&mut engine, now)),
+        summarize(&run(&mut engine, now)),
         [
             "p Unschedulable: 0/1 nodes are available: 1 Insufficient cpu, 1 Insufficient memory. preemption: 0/1 \
           nodes are available: 1 Insufficient memory."
@@ -170,7 +170,7 @@ fn a_condition_counts_from_the_last_change_of_its_status() {
     put(&mut engine, &low, now);
     add_node(&mut engine, "b", "4");
     let actions = run(&mut engine, now + Duration::from_secs(2));
-    assert_eq!(said(&actions)[0], "evict low for uid-high");
+    assert_eq!(summarize(&actions)[0], "evict low for uid-high");
     assert_eq!(since(&actions).as_deref(), Some(told));
     let conditions: Vec<Action> =
         actions.into_iter().filter(|action| matches!(action, Action::Condition { .. })).collect();
@@ -178,23 +178,23 @@ fn a_condition_counts_from_the_last_change_of_its_status() {
 }
 
 #[test]
-fn budgets_are_respected_where_that_is_possible() {
+fn budgets_are_respected_if_possible() {
     let (mut engine, now) = engine(&[("a", "4"), ("b", "4")]);
     put(&mut engine, &running("web1", "4", 1, "a", 1), now);
     put(&mut engine, &running("job1", "4", 50, "b", 1), now);
     budget(&mut engine, "web", "web", 0);
     put(&mut engine, &pod("high", "2", 100), now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     // Although its priority is higher: the other would violate a budget.
     assert_eq!(decided[0], "evict job1 for uid-high");
-    // Where every choice violates one, the fewest are violated.
+    // If every choice violates a budget, the fewest violations win.
     let (mut engine, now) = self::engine(&[("a", "4"), ("b", "4")]);
     for (name, node) in [("web1", "a"), ("web2", "a"), ("web3", "b"), ("job1", "b")] {
         put(&mut engine, &running(name, "2", 1, node, 1), now);
     }
     budget(&mut engine, "web", "web", 0);
     put(&mut engine, &pod("high", "4", 100), now);
-    let mut decided = said(&run(&mut engine, now));
+    let mut decided = summarize(&run(&mut engine, now));
     decided.sort();
     assert_eq!(decided[..2], ["evict job1 for uid-high", "evict web3 for uid-high"]);
 }
@@ -207,11 +207,11 @@ fn a_budget_spares_its_pods_first() {
     put(&mut engine, &running("web2", "2", 1, "a", 2), now);
     budget(&mut engine, "web", "web", 1);
     put(&mut engine, &pod("high", "2", 100), now);
-    assert_eq!(said(&run(&mut engine, now))[0], "evict web1 for uid-high");
+    assert_eq!(summarize(&run(&mut engine, now))[0], "evict web1 for uid-high");
 }
 
 #[test]
-fn messages_of_a_preemption_in_vain() {
+fn messages_of_a_failed_preemption() {
     let (mut engine, now) = engine(&[("a", "4"), ("b", "4"), ("c", "4")]);
     engine.node(
         "c",
@@ -225,7 +225,7 @@ fn messages_of_a_preemption_in_vain() {
     put(&mut engine, &running("keep", "3", 100, "b", 1), now);
     put(&mut engine, &pod("p", "3", 50), now);
     assert_eq!(
-        said(&run(&mut engine, now)),
+        summarize(&run(&mut engine, now)),
         ["p Unschedulable: 0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu. \
           preemption: 0/3 nodes are available: 1 Insufficient cpu, 1 No preemption victims found for \
           incoming pod, 1 Preemption is not helpful for scheduling."]
@@ -233,25 +233,25 @@ fn messages_of_a_preemption_in_vain() {
     let mut never = pod("never", "3", 1000);
     never["spec"]["preemptionPolicy"] = json!("Never");
     put(&mut engine, &never, now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     assert!(decided[0].ends_with(". preemption: not eligible due to preemptionPolicy=Never."), "{decided:?}");
 }
 
 #[test]
-fn a_nomination_is_withdrawn_where_somebody_more_important_comes() {
+fn a_higher_priority_pod_displaces_a_nomination() {
     let (mut engine, now) = engine(&[("a", "4")]);
     put(&mut engine, &running("low", "4", 1, "a", 1), now);
     put(&mut engine, &pod("mid", "4", 50), now);
-    assert_eq!(said(&run(&mut engine, now))[0], "evict low for uid-mid");
+    assert_eq!(summarize(&run(&mut engine, now))[0], "evict low for uid-mid");
     put(&mut engine, &pod("high", "4", 100), now);
-    let decided = said(&run(&mut engine, now));
-    // The victim is on its way already.
+    let decided = summarize(&run(&mut engine, now));
+    // The victim is already terminating.
     assert_eq!(
         decided,
         ["withdraw mid", "high Unschedulable: 0/1 nodes are available: 1 Insufficient cpu. [a]"]
     );
     remove(&mut engine, "low", now);
-    let decided = said(&run(&mut engine, now + Duration::from_secs(2)));
+    let decided = summarize(&run(&mut engine, now + Duration::from_secs(2)));
     assert_eq!(decided[0], "bind high to a");
 }
 
@@ -262,42 +262,42 @@ fn a_nomination_survives_a_restart() {
     let mut high = pod("high", "4", 100);
     high["status"] = json!({"nominatedNodeName": "a"});
     put(&mut engine, &high, now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     assert!(decided.iter().all(|d| !d.starts_with("evict")), "{decided:?}");
     remove(&mut engine, "low", now);
     put(&mut engine, &pod("thief", "1", 50), now);
-    let decided = said(&run(&mut engine, now + Duration::from_secs(2)));
+    let decided = summarize(&run(&mut engine, now + Duration::from_secs(2)));
     assert_eq!(decided[0], "bind high to a");
 }
 
 #[test]
-fn held_room_is_free_again_when_its_pod_goes() {
+fn deleting_a_nominated_pod_frees_its_capacity() {
     let (mut engine, now) = engine(&[("a", "4")]);
     put(&mut engine, &running("low", "3", 1, "a", 1), now);
     put(&mut engine, &pod("high", "2", 100), now);
-    assert_eq!(said(&run(&mut engine, now))[0], "evict low for uid-high");
-    // It would fit, but then the other would not; beside that one it does once the victim has gone.
+    assert_eq!(summarize(&run(&mut engine, now))[0], "evict low for uid-high");
+    // It fits alone but not with the nominated pod. Both fit once the victim is gone.
     put(&mut engine, &pod("small", "1", 50), now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     assert_eq!(decided, ["small Unschedulable: 0/1 nodes are available: 1 Insufficient cpu. [a]"]);
     remove(&mut engine, "high", now);
-    assert_eq!(said(&run(&mut engine, now + Duration::from_secs(1))), ["bind small to a"]);
+    assert_eq!(summarize(&run(&mut engine, now + Duration::from_secs(1))), ["bind small to a"]);
 }
 
 #[test]
-fn an_eviction_that_fails_is_made_up_for() {
+fn a_failed_eviction_is_retried() {
     let (mut engine, now) = engine(&[("a", "4")]);
     put(&mut engine, &running("low", "4", 1, "a", 1), now);
     put(&mut engine, &pod("high", "4", 100), now);
-    assert_eq!(said(&run(&mut engine, now))[0], "evict low for uid-high");
+    assert_eq!(summarize(&run(&mut engine, now))[0], "evict low for uid-high");
     engine.eviction_failed(&"uid-low".into(), &"uid-high".into(), now);
-    assert_eq!(said(&run(&mut engine, now)), ["withdraw high"]);
-    let decided = said(&run(&mut engine, now + Duration::from_secs(1)));
+    assert_eq!(summarize(&run(&mut engine, now)), ["withdraw high"]);
+    let decided = summarize(&run(&mut engine, now + Duration::from_secs(1)));
     assert_eq!(decided[0], "evict low for uid-high");
 }
 
 #[test]
-fn an_event_that_cannot_help_brings_nobody_back() {
+fn an_irrelevant_event_requeues_no_pod() {
     let (mut engine, now) = engine(&[("a", "4"), ("b", "4")]);
     put(&mut engine, &running("x", "4", 100, "a", 1), now);
     put(&mut engine, &running("y", "3", 100, "b", 1), now);
@@ -307,30 +307,30 @@ fn an_event_that_cannot_help_brings_nobody_back() {
     }
     assert_eq!(attempts(&run(&mut engine, now)), 3);
     let later = now + Duration::from_secs(60);
-    // Too little room, a small new node, a node that only got labels.
+    // Too little freed capacity, a small new node, and a node that only got labels.
     remove(&mut engine, "z", later);
     add_node(&mut engine, "c", "1");
     assert_eq!(attempts(&run(&mut engine, later)), 0);
     assert_eq!(engine.queue().depths(), [0, 0, 3, 0]);
-    // Enough: all of the class are tried, one fits, the others wait on.
+    // This is enough: all pods of the class are tried, one fits, and the others keep waiting.
     add_node(&mut engine, "d", "2");
     let actions = run(&mut engine, later);
     assert_eq!(attempts(&actions), 2);
-    assert_eq!(said(&actions).iter().filter(|s| s.starts_with("bind")).count(), 1);
+    assert_eq!(summarize(&actions).iter().filter(|s| s.starts_with("bind")).count(), 1);
     assert_eq!(engine.queue().depths(), [0, 0, 2, 0]);
 }
 
 #[test]
-fn a_new_node_with_somebody_to_evict_does_help() {
+fn a_new_node_with_a_victim_requeues_the_preemptor() {
     let (mut engine, now) = engine(&[("a", "1")]);
     put(&mut engine, &pod("high", "4", 100), now);
     assert_eq!(attempts(&run(&mut engine, now)), 1);
-    // News of the pod come before those of its node.
+    // The pod is observed before its node.
     put(&mut engine, &running("low", "4", 1, "b", 1), now);
     let later = now + Duration::from_secs(60);
     assert_eq!(attempts(&run(&mut engine, later)), 0);
     add_node(&mut engine, "b", "4");
-    assert_eq!(said(&run(&mut engine, later))[0], "evict low for uid-high");
+    assert_eq!(summarize(&run(&mut engine, later))[0], "evict low for uid-high");
 }
 
 #[test]
@@ -342,6 +342,6 @@ fn one_victim_among_many_nodes() {
         put(&mut engine, &running(&format!("p{i}"), "4", 50, &name, 1), now);
     }
     put(&mut engine, &pod("high", "2", 100), now);
-    let decided = said(&run(&mut engine, now));
+    let decided = summarize(&run(&mut engine, now));
     assert_eq!(decided.iter().filter(|d| d.starts_with("evict")).count(), 1, "{decided:?}");
 }

@@ -21,7 +21,7 @@ pub(crate) struct State {
     pub(crate) services: Vec<Value>,
 }
 
-/// What the reference says about one pod.
+/// The reference's result for one pod.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Verdict {
     /// Weighted total of each node that fits.
@@ -104,7 +104,7 @@ fn term_matches(term: &Value, name: &str, node: &Value) -> bool {
         && fields.iter().all(|r| requirement_holds(r, Some(name)))
 }
 
-/// Whether a LabelSelector, which is there, selects the labels.
+/// Whether a non-null LabelSelector matches the labels.
 fn selects(selector: &Value, labels: &Value) -> bool {
     let label = |key: &str| labels.get(key).and_then(Value::as_str);
     let equal = selector["matchLabels"].as_object().into_iter().flatten();
@@ -116,7 +116,7 @@ fn label<'a>(node: &'a Value, key: &str) -> Option<&'a str> {
     node["metadata"]["labels"].get(key).and_then(Value::as_str)
 }
 
-/// Whether the pod's node selector and required node affinity take the node.
+/// Whether the node matches the pod's node selector and required node affinity.
 fn node_matches(pod: &Value, name: &str, node: &Value) -> bool {
     let selected = pod["spec"]["nodeSelector"]
         .as_object()
@@ -128,7 +128,7 @@ fn node_matches(pod: &Value, name: &str, node: &Value) -> bool {
             .is_none_or(|r| items(r, "/nodeSelectorTerms").iter().any(|t| term_matches(t, name, node)))
 }
 
-/// The names of nodes that the pod's required terms ask for, where each of them does.
+/// The node names in the pod's required terms, if every term has some.
 fn named_nodes(pod: &Value) -> Option<BTreeSet<&str>> {
     let required =
         "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms";

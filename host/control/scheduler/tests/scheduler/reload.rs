@@ -1,4 +1,4 @@
-//! Which plugins the scheduler opens anew when something changes.
+//! Which plugins the scheduler reopens after a change.
 
 use crate::live::{Live, NODES, PODS, node, node_of, pod};
 use crate::scripted::{Shared, scripted, wait};
@@ -16,7 +16,7 @@ struct PluginStore {
     opened: Vec<String>,
 }
 
-/// The built-in plugins, of which every opening is the same, and some of a store.
+/// The built-in plugins, whose stamps never change, and some from a store.
 struct Stamped {
     store: Mutex<PluginStore>,
     script: Shared,
@@ -50,7 +50,7 @@ impl Stamped {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_changed_is_opened_anew() {
+async fn only_changed_plugins_are_reopened() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scheduler.yaml");
     let text = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
@@ -70,7 +70,7 @@ async fn only_what_changed_is_opened_anew() {
     eventually("the pod waits", || asked("T permit p") == 1).await.unwrap();
     assert!(plugins.opened().len() > 20);
 
-    // Nothing changed; then one that has no say in the pod's waiting, as the pod was not booked by it.
+    // First nothing changes; then a plugin changes that neither holds nor reserved the pod.
     let scheduler = live.scheduler.clone();
     let change = || {
         let scheduler = scheduler.clone();
@@ -82,14 +82,14 @@ async fn only_what_changed_is_opened_anew() {
     change().await;
     assert_eq!(plugins.opened(), Vec::<String>::new(), "no profile names it");
 
-    // A new revision of T: the pod goes back, and is let through this time.
+    // With a new revision of T, the pod is requeued and then permitted.
     plugins.put("T", 2);
     change().await;
     assert_eq!(plugins.opened(), ["T"]);
     eventually("the pod is bound", || node_of(&api, "p").is_some()).await.unwrap();
     assert_eq!((asked("S permit p"), asked("T permit p")), (2, 2));
 
-    // What is gone is gone, and comes back with its name.
+    // A removed plugin is dropped, and returns when its name does.
     plugins.store.lock().unwrap().there.remove("S");
     change().await;
     assert_eq!(plugins.opened(), Vec::<String>::new());

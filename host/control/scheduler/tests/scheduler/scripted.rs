@@ -1,4 +1,4 @@
-//! A plugin that does as it is told, and hands for driving an engine.
+//! A scripted plugin, and helpers for driving an engine.
 
 use orlop_apimachinery::Object;
 use orlop_scheduler::columns::ColumnSet;
@@ -13,7 +13,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// What the plugin was asked, and what it is to answer: by hook, one answer after the other, then the default.
+/// The recorded calls, and a queue of results for each hook. An empty queue gives the default.
 #[derive(Default)]
 pub(crate) struct Script {
     pub(crate) calls: Vec<String>,
@@ -131,7 +131,7 @@ impl SchedulerPlugin for Scripted {
     }
 }
 
-/// Lets a pod wait for so many seconds.
+/// Makes a pod wait for this many seconds.
 pub(crate) fn wait(seconds: u64) -> (Verdict, Vec<Decision>) {
     (Verdict::Wait { timeout: Duration::from_secs(seconds), message: "not yet".into() }, vec![])
 }
@@ -180,8 +180,8 @@ pub(crate) fn bound(engine: &mut Engine, name: &str, node: &str, now: Instant) {
     engine.bound(&format!("uid-{name}").as_str().into(), node, BindResult::Bound, now);
 }
 
-/// What was decided, in words; conditions and events that only repeat are left out.
-pub(crate) fn said(actions: &[Action]) -> Vec<String> {
+/// Describes the actions as text, omitting redundant conditions and events.
+pub(crate) fn summarize(actions: &[Action]) -> Vec<String> {
     let of = |action: &Action| match action {
         Action::Bind { pod, node } => Some(format!("bind {} to {node}", pod.name)),
         Action::Condition { pod, reason, message, nominated, .. } => {

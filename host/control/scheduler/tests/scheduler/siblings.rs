@@ -1,8 +1,8 @@
-//! A pod that equals one read before is not read again: nothing may tell this from outside.
+//! Reusing the parsed form of an identical pod must not be observable.
 
 use crate::batched::profile;
 use crate::cluster::{cases, node, pod};
-use crate::engine::{add_node, patient};
+use crate::engine::{add_node, no_periodic_retry};
 use crate::scripted::{object, put, remove};
 use orlop_scheduler::columns::{REQUESTED_MEMORY, REQUESTED_PODS};
 use orlop_scheduler::engine::{Action, BindResult, Engine};
@@ -41,7 +41,7 @@ fn with_ephemeral_volume(mut body: Value) -> Value {
     body
 }
 
-/// Where pods are to be `unlike`, each has an annotation of its own, which no plugin reads.
+/// With `unlike`, each pod has a unique annotation that no plugin reads.
 fn follow(engine: &mut Engine, unlike: bool, bodies: &[Value], step: &Step, now: Instant) {
     match step {
         Step::Node(n, node) => add_node(engine, &format!("n{n}"), node, now),
@@ -74,13 +74,13 @@ fn follow(engine: &mut Engine, unlike: bool, bodies: &[Value], step: &Step, now:
 proptest! {
     #![proptest_config(cases(300))]
     #[test]
-    fn siblings_get_what_each_would_alone((mut bodies, steps) in steps()) {
+    fn siblings_are_scheduled_as_if_parsed_individually((mut bodies, steps) in steps()) {
         bodies.push(with_ephemeral_volume(bodies[0].clone()));
         let now = Instant::now();
-        let start = || Engine::new(vec![profile()], patient(), 7);
+        let start = || Engine::new(vec![profile()], no_periodic_retry(), 7);
         let (mut engine, mut alone) = (start(), start());
         for step in steps {
-            let mut said = Vec::new();
+            let mut message = Vec::new();
             for (engine, unlike) in [(&mut engine, false), (&mut alone, true)] {
                 follow(engine, unlike, &bodies, &step, now);
                 while engine.cycle(now) {}
@@ -90,9 +90,9 @@ proptest! {
                         engine.bound(&pod.uid, node, BindResult::Bound, now);
                     }
                 }
-                said.push(actions);
+                message.push(actions);
             }
-            prop_assert_eq!(&said[0], &said[1], "after {:?}", step);
+            prop_assert_eq!(&message[0], &message[1], "after {:?}", step);
         }
         for slot in 0..engine.table().slots() {
             for column in [REQUESTED_PODS, REQUESTED_MEMORY] {

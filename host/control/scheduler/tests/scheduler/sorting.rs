@@ -1,4 +1,4 @@
-//! Profiles that would sort their one queue by different plugins.
+//! Profiles with different queue sort plugins.
 
 use crate::live::{Live, NODES, PODS, node, node_of, pod};
 use crate::scripted::{Shared, scripted};
@@ -55,7 +55,7 @@ fn start(file: PathBuf) -> Result<Scheduler, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn different_sorters_are_refused_and_what_ran_before_goes_on() {
+async fn different_sorters_are_rejected_and_the_previous_configuration_stays() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scheduler.yaml");
     let alike = profile("default-scheduler", "S") + &profile("other", "S");
@@ -81,9 +81,9 @@ async fn different_sorters_are_refused_and_what_ran_before_goes_on() {
     live.stop().await;
 }
 
-/// A plugin that sorts may have come or gone since the file was accepted.
+/// A queue sort plugin may have appeared or disappeared since the file was accepted.
 #[test]
-fn different_sorters_keep_no_scheduler_from_starting() {
+fn different_sorters_do_not_prevent_startup() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scheduler.yaml");
     for other in ["Gone", "PrioritySort"] {
@@ -98,7 +98,7 @@ fn a_second_queue_sort_plugin_is_reported_until_it_is_the_first() {
     let file = directory.path().join("scheduler.yaml");
     let uncalled = |profiles: &str| {
         std::fs::write(&file, config(profiles)).unwrap();
-        start(file.clone()).unwrap().in_force().borrow().uncalled.clone()
+        start(file.clone()).unwrap().effective_config().borrow().uncalled.clone()
     };
     let second = uncalled("- {plugins: {multiPoint: {enabled: [{name: S}]}}}\n");
     assert!(second["S"][0].starts_with("S is not called at queueSort because PrioritySort comes first"));

@@ -1,4 +1,4 @@
-//! Whatever comes in whatever order, no pod is lost, placed twice or accounted for ever.
+//! For any sequence of events, no pod is lost, placed twice or accounted forever.
 
 use crate::cluster::cases;
 use crate::scripted::{Shared, add_node, on, pod, put, remove, scripted, wait};
@@ -21,9 +21,9 @@ enum Step {
     /// Name, CPU, priority.
     Pod(u8, u8, u8),
     NoPod(u8),
-    /// The oldest action that is under way ends well, badly, or after the pod's own news.
+    /// The oldest action in progress succeeds, fails, or completes after the pod's update is observed.
     End(u8),
-    /// What Permit says to the next pods.
+    /// The Permit verdict for the next pods.
     Permit(u8),
     PreBind(u8),
     Reserve,
@@ -62,11 +62,11 @@ struct World {
     script: Shared,
     now: Instant,
     pods: BTreeMap<String, Value>,
-    /// Bindings and writes under way.
+    /// Bindings and writes in progress.
     under_way: VecDeque<Action>,
     /// Nodes by the pods that were bound to them.
     bound: BTreeMap<String, String>,
-    /// Pods so far: each has a uid of its own.
+    /// The number of pods created so far. Each has a unique UID.
     born: u32,
 }
 
@@ -160,7 +160,7 @@ impl World {
     fn delete(&mut self, name: &str) {
         if self.pods.remove(name).is_some() {
             self.bound.remove(name);
-            // What is under way for it fails, as the API server would have it.
+            // Its actions in progress fail, as on a real API server.
             remove(&mut self.engine, name, self.now);
         }
     }
@@ -188,14 +188,18 @@ impl World {
                 self.pods.insert(name, object);
             }
             Some(Action::Write { pod, ticket, .. }) => {
-                let result = if how == 0 { Err("no".into()) } else { Ok(()) };
+                let result = if how == 0 {
+                    Err(orlop_client::ApiError::from(orlop_apimachinery::Status::bad_request("no")).into())
+                } else {
+                    Ok(())
+                };
                 self.engine.written(&pod.uid, ticket, result, self.now);
             }
             _ => {}
         }
     }
 
-    /// Does what the engine decided, and what it decides because of that, and checks it.
+    /// Executes and checks the engine's actions until there are no more.
     fn act(&mut self) -> Result<(), TestCaseError> {
         loop {
             while self.engine.cycle(self.now) {}
@@ -241,7 +245,7 @@ proptest! {
             world.step(step);
             world.act()?;
         }
-        // Now everything goes well, and there is room for all.
+        // From now on everything succeeds, and there is capacity for all pods.
         {
             let mut script = world.script.lock().unwrap();
             script.permit.clear();
@@ -264,7 +268,7 @@ proptest! {
         prop_assert!(waiting.is_empty(), "{:?} are lost", waiting);
         prop_assert!(world.engine.queue().is_empty());
         prop_assert_eq!((world.engine.waiting(), world.engine.in_flight()), (0, 0));
-        // What is accounted is what is bound, and nothing is left in the end.
+        // Exactly the bound pods are accounted, and nothing is left at the end.
         let placed = |engine: &Engine| -> i64 {
             (0..engine.table().slots()).map(|slot| engine.table().s64(REQUESTED_PODS, slot)).sum()
         };

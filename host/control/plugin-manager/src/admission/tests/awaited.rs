@@ -1,4 +1,4 @@
-//! After a restart, while a plugin that decided before is still being fetched.
+//! Admission after a restart, while a previously active plugin is still being fetched.
 
 use super::*;
 use crate::access::GrantsOnly;
@@ -8,7 +8,7 @@ use crate::object::PLUGINS;
 use orlop_testkit::eventually;
 use std::path::PathBuf;
 
-/// An API that outlives servers, and a file that the plugin `mine` comes from. It is too large for its revision.
+/// An API that outlives servers, and the source file of the plugin `mine`, which is too large for its revision object.
 struct Place {
     api: Arc<MemoryApi>,
     directory: tempfile::TempDir,
@@ -24,7 +24,7 @@ struct Server {
 }
 
 impl Place {
-    /// `mine` has decided, the server has ended, and the file is gone.
+    /// Activates `mine`, stops the server and removes the file.
     async fn new(failure_policy: &str) -> Self {
         let api = Arc::new(MemoryApi::new());
         api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "default" } })).unwrap();
@@ -62,7 +62,7 @@ impl Place {
             modules,
             "local",
         );
-        let manager = Arc::new(manager.with_patience(Duration::from_millis(200)));
+        let manager = Arc::new(manager.with_startup_timeout(Duration::from_millis(200)));
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());
         tasks.spawn(manager.clone().run(self.api.client(), cancel.clone()));
         let (reader, rules) = (self.api.client(), policy.subscribe());
@@ -71,7 +71,7 @@ impl Place {
         Server { manager, door, cancel, tasks, _policy: policy }
     }
 
-    /// Brings the file back, as a whole.
+    /// Restores the file atomically.
     fn deliver(&self) {
         let fresh = self.directory.path().join("fresh");
         std::fs::write(&fresh, &self.wasm).unwrap();
@@ -110,7 +110,7 @@ const LOADING: &str = "Internal error occurred: failed calling admission plugin 
                        after a restart";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_are_refused_until_it_is_there() {
+async fn requests_are_denied_until_the_plugin_is_loaded() {
     let place = Place::new("Fail").await;
     let server = place.server();
     server.loaded().await;
@@ -118,7 +118,7 @@ async fn requests_are_refused_until_it_is_there() {
     assert!(server.sees_services(), "nobody knows what it would see");
     let services = AdmissionRequest { gvr: Gvr::new("", "v1", "services"), ..create("shop", anybody()) };
     assert_eq!(denied(&server.door.validate(&[services]).await[0]), LOADING);
-    // Whoever repairs it is let in.
+    // Requests that repair the plugin are admitted.
     let plugin = AdmissionRequest { gvr: PLUGINS.clone(), ..create("", anybody()) };
     for request in [plugin, create("kube-system", UserInfo::master("admin"))] {
         assert_eq!(denied(&server.door.mutate(&mut [request]).await[0]), "");
@@ -128,19 +128,19 @@ async fn requests_are_refused_until_it_is_there() {
     assert_eq!(server.ask().await, LOADING);
     server.stop().await;
 
-    // Another start knows of it, too, and tries again until the file is there.
+    // After another restart it is still awaited, and retried until the file is back.
     let server = place.server();
     server.loaded().await;
     assert_eq!(server.ask().await, LOADING);
     place.deliver();
     eventually("it is loaded", || server.manager.sets().borrow().plugins.contains_key("mine")).await.unwrap();
-    assert_eq!(server.ask().await, "pods \"web\" is forbidden: an admission plugin refused it");
+    assert_eq!(server.ask().await, "pods \"web\" is forbidden: denied by an admission plugin");
     assert!(!server.sees_services());
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_switches_it_off_opens_the_door() {
+async fn disabling_the_plugin_admits_requests_again() {
     for change in [json!({ "enabled": false }), json!({ "failurePolicy": "Ignore" })] {
         let place = Place::new("Fail").await;
         let server = place.server();
@@ -159,7 +159,7 @@ async fn whoever_switches_it_off_opens_the_door() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_need_not_be_asked_is_not_waited_for() {
+async fn an_optional_plugin_is_not_awaited() {
     let place = Place::new("Ignore").await;
     let server = place.server();
     server.loaded().await;
@@ -169,7 +169,7 @@ async fn one_that_need_not_be_asked_is_not_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_that_does_not_answer_keeps_nobody_waiting_for_ever() {
+async fn an_unresponsive_source_does_not_block_forever() {
     let place = Place::new("Fail").await;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let image = format!("oci://{}/mine:1", silent.local_addr().unwrap());

@@ -1,4 +1,4 @@
-//! Candidates at the door: a shadow sees all and decides nothing, a canary decides its share.
+//! Admission candidates: a shadow sees every request and decides none, and a canary decides its share.
 
 use super::*;
 use crate::comparison::{Candidate, Mode};
@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_testkit::eventually;
 use serde_json::Value;
 
-pub(super) struct Yard {
+pub(super) struct Fixture {
     pub(super) door: PluginAdmission,
     pub(super) manager: Arc<PluginManager>,
     pub(super) api: Arc<MemoryApi>,
@@ -16,13 +16,13 @@ pub(super) struct Yard {
     _policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
-impl Yard {
-    /// A door with the built-in plugin `it`, of this code.
+impl Fixture {
+    /// An admission chain whose built-in plugin `it` has this code.
     async fn new(wasm: Vec<u8>) -> Self {
         Self::over(wasm, "{}", |api| api.client()).await
     }
 
-    /// The same, with policies for plugins, and with context objects that come from elsewhere.
+    /// Like `new`, with plugin policies and another source of context objects.
     pub(super) async fn over(
         wasm: Vec<u8>,
         plugins: &str,
@@ -57,7 +57,7 @@ impl Yard {
         candidate().unwrap()
     }
 
-    /// A user's plugin becomes active.
+    /// Activates a user plugin.
     pub(super) async fn install(&self, name: &str, wasm: &[u8]) {
         self.put(name, wasm, Value::Null);
         let active = || self.manager.sets().borrow().plugins.get(name).is_some_and(|p| !p.builtin);
@@ -72,7 +72,7 @@ impl Yard {
         }
         let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin",
             "metadata": { "name": name, "generation": 1 }, "spec": spec });
-        // The object of a built-in plugin is there soon, and then it is this one that counts.
+        // The built-in plugin's object is created soon, and this spec must then replace its own.
         let spec = object["spec"].clone();
         if self.api.put(&PLUGINS, object).is_err() {
             self.api.modify(&PLUGINS, "", name, |plugin| {
@@ -94,11 +94,11 @@ impl Yard {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shadow_decides_nothing_and_is_compared() {
-    let yard = Yard::new(admission::plugin("It", admission::ALLOW)).await;
+    let fixture = Fixture::new(admission::plugin("It", admission::ALLOW)).await;
     let shadow = json!({ "shadow": { "minimumRequests": 1000 } });
-    let candidate = yard.propose("it", &admission::plugin("It", admission::DENY), shadow).await;
+    let candidate = fixture.propose("it", &admission::plugin("It", admission::DENY), shadow).await;
     for i in 0..20 {
-        assert!(yard.ask(&format!("web-{i}")).await.denied.is_none());
+        assert!(fixture.ask(&format!("web-{i}")).await.denied.is_none());
     }
     eventually("all are compared", || {
         let n = candidate.comparison.numbers();
@@ -115,52 +115,52 @@ async fn a_shadow_decides_nothing_and_is_compared() {
     assert!(example.candidate.starts_with("denied (403): pods \"web-0\" is forbidden"), "{example:?}");
     assert_eq!(candidate.plugin.health.report().failures, 0);
     assert!(candidate.plugin.health.memory_bytes() > 0);
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_plugin_in_shadow_is_compared_with_its_absence() {
-    let yard = Yard::new(admission::plugin("It", admission::ALLOW)).await;
+    let fixture = Fixture::new(admission::plugin("It", admission::ALLOW)).await;
     let shadow = json!({ "shadow": { "minimumRequests": 1000 } });
-    let candidate = yard.propose("mine", &admission::plugin("Mine", admission::DENY), shadow).await;
-    assert!(yard.ask("web").await.denied.is_none());
+    let candidate = fixture.propose("mine", &admission::plugin("Mine", admission::DENY), shadow).await;
+    assert!(fixture.ask("web").await.denied.is_none());
     eventually("it is compared", || candidate.comparison.numbers().different == 1).await.unwrap();
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_canary_decides_its_share_and_always_the_same() {
-    let yard = Yard::new(admission::plugin("It", admission::ALLOW)).await;
+async fn a_canary_decides_a_stable_share() {
+    let fixture = Fixture::new(admission::plugin("It", admission::ALLOW)).await;
     let canary = json!({ "canary": { "percent": 50, "minimumRequests": 100_000 } });
-    let candidate = yard.propose("it", &admission::plugin("It", admission::DENY), canary).await;
+    let candidate = fixture.propose("it", &admission::plugin("It", admission::DENY), canary).await;
     assert_eq!(candidate.mode, Mode::Canary { percent: 50 });
     let mut denied = 0;
     for i in 0..40 {
         let name = format!("web-{i}");
         let mine = candidate.decides(&format!("pods/shop/{name}"));
         for _ in 0..2 {
-            assert_eq!(yard.ask(&name).await.denied.is_some(), mine, "{name}");
+            assert_eq!(fixture.ask(&name).await.denied.is_some(), mine, "{name}");
         }
         denied += u64::from(mine) * 2;
     }
     assert!((10..70).contains(&denied), "{denied}");
     assert_eq!(candidate.comparison.numbers().candidate.count, denied);
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_suffers_from_a_canary_that_fails() {
+async fn a_failing_canary_affects_no_request() {
     for (what, body, reason) in admission::BAD.iter().take(3) {
-        let yard = Yard::new(admission::plugin("It", admission::ALLOW)).await;
+        let fixture = Fixture::new(admission::plugin("It", admission::ALLOW)).await;
         let canary = json!({ "canary": { "percent": 100, "minimumRequests": 100_000 } });
-        let candidate = yard.propose("it", &admission::plugin("It", body), canary).await;
+        let candidate = fixture.propose("it", &admission::plugin("It", body), canary).await;
         for i in 0..5 {
-            assert!(yard.ask(&format!("web-{i}")).await.denied.is_none(), "{what}");
+            assert!(fixture.ask(&format!("web-{i}")).await.denied.is_none(), "{what}");
         }
         assert_eq!(candidate.plugin.health.report().last.unwrap().0, *reason, "{what}");
-        let gone = || yard.manager.sets().borrow().candidates.is_empty();
+        let gone = || fixture.manager.sets().borrow().candidates.is_empty();
         eventually("it is given up", gone).await.unwrap();
-        assert!(yard.manager.sets().borrow().plugins["it"].builtin);
-        yard.cancel.cancel();
+        assert!(fixture.manager.sets().borrow().plugins["it"].builtin);
+        fixture.cancel.cancel();
     }
 }

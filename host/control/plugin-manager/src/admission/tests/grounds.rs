@@ -1,6 +1,6 @@
-//! On what verdicts rest, and when it is not so any more.
+//! The state on which verdicts depend, and its invalidation.
 
-use super::candidates::Yard;
+use super::candidates::Fixture;
 use super::lookups::declaring;
 use super::*;
 use orlop_testkit::eventually;
@@ -14,23 +14,23 @@ fn reads_namespace(name: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn verdicts_rest_on_plugins_and_on_what_they_are_shown() {
-    let yard = Yard::over(reads_namespace("It"), "{}", |api| api.client()).await;
-    let now = || yard.door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
+async fn verdicts_depend_on_the_plugins_and_their_context() {
+    let fixture = Fixture::over(reads_namespace("It"), "{}", |api| api.client()).await;
+    let now = || fixture.door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
     eventually("the namespaces are known", || now().is_some()).await.unwrap();
     let known = now().unwrap();
-    yard.door.mutate(&mut [create("default", anybody())]).await;
+    fixture.door.mutate(&mut [create("default", anybody())]).await;
     assert!(known.hold(), "what was in the cache has not changed");
-    yard.door.mutate(&mut [create("nowhere", anybody())]).await;
+    fixture.door.mutate(&mut [create("nowhere", anybody())]).await;
     assert!(!known.hold(), "somebody looked past the cache");
 
     let known = now().unwrap();
-    yard.api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "shop" } })).unwrap();
+    fixture.api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "shop" } })).unwrap();
     eventually("the new namespace counts", || !known.hold()).await.unwrap();
 
     let known = now().unwrap();
-    yard.install("mine", &admission::plugin("Mine", admission::ALLOW)).await;
+    fixture.install("mine", &admission::plugin("Mine", admission::ALLOW)).await;
     assert!(!known.hold(), "there is another plugin");
     assert!(now().is_none(), "which promises nothing, and has to be asked each time");
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }

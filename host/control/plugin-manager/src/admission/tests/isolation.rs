@@ -1,6 +1,6 @@
-//! A plugin's failure stays with the request that caused it.
+//! A plugin's failure affects only the request that caused it.
 
-use super::candidates::Yard;
+use super::candidates::Fixture;
 use super::*;
 use crate::object::PLUGINS;
 use orlop_client::{DeleteOptions, ResourceRef};
@@ -19,7 +19,7 @@ fn poison(namespace: &str, user: UserInfo) -> AdmissionRequest {
     AdmissionRequest { name: "poison".into(), ..create(namespace, user) }
 }
 
-/// More than the fixtures have memory for.
+/// Builds a request that exceeds the fixtures' memory.
 fn oversized(namespace: &str, user: UserInfo) -> AdmissionRequest {
     AdmissionRequest { object: Some(json!({ "spec": "x".repeat(1 << 20) })), ..create(namespace, user) }
 }
@@ -32,70 +32,75 @@ fn controller() -> UserInfo {
     UserInfo::new("system:serviceaccount:kube-system:replicaset-controller", Vec::<String>::new())
 }
 
-async fn ask(yard: &Yard, request: AdmissionRequest) -> String {
-    denied(&yard.door.mutate(&mut [request]).await[0]).to_owned()
+async fn ask(fixture: &Fixture, request: AdmissionRequest) -> String {
+    denied(&fixture.door.mutate(&mut [request]).await[0]).to_owned()
 }
 
-async fn yard(wasm: Vec<u8>) -> Yard {
-    Yard::over(wasm, "{}", |api| api.client()).await
+async fn fixture(wasm: Vec<u8>) -> Fixture {
+    Fixture::over(wasm, "{}", |api| api.client()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_make_a_plugin_fail_are_denied_and_suspend_nothing() {
-    let yard = yard(picky("It", admission::ALLOW)).await;
+    let fixture = fixture(picky("It", admission::ALLOW)).await;
     for user in [anybody(), node(), controller(), UserInfo::master("admin")] {
         for request in [poison("kube-system", user.clone()), oversized("kube-system", user)] {
-            assert!(ask(&yard, request).await.contains("failed calling admission plugin \"It\""));
+            assert!(ask(&fixture, request).await.contains("failed calling admission plugin \"It\""));
         }
-        assert_eq!(ask(&yard, create("shop", anybody())).await, "");
+        assert_eq!(ask(&fixture, create("shop", anybody())).await, "");
     }
-    let health = yard.manager.sets().borrow().plugins["it"].health.clone();
+    let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
     assert_eq!((health.report().failures, health.report().oversized, health.is_open()), (8, 4, false));
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_cannot_roll_a_policy_back_to_a_laxer_revision() {
-    let yard = yard(admission::plugin("It", admission::ALLOW)).await;
-    yard.install("it", &picky("It", admission::DENY)).await;
-    let strict = yard.manager.sets().borrow().plugins["it"].clone();
+    let fixture = fixture(admission::plugin("It", admission::ALLOW)).await;
+    fixture.install("it", &picky("It", admission::DENY)).await;
+    let strict = fixture.manager.sets().borrow().plugins["it"].clone();
     for _ in 0..5 {
-        assert!(ask(&yard, oversized("shop", anybody())).await.contains("failed calling"));
-        assert!(ask(&yard, poison("shop", anybody())).await.contains("failed calling"));
+        assert!(ask(&fixture, oversized("shop", anybody())).await.contains("failed calling"));
+        assert!(ask(&fixture, poison("shop", anybody())).await.contains("failed calling"));
     }
-    let failures = || yard.api.peek(&PLUGINS, "", "it").unwrap().to_value()["status"]["failures"] == 10;
+    let failures = || fixture.api.peek(&PLUGINS, "", "it").unwrap().to_value()["status"]["failures"] == 10;
     eventually("the manager has seen all failures", failures).await.unwrap();
-    assert!(Arc::ptr_eq(&yard.manager.sets().borrow().plugins["it"], &strict));
-    assert!(ask(&yard, create("shop", anybody())).await.ends_with("an admission plugin refused it"));
-    yard.cancel.cancel();
+    assert!(Arc::ptr_eq(&fixture.manager.sets().borrow().plugins["it"], &strict));
+    assert!(ask(&fixture, create("shop", anybody())).await.ends_with("denied by an admission plugin"));
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_built_in_plugin_lets_no_node_or_controller_through() {
-    let yard = yard(admission::plugin("It", "unreachable")).await;
+    let fixture = fixture(admission::plugin("It", "unreachable")).await;
     for user in [node(), controller(), node(), controller(), node()] {
-        assert!(ask(&yard, create("kube-system", user)).await.contains("failed calling"));
+        assert!(ask(&fixture, create("kube-system", user)).await.contains("failed calling"));
     }
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_user_plugin_stops_neither_heartbeats_nor_the_control_plane() {
-    let yard = yard(admission::plugin("It", admission::ALLOW)).await;
+    let fixture = fixture(admission::plugin("It", admission::ALLOW)).await;
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Mine")).unwrap();
     manifest["admission"]["rules"] =
         json!([{ "operations": ["*"], "apiGroups": ["*"], "resources": ["*/*"] }]);
-    yard.install("mine", &admission::build(&manifest.to_string(), "", "(i32.const 32)", "unreachable")).await;
+    fixture
+        .install("mine", &admission::build(&manifest.to_string(), "", "(i32.const 32)", "unreachable"))
+        .await;
     let leases = Gvr::new("coordination.k8s.io", "v1", "leases");
-    assert_eq!(ask(&yard, AdmissionRequest { gvr: leases, ..create("kube-node-lease", node()) }).await, "");
     assert_eq!(
-        ask(&yard, AdmissionRequest { gvr: Gvr::new("", "v1", "nodes"), ..create("", node()) }).await,
+        ask(&fixture, AdmissionRequest { gvr: leases, ..create("kube-node-lease", node()) }).await,
         ""
     );
-    assert_eq!(ask(&yard, create("kube-system", controller())).await, "");
-    assert!(ask(&yard, create("kube-system", node())).await.contains("failed calling"));
-    assert!(ask(&yard, create("shop", controller())).await.contains("failed calling"));
-    yard.cancel.cancel();
+    assert_eq!(
+        ask(&fixture, AdmissionRequest { gvr: Gvr::new("", "v1", "nodes"), ..create("", node()) }).await,
+        ""
+    );
+    assert_eq!(ask(&fixture, create("kube-system", controller())).await, "");
+    assert!(ask(&fixture, create("kube-system", node())).await.contains("failed calling"));
+    assert!(ask(&fixture, create("shop", controller())).await.contains("failed calling"));
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,24 +120,31 @@ async fn a_node_does_not_pass_before_the_built_in_plugins_are_loaded() {
 async fn a_deleted_built_in_plugin_comes_back_with_its_configuration() {
     let mut manifest: Value = serde_json::from_str(&admission::manifest("It")).unwrap();
     manifest["configSchema"] = json!({ "type": "object" });
-    let yard = yard(admission::build(&manifest.to_string(), "", "(i32.const 32)", admission::ALLOW)).await;
-    let object = || yard.api.peek(&PLUGINS, "", "it");
+    let fixture =
+        fixture(admission::build(&manifest.to_string(), "", "(i32.const 32)", admission::ALLOW)).await;
+    let object = || fixture.api.peek(&PLUGINS, "", "it");
     eventually("its object", || object().is_some()).await.unwrap();
     let uid = object().unwrap().uid().to_owned();
-    yard.api.modify(&PLUGINS, "", "it", |plugin| plugin["spec"]["config"] = json!({ "level": "strict" }));
-    let is_strict = || yard.manager.sets().borrow().plugins["it"].options.config == br#"{"level":"strict"}"#;
+    fixture.api.modify(&PLUGINS, "", "it", |plugin| plugin["spec"]["config"] = json!({ "level": "strict" }));
+    let is_strict =
+        || fixture.manager.sets().borrow().plugins["it"].options.config == br#"{"level":"strict"}"#;
     eventually("the configuration takes effect", is_strict).await.unwrap();
 
-    yard.api.client().delete(ResourceRef::new(&PLUGINS, "", "it"), &DeleteOptions::default()).await.unwrap();
+    fixture
+        .api
+        .client()
+        .delete(ResourceRef::new(&PLUGINS, "", "it"), &DeleteOptions::default())
+        .await
+        .unwrap();
     eventually("a new object", || object().is_some_and(|new| new.uid() != uid)).await.unwrap();
     assert_eq!(object().unwrap().to_value()["spec"]["config"], json!({ "level": "strict" }));
     assert!(is_strict());
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shadow_validates_the_object_with_its_own_patch() {
-    let yard = yard(admission::plugin("It", admission::ALLOW)).await;
+    let fixture = fixture(admission::plugin("It", admission::ALLOW)).await;
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Mine")).unwrap();
     manifest["admission"]["phases"] = json!(["mutate", "validate"]);
     let patch = r#"[{"op":"add","path":"/metadata/labels","value":{"team":"nobody"}}]"#;
@@ -148,13 +160,13 @@ async fn a_shadow_validates_the_object_with_its_own_patch() {
     let has_label = "(i32.gt_u (i32.load offset=68 (local.get $ptr)) (i32.const 40))";
     let (mutate, validate) = (verdict("(i32.const 1)", patch.len()), verdict(has_label, 0));
     let wasm = admission::with_phases(&manifest.to_string(), &data, "(i32.const 32)", &mutate, &validate);
-    let candidate = yard.propose("mine", &wasm, json!({ "shadow": {}, "paused": true })).await;
+    let candidate = fixture.propose("mine", &wasm, json!({ "shadow": {}, "paused": true })).await;
 
     let mut requests = [create("shop", anybody())];
-    assert!(!yard.door.mutate(&mut requests).await[0].changed);
-    assert_eq!(denied(&yard.door.validate(&requests).await[0]), "");
+    assert!(!fixture.door.mutate(&mut requests).await[0].changed);
+    assert_eq!(denied(&fixture.door.validate(&requests).await[0]), "");
     eventually("both phases are compared", || candidate.comparison.numbers().compared == 2).await.unwrap();
     let examples: Vec<String> = candidate.comparison.examples().into_iter().map(|e| e.candidate).collect();
     assert_eq!(examples, [r#"allowed with /metadata/labels: {"team":"nobody"}"#]);
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }

@@ -1,6 +1,6 @@
-//! Context objects that cannot be had, or not at once; and what users' plugins are not asked about.
+//! Context objects that are unavailable or delayed, and requests that user plugins never see.
 
-use super::candidates::Yard;
+use super::candidates::Fixture;
 use super::*;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 /// An API that serves no `quotas`.
 struct Contexts {
     api: MemoryApi,
-    /// It has no answer about `quotas`.
+    /// Whether requests for `quotas` fail as unavailable.
     ill: AtomicBool,
-    /// Single objects that were asked for.
+    /// The number of requests for single objects.
     asked: AtomicUsize,
 }
 
@@ -81,17 +81,17 @@ impl ApiClient for Contexts {
     }
 }
 
-async fn yard(wasm: Vec<u8>, plugins: &str) -> (Yard, Arc<Contexts>) {
+async fn fixture(wasm: Vec<u8>, plugins: &str) -> (Fixture, Arc<Contexts>) {
     let mut contexts = None;
-    let yard = Yard::over(wasm, plugins, |api| {
+    let fixture = Fixture::over(wasm, plugins, |api| {
         let (ill, asked) = (AtomicBool::default(), AtomicUsize::default());
         contexts.insert(Arc::new(Contexts { api: api.clone(), ill, asked })).clone()
     });
-    let yard = yard.await;
-    (yard, contexts.unwrap())
+    let fixture = fixture.await;
+    (fixture, contexts.unwrap())
 }
 
-/// A plugin that lets all pass, with another `admission` section.
+/// Builds a plugin with a modified `admission` section.
 pub(super) fn declaring(name: &str, body: &str, change: impl FnOnce(&mut Value)) -> Vec<u8> {
     let mut manifest: Value = serde_json::from_str(&admission::manifest(name)).unwrap();
     change(&mut manifest["admission"]);
@@ -105,7 +105,7 @@ fn reads_quotas(name: &str) -> Vec<u8> {
     })
 }
 
-/// Wants to see everything.
+/// Builds a plugin that matches every request.
 fn sees_all(name: &str, body: &str) -> Vec<u8> {
     declaring(name, body, |admission| {
         admission["rules"] = json!([{ "operations": ["*"], "apiGroups": ["*"], "resources": ["*/*"] }]);
@@ -117,104 +117,106 @@ const NOT_FOUND: &str = "failed calling admission plugin \"It\": the context obj
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lookup_that_fails_is_a_failure_like_any_other() {
-    let (yard, contexts) = yard(reads_quotas("It"), "{}").await;
-    let health = yard.manager.sets().borrow().plugins["it"].health.clone();
-    assert!(denied(&yard.ask("web").await).ends_with(NOT_FOUND));
+    let (fixture, contexts) = fixture(reads_quotas("It"), "{}").await;
+    let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
+    assert!(denied(&fixture.ask("web").await).ends_with(NOT_FOUND));
     assert_eq!(health.report().last.unwrap().0, "Denied");
-    let passed = yard.door.mutate(&mut [create("kube-system", UserInfo::master("admin"))]).await;
+    let passed = fixture.door.mutate(&mut [create("kube-system", UserInfo::master("admin"))]).await;
     assert!(passed[0].denied.is_none());
     assert_eq!(passed[0].warnings[0], NOT_FOUND);
     assert_eq!(passed[0].audit_annotations[0].1, "ContextRefused");
-    // That the API has no answer is nobody's fault.
+    // An unavailable API is not the plugin's fault.
     contexts.ill.store(true, Ordering::SeqCst);
     let failures = health.report().failures;
     for _ in 0..5 {
-        assert!(denied(&yard.ask("web").await).ends_with("cannot be looked up now: the store has no leader"));
+        assert!(
+            denied(&fixture.ask("web").await).ends_with("cannot be looked up now: the store has no leader")
+        );
     }
     assert_eq!((health.report().failures, health.report().open), (failures, false));
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_optional_plugin_that_cannot_be_given_what_it_reads_is_passed_over() {
-    let (yard, _contexts) = yard(reads_quotas("It"), "{It: {failurePolicy: Ignore}}").await;
-    let passed = yard.ask("web").await;
+async fn an_optional_plugin_whose_lookup_fails_is_skipped() {
+    let (fixture, _contexts) = fixture(reads_quotas("It"), "{It: {failurePolicy: Ignore}}").await;
+    let passed = fixture.ask("web").await;
     assert!(passed.denied.is_none());
     assert_eq!(passed.warnings, [NOT_FOUND]);
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_candidate_that_cannot_be_given_what_it_reads_is_given_up() {
+async fn a_candidate_whose_lookup_fails_is_abandoned() {
     for rollout in [
         json!({ "canary": { "percent": 100, "minimumRequests": 100_000 } }),
         json!({ "shadow": { "minimumRequests": 100_000 } }),
     ] {
-        let (yard, contexts) = yard(admission::plugin("It", admission::ALLOW), "{}").await;
-        let candidate = yard.propose("it", &reads_quotas("It"), rollout.clone()).await;
+        let (fixture, contexts) = fixture(admission::plugin("It", admission::ALLOW), "{}").await;
+        let candidate = fixture.propose("it", &reads_quotas("It"), rollout.clone()).await;
         contexts.ill.store(true, Ordering::SeqCst);
-        assert!(yard.ask("early").await.denied.is_none());
+        assert!(fixture.ask("early").await.denied.is_none());
         assert_eq!(candidate.plugin.health.report().failures, 0, "{rollout}");
         contexts.ill.store(false, Ordering::SeqCst);
         for i in 0..5 {
-            assert!(yard.ask(&format!("web-{i}")).await.denied.is_none(), "{rollout}");
+            assert!(fixture.ask(&format!("web-{i}")).await.denied.is_none(), "{rollout}");
         }
-        let gone = || yard.manager.sets().borrow().candidates.is_empty();
+        let gone = || fixture.manager.sets().borrow().candidates.is_empty();
         eventually("it is given up", gone).await.unwrap();
         let report = candidate.plugin.health.report();
         assert_eq!(report.last.unwrap().0, "Denied", "{rollout}");
-        assert!(yard.manager.sets().borrow().plugins["it"].builtin);
-        yard.cancel.cancel();
+        assert!(fixture.manager.sets().borrow().plugins["it"].builtin);
+        fixture.cancel.cancel();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_canary_that_waits_for_an_object_keeps_nobody_else_waiting() {
-    let (yard, contexts) = yard(admission::plugin("It", admission::ALLOW), "{}").await;
+async fn a_canary_that_waits_for_an_object_delays_no_other_request() {
+    let (fixture, contexts) = fixture(admission::plugin("It", admission::ALLOW), "{}").await;
     let waits = declaring("It", admission::ALLOW, |admission| {
         admission["context"] = json!([{ "name": "token", "apiVersion": "v1", "resource": "secrets",
             "objectName": "late", "live": true, "waitFor": ["late"] }]);
     });
     let canary = json!({ "canary": { "percent": 50, "minimumRequests": 100_000 } });
-    let candidate = yard.propose("it", &waits, canary).await;
+    let candidate = fixture.propose("it", &waits, canary).await;
     let names: Vec<String> = (0..100).map(|i| format!("web-{i}")).collect();
     let (its, others): (Vec<&String>, Vec<&String>) =
         names.iter().partition(|name| candidate.decides(&format!("pods/shop/{name}")));
     // As many as there are workers.
-    let held = async { tokio::join!(yard.ask(its[0]), yard.ask(its[1])) };
+    let held = async { tokio::join!(fixture.ask(its[0]), fixture.ask(its[1])) };
     let other = async {
         let both = || contexts.asked.load(Ordering::SeqCst) >= 2;
         eventually("both are looked up", both).await.unwrap();
-        yard.ask(others[0]).await
+        fixture.ask(others[0]).await
     };
     tokio::select! {
         _ = held => panic!("those that wait were answered first"),
         verdict = other => assert!(verdict.denied.is_none()),
     }
-    yard.cancel.cancel();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn users_plugins_are_not_asked_about_plugins() {
+async fn user_plugins_do_not_see_requests_about_plugins() {
     let about = |resource: &'static str| AdmissionRequest {
         gvr: Gvr::new("orlop.dev", "v1", resource),
         gvk: Gvk::new("orlop.dev", "v1", "Plugin"),
         ..create("", anybody())
     };
     for body in [admission::DENY, "unreachable"] {
-        let (yard, _contexts) = yard(admission::plugin("It", admission::ALLOW), "{}").await;
-        yard.install("mine", &sees_all("Mine", body)).await;
-        assert!(yard.ask("web").await.denied.is_some());
+        let (fixture, _contexts) = fixture(admission::plugin("It", admission::ALLOW), "{}").await;
+        fixture.install("mine", &sees_all("Mine", body)).await;
+        assert!(fixture.ask("web").await.denied.is_some());
         for resource in ["plugins", "pluginrevisions"] {
-            let passed = yard.door.mutate(&mut [about(resource)]).await;
+            let passed = fixture.door.mutate(&mut [about(resource)]).await;
             assert!(passed[0].denied.is_none() && passed[0].warnings.is_empty(), "{passed:?}");
-            assert!(!yard.door.handles(Operation::Delete, &about(resource).gvr, ""));
+            assert!(!fixture.door.handles(Operation::Delete, &about(resource).gvr, ""));
         }
-        assert!(yard.door.handles(Operation::Delete, &Gvr::new("orlop.dev", "v1", "others"), ""));
-        yard.cancel.cancel();
+        assert!(fixture.door.handles(Operation::Delete, &Gvr::new("orlop.dev", "v1", "others"), ""));
+        fixture.cancel.cancel();
     }
-    // What comes with the program is.
-    let (yard, _contexts) = yard(sees_all("It", admission::DENY), "{}").await;
-    assert!(yard.door.mutate(&mut [about("plugins")]).await[0].denied.is_some());
-    yard.cancel.cancel();
+    // Built-in plugins do see them.
+    let (fixture, _contexts) = fixture(sees_all("It", admission::DENY), "{}").await;
+    assert!(fixture.door.mutate(&mut [about("plugins")]).await[0].denied.is_some());
+    fixture.cancel.cancel();
 }

@@ -1,4 +1,4 @@
-//! Patches of plugins that mean no good: each is the plugin's failure, and costs the host next to nothing.
+//! Malicious patches count as plugin failures and cost the host almost nothing.
 
 use crate::admission::wire;
 use serde_json::{Value, json};
@@ -18,13 +18,13 @@ fn refused(patch: &Value) -> String {
 }
 
 #[test]
-fn none_fills_the_memory_or_the_stack() {
+fn a_patch_cannot_exhaust_memory_or_the_stack() {
     // Twice as much each time: 2^40 bytes would be needed.
     let copies: Vec<Value> = (0..40)
         .map(|i| json!({ "op": "copy", "from": "/metadata/annotations", "path": format!("/metadata/annotations/{i}") }))
         .collect();
-    let said = refused(&json!(copies));
-    assert!(said.contains("the accumulated size increase of copy"), "{said}");
+    let message = refused(&json!(copies));
+    assert!(message.contains("the accumulated size increase of copy"), "{message}");
 
     // Twice as deep each time.
     let mut deep = vec![json!({ "op": "add", "path": "/spec/x", "value": { "x": {} } })];
@@ -34,35 +34,35 @@ fn none_fills_the_memory_or_the_stack() {
         deep.push(json!({ "op": "copy", "from": "/spec/x", "path": format!("{path}/x") }));
         path = format!("{path}/x{below}");
     }
-    let said = refused(&json!(deep));
-    assert!(said.contains("nested more than 128 deep"), "{said}");
+    let message = refused(&json!(deep));
+    assert!(message.contains("nested more than 128 deep"), "{message}");
 
-    let said = refused(&json!(vec![json!({ "op": "test", "path": "/kind", "value": "Pod" }); 10_001]));
-    assert!(said.contains("10000"), "{said}");
+    let message = refused(&json!(vec![json!({ "op": "test", "path": "/kind", "value": "Pod" }); 10_001]));
+    assert!(message.contains("10000"), "{message}");
 }
 
 #[test]
-fn none_ends_the_thread_that_applies_it() {
-    // To take these back after the move failed, the first would have to be taken from where it no longer is.
-    let said = refused(&json!([
+fn a_patch_cannot_crash_the_worker_thread() {
+    // Undoing these after the failed move would remove a value that is no longer there.
+    let message = refused(&json!([
         { "op": "add", "path": "/spec/new", "value": {} },
         { "op": "move", "from": "/spec", "path": "/nowhere/else" },
     ]));
-    assert!(said.contains("move operation does not apply"), "{said}");
+    assert!(message.contains("move operation does not apply"), "{message}");
     for patch in [json!({}), json!([{ "op": "explode" }]), json!([{ "op": "remove", "path": "spec" }])] {
-        assert!(refused(&patch).contains("is no JSON Patch"), "{patch}");
+        assert!(refused(&patch).contains("is not a valid JSON Patch"), "{patch}");
     }
 }
 
 #[test]
-fn none_gives_the_object_another_name() {
+fn a_patch_cannot_rename_the_object() {
     for operation in [
         json!({ "op": "replace", "path": "/metadata/name", "value": "q" }),
         json!({ "op": "remove", "path": "/metadata" }),
         json!({ "op": "copy", "from": "/kind", "path": "/metadata/namespace" }),
         json!({ "op": "move", "from": "/kind", "path": "/spec/kind" }),
     ] {
-        let said = refused(&json!([operation]));
-        assert!(said.contains("changes the object's kind, name, namespace"), "{operation}: {said}");
+        let message = refused(&json!([operation]));
+        assert!(message.contains("changes the object's kind, name, namespace"), "{operation}: {message}");
     }
 }

@@ -1,11 +1,11 @@
-//! Controllers that fail in every way: each failure is counted against the revision that failed, and ends its
-//! instance; and where it is a canary, the active revision decides.
+//! Controllers that fail in every way. Each failure is counted against its revision and discards the instance. If a
+//! canary fails, the active revision decides.
 
 use super::*;
 use orlop_plugin_fixtures::controller::assemble;
 use std::time::Duration;
 
-/// Bodies of `reconcile`, each with how it fails. What they answer lies at address 1024.
+/// Bodies of `reconcile`, each with its expected failure. Their response is at address 1024.
 const BAD: [(&str, &str, &str, &str); 8] = [
     ("traps", "", "unreachable", "Trap"),
     ("calls itself without end", "", "(drop (call $recurse (i32.const 0))) unreachable", "Trap"),
@@ -59,13 +59,13 @@ fn runtime() -> Runtime {
 }
 
 #[test]
-fn each_is_counted_until_it_is_too_many() {
+fn each_failure_is_counted_until_the_breaker_opens() {
     let runtime = runtime();
     let request =
         br#"{"now":1,"items":[{"key":{"namespace":"","name":"a"}},{"key":{"namespace":"","name":"b"}}]}"#;
     for (what, text, body, reason) in BAD {
         let bad = hostile(&runtime, text, body);
-        let spec = spec(&runtime, Some(&*bad), &bad, Arc::default()).map_err(|e| e.clone()).unwrap();
+        let spec = spec(&runtime, Some(&*bad), &bad, Arc::default()).unwrap();
         let began = Instant::now();
         for i in 1..=3 {
             // After a failure the instance is dropped and another one made, as the controller manager does.
@@ -83,7 +83,7 @@ fn each_is_counted_until_it_is_too_many() {
 }
 
 #[test]
-fn nobody_suffers_from_a_canary_that_fails() {
+fn a_failing_canary_affects_no_key() {
     let runtime = runtime();
     for (what, text, body, reason) in BAD {
         let bad = hostile(&runtime, text, body);
@@ -95,7 +95,7 @@ fn nobody_suffers_from_a_canary_that_fails() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_a_shadow_that_fails() {
+async fn a_failing_shadow_delays_nothing() {
     let runtime = runtime();
     for (what, text, body, reason) in BAD {
         let bad = hostile(&runtime, text, body);
@@ -116,7 +116,7 @@ fn failures_on_one_key_do_not_suspend_a_controller_that_handles_others() {
     let poison = serde_json::json!({ "now": 1, "items": [{ "object": "x".repeat(2000) }] }).to_string();
     for _ in 0..5 {
         assert!(spec.plugin.instantiate().unwrap().reconcile(poison.as_bytes(), 1).is_err());
-        spec.plugin.failed(&PluginFailure::Overfed("too many pods".to_owned()));
+        spec.plugin.failed(&PluginFailure::InputTooLarge("too many pods".to_owned()));
     }
     assert_eq!(picky.health.report().failures, 10);
     assert!(!picky.health.take_tripped() && !spec.plugin.is_broken());

@@ -1,4 +1,4 @@
-//! Names of plugins, and objects that are made again.
+//! Plugin names, and objects that are recreated.
 
 use super::*;
 use crate::manager::revisions::REVISIONS;
@@ -11,7 +11,7 @@ fn sorter() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_name_of_a_built_in_plugin_is_kept_for_it() {
+async fn the_name_of_a_built_in_plugin_is_reserved() {
     let builtins: Builtins = Box::leak(Box::new([("sorter", leak(sorter()))]));
     let api = used_api();
     let spec = json!({ "source": { "inline": STANDARD.encode(sorter()) } });
@@ -22,18 +22,18 @@ async fn the_name_of_a_built_in_plugin_is_kept_for_it() {
     cluster.manager.complete().wait_for(|c| *c).await.unwrap();
     assert!(cluster.active("sorter").is_some_and(|p| p.builtin));
     assert!(cluster.active("mine").is_none());
-    cluster.says("mine", "the name Fixture is taken by the plugin \"sorter\"").await;
+    cluster.await_message("mine", "the name Fixture is taken by the plugin \"sorter\"").await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_that_becomes_free_is_given_to_who_waits_for_it() {
+async fn a_freed_name_goes_to_the_plugin_that_waits_for_it() {
     let cluster = Cluster::start(used_api()).await;
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
     cluster.until("mine", "Active").await;
     cluster.put("other", &admission::plugin("Mine", admission::DENY));
-    cluster.says("other", "is taken by the plugin \"mine\"").await;
-    // It is not run, or else it would see the configuration that the policy has for the name.
+    cluster.await_message("other", "is taken by the plugin \"mine\"").await;
+    // It must not run, or it would see the policy's configuration for that name.
     let conditions = cluster.status("other", "conditions");
     let was_compiled = conditions.as_array().unwrap().iter().any(|c| c["type"] == "Compiled");
     assert!(!was_compiled, "{conditions}");
@@ -43,7 +43,7 @@ async fn a_name_that_becomes_free_is_given_to_who_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_name_of_a_controller_is_its_own() {
+async fn controller_names_are_unique() {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../../tests/fixtures/frozen/root-ca-certificate-publisher.wasm.gz"
@@ -69,7 +69,7 @@ async fn the_name_of_a_controller_is_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_that_is_made_again_is_told_all_again() {
+async fn a_recreated_object_gets_its_full_status() {
     let cluster = Cluster::start(used_api()).await;
     cluster.active_revision("good", 1).await;
     let uid = || cluster.api.peek(&PLUGINS, "", "good").map(|o| o.uid().to_owned());
@@ -94,12 +94,12 @@ async fn a_record_belongs_to_one_object() {
     cluster.put("mine", &wasm);
     cluster.active_revision("mine", 1).await;
     cluster.delete("mine").await;
-    // At once, so that the manager may see but one change.
+    // Recreate it immediately, so that the manager may see only one change.
     cluster.put("mine", &wasm);
     cluster.active_revision("mine", 2).await;
     let uid = cluster.api.peek(&PLUGINS, "", "mine").unwrap().uid().to_owned();
     assert_eq!(cluster.revision("mine-2")["metadata"]["ownerReferences"][0]["uid"], json!(uid));
-    // Garbage collection takes the other one.
+    // Garbage collection deletes the old revision.
     let at = ResourceRef::new(&REVISIONS, "", "mine-1");
     cluster.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     assert_eq!(cluster.active("mine").unwrap().number(), 2);

@@ -6,7 +6,7 @@ use orlop_plugin::Digest;
 use std::fs;
 use std::path::PathBuf;
 
-/// A plugin with more in it than gzip can make small.
+/// Builds a plugin that is too large for a revision even when gzipped.
 pub(crate) fn large(name: &str, body: &str) -> Vec<u8> {
     let mut state = 7_u64;
     let noise: Vec<u8> = std::iter::repeat_with(|| {
@@ -20,7 +20,7 @@ pub(crate) fn large(name: &str, body: &str) -> Vec<u8> {
     wasm
 }
 
-/// A data folder, and a file that plugins come from.
+/// A data directory, and a source file for plugins.
 struct Disk {
     directory: tempfile::TempDir,
 }
@@ -43,13 +43,13 @@ impl Disk {
         self.directory.path().join("mine.wasm")
     }
 
-    /// The file has these bytes from now on; what the spec says of it.
+    /// Writes the source file and returns the matching spec.
     fn put(&self, wasm: &[u8]) -> Value {
         fs::write(self.source(), wasm).unwrap();
         json!({ "source": { "file": self.source() }, "digest": Digest::of(wasm).to_string() })
     }
 
-    /// A server over the folder, which has started.
+    /// Starts a server on the data directory.
     async fn start(&self, api: &Arc<MemoryApi>) -> Cluster {
         let access = Arc::new(crate::access::GrantsOnly);
         let modules = ModuleStore::open(self.modules());
@@ -84,7 +84,7 @@ async fn neither_a_restart_nor_a_rollback_needs_the_source() {
     assert!(disk.kept(&first).is_file() && disk.kept(&second).is_file());
     cluster.stop().await;
 
-    // Nothing is on standby now, and what fails goes back all the same.
+    // There is no standby now, but a failing revision is still rolled back.
     fs::remove_file(disk.source()).unwrap();
     let cluster = disk.start(&api).await;
     let active = cluster.active("mine").unwrap();
@@ -95,7 +95,7 @@ async fn neither_a_restart_nor_a_rollback_needs_the_source() {
     eventually("it is told", || cluster.status("mine", "activeRevision") == 1).await.unwrap();
     cluster.stop().await;
 
-    // So it stays, and what is pinned comes from there, too.
+    // The rollback survives a restart, and a pinned revision is loaded from disk too.
     let cluster = disk.start(&api).await;
     assert_eq!(cluster.active("mine").unwrap().digest(), Digest::of(&first));
     cluster.until("mine", "RolledBack").await;
@@ -129,7 +129,7 @@ async fn a_changed_policy_needs_no_source() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_damaged_or_lost_is_fetched_again() {
+async fn a_damaged_or_lost_module_is_fetched_again() {
     let (api, disk) = (used_api(), Disk::new());
     let wasm = large("Mine", admission::ALLOW);
     let cluster = disk.start(&api).await;
@@ -145,7 +145,7 @@ async fn what_is_damaged_or_lost_is_fetched_again() {
     assert_eq!(fs::read(&kept).unwrap(), wasm);
     cluster.stop().await;
 
-    // Without its source it is refused as ever.
+    // Without its source, it is refused as usual.
     fs::remove_file(&kept).unwrap();
     fs::remove_file(disk.source()).unwrap();
     let cluster = disk.start(&api).await;
@@ -155,7 +155,7 @@ async fn what_is_damaged_or_lost_is_fetched_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_given_up_goes_back_to_what_is_fetched_again() {
+async fn the_fallback_of_an_abandoned_revision_is_fetched_again() {
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
     let cluster = disk.start(&api).await;
@@ -179,7 +179,7 @@ async fn what_was_given_up_goes_back_to_what_is_fetched_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_tried_is_tried_again_without_its_source() {
+async fn a_candidate_is_resumed_without_its_source() {
     use crate::comparison::Mode;
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
@@ -202,7 +202,7 @@ async fn what_was_tried_is_tried_again_without_its_source() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_on_disk_is_judged_as_what_is_fetched() {
+async fn a_module_on_disk_is_verified_like_a_fetched_one() {
     use ed25519_dalek::{Signer, SigningKey};
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
@@ -230,7 +230,7 @@ async fn what_is_on_disk_is_judged_as_what_is_fetched() {
         cluster.apply("mine", spec);
     };
     pin(1);
-    cluster.says("mine", "wants modules from file signed").await;
+    cluster.await_message("mine", "requires modules from file to be signed").await;
     assert_eq!(cluster.status("mine", "conditions")[0]["reason"], "SignatureRefused");
     pin(2);
     cluster.active_revision("mine", 2).await;
@@ -244,7 +244,7 @@ async fn what_is_on_disk_is_judged_as_what_is_fetched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_has_no_revision_any_more_is_removed() {
+async fn a_module_without_a_revision_is_removed() {
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
     let cluster = disk.start(&api).await;
@@ -269,7 +269,7 @@ async fn what_has_no_revision_any_more_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_refuses_does_not_keep_a_plugin_from_running() {
+async fn a_failing_disk_does_not_keep_a_plugin_from_running() {
     let (api, disk) = (used_api(), Disk::new());
     let wasm = large("Mine", admission::ALLOW);
     fs::write(disk.modules(), "no folder").unwrap();
@@ -277,7 +277,7 @@ async fn a_disk_that_refuses_does_not_keep_a_plugin_from_running() {
     cluster.apply("mine", disk.put(&wasm));
     cluster.active_revision("mine", 1).await;
     cluster.stop().await;
-    // As before, its source is asked.
+    // The module is fetched from its source instead.
     let cluster = disk.start(&api).await;
     cluster.runs(&wasm).await;
     cluster.stop().await;

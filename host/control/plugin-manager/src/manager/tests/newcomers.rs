@@ -13,7 +13,7 @@ fn plugin(hooks: &str) -> Value {
 impl Cluster {
     fn newcomer(&self) -> Option<Arc<Candidate>> {
         let set = self.manager.sets().borrow().clone();
-        set.newcomers_of_kind(Kind::Scheduler).next().cloned()
+        set.first_candidates_of_kind(Kind::Scheduler).next().cloned()
     }
 
     fn off(&self) -> Vec<String> {
@@ -22,17 +22,21 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_tried_alone_is_refused_and_says_why() {
+async fn an_impossible_first_rollout_is_refused_with_a_reason() {
     let cluster = Cluster::start(used_api()).await;
     let (shadow, canary) = (json!({ "shadow": {} }), json!({ "canary": {} }));
     for (hooks, rollout, words) in [
-        (r#""queue-sort""#, &shadow, "all that it does is queue-sort, which one plugin does alone"),
+        (r#""queue-sort""#, &shadow, "implements only queue-sort, which a single plugin handles alone"),
         (r#""bind", "post-filter""#, &shadow, "remove spec.rollout"),
-        (r#""filter", "bind""#, &canary, "of bind it cannot have a share while no revision of it is active"),
+        (
+            r#""filter", "bind""#,
+            &canary,
+            "a canary cannot take a share of bind while the plugin has no active revision",
+        ),
     ] {
         cluster.apply("mine", json!({ "source": plugin(hooks), "rollout": rollout }));
-        let said = || cluster.status("mine", "message").as_str().is_some_and(|m| m.contains(words));
-        let refused = eventually(words, said).await;
+        let message = || cluster.status("mine", "message").as_str().is_some_and(|m| m.contains(words));
+        let refused = eventually(words, message).await;
         assert!(refused.is_ok(), "{}", cluster.status("mine", "message"));
         assert_eq!(cluster.status("mine", "state"), "Refused");
         assert!(cluster.active("mine").is_none() && cluster.newcomer().is_none());
@@ -41,7 +45,7 @@ async fn what_cannot_be_tried_alone_is_refused_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_off_is_known_by_its_name_and_stays_off_over_a_restart() {
+async fn a_disabled_plugin_keeps_its_name_and_state_after_a_restart() {
     let api = used_api();
     let cluster = Cluster::start(api.clone()).await;
     let source = plugin(r#""filter", "queue-sort""#);
@@ -57,10 +61,10 @@ async fn what_is_off_is_known_by_its_name_and_stays_off_over_a_restart() {
         candidate: "node a does not fit".into(),
     });
     eventually("its figures", || cluster.status("mine", "shadow")["differences"] == 1).await.unwrap();
-    let figures = cluster.status("mine", "shadow");
-    assert_eq!(figures["comparedWith"], "nothing");
-    assert_eq!(figures["notCompared"], json!(["queue-sort"]));
-    assert_eq!(figures["differencesAt"]["filter"], json!({ "inputs": 1, "nodes": 3 }));
+    let rollout_metrics = cluster.status("mine", "shadow");
+    assert_eq!(rollout_metrics["comparedWith"], "nothing");
+    assert_eq!(rollout_metrics["notCompared"], json!(["queue-sort"]));
+    assert_eq!(rollout_metrics["differencesAt"]["filter"], json!({ "inputs": 1, "nodes": 3 }));
 
     // Another object may not take its name meanwhile.
     cluster.apply("other", json!({ "source": plugin(r#""filter""#) }));
@@ -68,7 +72,7 @@ async fn what_is_off_is_known_by_its_name_and_stays_off_over_a_restart() {
     let other = ResourceRef::new(&PLUGINS, "", "other");
     cluster.api.client().delete(other, &orlop_client::DeleteOptions::default()).await.unwrap();
 
-    // Given up: nothing runs, and whoever names it goes without.
+    // Once it is abandoned, nothing runs and profiles omit it.
     newcomer.plugin.health.failed(Instant::now(), &PluginError::Gone);
     cluster.apply("mine", json!({ "source": source, "rollout": { "shadow": {}, "maximumFailures": 0 } }));
     cluster.until("mine", "RolledBack").await;

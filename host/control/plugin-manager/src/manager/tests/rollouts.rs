@@ -35,7 +35,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_change_is_a_revision_and_each_can_be_had_back() {
+async fn every_change_is_a_revision_that_can_be_restored() {
     let api = used_api();
     let cluster = Cluster::start(api.clone()).await;
     let (first, second) =
@@ -71,7 +71,7 @@ async fn every_change_is_a_revision_and_each_can_be_had_back() {
     cluster.active_revision("mine", 1).await;
     cluster.stop().await;
 
-    // A restart brings back what ran, out of its record.
+    // A restart restores the active revision from its record.
     let cluster = Cluster::start(api).await;
     let mut complete = cluster.manager.complete();
     complete.wait_for(|c| *c).await.unwrap();
@@ -81,7 +81,7 @@ async fn every_change_is_a_revision_and_each_can_be_had_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_revisions_go_and_those_in_use_stay() {
+async fn old_revisions_are_pruned_unless_in_use() {
     let cluster = Cluster::start(used_api()).await;
     let wasm = admission::plugin("Mine", admission::ALLOW);
     for n in 1..=6u64 {
@@ -121,9 +121,9 @@ async fn a_candidate_goes_through_shadow_and_canary_and_becomes_active() {
     });
     let canary = cluster.candidate_in("good", Mode::Canary { percent: 20 }).await;
     cluster.until("good", "Canary").await;
-    let figures = cluster.status("good", "shadow");
-    assert_eq!((&figures["compared"], &figures["differences"]), (&json!(3), &json!(1)));
-    assert_eq!(figures["examples"][0]["key"], "create pods/a/b");
+    let rollout_metrics = cluster.status("good", "shadow");
+    assert_eq!((&rollout_metrics["compared"], &rollout_metrics["differences"]), (&json!(3), &json!(1)));
+    assert_eq!(rollout_metrics["examples"][0]["key"], "create pods/a/b");
     canary.comparison.candidate.add(Duration::from_micros(50));
     canary.comparison.candidate.add(Duration::from_micros(60));
     cluster.until("good", "Active").await;
@@ -157,7 +157,7 @@ async fn a_candidate_goes_through_shadow_and_canary_and_becomes_active() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_candidate_that_overdraws_a_budget_is_given_up() {
+async fn a_candidate_that_exceeds_a_budget_is_abandoned() {
     let api = used_api();
     let cluster = Cluster::start(api.clone()).await;
     cluster.until("good", "Active").await;
@@ -175,7 +175,7 @@ async fn a_candidate_that_overdraws_a_budget_is_given_up() {
     }
     cluster.until("good", "RolledBack").await;
     let message = cluster.status("good", "message");
-    assert!(message.as_str().unwrap().contains("2 of 2 inputs were decided otherwise"), "{message}");
+    assert!(message.as_str().unwrap().contains("2 of 2 inputs had different results"), "{message}");
     assert_eq!(cluster.status("good", "shadow")["examples"][1]["candidate"], "denied");
     assert!(cluster.active("good").unwrap().builtin);
     assert!(cluster.candidate("good").is_none());
@@ -187,7 +187,7 @@ async fn a_candidate_that_overdraws_a_budget_is_given_up() {
     let shadow = cluster.candidate_in("good", Mode::Shadow).await;
     shadow.plugin.health.failed(Instant::now(), &PluginError::Trap { message: "unreachable".into() });
     // The state may still be that of the trial before.
-    cluster.says("good", "last: trapped: unreachable").await;
+    cluster.await_message("good", "last: trapped: unreachable").await;
     cluster.until("good", "RolledBack").await;
     cluster.stop().await;
 
@@ -209,8 +209,8 @@ async fn a_paused_candidate_waits_and_goes_on() {
     cluster.apply("mine", rollout(true));
     let candidate = cluster.candidate_in("mine", Mode::Shadow).await;
     assert!(cluster.active("mine").is_none(), "a new plugin may begin in shadow");
-    let said = || cluster.status("mine", "message").as_str().is_some_and(|m| m.ends_with(": paused"));
-    eventually("it says that it is paused", said).await.unwrap();
+    let text = || cluster.status("mine", "message").as_str().is_some_and(|m| m.ends_with(": paused"));
+    eventually("it says that it is paused", text).await.unwrap();
     cluster.apply("mine", rollout(false));
     cluster.until("mine", "Active").await;
     assert_eq!(
@@ -222,7 +222,7 @@ async fn a_paused_candidate_waits_and_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_signature_is_wanted_where_the_policy_says_so() {
+async fn a_signature_is_required_if_the_policy_says_so() {
     use ed25519_dalek::{Signer, SigningKey};
     let cluster = Cluster::start(used_api()).await;
     let key = SigningKey::from_bytes(&[7; 32]);
@@ -247,7 +247,7 @@ async fn a_signature_is_wanted_where_the_policy_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_canary_that_writes_holds_what_the_active_revision_holds() {
+async fn a_canary_that_writes_needs_the_grants_of_the_active_revision() {
     use orlop_plugin_fixtures::controller::{ONE, clerk};
     let cluster = Cluster::start(used_api()).await;
     let spec = |first: &str, verbs: &[&str], rollout: Value| {
@@ -257,9 +257,9 @@ async fn a_canary_that_writes_holds_what_the_active_revision_holds() {
     let (all, canary) = (["list", "watch", "patch"], json!({ "canary": { "percent": 10 }, "paused": true }));
     cluster.apply("clerk", spec("", &all, Value::Null));
     cluster.active_revision("clerk", 1).await;
-    // Both would write as one user, and so by the grants of either.
+    // Both would write as the same user, and so with each other's grants.
     cluster.apply("clerk", spec("(nop)", &all[..2], canary.clone()));
-    cluster.says("clerk", "both act as one user").await;
+    cluster.await_message("clerk", "both act as the same user").await;
     assert!(cluster.candidate("clerk").is_none());
     cluster.apply("clerk", spec("(nop)", &all, canary));
     cluster.candidate_in("clerk", Mode::Canary { percent: 10 }).await;

@@ -1,4 +1,4 @@
-//! Who may decide: records that somebody made, policies and roles that change.
+//! Trust decisions: forged records, and changing policies and roles.
 
 use super::rollouts::inline;
 use super::*;
@@ -11,7 +11,7 @@ use orlop_plugin::Digest;
 use std::sync::atomic::AtomicBool;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_somebody_made_is_no_built_in_plugin() {
+async fn a_forged_record_does_not_become_a_built_in_plugin() {
     let cluster = Cluster::start(used_api()).await;
     cluster.active_revision("good", 1).await;
     let before = cluster.active("good").unwrap().digest();
@@ -32,14 +32,14 @@ async fn a_record_that_somebody_made_is_no_built_in_plugin() {
 
     make(7, "", builtin.clone());
     pin(7);
-    cluster.says("good", "no PluginRevision \"good-7\" that belongs to this plugin").await;
+    cluster.await_message("good", "no PluginRevision \"good-7\" that belongs to this plugin").await;
     assert_eq!(cluster.active("good").unwrap().digest(), before);
     make(8, &uid, builtin.clone());
     pin(8);
-    cluster.says("good", "but spec.digest asks for").await;
+    cluster.await_message("good", "but spec.digest requires").await;
     assert_eq!(cluster.active("good").unwrap().digest(), before);
 
-    // What is recorded as somebody's code runs as somebody's code.
+    // Code that is recorded as a user's runs as a user's.
     make(9, &uid, json!({ "inline": "" }));
     pin(9);
     cluster.active_revision("good", 9).await;
@@ -48,7 +48,7 @@ async fn a_record_that_somebody_made_is_no_built_in_plugin() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_number_that_somebody_took_is_passed_over() {
+async fn a_taken_revision_number_is_skipped() {
     let cluster = Cluster::start(used_api()).await;
     for name in ["mine-1", "mine-02", "mine-18446744073709551615"] {
         let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "PluginRevision",
@@ -61,7 +61,7 @@ async fn a_number_that_somebody_took_is_passed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_policy_that_forbids_what_runs_ends_it() {
+async fn a_policy_that_forbids_a_running_plugin_stops_it() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     cluster.put("good", &admission::plugin("Good", admission::DENY));
@@ -84,7 +84,7 @@ async fn a_policy_that_forbids_what_runs_ends_it() {
         cluster.until(name, "Refused").await;
         assert_eq!(cluster.status(name, "conditions")[0]["reason"], "NotAllowed");
     }
-    cluster.says("good", "userPlugins: false").await;
+    cluster.await_message("good", "userPlugins: false").await;
     assert!(cluster.manager.sets().borrow().off.contains("Mine"), "profiles go without it");
 
     cluster.set_policy("userPlugins: true");
@@ -94,7 +94,7 @@ async fn a_policy_that_forbids_what_runs_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_takes_over_is_judged_by_the_policy_of_now() {
+async fn a_fallback_is_checked_against_the_current_policy() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     cluster.put("good", &admission::plugin("Good", admission::ALLOW));
@@ -102,7 +102,7 @@ async fn what_takes_over_is_judged_by_the_policy_of_now() {
     cluster.active_revision("good", 2).await;
     cluster.put("good", &admission::plugin("Good", admission::DENY));
     cluster.active_revision("good", 3).await;
-    // A lower limit goes for what is pinned, and for what comes back.
+    // A lower limit also applies to pinned and restored revisions.
     cluster.apply("good", json!({ "source": { "builtin": "good" }, "revision": 3 }));
     cluster.active_revision("good", 3).await;
     cluster.set_policy("limits: {deadlineMilliseconds: 40}");
@@ -139,7 +139,7 @@ async fn an_unsigned_standby_does_not_take_over() {
     eventually("the standby is gone", || cluster.status("mine", "standbyRevision").is_null()).await.unwrap();
     cluster.fail("mine");
     cluster.until("mine", "Suspended").await;
-    // A changed policy has everything staged again, and recorded.
+    // A policy change restages and records all plugins.
     eventually("it is the second", || cluster.active("mine").unwrap().number() == 2).await.unwrap();
     cluster.stop().await;
 }
@@ -155,7 +155,7 @@ impl Access for Role {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_may_not_be_shown_any_more_is_asked_no_more() {
+async fn a_plugin_that_loses_its_read_permission_is_stopped() {
     let role = Arc::new(Role(AtomicBool::new(true)));
     let cluster = Cluster::start_with(used_api(), builtins(), role.clone()).await;
     let context = r#""context": [{"name": "all", "apiVersion": "v1", "resource": "secrets"}], "rules""#;

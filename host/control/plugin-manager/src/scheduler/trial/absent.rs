@@ -1,7 +1,7 @@
-//! The absence of a plugin, for a candidate to be compared with: all nodes pass, every score is 0, no pod is
-//! kept from the queue or from its node, nothing is written.
+//! A neutral baseline for a candidate without an active revision: all nodes pass, all scores are 0, no pod is held
+//! back, and nothing is written.
 //!
-//! Hooks of which only one plugin of a profile has the say are not declared: whoever has it otherwise keeps it.
+//! It does not declare exclusive hooks, so the plugin that currently handles them keeps them.
 
 use orlop_scheduler::framework::{
     Decision, Delta, Descriptor, Explanation, Hooks, ObjectChange, Placement, PluginError, Prepared, Rows,
@@ -9,20 +9,20 @@ use orlop_scheduler::framework::{
 };
 
 /// The hooks that are not declared.
-const SOLE: Hooks = Hooks::QUEUE_SORT.or(Hooks::POST_FILTER).or(Hooks::BIND);
+const EXCLUSIVE_HOOKS: Hooks = Hooks::QUEUE_SORT.or(Hooks::POST_FILTER).or(Hooks::BIND);
 
-/// See the module.
+/// The neutral baseline plugin.
 pub(in crate::scheduler) struct Absent {
     descriptor: Descriptor,
-    /// Who reads what the candidate watches.
+    /// The user for the candidate's watches.
     user: String,
     slots: usize,
 }
 
 impl Absent {
-    /// Of a plugin that declares this.
+    /// Creates the baseline for a plugin with this descriptor.
     pub(in crate::scheduler) fn new(mut descriptor: Descriptor, user: String) -> Self {
-        descriptor.hooks = Hooks(descriptor.hooks.0 & !SOLE.0);
+        descriptor.hooks = Hooks(descriptor.hooks.0 & !EXCLUSIVE_HOOKS.0);
         Self { descriptor, user, slots: 0 }
     }
 
@@ -61,7 +61,7 @@ impl SchedulerPlugin for Absent {
     }
 
     fn prepare(&mut self, _class: u32, _pod: &[u8]) -> Result<Prepared, PluginError> {
-        // The candidate may judge by objects.
+        // The candidate's results may depend on watched objects.
         let reads_objects = !self.descriptor.watches.is_empty();
         Ok(Prepared { reads_objects, ..Prepared::default() })
     }

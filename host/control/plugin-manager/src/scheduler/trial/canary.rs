@@ -1,15 +1,15 @@
-//! A candidate that decides about its share of the pod classes, beside the active revision.
+//! A canary that decides its share of the pod classes, alongside the active revision.
 //!
-//! Both are told everything, the active one of every class as well, so that it can answer at once where the
-//! candidate fails. The scheduler is told that nothing may be skipped of a class that the candidate decides about, because
-//! the revisions may differ in that; what the deciding one wants to skip is answered here.
+//! Both revisions receive all updates, and the active one also prepares every class, so that it can take over
+//! immediately if the candidate fails. For the candidate's classes, the scheduler is told to skip nothing, because the
+//! revisions may disagree on that. Calls that the deciding revision skips are answered here.
 //!
-//! Both book every pod that is reserved; only the one that decides about the pod is asked for permits and writes. The order
-//! of the queue is the active revision's: keys of two revisions do not compare.
+//! Both revisions reserve every pod, but only the deciding one is called for permits and writes. The active revision
+//! orders the queue, because sort keys of two revisions are not comparable.
 
 mod placing;
 
-use super::{Course, Open, entries, or_rejected, unasked_mask, unasked_scores};
+use super::{Open, SyncState, entries, implied_mask, implied_scores, or_rejected};
 use crate::comparison::Comparison;
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
@@ -23,30 +23,30 @@ use std::time::Instant;
 struct Class {
     pod: Arc<[u8]>,
     active: Prepared,
-    /// `None` where the candidate does not know of it.
+    /// `None` if the candidate has not prepared the class.
     candidate: Option<Prepared>,
 }
 
-/// Says by the fields of a pod whether the candidate decides about it.
+/// Returns whether the candidate decides a pod, given its fields.
 pub(crate) type Decides = Box<dyn Fn(&str) -> bool + Send>;
 
-/// See the module.
+/// The active revision and its canary, as one plugin.
 pub(crate) struct Canary {
     active: Box<dyn SchedulerPlugin>,
     candidate: Option<Box<dyn SchedulerPlugin>>,
     open: Open,
     decides: Decides,
     comparison: Arc<Comparison>,
-    course: Course,
-    /// Answers of a candidate that failed since are in use.
+    sync_state: SyncState,
+    /// Whether the scheduler still holds results of a candidate that has since failed.
     outdated: bool,
     classes: HashMap<u32, Class>,
     slots: usize,
-    /// Pods that wait because the candidate wants it so.
+    /// The pods that the candidate is holding in Permit.
     waiting: BTreeSet<u64>,
     newest: u64,
     since: u64,
-    /// What the checksum of the next delta has to be, where there is no active revision to tell it.
+    /// The expected checksum of the next delta, if there is no active revision to provide it.
     expected: Option<u64>,
 }
 
@@ -58,14 +58,15 @@ impl Canary {
         decides: Decides,
     ) -> Self {
         let candidate = open().ok();
-        let course = if candidate.is_some() { Course::Following } else { Course::Lost(Instant::now()) };
+        let sync_state =
+            if candidate.is_some() { SyncState::Following } else { SyncState::Lost(Instant::now()) };
         Self {
             active,
             candidate,
             open,
             decides,
             comparison,
-            course,
+            sync_state,
             outdated: false,
             classes: HashMap::new(),
             slots: 0,
@@ -83,24 +84,24 @@ impl Canary {
     /// The active revision takes over all classes.
     fn lose(&mut self) {
         self.candidate = None;
-        self.course = Course::Lost(Instant::now());
+        self.sync_state = SyncState::Lost(Instant::now());
         for class in self.classes.values_mut() {
             self.outdated |= class.candidate.take().is_some();
         }
     }
 
-    /// Asks the candidate; `None` where it fails or does not follow. Refusals are answers.
+    /// Calls the candidate. Returns `None` if it fails or is out of sync. A refusal is a valid result.
     fn try_candidate<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Option<Result<T, PluginError>> {
-        if self.course != Course::Following {
+        if self.sync_state != SyncState::Following {
             return None;
         }
         self.tell(question)
     }
 
-    /// The same, also while it resumes.
+    /// Like [`Self::try_candidate`], but also while the candidate is resuming.
     fn tell<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
@@ -114,8 +115,8 @@ impl Canary {
         }
     }
 
-    /// Asks about a class whoever decides about it. `unasked` answers where that one wants to be left out, `faulty` says
-    /// what the scheduler would object to.
+    /// Calls the revision that decides a class. `unasked` gives the result if that revision skips the call, and
+    /// `faulty` detects results that the scheduler would reject.
     fn about<T>(
         &mut self,
         id: u32,
@@ -135,7 +136,7 @@ impl Canary {
                     let answer = question(plugin)?;
                     match faulty(&answer) {
                         None => Ok(answer),
-                        Some(fault) => Err(plugin.nonsense(fault)),
+                        Some(violation) => Err(plugin.reject_output(violation)),
                     }
                 }),
             };
@@ -153,7 +154,7 @@ impl Canary {
         answer
     }
 
-    /// Asks about a pod without a class.
+    /// Makes a call about a pod without a class.
     fn of_pod<T>(
         &mut self,
         pod: &[u8],
@@ -169,7 +170,7 @@ impl Canary {
         question(self.active.as_mut())
     }
 
-    /// Tells revisions again of stale classes that they left themselves out of.
+    /// Prepares stale classes again on the revisions that skipped them.
     fn renew(&mut self, active: &Stale, candidate: &Stale) -> Result<(), PluginError> {
         let outdated = |(id, class): (&u32, &Class)| {
             let of_active = active.names(*id) && class.active.until_stale;
@@ -229,8 +230,8 @@ impl SchedulerPlugin for Canary {
         self.active.admits()
     }
 
-    fn nonsense(&mut self, message: String) -> PluginError {
-        self.active.nonsense(message)
+    fn reject_output(&mut self, message: String) -> PluginError {
+        self.active.reject_output(message)
     }
 
     fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
@@ -238,7 +239,7 @@ impl SchedulerPlugin for Canary {
             return self.active.invalid_score(class, message);
         }
         // The active revision did not fail, and decides about the pod's next attempt.
-        self.tell::<()>(|candidate| Err(candidate.nonsense(message.clone())));
+        self.tell::<()>(|candidate| Err(candidate.reject_output(message.clone())));
         PluginError::Refused { message: format!("its canary returned {message}") }
     }
 
@@ -247,32 +248,32 @@ impl SchedulerPlugin for Canary {
     }
 
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
-        self.expected = self.comparison.is_with_nothing().then(checksum);
+        self.expected = self.comparison.is_without_active().then(checksum);
     }
 
     fn is_observed(&self) -> bool {
         true
     }
 
-    fn wants_everything(&mut self) -> bool {
+    fn needs_full_sync(&mut self) -> bool {
         let mut resumes = false;
-        if self.course.has_rested() {
+        if self.sync_state.backoff_passed() {
             self.candidate = (self.open)().ok().filter(|plugin| plugin.admits());
             resumes = self.candidate.is_some();
-            self.course = match &self.candidate {
-                Some(candidate) => Course::resumed(candidate.descriptor()),
-                None => Course::Lost(Instant::now()),
+            self.sync_state = match &self.candidate {
+                Some(candidate) => SyncState::resumed(candidate.descriptor()),
+                None => SyncState::Lost(Instant::now()),
             };
         }
-        std::mem::take(&mut self.outdated) | resumes | self.active.wants_everything()
+        std::mem::take(&mut self.outdated) | resumes | self.active.needs_full_sync()
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
         self.classes.clear();
         self.outdated = false;
         self.since = self.newest;
-        if !matches!(self.course, Course::Lost(_)) {
-            self.course = Course::Following;
+        if !matches!(self.sync_state, SyncState::Lost(_)) {
+            self.sync_state = SyncState::Following;
             if !matches!(self.try_candidate(|plugin| plugin.reset()), Some(Ok(()))) {
                 self.lose();
             }
@@ -283,19 +284,19 @@ impl SchedulerPlugin for Canary {
     fn sync(&mut self, delta: &Delta) -> Result<Synced, PluginError> {
         self.slots = delta.slots as usize;
         let mut synced = self.active.sync(delta)?;
-        let resumes = self.course == Course::Resuming && delta.full;
+        let resumes = self.sync_state == SyncState::Resuming && delta.full;
         if resumes {
-            self.course = Course::Following;
+            self.sync_state = SyncState::Following;
         }
         let expected = self.expected.take().unwrap_or(synced.checksum);
-        let told = self.try_candidate(|plugin| {
+        let reported = self.try_candidate(|plugin| {
             let synced = plugin.sync(delta)?;
             if synced.checksum != 0 && expected != 0 && synced.checksum != expected {
-                return Err(plugin.nonsense("the checksum of its mirror is wrong".to_owned()));
+                return Err(plugin.reject_output("the checksum of its mirror is wrong".to_owned()));
             }
             Ok(synced)
         });
-        let of_candidate = told.and_then(Result::ok).map_or(Stale::Nothing, |candidate| candidate.stale);
+        let of_candidate = reported.and_then(Result::ok).map_or(Stale::Nothing, |candidate| candidate.stale);
         self.renew(&synced.stale, &of_candidate)?;
         synced.stale = both(synced.stale, of_candidate);
         if std::mem::take(&mut self.outdated) {
@@ -334,25 +335,25 @@ impl SchedulerPlugin for Canary {
 
     fn filter(&mut self, id: u32, asked: Rows<'_>) -> Result<Vec<u64>, PluginError> {
         let rows = self.count(asked);
-        self.about(id, |p| unasked_mask(p, rows), |mask| wrong_mask(mask, rows), |p| p.filter(id, asked))
+        self.about(id, |p| implied_mask(p, rows), |mask| wrong_mask(mask, rows), |p| p.filter(id, asked))
     }
 
     fn score(&mut self, id: u32, asked: Rows<'_>) -> Result<Vec<u8>, PluginError> {
         let rows = self.count(asked);
         let faulty = |scores: &Vec<u8>| wrong_count(scores.len(), rows);
-        self.about(id, |p| unasked_scores(p, rows), faulty, |p| p.score(id, asked))
+        self.about(id, |p| implied_scores(p, rows), faulty, |p| p.score(id, asked))
     }
 
     fn score_raw(&mut self, id: u32, asked: Rows<'_>) -> Result<Vec<i64>, PluginError> {
         let rows = self.count(asked);
         let faulty = |scores: &Vec<i64>| wrong_count(scores.len(), rows);
-        self.about(id, |p| unasked_scores(p, rows), faulty, |p| p.score_raw(id, asked))
+        self.about(id, |p| implied_scores(p, rows), faulty, |p| p.score_raw(id, asked))
     }
 
     fn normalize(&mut self, id: u32, feasible: &[u64], raw: &[i64]) -> Result<Vec<u8>, PluginError> {
         let slots = self.count(Rows::All);
         let faulty = |scores: &Vec<u8>| wrong_count(scores.len(), slots);
-        self.about(id, |p| unasked_scores(p, slots), faulty, |p| p.normalize(id, feasible, raw))
+        self.about(id, |p| implied_scores(p, slots), faulty, |p| p.normalize(id, feasible, raw))
     }
 
     fn explain(&mut self, id: u32, rows: &[u32]) -> Result<Explanation, PluginError> {
@@ -372,19 +373,19 @@ impl SchedulerPlugin for Canary {
     fn overlay(&mut self, id: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
         let rows = delta.rows.len();
         if !delta.dictionaries.is_empty() {
-            // Whoever is not asked has to learn the new entries, too.
+            // The revision that is not called must also receive the new entries.
             let entries = entries(delta, self.slots);
             self.active.sync(&entries)?;
             self.try_candidate(|plugin| plugin.sync(&entries));
         }
         let delta = &Delta { dictionaries: Vec::new(), ..delta.clone() };
-        self.about(id, |p| unasked_mask(p, rows), |mask| wrong_mask(mask, rows), |p| p.overlay(id, delta))
+        self.about(id, |p| implied_mask(p, rows), |mask| wrong_mask(mask, rows), |p| p.overlay(id, delta))
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
         let stale = self.active.objects(full, changes)?;
-        let told = self.tell(|plugin| plugin.objects(full, changes));
-        let of_candidate = told.and_then(Result::ok).unwrap_or_default();
+        let reported = self.tell(|plugin| plugin.objects(full, changes));
+        let of_candidate = reported.and_then(Result::ok).unwrap_or_default();
         self.renew(&stale, &of_candidate)?;
         Ok(both(stale, of_candidate))
     }

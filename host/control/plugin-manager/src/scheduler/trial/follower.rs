@@ -1,8 +1,8 @@
-//! The shadow's side of the channel: asks the candidate, and compares.
+//! The shadow's thread, which calls the candidate and compares the results.
 
 mod choice;
 
-use super::{Open, bit, entries, or_rejected, unasked_mask, unasked_scores};
+use super::{Open, bit, entries, implied_mask, implied_scores, or_rejected};
 use crate::comparison::{Comparison, Example};
 use orlop_scheduler::framework::{
     Delta, Hooks, Normalize, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale,
@@ -19,10 +19,10 @@ struct Class {
     prepared: Prepared,
 }
 
-/// An answer of the active revision; an inner error is its refusal. `None` where it failed.
+/// A result of the active revision, or `None` if it failed. The inner error is the plugin's own refusal message.
 pub(super) type Answer<T> = Option<Result<T, String>>;
 
-/// An answer in these terms.
+/// Converts a call result to an [`Answer`].
 pub(super) fn answer_of<T: Clone>(answer: &Result<T, PluginError>) -> Answer<T> {
     match answer {
         Ok(answer) => Some(Ok(answer.clone())),
@@ -36,7 +36,7 @@ pub(super) struct Follower {
     open: Open,
     plugin: Option<Box<dyn SchedulerPlugin>>,
     comparison: Arc<Comparison>,
-    /// Told to the scheduling thread.
+    /// Signals the scheduling thread that the candidate is out of sync.
     lost: Arc<AtomicBool>,
     classes: HashMap<u32, Class>,
     slots: usize,
@@ -59,7 +59,7 @@ impl Follower {
         }
     }
 
-    /// Starts from nothing.
+    /// Starts a fresh instance.
     pub(super) fn start(&mut self) {
         self.plugin = None;
         self.classes.clear();
@@ -68,7 +68,7 @@ impl Follower {
         self.lost.store(self.plugin.is_none(), Ordering::Release);
     }
 
-    /// Asks, unless the candidate has lost the thread.
+    /// Calls the candidate unless it is out of sync.
     fn ask<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
@@ -81,7 +81,7 @@ impl Follower {
         answer
     }
 
-    /// Tells the candidate something that has no answer to be compared.
+    /// Makes a call whose result is not compared.
     pub(super) fn tell<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
@@ -89,7 +89,7 @@ impl Follower {
         self.ask(question);
     }
 
-    /// Asks what the active revision answered about a pod, and compares.
+    /// Repeats a call about a pod and compares the result with the active revision's.
     pub(super) fn compare<T: PartialEq + Debug>(
         &mut self,
         what: &str,
@@ -112,13 +112,13 @@ impl Follower {
         }
     }
 
-    /// `expected` is the checksum that its mirror has to have; 0 where nobody knows.
+    /// Applies a delta. `expected` is the resulting checksum, or 0 if it is unknown.
     pub(super) fn sync(&mut self, delta: &Delta, expected: u64) {
         self.mirror(delta);
         let stale = self.ask(|plugin| {
             let synced = plugin.sync(delta)?;
             if synced.checksum != 0 && expected != 0 && synced.checksum != expected {
-                return Err(plugin.nonsense("the checksum of its mirror is wrong".to_owned()));
+                return Err(plugin.reject_output("the checksum of its mirror is wrong".to_owned()));
             }
             Ok(synced.stale)
         });
@@ -130,7 +130,7 @@ impl Follower {
         self.renew(stale);
     }
 
-    /// Tells the candidate again of stale classes that it left itself out of.
+    /// Prepares the stale classes that the candidate skipped again.
     fn renew(&mut self, stale: Answer<Stale>) {
         let Some(Ok(stale)) = stale else { return };
         let outdated = |(id, class): (&u32, &Class)| {
@@ -160,8 +160,8 @@ impl Follower {
         }
     }
 
-    /// Introduces a class. What one revision judges and the other does not is compared here, because the scheduler will
-    /// not ask about it.
+    /// Prepares a class. Hooks that only one revision skips are compared here, because the scheduler will not call
+    /// them.
     pub(super) fn prepare(&mut self, id: u32, pod: &Arc<[u8]>, active: Option<&Prepared>) {
         let Some(Ok(prepared)) = self.ask(|plugin| or_rejected(plugin.prepare(id, pod))) else { return };
         self.classes.insert(id, Class { pod: pod.clone(), prepared });
@@ -171,7 +171,7 @@ impl Follower {
             return;
         };
         if declared.0.has(Hooks::FILTER)
-            && let Some(mask) = unasked_mask(active, slots)
+            && let Some(mask) = implied_mask(active, slots)
         {
             self.filter(id, None, &mask, Duration::ZERO);
         }
@@ -180,7 +180,7 @@ impl Follower {
                 Normalize::None => {
                     self.score(id, None, &vec![0; slots], Duration::ZERO, |p, rows| p.score(id, rows));
                 }
-                // Scored with the nodes that are feasible, when one is chosen.
+                // These scores need the feasible set, so they are computed at node selection.
                 Normalize::WholeSet => {}
                 _ => self.score(id, None, &vec![0; slots], Duration::ZERO, |p, rows| p.score_raw(id, rows)),
             }
@@ -197,19 +197,19 @@ impl Follower {
         let Some(class) = self.classes.get(&id) else { return };
         let count = rows.map_or(self.slots, <[u32]>::len);
         let began = Instant::now();
-        let mask = match unasked_mask(&class.prepared, count) {
+        let mask = match implied_mask(&class.prepared, count) {
             Some(mask) => mask,
             None => {
                 let asked = rows.map_or(Rows::All, Rows::Some);
-                let answer = self.ask(|plugin| {
-                    let mask = plugin.filter(id, asked)?;
-                    match mask.len() == count.div_ceil(64) {
-                        true => Ok(mask),
-                        false => {
-                            Err(plugin.nonsense(format!("a mask of {} words for {count} nodes", mask.len())))
+                let answer =
+                    self.ask(|plugin| {
+                        let mask = plugin.filter(id, asked)?;
+                        match mask.len() == count.div_ceil(64) {
+                            true => Ok(mask),
+                            false => Err(plugin
+                                .reject_output(format!("a mask of {} words for {count} nodes", mask.len()))),
                         }
-                    }
-                });
+                    });
                 let Some(Ok(mask)) = answer else { return };
                 mask
             }
@@ -222,28 +222,28 @@ impl Follower {
     }
 
     pub(super) fn overlay(&mut self, id: u32, delta: &Delta, active: Option<&[u64]>, took: Duration) {
-        let unasked = match self.classes.get(&id) {
-            Some(class) => unasked_mask(&class.prepared, delta.rows.len()),
+        let implied = match self.classes.get(&id) {
+            Some(class) => implied_mask(&class.prepared, delta.rows.len()),
             None => Some(Vec::new()),
         };
-        if unasked.is_some() {
+        if implied.is_some() {
             let entries = entries(delta, self.slots);
             self.tell(|plugin| plugin.sync(&entries));
         }
         let began = Instant::now();
-        let mask = match unasked {
+        let mask = match implied {
             Some(mask) => mask,
             None => {
                 let rows = delta.rows.len();
-                let answer = self.ask(|plugin| {
-                    let mask = plugin.overlay(id, delta)?;
-                    match mask.len() == rows.div_ceil(64) {
-                        true => Ok(mask),
-                        false => {
-                            Err(plugin.nonsense(format!("a mask of {} words for {rows} rows", mask.len())))
+                let answer =
+                    self.ask(|plugin| {
+                        let mask = plugin.overlay(id, delta)?;
+                        match mask.len() == rows.div_ceil(64) {
+                            true => Ok(mask),
+                            false => Err(plugin
+                                .reject_output(format!("a mask of {} words for {rows} rows", mask.len()))),
                         }
-                    }
-                });
+                    });
                 let Some(Ok(mask)) = answer else { return };
                 mask
             }
@@ -267,14 +267,16 @@ impl Follower {
         let Some(class) = self.classes.get(&id) else { return };
         let count = rows.map_or(self.slots, <[u32]>::len);
         let began = Instant::now();
-        let scores = match unasked_scores(&class.prepared, count) {
+        let scores = match implied_scores(&class.prepared, count) {
             Some(scores) => scores,
             None => {
                 let answer = self.ask(|plugin| {
                     let scores = question(plugin, rows.map_or(Rows::All, Rows::Some))?;
                     match scores.len() == count {
                         true => Ok(scores),
-                        false => Err(plugin.nonsense(format!("{} scores for {count} nodes", scores.len()))),
+                        false => {
+                            Err(plugin.reject_output(format!("{} scores for {count} nodes", scores.len())))
+                        }
                     }
                 });
                 let Some(Ok(scores)) = answer else { return };
@@ -293,7 +295,7 @@ impl Follower {
         });
     }
 
-    /// Takes in what nodes are called.
+    /// Records node names.
     pub(super) fn learn(&mut self, names: Vec<(u32, Option<Arc<str>>)>) {
         for (slot, name) in names {
             match name {
@@ -303,7 +305,7 @@ impl Follower {
         }
     }
 
-    /// For a reader.
+    /// Describes a node for users.
     fn node(&self, slot: usize) -> String {
         let name = u32::try_from(slot).ok().and_then(|slot| self.names.get(&slot));
         name.map_or_else(|| format!("row {slot}"), |name| format!("node {name}"))
@@ -314,7 +316,7 @@ impl Follower {
         self.comparison.candidate.add(began.elapsed());
     }
 
-    /// Tells of answers about rows; those that hold no node do not count.
+    /// Compares the results for rows, ignoring rows without a node.
     fn rows(
         &self,
         hook: &str,
@@ -331,7 +333,7 @@ impl Follower {
         let more = found.count();
         self.comparison.differs_at(hook, 1 + more as u64, || {
             let pod = self.classes.get(&id).map(|c| String::from_utf8_lossy(&c.pod).into_owned());
-            let others = if more == 0 { String::new() } else { format!(", and {more} more nodes otherwise") };
+            let others = if more == 0 { String::new() } else { format!(", and {more} more nodes differ") };
             Example {
                 key: format!("{hook} {}", pod.unwrap_or_default()),
                 active: format!("{} {active}", self.node(slot)),

@@ -1,10 +1,10 @@
-//! A plugin whose calls are made to a candidate as well, on a thread of its own.
+//! A plugin wrapper that repeats every call on a candidate in another thread.
 //!
-//! Nothing waits for the candidate: where it does not keep up it has lost the thread, and calls that are not
-//! compared are counted.
+//! Nothing waits for the candidate. If it falls behind it is out of sync, and the calls that are not compared are
+//! counted.
 
 use super::follower::{Answer, Follower, answer_of};
-use super::{Course, Open};
+use super::{Open, SyncState};
 use crate::comparison::Comparison;
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Choice, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement,
@@ -18,35 +18,36 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Calls that may wait for the shadow.
+/// The maximum number of calls in the shadow's queue.
 const QUEUE: usize = 4096;
-/// What they may weigh together, in bytes; one alone may weigh more.
+/// The maximum size of the queued calls in bytes. A single call may exceed it.
 const WEIGHT: usize = 32 << 20;
 
-/// Not every pod's choice is compared: that costs two questions about all nodes.
-const BETWEEN_CHOICES: Duration = Duration::from_millis(10);
+/// The minimum interval between comparisons of node choices, each of which costs two calls on all nodes.
+const CHOICE_INTERVAL: Duration = Duration::from_millis(10);
 
 type Task = Box<dyn FnOnce(&mut Follower) + Send>;
 
-/// See the module.
+/// The active revision and its shadow, as one plugin.
 pub(crate) struct Shadow {
     active: Box<dyn SchedulerPlugin>,
     comparison: Arc<Comparison>,
     tasks: SyncSender<(usize, Task)>,
-    /// Bytes that wait.
+    /// The size of the queued calls in bytes.
     waiting: Arc<AtomicUsize>,
     /// Set by the follower.
     lost: Arc<AtomicBool>,
     over: Arc<AtomicBool>,
-    course: Course,
-    /// Open classes, to introduce them again.
+    sync_state: SyncState,
+    /// The open classes, which are prepared again after a restart.
     classes: HashMap<u32, Arc<[u8]>>,
-    /// Highest number of a pod, and that when the candidate began: it knows nothing of those up to there.
+    /// The highest pod number so far. The next field is its value when the candidate started, which knows no pod up to
+    /// it.
     newest: u64,
     since: u64,
     /// When a choice was last passed on.
     chosen: Option<Instant>,
-    /// What the checksum of the next delta has to be, where there is no active revision to tell it.
+    /// The expected checksum of the next delta, if there is no active revision to provide it.
     expected: Option<u64>,
 }
 
@@ -66,7 +67,7 @@ impl Shadow {
             waiting: Arc::clone(&waiting),
             lost: Arc::clone(&lost),
             over: Arc::clone(&over),
-            course: Course::Following,
+            sync_state: SyncState::Following,
             classes: HashMap::new(),
             newest: 0,
             since: 0,
@@ -87,23 +88,23 @@ impl Shadow {
         if !fits || self.tasks.try_send((weight, Box::new(task))).is_err() {
             self.waiting.fetch_sub(weight, Ordering::AcqRel);
             self.comparison.dropped();
-            self.course = Course::Lost(Instant::now());
+            self.sync_state = SyncState::Lost(Instant::now());
         }
     }
 
-    /// Whether the candidate follows; where it does not, a call to be compared is counted.
+    /// Whether the candidate is in sync. If not, a call that would be compared is counted as dropped.
     fn follows(&mut self, compared: bool) -> bool {
         if self.lost.swap(false, Ordering::AcqRel) {
-            self.course = Course::Lost(Instant::now());
+            self.sync_state = SyncState::Lost(Instant::now());
         }
-        let follows = self.course == Course::Following;
+        let follows = self.sync_state == SyncState::Following;
         if !follows && compared {
             self.comparison.dropped();
         }
         follows
     }
 
-    /// Asks about a pod, and has the answer compared. The candidate answers the same question later.
+    /// Makes a call about a pod, and queues the same call on the candidate for comparison.
     fn ask<T: Clone + PartialEq + Debug + Send + 'static>(
         &mut self,
         what: impl FnOnce() -> String,
@@ -118,8 +119,8 @@ impl Shadow {
         answer
     }
 
-    /// The same about a pod that waits.
-    fn ask_of_pod<T: Clone + PartialEq + Debug + Send + 'static>(
+    /// Like [`Self::ask`], for a pending pod.
+    fn call_for_pod<T: Clone + PartialEq + Debug + Send + 'static>(
         &mut self,
         hook: &str,
         pod: &[u8],
@@ -130,8 +131,8 @@ impl Shadow {
         self.ask(what, true, move |plugin| question(plugin, &copy))
     }
 
-    /// The same about a pod on its way to a node, of which the candidate may know nothing.
-    fn ask_placing<T: Clone + PartialEq + Debug + Send + 'static>(
+    /// Like [`Self::ask`], for a pod that is being placed, which the candidate may not know.
+    fn call_placing<T: Clone + PartialEq + Debug + Send + 'static>(
         &mut self,
         hook: &str,
         at: &Placement,
@@ -174,7 +175,7 @@ fn owned(rows: Rows<'_>) -> Option<Vec<u32>> {
     }
 }
 
-/// An answer, and how long it took.
+/// Returns the result of a call and its duration.
 fn timed<T>(question: impl FnOnce() -> T) -> (T, Duration) {
     let began = Instant::now();
     let answer = question();
@@ -198,8 +199,8 @@ impl SchedulerPlugin for Shadow {
         self.active.admits()
     }
 
-    fn nonsense(&mut self, message: String) -> PluginError {
-        self.active.nonsense(message)
+    fn reject_output(&mut self, message: String) -> PluginError {
+        self.active.reject_output(message)
     }
 
     fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
@@ -211,18 +212,18 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn names(&mut self, rows: &[u32], name: &dyn Fn(u32) -> Option<Arc<str>>) {
-        if self.follows(false) || self.course == Course::Resuming {
+        if self.follows(false) || self.sync_state == SyncState::Resuming {
             let names: Vec<_> = rows.iter().map(|slot| (*slot, name(*slot))).collect();
             self.send(64 + 32 * names.len(), move |follower| follower.learn(names));
         }
     }
 
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
-        self.expected = self.comparison.is_with_nothing().then(checksum);
+        self.expected = self.comparison.is_without_active().then(checksum);
     }
 
     fn follows_choices(&mut self) -> bool {
-        let due = self.chosen.is_none_or(|at| at.elapsed() >= BETWEEN_CHOICES);
+        let due = self.chosen.is_none_or(|at| at.elapsed() >= CHOICE_INTERVAL);
         if due && self.follows(false) {
             self.chosen = Some(Instant::now());
             return true;
@@ -239,21 +240,21 @@ impl SchedulerPlugin for Shadow {
         true
     }
 
-    fn wants_everything(&mut self) -> bool {
+    fn needs_full_sync(&mut self) -> bool {
         self.follows(false);
-        if self.waiting.load(Ordering::Acquire) > 0 || !self.course.has_rested() {
-            return self.active.wants_everything();
+        if self.waiting.load(Ordering::Acquire) > 0 || !self.sync_state.backoff_passed() {
+            return self.active.needs_full_sync();
         }
-        self.course = Course::resumed(self.active.descriptor());
+        self.sync_state = SyncState::resumed(self.active.descriptor());
         self.send(0, Follower::start);
-        !matches!(self.course, Course::Lost(_)) || self.active.wants_everything()
+        !matches!(self.sync_state, SyncState::Lost(_)) || self.active.needs_full_sync()
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
         self.classes.clear();
         self.since = self.newest;
-        if self.follows(false) || self.course == Course::Resuming {
-            self.course = Course::Following;
+        if self.follows(false) || self.sync_state == SyncState::Resuming {
+            self.sync_state = SyncState::Following;
             self.send(0, Follower::start);
         }
         self.active.reset()
@@ -262,11 +263,11 @@ impl SchedulerPlugin for Shadow {
     fn sync(&mut self, delta: &Delta) -> Result<Synced, PluginError> {
         let answer = self.active.sync(delta);
         let follows = self.follows(false);
-        let resumes = self.course == Course::Resuming && delta.full;
+        let resumes = self.sync_state == SyncState::Resuming && delta.full;
         if follows || resumes {
-            self.course = Course::Following;
-            let told = answer.as_ref().map_or(0, |synced| synced.checksum);
-            let (copy, expected) = (delta.clone(), self.expected.take().unwrap_or(told));
+            self.sync_state = SyncState::Following;
+            let reported = answer.as_ref().map_or(0, |synced| synced.checksum);
+            let (copy, expected) = (delta.clone(), self.expected.take().unwrap_or(reported));
             self.send(weight(delta), move |follower| follower.sync(&copy, expected));
         }
         if resumes {
@@ -368,7 +369,7 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
-        if self.follows(false) || self.course == Course::Resuming {
+        if self.follows(false) || self.sync_state == SyncState::Resuming {
             let copy = changes.to_vec();
             let weight = copy.iter().map(|c| c.object.len() + 128).sum();
             self.send(weight, move |follower| follower.objects(full, &copy));
@@ -377,35 +378,35 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        self.ask_of_pod("preEnqueue", pod, |plugin, pod| plugin.pre_enqueue(pod))
+        self.call_for_pod("preEnqueue", pod, |plugin, pod| plugin.pre_enqueue(pod))
     }
 
     fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        self.ask_of_pod("queueSort", pod, |plugin, pod| plugin.sort_key(pod))
+        self.call_for_pod("queueSort", pod, |plugin, pod| plugin.sort_key(pod))
     }
 
     fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.ask_placing("reserve", at, |plugin, at| plugin.reserve(at))
+        self.call_placing("reserve", at, |plugin, at| plugin.reserve(at))
     }
 
     fn unreserve(&mut self, at: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.ask_placing("unreserve", at, |plugin, at| plugin.unreserve(at))
+        self.call_placing("unreserve", at, |plugin, at| plugin.unreserve(at))
     }
 
     fn permit(&mut self, at: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        self.ask_placing("permit", at, |plugin, at| plugin.permit(at))
+        self.call_placing("permit", at, |plugin, at| plugin.permit(at))
     }
 
     fn pre_bind(&mut self, at: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        self.ask_placing("preBind", at, |plugin, at| plugin.pre_bind(at))
+        self.call_placing("preBind", at, |plugin, at| plugin.pre_bind(at))
     }
 
     fn bind(&mut self, at: &Placement) -> Result<Binder, PluginError> {
-        self.ask_placing("bind", at, |plugin, at| plugin.bind(at))
+        self.call_placing("bind", at, |plugin, at| plugin.bind(at))
     }
 
     fn post_bind(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.ask_placing("postBind", at, |plugin, at| plugin.post_bind(at))
+        self.call_placing("postBind", at, |plugin, at| plugin.post_bind(at))
     }
 
     fn eligible(
@@ -414,16 +415,16 @@ impl SchedulerPlugin for Shadow {
         nodes: u32,
         terminating: bool,
     ) -> Result<Result<u32, String>, PluginError> {
-        self.ask_of_pod("eligible", pod, move |plugin, pod| plugin.eligible(pod, nodes, terminating))
+        self.call_for_pod("eligible", pod, move |plugin, pod| plugin.eligible(pod, nodes, terminating))
     }
 
     fn victims(&mut self, pod: &[u8], pods: &CandidatePods) -> Result<Vec<u32>, PluginError> {
         let pods = pods.clone();
-        self.ask_of_pod("victims", pod, move |plugin, pod| plugin.victims(pod, &pods))
+        self.call_for_pod("victims", pod, move |plugin, pod| plugin.victims(pod, &pods))
     }
 
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         let victims = victims.clone();
-        self.ask_of_pod("choose", pod, move |plugin, pod| plugin.choose(pod, &victims))
+        self.call_for_pod("choose", pod, move |plugin, pod| plugin.choose(pod, &victims))
     }
 }

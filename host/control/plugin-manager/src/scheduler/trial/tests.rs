@@ -1,11 +1,11 @@
-//! A candidate beside an active revision, both played by what follows.
+//! Tests of a candidate beside an active revision, both scripted.
 
 mod left_out;
 mod newcomer;
 mod player;
 mod times;
 
-use super::{Canary, Open, REST, Shadow};
+use super::{Canary, Open, RESYNC_BACKOFF, Shadow};
 use crate::comparison::{Comparison, Numbers};
 use orlop_scheduler::framework::{
     Choice, Descriptor, Hooks, Placement, PluginError, Prepared, Reason, SchedulerPlugin, Stale, Verdict,
@@ -19,11 +19,11 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Both revisions, and a scheduler profile that asks them about three nodes.
+/// Both revisions, and a scheduler profile that calls them for three nodes.
 struct Stage {
     active: Shared,
     candidate: Shared,
-    /// The candidate's answers wait for it.
+    /// The candidate's calls block on this lock.
     gate: Arc<Mutex<()>>,
     comparison: Arc<Comparison>,
     table: NodeTable,
@@ -62,7 +62,7 @@ impl Stage {
         Self::set(|active, comparison, open| Box::new(Shadow::start(active, comparison, open).unwrap()))
     }
 
-    /// The candidate decides about what is labelled `new`.
+    /// The candidate decides the pods that are labelled `new`.
     fn canary() -> Self {
         let decides = |pod: &str| pod.contains("new");
         Self::set(|active, comparison, open| {
@@ -75,7 +75,7 @@ impl Stage {
         self.table.set_node(node, &NodeFacts::from_value(&node_object));
     }
 
-    /// The nodes for a pod with this label.
+    /// Returns the feasible nodes for a pod with this label.
     fn feasible(&mut self, label: &str) -> Result<u64, String> {
         let def = self.profile.define(&PodFacts::from_value(labels(label)).value);
         let id = self.profile.open(&def);
@@ -120,7 +120,7 @@ fn placement(pod: u64, label: &str) -> Placement {
 }
 
 #[test]
-fn a_shadow_is_asked_the_same_and_decides_nothing() {
+fn a_shadow_gets_the_same_calls_and_decides_nothing() {
     let mut stage = Stage::shadow();
     assert_eq!(stage.feasible("x"), Ok(0b011));
     let numbers = stage.until("a mask and scores", |n| n.compared == 2);
@@ -129,14 +129,14 @@ fn a_shadow_is_asked_the_same_and_decides_nothing() {
     let filter = examples.iter().find(|e| e.key.starts_with("filter")).unwrap();
     assert!(filter.key.contains(r#""app":"x""#), "{filter:?}");
     assert_eq!(filter.active, "node a fits");
-    assert_eq!(filter.candidate, "node a does not fit, and 1 more nodes otherwise");
+    assert_eq!(filter.candidate, "node a does not fit, and 1 more nodes differ");
     let score = examples.iter().find(|e| e.key.starts_with("score")).unwrap();
     assert!(
         score.active == "node a scores 10" && score.candidate.starts_with("node a scores 90"),
         "{score:?}"
     );
 
-    // Nothing is asked again where nothing changed; then one row.
+    // Unchanged rows cause no call. Then one row changes.
     stage.candidate.lock().mask = 0b011;
     stage.candidate.lock().score = 10;
     assert_eq!(stage.feasible("x"), Ok(0b011));
@@ -145,7 +145,7 @@ fn a_shadow_is_asked_the_same_and_decides_nothing() {
     let numbers = stage.until("a row", |n| n.compared == 4);
     assert_eq!((numbers.different, numbers.dropped), (2, 0));
 
-    // Pods on their way.
+    // The placement hooks.
     stage.candidate.lock().waits = true;
     let (verdict, _) = stage.ask(|p| p.permit(&placement(7, "x"))).unwrap();
     assert_eq!(verdict, Verdict::Allow);
@@ -155,7 +155,7 @@ fn a_shadow_is_asked_the_same_and_decides_nothing() {
 }
 
 #[test]
-fn what_only_one_revision_leaves_out_is_compared() {
+fn hooks_that_only_one_revision_skips_are_compared() {
     let mut stage = Stage::shadow();
     stage.active.lock().prepared = Prepared { skip_filter: true, skip_score: true, ..Prepared::default() };
     assert_eq!(stage.feasible("x"), Ok(0b111));
@@ -184,11 +184,11 @@ fn another_node_that_would_have_been_chosen_is_named() {
     // The candidate lets b and c pass.
     let mut tell = |choice: Choice, compared, different| {
         until("the choice is due", || stage.ask(|p| Ok(p.follows_choices())).unwrap().then_some(()));
-        let told = stage.ask(|p| {
+        let reported = stage.ask(|p| {
             p.chosen(choice);
             Ok(())
         });
-        told.unwrap();
+        reported.unwrap();
         stage.until("the choice", |n| n.compared == compared && n.different == different);
         stage.comparison.examples().pop().unwrap()
     };
@@ -206,7 +206,7 @@ fn another_node_that_would_have_been_chosen_is_named() {
 }
 
 #[test]
-fn a_shadow_that_fails_rests_and_is_told_everything_again() {
+fn a_failing_shadow_backs_off_and_is_resynced() {
     let mut stage = Stage::shadow();
     stage.candidate.lock().fails = true;
     assert_eq!(stage.feasible("x"), Ok(0b011));
@@ -218,7 +218,7 @@ fn a_shadow_that_fails_rests_and_is_told_everything_again() {
         assert_eq!(stage.feasible("x"), Ok(0b011));
         (stage.comparison.numbers().compared > 0).then_some(())
     });
-    assert!(lost.elapsed() >= REST - Duration::from_millis(100));
+    assert!(lost.elapsed() >= RESYNC_BACKOFF - Duration::from_millis(100));
     let candidate = stage.candidate.lock();
     assert_eq!(candidate.started, 2);
     let again = candidate.asked.iter().rposition(|asked| asked == "sync full=true").unwrap();
@@ -230,7 +230,7 @@ fn a_shadow_that_fails_rests_and_is_told_everything_again() {
 }
 
 #[test]
-fn nobody_waits_for_a_shadow_that_hangs() {
+fn a_hanging_shadow_delays_nothing() {
     let mut stage = Stage::shadow();
     let gate = stage.gate.clone();
     let hangs = gate.lock();
@@ -250,7 +250,7 @@ fn nobody_waits_for_a_shadow_that_hangs() {
 }
 
 #[test]
-fn an_active_revision_that_starts_anew_takes_its_shadow_along() {
+fn restarting_the_active_revision_restarts_its_shadow() {
     let mut stage = Stage::shadow();
     stage.active.lock().fails = true;
     assert!(stage.feasible("x").unwrap_err().contains("as told"));
@@ -280,7 +280,7 @@ fn a_canary_decides_about_its_classes_and_no_others() {
     let numbers = stage.comparison.numbers();
     assert_eq!((numbers.candidate.count, numbers.active.count), (2, 2), "a mask and scores each");
 
-    // What it leaves out is answered for it.
+    // The calls that it skips get the implied result.
     stage.candidate.lock().prepared = Prepared { skip_filter: true, skip_score: true, ..Prepared::default() };
     assert_eq!(stage.feasible("new too"), Ok(0b111));
     let reason = Some(Reason { text: "no".to_owned(), unresolvable: false });
@@ -289,7 +289,7 @@ fn a_canary_decides_about_its_classes_and_no_others() {
 }
 
 #[test]
-fn where_a_canary_fails_the_active_revision_answers_at_once() {
+fn the_active_revision_takes_over_immediately_from_a_failing_canary() {
     let mut stage = Stage::canary();
     assert_eq!(stage.feasible("new"), Ok(0b110));
     assert_eq!(stage.feasible("new too"), Ok(0b110));
@@ -300,14 +300,14 @@ fn where_a_canary_fails_the_active_revision_answers_at_once() {
     stage.candidate.lock().fails = false;
     let lost = Instant::now();
     until("it decides again", || (stage.feasible("new") == Ok(0b110)).then_some(()));
-    assert!(lost.elapsed() >= REST - Duration::from_millis(500));
+    assert!(lost.elapsed() >= RESYNC_BACKOFF - Duration::from_millis(500));
     assert_eq!(stage.feasible("new too"), Ok(0b110));
     assert_eq!(stage.candidate.lock().started, 2);
     assert!(!stage.active.lock().asked.contains(&"reset".to_owned()));
 }
 
 #[test]
-fn both_revisions_book_a_pod_and_one_lets_it_go() {
+fn both_revisions_reserve_a_pod_and_one_permits_it() {
     let mut stage = Stage::canary();
     stage.candidate.lock().waits = true;
     let (old, new) = (placement(1, "old"), placement(2, "new"));
@@ -322,7 +322,7 @@ fn both_revisions_book_a_pod_and_one_lets_it_go() {
         assert_eq!(placing, ["reserve 1", "reserve 2", permit]);
     }
 
-    // A candidate that fails keeps nobody waiting.
+    // A failing candidate holds no pod.
     stage.candidate.lock().fails = true;
     let other = placement(3, "new");
     stage.ask(|p| p.reserve(&other)).unwrap();

@@ -1,5 +1,5 @@
-//! Between the scheduler's terms and those of the wire. Questions are lent, not copied: of a delta only
-//! the headers of its columns are made anew.
+//! Converts between the scheduler's types and the wire types. Arguments are borrowed; only a delta's column headers are
+//! rebuilt.
 
 use orlop_plugin::scheduler as wit;
 use orlop_scheduler::framework::{
@@ -7,20 +7,20 @@ use orlop_scheduler::framework::{
 };
 use std::time::Duration;
 
-/// A failure in the scheduler's terms.
+/// Converts a failure to the scheduler's type.
 pub fn convert_error(error: &orlop_plugin::PluginError) -> PluginError {
     use orlop_plugin::PluginError as E;
     match error {
         E::Deadline { .. } => PluginError::Deadline,
         E::MemoryLimit { .. } => PluginError::MemoryLimit,
-        E::BadOutput { message } => PluginError::Nonsense { message: message.clone() },
+        E::BadOutput { message } => PluginError::BadOutput { message: message.clone() },
         E::Trap { message } => PluginError::Trap { message: message.clone() },
         E::Gone => PluginError::Trap { message: error.to_string() },
         _ => PluginError::Refused { message: error.to_string() },
     }
 }
 
-/// As on the wire, where none stand for all.
+/// Converts to the wire format, in which an empty list means all rows.
 pub(super) const fn rows(rows: Rows<'_>) -> &[u32] {
     match rows {
         Rows::All => &[],
@@ -92,7 +92,7 @@ pub(super) fn stale(classes: Vec<u32>) -> Stale {
     Stale::from_wire(classes)
 }
 
-/// The codes are checked where the answer comes in.
+/// Converts a verdict whose code the runtime has already validated.
 pub(super) fn verdict(verdict: wit::Verdict) -> Verdict {
     let wit::Verdict { code, timeout_milliseconds, message } = verdict;
     match code {

@@ -42,7 +42,7 @@ fn table() -> NodeTable {
     table
 }
 
-/// The nodes that the plugins leave to a pod.
+/// Returns the feasible nodes for a pod.
 fn feasible(plugins: Vec<WasmPlugin>, pod: Value) -> Result<u64, String> {
     let enabled = plugins.into_iter().map(|p| Enabled::new(Box::new(p))).collect();
     let mut profile = Profile::new("default-scheduler".to_owned(), enabled);
@@ -53,7 +53,7 @@ fn feasible(plugins: Vec<WasmPlugin>, pod: Value) -> Result<u64, String> {
 }
 
 #[test]
-fn a_plugin_of_the_first_major_works_beside_one_of_the_second() {
+fn a_version_1_plugin_works_beside_a_version_2_plugin() {
     let frozen = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/frozen/node-name.wasm.gz");
     let mut first = Vec::new();
     GzDecoder::new(std::fs::File::open(frozen).unwrap()).read_to_end(&mut first).unwrap();
@@ -66,7 +66,7 @@ fn a_plugin_of_the_first_major_works_beside_one_of_the_second() {
 }
 
 #[test]
-fn bits_of_nodes_that_are_not_there_mean_nothing() {
+fn bits_of_nonexistent_nodes_are_ignored() {
     let lie = fixture::list(1, &[0xff; 8]);
     let wasm = fixture(r#"{"hooks": ["filter"]}"#, &[("plugin.filter", &lie)]);
     assert_eq!(feasible(vec![open(&wasm).0], json!({})), Ok(0b111));
@@ -74,15 +74,15 @@ fn bits_of_nodes_that_are_not_there_mean_nothing() {
 
 #[test]
 fn a_corrupt_mirror_is_a_failure_that_is_counted() {
-    // The same checksum, whatever it is told.
+    // It returns the same checksum for every delta.
     let wrong = fixture::parts(&[12_345, 0], &[(0, &[])]);
     let wasm = fixture(
         r#"{"hooks": ["filter"], "columns": ["node.labels"]}"#,
         &[("plugin.sync", &wrong), ("plugin.filter", &fixture::list(1, &[0xff; 8]))],
     );
     let (plugin, health) = open(&wasm);
-    let said = feasible(vec![plugin], json!({})).unwrap_err();
-    assert!(said.contains("checksum"), "{said}");
+    let text = feasible(vec![plugin], json!({})).unwrap_err();
+    assert!(text.contains("checksum"), "{text}");
     let report = health.report();
     assert_eq!(report.failures, 1);
     let (reason, message) = report.last.unwrap();
@@ -91,7 +91,7 @@ fn a_corrupt_mirror_is_a_failure_that_is_counted() {
 }
 
 #[test]
-fn failures_end_the_instance_and_open_the_breaker_until_an_answer_about_pods() {
+fn failures_discard_the_instance_and_open_the_breaker_until_a_pod_call_succeeds() {
     let wasm = fixture(r#"{"hooks": ["filter"]}"#, &[("plugin.filter", "unreachable")]);
     let (mut plugin, health) = open(&wasm);
     let delta = Delta { full: true, slots: 3, ..Delta::default() };
@@ -110,7 +110,7 @@ fn failures_end_the_instance_and_open_the_breaker_until_an_answer_about_pods() {
 }
 
 #[test]
-fn nobody_is_asked_about_no_rows() {
+fn zero_rows_cause_no_call() {
     let wasm = fixture(
         r#"{"hooks": ["filter", "score"]}"#,
         &[
@@ -128,7 +128,7 @@ fn nobody_is_asked_about_no_rows() {
 }
 
 #[test]
-fn calls_are_timed_and_the_instance_is_weighed() {
+fn call_durations_and_memory_use_are_recorded() {
     let wasm = fixture(r#"{"hooks": ["filter"]}"#, &[("plugin.filter", "unreachable")]);
     let (mut plugin, health) = open(&wasm);
     assert!(health.memory_bytes() >= 65_536, "{}", health.memory_bytes());
@@ -142,7 +142,7 @@ fn calls_are_timed_and_the_instance_is_weighed() {
 }
 
 #[test]
-fn a_users_plugin_writes_what_its_manifest_asks_for() {
+fn a_user_plugin_writes_only_what_its_manifest_requests() {
     let permissions: Vec<Permission> = serde_json::from_value(json!([
         { "apiGroups": [""], "resources": ["configmaps", "pods/binding"], "verbs": ["create"] },
     ]))
@@ -165,7 +165,7 @@ fn a_users_plugin_writes_what_its_manifest_asks_for() {
         [("delete", "configmaps", ""), ("create", "secrets", ""), ("create", "pods", "")]
     {
         let refused = record.refuses(&write(op, resource, subresource)).unwrap();
-        assert!(refused.contains(&format!("wants to {op} {resource} of API group \"\"")), "{refused}");
+        assert!(refused.contains(&format!("tried to {op} {resource} of API group \"\"")), "{refused}");
         assert_eq!(builtin.refuses(&write(op, resource, subresource)), None);
     }
     assert!(record.refuses(b"{").unwrap().contains("malformed"));

@@ -1,16 +1,17 @@
-//! PreBind, Bind and PostBind, and the ends of what they began.
+//! PreBind, Bind and PostBind, and the results of their API requests.
 
 use super::super::{Engine, State};
 use super::{Cause, From, HOST, MAX_WAIT, Record, Stage, Work};
-use crate::action::{Action, BindResult};
+use crate::action::{Action, BindResult, WriteError};
 use crate::framework::{Binder, Hooks, Verdict};
 use crate::pod::Uid;
-use crate::profile::NoAnswer;
+use crate::profile::CallError;
+use orlop_apimachinery::ErrorChain;
 use std::sync::Arc;
 use std::time::Instant;
 
 impl Engine {
-    /// Asks PreBind of the record's plugins, then binds.
+    /// Calls PreBind on the record's plugins, then binds.
     pub(super) fn pre_bind(&mut self, uid: &Uid, from: From, now: Instant) {
         let Some(mut record) = self.placing.records.remove(uid) else { return };
         self.placing.rest(&record);
@@ -38,9 +39,9 @@ impl Engine {
                     record.stage = Stage::PreBindWaits(plugin, deadline, message);
                     under_way = true;
                 }
-                // As upstream: from here on nothing makes a pod unschedulable, it only has to be tried again.
+                // As upstream, a failure from here on is retried and does not make the pod unschedulable.
                 Ok((Verdict::Reject { message }, _))
-                | Err(NoAnswer::Refused(message) | NoAnswer::Failed(message)) => {
+                | Err(CallError::Refused(message) | CallError::Failed(message)) => {
                     cause = Some(self.failure(&record, "PreBind", plugin, &message));
                 }
             }
@@ -51,7 +52,7 @@ impl Engine {
         }
         self.put_back(uid, record);
         if let Some(cause) = cause {
-            self.placing.work.push_back(Work::GiveBack(uid.clone(), cause));
+            self.placing.work.push_back(Work::Requeue(uid.clone(), cause));
         }
     }
 
@@ -81,7 +82,12 @@ impl Engine {
                     return None;
                 }
                 Ok(Binder::Writes(_)) => {
-                    return Some(self.failure(record, "Bind", plugin, "it binds by no write at all"));
+                    return Some(self.failure(
+                        record,
+                        "Bind",
+                        plugin,
+                        "the plugin chose to bind but returned no writes",
+                    ));
                 }
                 Err(error) => return Some(self.failure(record, "Bind", plugin, error.message())),
             }
@@ -90,7 +96,7 @@ impl Engine {
             self.send_binding(uid, record.base.node.clone());
             return None;
         }
-        Some(Cause::Failed("no Bind plugin binds the pod".to_owned()))
+        Some(Cause::Failed("no Bind plugin bound the pod".to_owned()))
     }
 
     pub(in crate::engine) fn send_binding(&mut self, uid: &Uid, node: Arc<str>) {
@@ -114,8 +120,8 @@ impl Engine {
         });
     }
 
-    /// The writes of a plugin ended.
-    pub fn written(&mut self, uid: &Uid, ticket: u64, result: Result<(), String>, now: Instant) {
+    /// Handles the result of a plugin's writes.
+    pub fn written(&mut self, uid: &Uid, ticket: u64, result: Result<(), WriteError>, now: Instant) {
         self.in_flight = self.in_flight.saturating_sub(1);
         let Some(record) = self.placing.records.get_mut(uid).filter(|r| r.ticket == ticket) else { return };
         match (&record.stage, result) {
@@ -135,14 +141,14 @@ impl Engine {
             }
             (Stage::PreBindWrites(plugin, _), Err(error)) => {
                 let plugin = *plugin;
-                self.pre_bind_failed(uid, plugin, &error, now);
+                self.pre_bind_failed(uid, plugin, &ErrorChain(&error).to_string(), now);
             }
             (_, Ok(())) => {
                 let node = record.base.node.clone();
                 self.is_bound(uid, &node, now);
             }
             (_, Err(error)) => {
-                self.give_back(uid, Cause::Failed(format!("binding rejected: {error}")), now);
+                self.requeue(uid, Cause::Failed(format!("binding rejected: {}", ErrorChain(&error))), now);
             }
         }
         self.settle(now);
@@ -151,17 +157,17 @@ impl Engine {
     fn pre_bind_failed(&mut self, uid: &Uid, plugin: usize, message: &str, now: Instant) {
         let Some(record) = self.placing.records.get(uid) else { return };
         let cause = self.failure(record, "PreBind", plugin, message);
-        self.give_back(uid, cause, now);
+        self.requeue(uid, cause, now);
     }
 
-    /// A binding ended.
+    /// Handles the result of a binding.
     pub fn bound(&mut self, uid: &Uid, node: &str, result: BindResult, now: Instant) {
         self.in_flight = self.in_flight.saturating_sub(1);
         match result {
             BindResult::Bound => self.is_bound(uid, node, now),
             BindResult::Failed(error) => {
                 let message = format!("binding rejected: running Bind plugin {HOST:?}: {error}");
-                self.give_back(uid, Cause::Failed(message), now);
+                self.requeue(uid, Cause::Failed(message), now);
             }
             BindResult::Gone => {
                 if self.pods.get(uid).is_some_and(|p| matches!(p.state, State::Assumed(_))) {
@@ -174,7 +180,7 @@ impl Engine {
 
     fn is_bound(&mut self, uid: &Uid, node: &str, now: Instant) {
         self.queue.remove(uid);
-        self.denominate(uid);
+        self.remove_nomination(uid);
         self.post_bind(uid, now);
         let Some(pod) = self.pods.get(uid) else { return };
         pod.tries.bound(&pod.scheduler);
@@ -191,7 +197,7 @@ impl Engine {
     fn post_bind(&mut self, uid: &Uid, now: Instant) {
         let Some(record) = self.placing.take(uid) else { return };
         for plugin in self.with(&record, Hooks::POST_BIND) {
-            // A failure is the plugin's own affair: the pod is bound.
+            // A failure here does not affect the pod, which is already bound.
             _ = self.ask(&record, plugin, now, |p, placement| p.post_bind(placement));
         }
     }

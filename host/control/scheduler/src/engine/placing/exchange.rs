@@ -1,4 +1,4 @@
-//! Other plugins come. Whoever waits for one that stays goes on waiting.
+//! Handles placements in progress when plugins are replaced. Pods that wait for a kept plugin continue to wait.
 
 use super::super::Engine;
 use super::{Cause, Record, Stage};
@@ -6,11 +6,11 @@ use crate::pod::Uid;
 use std::collections::HashMap;
 use std::time::Instant;
 
-/// Where profiles, and the plugins in them, are now that stay.
+/// The new positions of kept profiles and plugins.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Moves {
     pub(in crate::engine) profiles: HashMap<usize, usize>,
-    /// By the profile's position before.
+    /// Keyed by the old positions of the profile and the plugin.
     pub(in crate::engine) plugins: HashMap<(usize, usize), usize>,
 }
 
@@ -21,25 +21,21 @@ impl Moves {
 }
 
 impl Engine {
-    /// Pods go back to the queue that a plugin has a say in that does not stay: it has booked them, or they wait
-    /// for it. A binding that is under way goes on. To be called while the old plugins are there.
-    pub(in crate::engine) fn give_back_orphans(
-        &mut self,
-        stays: impl Fn(usize, usize) -> bool,
-        now: Instant,
-    ) {
+    /// Requeues pods that a replaced plugin has reserved or is holding. Bindings in progress continue. Must be called
+    /// before the old plugins are dropped.
+    pub(in crate::engine) fn requeue_orphans(&mut self, stays: impl Fn(usize, usize) -> bool, now: Instant) {
         let is_lost = |r: &Record| !r.is_binding() && r.plugins.iter().any(|p| !stays(r.profile, *p));
         let lost = self.placing.records.iter().filter(|(_, record)| is_lost(record));
         let mut lost: Vec<(u64, Uid)> = lost.map(|(uid, record)| (record.base.pod, uid.clone())).collect();
         lost.sort_unstable();
         for (_, uid) in lost {
-            self.give_back(&uid, Cause::Exchanged, now);
+            self.requeue(&uid, Cause::Exchanged, now);
         }
-        // What plugins that stay decided about other pods meanwhile.
+        // Apply the decisions that kept plugins made about other pods in the meantime.
         self.settle(now);
     }
 
-    /// The pods that go on know plugins by their new positions.
+    /// Updates the remaining records to the plugins' new positions.
     pub(in crate::engine) fn move_records(&mut self, moves: &Moves) {
         for record in self.placing.records.values_mut() {
             let before = record.profile;
@@ -55,7 +51,7 @@ impl Engine {
                 Stage::Bind => {}
             }
             record.profile = moves.profiles.get(&before).copied().unwrap_or(usize::MAX);
-            record.def = record.def.anew();
+            record.def = record.def.without_cached_results();
         }
     }
 }

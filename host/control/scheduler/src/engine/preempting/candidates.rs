@@ -1,30 +1,30 @@
-//! Nodes where a pod might fit after evictions, and what the plugin says of them.
+//! Candidate nodes for preemption, and the plugin calls about them.
 
 use super::super::Pod;
 use crate::framework::{CandidatePods, PluginError, SchedulerPlugin};
 use crate::pod::Uid;
-use crate::profile::{ClassDef, Failed, Judged, Profile, Row};
+use crate::profile::{ClassDef, Failed, FilterResult, Profile, Row};
 use crate::table::{NodeTable, PodChange, Slot};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Instant;
 
 /// A pod that might be evicted.
-pub(super) struct Lower<'a> {
+pub(super) struct PotentialVictim<'a> {
     pub(super) uid: &'a Uid,
     pub(super) pod: &'a Pod,
     pub(super) started: i64,
     pub(super) violating: bool,
 }
 
-/// A node and whom to evict there.
+/// A node and its potential victims.
 pub(super) struct Candidate<'a> {
     pub(super) slot: Slot,
-    /// Nominated pods that count.
+    /// The nominated pods that must be taken into account.
     pub(super) nominated: Vec<PodChange<'a>>,
     /// In order of importance.
-    pub(super) pods: Vec<Lower<'a>>,
-    /// Positions in `pods` of those that are taken away, in the order in which it is tried to spare them.
+    pub(super) pods: Vec<PotentialVictim<'a>>,
+    /// The victims' positions in `pods`, in the order in which they may be reprieved.
     pub(super) victims: Vec<usize>,
 }
 
@@ -37,10 +37,10 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// A row without those that may be evicted, and the plugin that rejects it still.
-pub(super) type Lost<'a> = (Row<'a>, usize);
+/// A row without its potential victims, and the plugin that still rejects it.
+pub(super) type RejectedRow<'a> = (Row<'a>, usize);
 
-/// Who asks.
+/// The pod that preempts, and the context for calling its plugin.
 pub(super) struct Preemptor<'a> {
     pub(super) profile: &'a mut Profile,
     pub(super) table: &'a NodeTable,
@@ -57,20 +57,24 @@ impl Preemptor<'_> {
     pub(super) fn fitting<'a>(
         &mut self,
         candidates: &mut Vec<Candidate<'a>>,
-    ) -> Result<Vec<Lost<'a>>, Failed> {
+    ) -> Result<Vec<RejectedRow<'a>>, Failed> {
         let rows: Vec<Row<'a>> = candidates.iter().map(|c| c.row(None)).collect();
         let judged = self.profile.judge(self.class, self.table, &rows, self.now)?;
-        let mut fits = judged.iter().map(|judged| *judged == Judged::Fits);
+        let mut fits = judged.iter().map(|judged| *judged == FilterResult::Fits);
         candidates.retain(|_| fits.next().unwrap_or(false));
         let lost = |(row, judged)| match judged {
-            Judged::Rejected(by) => Some((row, by)),
-            Judged::Fits | Judged::Out => None,
+            FilterResult::Rejected(by) => Some((row, by)),
+            FilterResult::Fits | FilterResult::Out => None,
         };
         Ok(rows.into_iter().zip(judged).filter_map(lost).collect())
     }
 
-    /// Lets the plugin say who may be evicted, and in which order pods are spared. Returns rows where too few may.
-    pub(super) fn order<'a>(&mut self, candidates: &mut Vec<Candidate<'a>>) -> Result<Vec<Lost<'a>>, Failed> {
+    /// Asks the plugin which pods may be evicted and in which order to reprieve them. Returns the rows where too few
+    /// may be evicted.
+    pub(super) fn order<'a>(
+        &mut self,
+        candidates: &mut Vec<Candidate<'a>>,
+    ) -> Result<Vec<RejectedRow<'a>>, Failed> {
         if candidates.is_empty() {
             return Ok(Vec::new());
         }
@@ -93,12 +97,12 @@ impl Preemptor<'_> {
             first = *end;
         }
         if chosen.next().is_some() {
-            return Err(self.nonsense("victims that are no candidates' pods, or in no order"));
+            return Err(self.reject_output("the victims are not pods of the candidates, or are out of order"));
         }
         if fewer { self.fitting(candidates) } else { Ok(Vec::new()) }
     }
 
-    /// Gives pods back one by one, on all candidates at once, where the pod still fits then.
+    /// Adds victims back one by one, on all candidates at once, as long as the preemptor still fits.
     pub(super) fn spare(&mut self, candidates: &mut [Candidate<'_>]) -> Result<(), Failed> {
         let orders: Vec<Vec<usize>> = candidates.iter().map(|c| c.victims.clone()).collect();
         let longest = orders.iter().map(Vec::len).max().unwrap_or(0);
@@ -127,7 +131,7 @@ impl Preemptor<'_> {
         let fields = self.fields.clone();
         let best = self.ask(|p| p.choose(&fields, &victims))? as usize;
         if best >= candidates.len() {
-            return Err(self.nonsense("a choice that is no candidate"));
+            return Err(self.reject_output("the chosen node is not a candidate"));
         }
         Ok(best)
     }
@@ -140,8 +144,8 @@ impl Preemptor<'_> {
         answer.map_err(|error| self.failed(error.message()))
     }
 
-    fn nonsense(&mut self, message: &str) -> Failed {
-        let answer: Result<(), Failed> = self.ask(|p| Err(p.nonsense(message.to_owned())));
+    fn reject_output(&mut self, message: &str) -> Failed {
+        let answer: Result<(), Failed> = self.ask(|p| Err(p.reject_output(message.to_owned())));
         answer.err().unwrap_or_else(|| self.failed(message))
     }
 
@@ -152,7 +156,7 @@ impl Preemptor<'_> {
 }
 
 /// The pods of candidates, column by column.
-fn columns<'a, 'b: 'a, P: Iterator<Item = &'a Lower<'b>>>(
+fn columns<'a, 'b: 'a, P: Iterator<Item = &'a PotentialVictim<'b>>>(
     candidates: impl Iterator<Item = P>,
 ) -> CandidatePods {
     let mut columns = CandidatePods { offsets: vec![0], ..CandidatePods::default() };
@@ -161,14 +165,14 @@ fn columns<'a, 'b: 'a, P: Iterator<Item = &'a Lower<'b>>>(
             columns.priorities.push(lower.pod.priority);
             columns.started.push(lower.started);
             columns.violating.push(lower.violating.into());
-            columns.terminating.push((lower.pod.condemned || lower.pod.object.is_being_deleted()).into());
+            columns.terminating.push((lower.pod.evicting || lower.pod.object.is_being_deleted()).into());
         }
         columns.offsets.push(u32::try_from(columns.priorities.len()).unwrap_or(u32::MAX));
     }
     columns
 }
 
-/// When a pod began to run; one that has not begun is the youngest.
+/// Returns when a pod started. A pod that has not started counts as the youngest.
 pub(super) fn started(pod: &Pod) -> i64 {
     let value = pod.object.to_value();
     let at = value.pointer("/status/startTime").and_then(Value::as_str);

@@ -22,7 +22,7 @@ fn same_domain(term: &Value, node: &Value, other: &Value) -> bool {
 }
 
 impl State {
-    /// Whether the term of `owner` is about `other`.
+    /// Whether the term of `owner` matches `other`.
     fn is_about(&self, term: &Value, owner: &Value, other: &Value) -> bool {
         let (namespaces, selector) = (items(term, "/namespaces"), term.get("namespaceSelector"));
         let theirs = &other["metadata"]["namespace"];
@@ -51,7 +51,7 @@ impl State {
         let company: Vec<_> = self.everywhere().into_iter().filter(|(other, _)| all(other)).collect();
         let has_labels = wanted.iter().all(|t| label(node, text(t, "/topologyKey")).is_some());
         let met = wanted.iter().all(|t| company.iter().any(|(_, there)| same_domain(t, node, there)));
-        // Only domains count: company on a node without any of the labels is none.
+        // Only topology domains count, so a matching pod on a node without any of the labels is ignored.
         let none = !company
             .iter()
             .any(|(_, there)| wanted.iter().any(|t| label(there, text(t, "/topologyKey")).is_some()));
@@ -101,8 +101,8 @@ impl State {
             sum
         };
         let raw: Vec<i64> = fit.iter().map(|(_, node)| raw(node)).collect();
-        let (most, least) = (raw.iter().copied().max().unwrap_or(0), raw.iter().copied().min().unwrap_or(0));
-        let share = |raw: i64| 100.0 * ((raw - least) as f64 / (most - least) as f64);
-        raw.into_iter().map(|raw| if most == least { 0 } else { share(raw) as i64 }).collect()
+        let (limit, least) = (raw.iter().copied().max().unwrap_or(0), raw.iter().copied().min().unwrap_or(0));
+        let share = |raw: i64| 100.0 * ((raw - least) as f64 / (limit - least) as f64);
+        raw.into_iter().map(|raw| if limit == least { 0 } else { share(raw) as i64 }).collect()
     }
 }

@@ -116,13 +116,13 @@ impl State {
             }
         }
         let raw: Vec<Option<i64>> = raw.into_iter().map(|r| r.map(|r| r.round() as i64)).collect();
-        let most = raw.iter().flatten().copied().max().unwrap_or(0);
+        let limit = raw.iter().flatten().copied().max().unwrap_or(0);
         let least = raw.iter().flatten().copied().min().unwrap_or(0);
         raw.into_iter()
             .map(|raw| match raw {
                 None => 0,
-                Some(_) if most == 0 => 100,
-                Some(raw) => 100 * (most + least - raw) / most,
+                Some(_) if limit == 0 => 100,
+                Some(raw) => 100 * (limit + least - raw) / limit,
             })
             .collect()
     }

@@ -1,10 +1,10 @@
-//! Pods on their way to a node, with two revisions.
+//! Reserve to PostBind with two revisions.
 
-use super::{Canary, Course};
+use super::{Canary, SyncState};
 use orlop_scheduler::framework::{Decision, Placement, PluginError, SchedulerPlugin, Verdict};
 use std::time::Instant;
 
-/// Who answered.
+/// The revision that produced a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
     Active,
@@ -12,7 +12,7 @@ pub(super) enum By {
 }
 
 impl Canary {
-    /// Whether the active revision and the candidate want to be left out of what becomes of the pod.
+    /// Whether the active revision and the candidate skip the placement hooks for the pod.
     fn skips(&self, at: &Placement) -> (bool, bool) {
         let class = self.classes.values().find(|class| *class.pod == *at.fields);
         class.map_or((false, false), |class| {
@@ -20,13 +20,13 @@ impl Canary {
         })
     }
 
-    /// Whether the candidate knows of the pod, or may get to know it now.
+    /// Whether the candidate knows the pod or can be told about it now.
     fn knows(&mut self, at: &Placement) -> bool {
         self.newest = self.newest.max(at.pod);
-        self.course == Course::Following && at.pod > self.since
+        self.sync_state == SyncState::Following && at.pod > self.since
     }
 
-    /// Asks whoever decides about the pod; `unasked` is the answer of one that wants to be left out.
+    /// Calls the revision that decides the pod. `unasked` is the result if it skips the call.
     pub(super) fn of_placement<T>(
         &mut self,
         at: &Placement,
@@ -74,7 +74,7 @@ impl Canary {
         {
             decisions.extend(more);
         }
-        self.give_back_orphans(&mut decisions);
+        self.requeue_orphans(&mut decisions);
         Ok(decisions)
     }
 
@@ -87,7 +87,7 @@ impl Canary {
         for decision in &decisions {
             self.waiting.remove(&decision.pod);
         }
-        self.give_back_orphans(&mut decisions);
+        self.requeue_orphans(&mut decisions);
         Ok((verdict, decisions))
     }
 
@@ -100,9 +100,9 @@ impl Canary {
         if skips { Ok(()) } else { self.active.post_bind(at) }
     }
 
-    /// Pods that wait for a candidate that is gone are tried again.
-    fn give_back_orphans(&mut self, decisions: &mut Vec<Decision>) {
-        if self.course == Course::Following {
+    /// Requeues the pods that wait for a candidate that has failed.
+    fn requeue_orphans(&mut self, decisions: &mut Vec<Decision>) {
+        if self.sync_state == SyncState::Following {
             return;
         }
         let message = "the candidate that the pod waited for failed";

@@ -1,17 +1,18 @@
-//! Which node a pod would have been given, had the candidate answered in the place of the active revision.
+//! Determines which node a pod would have got if the candidate had been active.
 
 use super::Follower;
 use crate::comparison::Example;
-use crate::scheduler::trial::{bit, unasked_mask, unasked_scores};
+use crate::scheduler::trial::{bit, implied_mask, implied_scores};
 use orlop_scheduler::framework::{Choice, Normalize, Rows};
 
 impl Follower {
-    /// Compares what was chosen with what would have been. Among equals any choice is the same.
+    /// Compares the chosen node with the candidate's choice. Equally good nodes count as the same.
     pub(in crate::scheduler::trial) fn choose(&mut self, choice: &Choice) {
         let Some(feasible) = self.feasible(choice) else { return };
         let Some(scores) = self.scores(choice, &feasible) else { return };
         if let Some(score) = on_feasible(&scores, &feasible).find(|score| *score > 100) {
-            return self.tell::<()>(|plugin| Err(plugin.nonsense(format!("a score of {score}, above 100"))));
+            return self
+                .tell::<()>(|plugin| Err(plugin.reject_output(format!("a score of {score}, above 100"))));
         }
         let score = |slot: usize| scores.get(slot).copied().map_or(0, i64::from);
         let total = |slot: usize| choice.totals.get(slot).copied().unwrap_or(0) + choice.weight * score(slot);
@@ -39,11 +40,11 @@ impl Follower {
         });
     }
 
-    /// The nodes that all others and the candidate let pass.
+    /// Returns the nodes that pass the candidate and all other plugins.
     fn feasible(&mut self, choice: &Choice) -> Option<Vec<u64>> {
         let prepared = &self.classes.get(&choice.class)?.prepared;
         let slots = self.slots;
-        let mask = match unasked_mask(prepared, slots).filter(|_| choice.filters) {
+        let mask = match implied_mask(prepared, slots).filter(|_| choice.filters) {
             Some(mask) => mask,
             None if !choice.filters => vec![u64::MAX; slots.div_ceil(64)],
             None => self.ask(|plugin| plugin.filter(choice.class, Rows::All))?.ok()?,
@@ -58,11 +59,11 @@ impl Follower {
         )
     }
 
-    /// The candidate's scores, 0 to 100; none where they do not count.
+    /// Returns the candidate's scores from 0 to 100, or an empty list if they do not apply.
     fn scores(&mut self, choice: &Choice, feasible: &[u64]) -> Option<Vec<u8>> {
         let class = choice.class;
         let prepared = &self.classes.get(&class)?.prepared;
-        if choice.weight == 0 || unasked_scores::<u8>(prepared, 0).is_some() {
+        if choice.weight == 0 || implied_scores::<u8>(prepared, 0).is_some() {
             return Some(Vec::new());
         }
         let normalize = self.plugin.as_ref()?.descriptor().normalize;
@@ -77,7 +78,9 @@ impl Follower {
             return self.ask(|plugin| plugin.normalize(class, feasible, &raw))?.ok();
         }
         if let Some(score) = on_feasible(&raw, feasible).find(|score| *score < 0) {
-            return self.ask(|plugin| Err(plugin.nonsense(format!("a raw score of {score}, below 0"))))?.ok();
+            return self
+                .ask(|plugin| Err(plugin.reject_output(format!("a raw score of {score}, below 0"))))?
+                .ok();
         }
         let top = i128::from(on_feasible(&raw, feasible).max().unwrap_or(0));
         let share = |raw: &i64| {

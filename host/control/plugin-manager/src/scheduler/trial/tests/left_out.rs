@@ -1,4 +1,4 @@
-//! A revision that left itself out of a class is told of it again when the class is stale.
+//! A revision that skipped a class prepares it again when the class becomes stale.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn left_out() -> Prepared {
     Prepared { skip_filter: true, skip_score: true, until_stale: true, ..Prepared::default() }
 }
 
-/// From now on it wants to be asked, and says so with the next news of nodes.
+/// Makes the plugin stop skipping, which it reports with the next sync.
 fn comes_back(part: &Shared, stale: Stale) {
     let mut part = part.lock();
     part.prepared = Prepared::default();
@@ -38,7 +38,7 @@ fn as_a_canary() {
         stage.label("a", "1");
         assert_eq!(stage.feasible("new"), Ok(0b110));
 
-        // The other way round: what the active revision thinks counts where the candidate is lost.
+        // The reverse case: the active revision's result applies if the candidate is out of sync.
         let mut stage = Stage::canary();
         stage.active.lock().prepared = left_out();
         assert_eq!(stage.feasible("new"), Ok(0b110));

@@ -8,7 +8,7 @@ fn absent(beside: &dyn SchedulerPlugin) -> Box<dyn SchedulerPlugin> {
 }
 
 #[test]
-fn in_shadow_it_removes_no_node_and_keeps_no_pod() {
+fn in_shadow_it_rejects_no_node_and_holds_no_pod() {
     let mut stage = Stage::set(|player, comparison, open| {
         Box::new(Shadow::start(absent(player.as_ref()), comparison, open).unwrap())
     });
@@ -32,7 +32,7 @@ fn in_shadow_it_removes_no_node_and_keeps_no_pod() {
     stage.until("its books and its permit", |n| n.compared == 6 && n.different == 4);
     assert_eq!(stage.comparison.by_hook()["permit"].inputs, 1);
 
-    // It fails alone.
+    // Its failure affects nothing else.
     stage.candidate.lock().fails = true;
     for i in 0..5 {
         stage.label("b", &i.to_string());
@@ -43,7 +43,7 @@ fn in_shadow_it_removes_no_node_and_keeps_no_pod() {
 
 #[test]
 fn a_mirror_that_is_wrong_is_noticed() {
-    let nothing = || Arc::new(Comparison::with_nothing());
+    let nothing = || Arc::new(Comparison::without_active());
     let shadow = |player: Box<dyn SchedulerPlugin>, _, open| -> Box<dyn SchedulerPlugin> {
         Box::new(Shadow::start(absent(player.as_ref()), nothing(), open).unwrap())
     };
@@ -56,7 +56,7 @@ fn a_mirror_that_is_wrong_is_noticed() {
         until("it was told", || {
             stage.candidate.lock().asked.contains(&"sync full=true".into()).then_some(())
         });
-        // It is asked nothing more before it has rested.
+        // It gets no calls during its backoff.
         for i in 0..3 {
             stage.label("c", &i.to_string());
             assert_eq!(stage.feasible("x"), Ok(0b111));
@@ -75,7 +75,7 @@ fn a_mirror_that_is_wrong_is_noticed() {
 }
 
 #[test]
-fn as_a_canary_it_has_a_say_about_its_share_alone() {
+fn as_a_canary_it_decides_only_its_share() {
     let decides = |pod: &str| pod.contains("new");
     let mut stage = Stage::set(|player, comparison, open| {
         Box::new(Canary::new(absent(player.as_ref()), comparison, open, Box::new(decides)))
@@ -94,7 +94,7 @@ fn as_a_canary_it_has_a_say_about_its_share_alone() {
 }
 
 #[test]
-fn it_is_not_asked_where_one_plugin_has_the_say() {
+fn it_is_not_called_at_exclusive_hooks() {
     let section = json!({ "hooks": ["filter", "queue-sort", "post-filter", "bind", "permit"] });
     let descriptor = Descriptor::from_manifest("New", &section).unwrap();
     let absent = Absent::new(descriptor, String::new());

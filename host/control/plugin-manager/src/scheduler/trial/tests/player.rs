@@ -1,4 +1,4 @@
-//! A plugin that answers as it is told.
+//! A scripted plugin.
 
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, Hooks, Placement, PluginError, Prepared,
@@ -9,7 +9,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a player answers, and what it was asked.
+/// The scripted results and the recorded calls.
 #[derive(Default)]
 pub(super) struct Part {
     pub(super) mask: u64,
@@ -21,7 +21,7 @@ pub(super) struct Part {
     pub(super) checksum: u64,
     pub(super) asked: Vec<String>,
     pub(super) started: u32,
-    /// Every answer takes so long.
+    /// The duration of every call.
     pub(super) pause: Duration,
 }
 
@@ -30,7 +30,7 @@ pub(super) type Shared = Arc<Mutex<Part>>;
 pub(super) struct Player {
     descriptor: Descriptor,
     part: Shared,
-    /// Every answer waits for it.
+    /// Every call blocks on this lock.
     gate: Arc<Mutex<()>>,
 }
 

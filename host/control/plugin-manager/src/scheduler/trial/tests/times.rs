@@ -1,13 +1,13 @@
-//! Answers are timed whatever they are about, so that a candidate is judged by all of them.
+//! All calls are timed, so that a candidate's latency budget covers every hook.
 
 use super::*;
 use crate::comparison::Mode;
-use crate::rollout::{ENOUGH, Outcome, Rollout};
+use crate::rollout::{MIN_SAMPLES, Outcome, Rollout};
 use orlop_scheduler::framework::{CandidatePods, Delta};
 
 const PAUSE: Duration = Duration::from_millis(3);
 
-/// A question outside of classes, by name.
+/// A named call that is not about a class.
 type Question = (&'static str, fn(&mut dyn SchedulerPlugin, &Placement) -> Result<(), PluginError>);
 
 const QUESTIONS: [Question; 12] = [
@@ -26,7 +26,7 @@ const QUESTIONS: [Question; 12] = [
 ];
 
 #[test]
-fn every_answer_counts_for_both() {
+fn every_call_is_timed_for_both_revisions() {
     for active_is_slow in [true, false] {
         let mut stage = Stage::shadow();
         assert_eq!(stage.feasible("x"), Ok(0b011));
@@ -41,7 +41,7 @@ fn every_answer_counts_for_both() {
             let counts = (after.active.count, after.candidate.count);
             assert_eq!(counts, (before.active.count + 1, before.candidate.count + 1), "{hook}");
         }
-        // Twelve of fourteen answers took their time.
+        // Twelve of the fourteen calls were slow.
         let numbers = stage.comparison.numbers();
         let slow = if active_is_slow { numbers.active } else { numbers.candidate };
         assert!(slow.count == 14 && slow.mean > 2_500.0, "{numbers:?}");
@@ -50,20 +50,20 @@ fn every_answer_counts_for_both() {
 }
 
 #[test]
-fn a_candidate_that_is_slow_about_pods_on_their_way_is_given_up() {
+fn a_candidate_that_is_slow_in_placement_hooks_is_abandoned() {
     let rollout = |budget| -> Rollout {
         serde_json::from_value(json!({ "shadow": { "minimumRequests": 1 }, "latencyBudget": budget }))
             .unwrap()
     };
     let mut stage = Stage::shadow();
     stage.candidate.lock().pause = PAUSE;
-    for pod in 1..=ENOUGH {
+    for pod in 1..=MIN_SAMPLES {
         stage.ask(|plugin| plugin.reserve(&placement(pod, "x"))).unwrap();
     }
-    let numbers = stage.until("all are compared", |n| n.compared == ENOUGH);
+    let numbers = stage.until("all are compared", |n| n.compared == MIN_SAMPLES);
     for budget in [json!({ "milliseconds": 1 }), json!({ "ratio": 2 })] {
         let judged = rollout(budget).judge(Mode::Shadow, &numbers, 0, "");
-        assert!(matches!(judged, Outcome::GiveUp("TooSlow", _)), "{judged:?}");
+        assert!(matches!(judged, Outcome::Abandon("TooSlow", _)), "{judged:?}");
     }
     let patient = rollout(json!({ "milliseconds": 60_000 })).judge(Mode::Shadow, &numbers, 0, "");
     assert_eq!(patient, Outcome::Advance);

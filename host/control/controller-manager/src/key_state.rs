@@ -1,7 +1,7 @@
-//! What the host remembers about keys between two calls, for one controller.
+//! The state that the host keeps for each key of a controller between calls.
 //!
-//! Invariant: all memos together are bounded, whatever a plugin notes down. A memo that finds no room is
-//! lost, as all are when another host becomes leader.
+//! Invariant: the total size of all memos is bounded. A memo that does not fit is dropped, as all memos are when
+//! leadership changes.
 
 use crate::framework::Memo;
 use crate::keys::Key;
@@ -9,31 +9,31 @@ use crate::plan::{Failure, measure};
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// Bytes of JSON that the memos of one controller have together.
-const MOST: usize = 32 << 20;
+/// The maximum total size of one controller's memos, in bytes of JSON.
+const MAX_BYTES: usize = 32 << 20;
 
-/// See the module.
+/// The memos and failures of all keys.
 #[derive(Default)]
-pub(crate) struct Notes {
-    by_key: HashMap<Key, Note>,
-    /// Of all memos.
+pub(crate) struct KeyStates {
+    by_key: HashMap<Key, KeyState>,
+    /// The total size of all memos.
     bytes: usize,
 }
 
-/// About one key.
-struct Note {
+/// The state of one key.
+struct KeyState {
     memo: Memo,
     bytes: usize,
     failure: Option<Failure>,
 }
 
-impl Notes {
+impl KeyStates {
     /// The memo and the failure of a key's last plan.
     pub(crate) fn of(&self, key: &Key) -> (Memo, Option<Failure>) {
         self.by_key.get(key).map(|note| (note.memo.clone(), note.failure.clone())).unwrap_or_default()
     }
 
-    /// Remembers this about a key, and nothing else. `false` where there was no room for the memo.
+    /// Replaces the state of a key. Returns `false` if the memo did not fit.
     pub(crate) fn keep(&mut self, key: &Key, memo: Memo, failure: Option<Failure>) -> bool {
         if let Some(before) = self.by_key.remove(key) {
             self.bytes -= before.bytes;
@@ -41,14 +41,14 @@ impl Notes {
         let (memo, bytes, fits) = if memo == Value::Null {
             (memo, 0, true)
         } else {
-            match measure(&memo, MOST - self.bytes) {
+            match measure(&memo, MAX_BYTES - self.bytes) {
                 Some(bytes) => (memo, bytes, true),
                 None => (Value::Null, 0, false),
             }
         };
         if memo != Value::Null || failure.is_some() {
             self.bytes += bytes;
-            self.by_key.insert(key.clone(), Note { memo, bytes, failure });
+            self.by_key.insert(key.clone(), KeyState { memo, bytes, failure });
         }
         fits
     }
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_key_is_remembered_until_it_is_forgotten() {
-        let mut notes = Notes::default();
+        let mut notes = KeyStates::default();
         let key = Key::named("a");
         assert!(notes.keep(&key, json!({ "seen": 1 }), Some(failure())));
         assert_eq!(notes.of(&key), (json!({ "seen": 1 }), Some(failure())));
@@ -78,13 +78,13 @@ mod tests {
 
     #[test]
     fn memos_are_bounded_together() {
-        let mut notes = Notes::default();
+        let mut notes = KeyStates::default();
         let memo = || Value::from("m".repeat((64 << 10) - 2));
         let key = |i: usize| Key::named(&i.to_string());
         for i in 0..512 {
             assert!(notes.keep(&key(i), memo(), None), "{i}");
         }
-        assert_eq!(notes.bytes, MOST);
+        assert_eq!(notes.bytes, MAX_BYTES);
         assert!(!notes.keep(&key(512), json!(1), Some(failure())));
         assert_eq!(notes.of(&key(512)), (Value::Null, Some(failure())), "only its memo is lost");
         assert!(
@@ -92,6 +92,6 @@ mod tests {
             "another memo of a key takes the room of the one before"
         );
         assert!(notes.keep(&key(513), json!(1), None));
-        assert_eq!(notes.bytes, MOST - (64 << 10) + 2);
+        assert_eq!(notes.bytes, MAX_BYTES - (64 << 10) + 2);
     }
 }

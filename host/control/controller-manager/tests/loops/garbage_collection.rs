@@ -84,7 +84,7 @@ async fn orphans_stay_and_are_adopted_again() {
 }
 
 #[tokio::test]
-async fn only_what_has_lost_all_owners_goes() {
+async fn only_objects_without_any_owner_are_deleted() {
     let cluster = Cluster::start(vec![collector()]);
     let owner = |name: &str| {
         let body = json!({"metadata": {"name": name, "namespace": "default"}});
@@ -120,7 +120,7 @@ async fn only_what_has_lost_all_owners_goes() {
 }
 
 #[tokio::test]
-async fn an_owner_in_another_namespace_is_none_and_an_event_says_so() {
+async fn a_cross_namespace_owner_is_invalid_and_reported_in_an_event() {
     let cluster = Cluster::start(vec![collector()]);
     for name in ["default", "far"] {
         cluster.api.put(&NAMESPACES, json!({"metadata": {"name": name}})).unwrap();
@@ -139,24 +139,24 @@ async fn an_owner_in_another_namespace_is_none_and_an_event_says_so() {
         "ownerRef [v1/ConfigMap, namespace: far, name: owner, uid: {}] does not exist in namespace \"far\"",
         owner.uid()
     );
-    let is_told = || {
+    let is_reported = || {
         cluster.api.peek_all(&EVENTS).iter().map(|e| value(Some(e.clone()))).any(|event| {
             event["reason"] == "OwnerRefInvalidNamespace"
                 && event["message"] == expected.as_str()
                 && event["involvedObject"]["namespace"] == "far"
         })
     };
-    cluster.until("an event says why", is_told).await;
+    cluster.until("an event says why", is_reported).await;
     assert!(exists("default"));
-    // An object of the whole cluster has no owner in a namespace; what it names may exist, so it stays.
+    // A cluster-scoped object cannot have a namespaced owner. The owner may exist, so the object is kept.
     let node = json!({"metadata": {"name": "node", "ownerReferences": reference}});
     cluster.api.put(&NODES, node).unwrap();
-    let is_told = || {
+    let is_reported = || {
         cluster.api.peek_all(&EVENTS).iter().map(|e| value(Some(e.clone()))).any(|event| {
             event["reason"] == "OwnerRefInvalidNamespace" && event["involvedObject"]["kind"] == "Node"
         })
     };
-    cluster.until("an event says that the node has no owner", is_told).await;
+    cluster.until("an event says that the node has no owner", is_reported).await;
     delete(&cluster, &CONFIGMAPS, "owner", None).await;
     cluster.until("the child beside the owner goes with it", || !exists("default")).await;
     assert!(cluster.api.peek(&NODES, "", "node").is_some());

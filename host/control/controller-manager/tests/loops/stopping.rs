@@ -1,4 +1,4 @@
-//! Controllers that are stopped in the middle of their work, and objects that go.
+//! Controllers that are stopped during their work, and deleted objects.
 
 use crate::broken::{declared, plans};
 use crate::harness::{Cluster, PODS};
@@ -17,7 +17,7 @@ fn everything() -> Vec<Grant> {
     vec![Grant { api_groups: any(), resources: any(), verbs: any() }]
 }
 
-/// A controller of one resource of the core group that looks at each object.
+/// Declares a controller that reconciles each object of a core resource.
 fn of(name: &str, resource: &str) -> Value {
     json!({"name": name, "primary": {"apiVersion": "v1", "resource": resource},
         "watches": [{"apiVersion": "v1", "resource": resource, "keys": [{"by": "self"}]}]})
@@ -28,7 +28,7 @@ fn configmap(name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_plan_without_end_ends_with_its_controller() {
+async fn an_endless_plan_stops_with_its_controller() {
     let endless = declared(&of("endless", "pods"), everything(), |request| {
         let create = json!({"op": "create", "apiVersion": "v1", "resource": "configmaps", "namespace": "d",
             "count": 10_000, "body": {"metadata": {"generateName": "c-"}}});
@@ -54,14 +54,14 @@ async fn a_plan_without_end_ends_with_its_controller() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_a_controller_that_ends_slowly() {
+async fn a_slowly_stopping_controller_delays_no_other() {
     let slow = declared(&of("slow", "configmaps"), everything(), |request| {
         let patch = json!({"op": "patch", "apiVersion": "v1", "resource": "configmaps", "namespace": "d",
             "name": "a", "body": {"metadata": {"labels": {"seen": "yes"}}}});
         Ok(plans(request, &json!({"writes": [patch]})))
     });
     let api = MemoryApi::new();
-    // From its write on nobody can tell what became of it.
+    // After its write, the result cannot be observed.
     let blind = Arc::new(AtomicBool::new(false));
     {
         let (blind, server) = (blind.clone(), api.clone());
@@ -93,16 +93,16 @@ async fn nobody_waits_for_a_controller_that_ends_slowly() {
 }
 
 #[tokio::test]
-async fn the_memo_of_an_object_goes_with_it() {
+async fn a_memo_is_dropped_with_its_object() {
     let hoarder = declared(&of("hoarder", "configmaps"), everything(), |request| {
         let plan = |item: &Value| {
             let known = if item["memo"].is_null() { "no" } else { "yes" };
-            let told = &item["object"]["metadata"]["labels"]["known"];
+            let reported = &item["object"]["metadata"]["labels"]["known"];
             let patch = json!({"op": "patch", "apiVersion": "v1", "resource": "configmaps", "namespace": "d",
                 "name": "a", "body": {"metadata": {"labels": {"known": known}}}});
             let sign = json!({"op": "create", "apiVersion": "v1", "resource": "pods", "namespace": "d",
                 "body": {"metadata": {"name": "gone"}}, "ignore": ["AlreadyExists"]});
-            let writes = match (&item["object"], told) {
+            let writes = match (&item["object"], reported) {
                 (Value::Null, _) => vec![sign],
                 (_, Value::Null) => vec![patch],
                 _ => vec![],

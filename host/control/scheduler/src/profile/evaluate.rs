@@ -1,24 +1,24 @@
-//! Brings a class up to date: mirrors first, then questions, only about what changed.
+//! Updates a class incrementally: syncs the mirrors, then calls the plugins for the rows that changed.
 
 use super::loaded::Loaded;
 use super::{Failed, Profile, refusal};
-use crate::class::{Answers, Class, MAX_NODE_SCORE, Opinion, bit, put_bit};
+use crate::class::{Answers, Class, MAX_NODE_SCORE, RowResult, bit, put_bit};
 use crate::columns::ColumnSet;
 use crate::framework::{Normalize, PluginError, Prepared, Rows, SchedulerPlugin};
 use crate::table::{NodeTable, Slot};
 use std::time::Instant;
 
 impl Profile {
-    /// Makes the answers of a class those of the table as it is now.
+    /// Updates a class to the current state of the table.
     ///
     /// # Errors
-    /// [`Failed`] where a required filter plugin gave no answer. The class is then not to be read.
+    /// [`Failed`] if a required filter plugin failed. The class must not be read then.
     pub fn evaluate(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
         let Self { plugins, classes, .. } = self;
         let Some(class) = classes.get_mut(&id) else { return Ok(()) };
-        let result = bring_up(plugins, class, table, now);
+        let result = update_results(plugins, class, table, now);
         if result.is_err() {
-            // What was replaced and what was not is anybody's guess.
+            // The results are only partly updated, so drop them all.
             class.answers.iter_mut().for_each(Answers::clear);
             class.void();
         }
@@ -26,24 +26,24 @@ impl Profile {
     }
 }
 
-/// What one plugin is to be asked.
-enum Ask {
+/// The rows for which a plugin must be called.
+enum PendingCall {
     Nothing,
     All,
     Rows(Vec<Slot>),
-    /// It said all this before of rows like these.
-    Known(Vec<Slot>, Vec<Opinion>),
+    /// All results are cached from identical rows.
+    Known(Vec<Slot>, Vec<RowResult>),
 }
 
-/// How an answer that was given stands.
-struct Standing {
-    /// The plugin was told of the class.
+/// The validity of a plugin's existing results.
+struct Validity {
+    /// Whether the plugin has prepared the class.
     known: bool,
-    /// Any row may have a new answer.
+    /// Whether the result for any row may have changed.
     stale: bool,
 }
 
-impl Standing {
+impl Validity {
     fn of(loaded: &Loaded, answers: &Answers, class: u32) -> Self {
         let stale = answers.round != loaded.round || loaded.stale.contains(&class);
         let known = answers.generation == loaded.generation
@@ -53,7 +53,7 @@ impl Standing {
     }
 }
 
-fn bring_up(
+fn update_results(
     plugins: &mut [Loaded],
     class: &mut Class,
     table: &NodeTable,
@@ -66,99 +66,99 @@ fn bring_up(
     let changed = if is_new { None } else { table.changed_since(class.cursor, columns) };
     let everything = changed.is_none();
     let changed = changed.unwrap_or_default();
-    let mut asks: Vec<Ask> = Vec::with_capacity(plugins.len());
+    let mut asks: Vec<PendingCall> = Vec::with_capacity(plugins.len());
     let mut replaced = false;
     for (loaded, answers) in plugins.iter_mut().zip(&mut class.answers) {
         if !loaded.judges() {
-            asks.push(Ask::Nothing);
+            asks.push(PendingCall::Nothing);
             continue;
         }
         let of = loaded.columns();
         let rows: Vec<Slot> =
             changed.iter().filter(|(_, c)| c.intersects(of)).map(|(slot, _)| *slot).collect();
         let mut ask = match rows.len() {
-            _ if everything => Ask::All,
-            0 => Ask::Nothing,
-            n if n > slots / 4 + 16 => Ask::All,
-            _ => Ask::Rows(rows),
+            _ if everything => PendingCall::All,
+            0 => PendingCall::Nothing,
+            n if n > slots / 4 + 16 => PendingCall::All,
+            _ => PendingCall::Rows(rows),
         };
         let ready = loaded.quarantine.check(&class.key, now).and_then(|()| loaded.sync_objects(table, now));
         let introduced = ready.and_then(|_| {
-            let standing = Standing::of(loaded, answers, class.id);
+            let standing = Validity::of(loaded, answers, class.id);
             if standing.known && !standing.stale && loaded.may_lag(table) {
-                let is_out = !answers.are_asked_for() && !answers.prepared.until_stale;
-                if is_out || loaded.answers_by_row() && matches!(ask, Ask::Nothing) {
+                let is_out = !answers.is_called() && !answers.prepared.until_stale;
+                if is_out || loaded.answers_by_row() && matches!(ask, PendingCall::Nothing) {
                     return Ok(());
                 }
-                if let Ask::Rows(rows) = &mut ask
-                    && let Some(opinions) = recall(loaded, answers, table, rows)
+                if let PendingCall::Rows(rows) = &mut ask
+                    && let Some(row_results) = recall(loaded, answers, table, rows)
                 {
-                    ask = Ask::Known(std::mem::take(rows), opinions);
+                    ask = PendingCall::Known(std::mem::take(rows), row_results);
                     return Ok(());
                 }
             }
             loaded.sync_mirror(table, now)?;
-            let standing = Standing::of(loaded, answers, class.id);
+            let standing = Validity::of(loaded, answers, class.id);
             if !standing.known || standing.stale {
-                ask = Ask::All;
+                ask = PendingCall::All;
                 answers.memory.clear();
             }
             if standing.known {
                 return Ok(());
             }
             replaced |= answers.generation != 0;
-            introduce(loaded, class.id, &class.pod, answers)
+            prepare_class(loaded, class.id, &class.pod, answers)
         });
         loaded.stale.remove(&class.id);
         answers.round = loaded.round;
         answers.objects_round = loaded.objects_round;
         if let Err(error) = introduced {
             replaced |= answers.generation != 0;
-            give_up(loaded, answers, &class.key, &error, table, now)?;
+            apply_failure_policy(loaded, answers, &class.key, &error, table, now)?;
         }
-        if answers.generation == 0 || !answers.are_asked_for() {
-            ask = Ask::Nothing;
+        if answers.generation == 0 || !answers.is_called() {
+            ask = PendingCall::Nothing;
         }
         asks.push(ask);
     }
     if class.rejection().is_some() {
-        // No node fits whatever it is like, so nobody is asked about nodes.
+        // No node can fit, so no plugin is called for nodes.
         class.void();
         return Ok(());
     }
-    let asks_all = asks.iter().any(|ask| matches!(ask, Ask::All));
+    let asks_all = asks.iter().any(|ask| matches!(ask, PendingCall::All));
     if !everything && changed.is_empty() && !replaced && !asks_all {
         class.cursor = table.head();
         return Ok(());
     }
     let touched: Vec<Slot> = changed.iter().map(|(slot, _)| *slot).collect();
     if everything || replaced {
-        class.start_over();
+        class.invalidate_totals();
     } else {
         class.unsettle(&touched);
     }
     let mut gone = false;
     let anywhere = everything || asks_all;
     for ((loaded, answers), ask) in plugins.iter_mut().zip(&mut class.answers).zip(asks) {
-        if answers.generation == 0 || !answers.are_asked_for() {
+        if answers.generation == 0 || !answers.is_called() {
             continue;
         }
-        let is_asked = matches!(ask, Ask::All | Ask::Rows(_));
-        if !matches!(ask, Ask::All) {
+        let is_asked = matches!(ask, PendingCall::All | PendingCall::Rows(_));
+        if !matches!(ask, PendingCall::All) {
             answers.resize(slots);
         }
         let answered = match ask {
-            Ask::Nothing => Ok(()),
-            Ask::All => question(loaded, answers, class.id, Rows::All, slots),
-            Ask::Rows(rows) => question(loaded, answers, class.id, Rows::Some(&rows), slots)
+            PendingCall::Nothing => Ok(()),
+            PendingCall::All => question(loaded, answers, class.id, Rows::All, slots),
+            PendingCall::Rows(rows) => question(loaded, answers, class.id, Rows::Some(&rows), slots)
                 .map(|()| remember(loaded, answers, table, &rows)),
-            Ask::Known(rows, opinions) => {
-                answers.repeat(&rows, &opinions);
+            PendingCall::Known(rows, row_results) => {
+                answers.repeat(&rows, &row_results);
                 Ok(())
             }
         };
         if let Err(error) = answered {
-            give_up(loaded, answers, &class.key, &error, table, now)?;
+            apply_failure_policy(loaded, answers, &class.key, &error, table, now)?;
             gone = true;
         }
         if is_asked && answers.generation != 0 {
@@ -167,7 +167,7 @@ fn bring_up(
     }
     loop {
         if gone {
-            class.start_over();
+            class.invalidate_totals();
         }
         let changed = class.settle_feasible(table.live(), slots, &touched, anywhere);
         gone = settle(plugins, class, &changed, table, now)?;
@@ -176,7 +176,7 @@ fn bring_up(
         }
     }
     if is_new {
-        let answered = plugins.iter_mut().zip(&class.answers).filter(|(_, answers)| answers.are_asked_for());
+        let answered = plugins.iter_mut().zip(&class.answers).filter(|(_, answers)| answers.is_called());
         answered.for_each(|(loaded, _)| loaded.handled(&class.key, &class.pod));
     }
     class.settle_scores(&touched);
@@ -184,22 +184,22 @@ fn bring_up(
     Ok(())
 }
 
-/// What the plugin said before of rows that had the same values, if it did of all of them.
-fn recall(loaded: &Loaded, answers: &Answers, table: &NodeTable, rows: &[Slot]) -> Option<Vec<Opinion>> {
+/// Returns the cached results for these rows if all of them are cached.
+fn recall(loaded: &Loaded, answers: &Answers, table: &NodeTable, rows: &[Slot]) -> Option<Vec<RowResult>> {
     if !loaded.answers_by_row() {
         return None;
     }
     let mut values = Vec::new();
-    let opinion = |slot: &Slot| {
+    let row_result = |slot: &Slot| {
         values.clear();
         table
             .numbers(loaded.descriptor.columns, *slot, &mut values)
             .then(|| answers.memory.recall(&values))?
     };
-    rows.iter().map(opinion).collect()
+    rows.iter().map(row_result).collect()
 }
 
-/// Keeps what it said for rows that will have the same values.
+/// Caches the results for these rows by their values.
 fn remember(loaded: &Loaded, answers: &mut Answers, table: &NodeTable, rows: &[Slot]) {
     if !loaded.answers_by_row() {
         return;
@@ -208,14 +208,14 @@ fn remember(loaded: &Loaded, answers: &mut Answers, table: &NodeTable, rows: &[S
     for slot in rows {
         values.clear();
         if table.numbers(loaded.descriptor.columns, *slot, &mut values) {
-            let opinion = answers.opinion(*slot);
-            answers.memory.keep(&values, opinion);
+            let row_result = answers.row_result(*slot);
+            answers.memory.keep(&values, row_result);
         }
     }
 }
 
-/// Lets plugins normalise what changed, and checks the scores of the feasible nodes. Says whether a plugin failed and
-/// is out.
+/// Normalizes changed scores and checks their range on feasible nodes. Returns whether a plugin failed and was
+/// excluded.
 fn settle(
     plugins: &mut [Loaded],
     class: &mut Class,
@@ -241,15 +241,15 @@ fn settle(
             None => Ok(()),
         });
         if let Err(error) = in_range {
-            give_up(loaded, answers, &class.key, &error, table, now)?;
+            apply_failure_policy(loaded, answers, &class.key, &error, table, now)?;
             gone = true;
         }
     }
     Ok(gone)
 }
 
-/// Tells a plugin of the class.
-pub(super) fn introduce(
+/// Calls a plugin's `prepare` for the class.
+pub(super) fn prepare_class(
     loaded: &mut Loaded,
     id: u32,
     pod: &serde_json::Value,
@@ -277,7 +277,7 @@ pub(super) fn introduce(
 }
 
 /// Applies the failure policy.
-fn give_up(
+fn apply_failure_policy(
     loaded: &mut Loaded,
     answers: &mut Answers,
     class: &[u8],
@@ -310,7 +310,7 @@ pub(super) fn question(
     if answers.filters {
         let mask = plugin.filter(id, rows)?;
         if mask.len() != asked.div_ceil(64) {
-            return Err(plugin.nonsense(format!("a mask of {} words for {asked} nodes", mask.len())));
+            return Err(plugin.reject_output(format!("a mask of {} words for {asked} nodes", mask.len())));
         }
         match rows {
             Rows::All => answers.mask = mask,
@@ -325,7 +325,7 @@ pub(super) fn question(
         return Ok(());
     }
     if answers.normalize == Normalize::WholeSet {
-        answers.expect_news();
+        answers.invalidate_normalization();
     } else if answers.normalize == Normalize::None {
         let bytes = plugin.score(id, rows)?;
         answers.put_bytes(rows, check_count(plugin.as_mut(), bytes, asked)?);
@@ -344,5 +344,5 @@ fn check_count<T>(
     if scores.len() == asked {
         return Ok(scores);
     }
-    Err(plugin.nonsense(format!("{} scores for {asked} nodes", scores.len())))
+    Err(plugin.reject_output(format!("{} scores for {asked} nodes", scores.len())))
 }

@@ -1,4 +1,4 @@
-//! A configuration that names what cannot be used when the scheduler begins.
+//! Startup with a configuration that names unusable plugins.
 
 use crate::live::{Live, NODES, PODS, condition, node, node_of, pod};
 use orlop_native_plugins::Builtin;
@@ -26,19 +26,19 @@ fn refusal() -> PluginError {
 }
 
 /// Lets every node pass, once it runs.
-struct Fussy {
+struct LateStarter {
     descriptor: Descriptor,
     runs: bool,
     willing: Arc<AtomicBool>,
 }
 
-impl Fussy {
+impl LateStarter {
     fn call<T>(&self, answer: T) -> Result<T, PluginError> {
         if self.runs { Ok(answer) } else { Err(refusal()) }
     }
 }
 
-impl SchedulerPlugin for Fussy {
+impl SchedulerPlugin for LateStarter {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
     }
@@ -94,12 +94,13 @@ impl PluginFactory for WithFussy {
             normalize: Normalize::None,
             events: EventSet::NONE,
         };
-        (name == "Fussy").then(|| Box::new(Fussy { descriptor, runs: false, willing: self.0.clone() }) as _)
+        (name == "Fussy")
+            .then(|| Box::new(LateStarter { descriptor, runs: false, willing: self.0.clone() }) as _)
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_or_does_not_start_keeps_nobody_else_waiting() {
+async fn missing_or_failing_plugins_do_not_block_the_others() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scheduler.yaml");
     std::fs::write(&file, CONFIG).unwrap();
@@ -113,9 +114,10 @@ async fn what_is_missing_or_does_not_start_keeps_nobody_else_waiting() {
     api.put(&PODS, waits).unwrap();
     api.put(&PODS, pod("goes", "1")).unwrap();
     eventually("the other profile binds", || node_of(&api, "goes").is_some()).await.unwrap();
-    let said = || condition(&api, "waits").map(|c| c["message"].as_str().unwrap_or("").to_owned());
+    let summarize = || condition(&api, "waits").map(|c| c["message"].as_str().unwrap_or("").to_owned());
     eventually("the user is told why", || {
-        said().is_some_and(|text| text.contains("\"Fussy\"") && text.contains("it refuses its arguments"))
+        summarize()
+            .is_some_and(|text| text.contains("\"Fussy\"") && text.contains("it refuses its arguments"))
     })
     .await
     .unwrap();

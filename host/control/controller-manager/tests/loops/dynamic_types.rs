@@ -1,7 +1,7 @@
-//! Resources that are served only later, and those that go again.
+//! Resources that are added or removed at runtime.
 
 use crate::broken::{declared, plans};
-use crate::cleaning::collector;
+use crate::garbage_collection::collector;
 use crate::harness::{Cluster, PODS, resources};
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
@@ -14,10 +14,10 @@ static WIDGETS: Gvr = Gvr::new("example.com", "v1", "widgets");
 static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
 static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
-/// Uid of no object.
-const NOBODY: &str = "00000000-0000-4000-8000-00000000dead";
+/// A UID that no object has.
+const UNKNOWN_UID: &str = "00000000-0000-4000-8000-00000000dead";
 
-/// What a server says of a path that it does not know.
+/// The server's response for an unknown path.
 fn not_served() -> Status {
     Status::failure(Reason::NotFound, "the server could not find the requested resource")
 }
@@ -85,7 +85,7 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
     let cluster = Cluster::serving(api, vec![collector()], false);
     let exists = |name: &str| cluster.api.peek(&CONFIGMAPS, "default", name).is_some();
     let stray = |name: &str| {
-        let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": NOBODY});
+        let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": UNKNOWN_UID});
         let meta = json!({"name": name, "namespace": "default", "ownerReferences": [owner]});
         cluster.api.put(&CONFIGMAPS, json!({"metadata": meta})).unwrap();
     };
@@ -106,11 +106,11 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
     delete("first").await;
     cluster.until("its dependent goes", || !exists("of-first")).await;
 
-    // The type goes: its objects are seen to go, and from here on nobody can be asked.
+    // The type is removed. Its objects' deletions are observed, but the API can no longer confirm them.
     let second = cluster.api.put(&WIDGETS, widget("second")).unwrap();
     cluster.api.put(&CONFIGMAPS, owned("of-second", "second", second.uid())).unwrap();
     unserved.store(true, Ordering::SeqCst);
-    cluster.api.put(&CONFIGMAPS, owned("of-unknown", "unknown", NOBODY)).unwrap();
+    cluster.api.put(&CONFIGMAPS, owned("of-unknown", "unknown", UNKNOWN_UID)).unwrap();
     stray("three");
     cluster.until("the collector has seen the ConfigMaps", || !exists("three")).await;
     delete("second").await;

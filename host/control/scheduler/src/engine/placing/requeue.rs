@@ -1,16 +1,17 @@
-//! The way back to the queue: rejections, timeouts, failures, pods and plugins that go.
+//! Returns pods to the queue after rejections, timeouts, failures, and the removal of pods or plugins.
 
-use super::super::hints::Wants;
+use super::super::hints::WaitReason;
 use super::super::{Engine, State};
 use super::{Cause, From, Record, Stage, Work};
 use crate::action::Action;
 use crate::framework::{EventSet, Hooks};
 use crate::pod::Uid;
+use orlop_apimachinery::duration::GoDuration;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 impl Engine {
-    /// Takes back what plugins reserved for a pod that is not to be bound by us.
+    /// Undoes the reservations for a pod that this scheduler will not bind.
     pub(in crate::engine) fn abandon(&mut self, uid: &Uid, now: Instant) {
         let Some(record) = self.placing.take(uid) else { return };
         self.unreserve(&record, now);
@@ -27,8 +28,8 @@ impl Engine {
         }
     }
 
-    /// The pod goes back to the queue; its place and what was reserved for it are free again.
-    pub(in crate::engine) fn give_back(&mut self, uid: &Uid, cause: Cause, now: Instant) {
+    /// Returns the pod to the queue and frees its slot and reservations.
+    pub(in crate::engine) fn requeue(&mut self, uid: &Uid, cause: Cause, now: Instant) {
         let record = self.placing.take(uid);
         if let Some(pod) = self.pods.get_mut(uid)
             && let State::Assumed(slot) = pod.state
@@ -36,7 +37,7 @@ impl Engine {
             pod.state = State::Waiting;
             self.release(uid, slot);
         } else {
-            // It was placed or went in the meantime.
+            // The pod was bound or deleted in the meantime.
             if let Some(record) = record {
                 self.unreserve(&record, now);
             }
@@ -45,20 +46,20 @@ impl Engine {
         if let Some(record) = &record {
             self.unreserve(record, now);
         }
-        // What comes from the pod itself does not help it.
+        // Events caused by the pod itself do not help it.
         let helped = match (&cause, &record) {
             (Cause::Rejected(plugin, _), Some(record)) => {
                 self.hints.since(record.mark, self.events_of(record, *plugin))
             }
             _ => false,
         };
-        // Nobody was turned away by a pod that got no further than Permit.
+        // A pod that did not get past Permit cannot have caused another pod's rejection.
         if record.as_ref().is_none_or(|record| record.parked) {
             self.hints.note(EventSet::POD_DELETE);
         }
-        self.define_again(uid, now);
+        self.reclassify(uid, now);
         if !matches!(cause, Cause::Exchanged) {
-            self.expect_no_more(uid);
+            self.withdraw_expected_node(uid);
         }
         if self.pods.get(uid).is_none_or(|pod| pod.class.is_none()) {
             return;
@@ -68,9 +69,10 @@ impl Engine {
                 if helped {
                     self.queue.retry_soon(uid, now);
                 } else {
-                    self.look_at_hints(now);
+                    self.process_hints(now);
                     let events = self.events_of(&record, plugin);
-                    let group = self.hints.group(record.profile, &record.def, events, Wants::Event, i32::MIN);
+                    let group =
+                        self.hints.group(record.profile, &record.def, events, WaitReason::Event, i32::MIN);
                     self.queue.unschedulable(uid, group, now);
                 }
                 let message = format!("0/1 nodes are available: 1 {message}.");
@@ -88,13 +90,13 @@ impl Engine {
         }
     }
 
-    /// The pod is not to be bound to the node that the API server was told of.
-    fn expect_no_more(&mut self, uid: &Uid) {
+    /// Withdraws the expected node that was published for the pod.
+    fn withdraw_expected_node(&mut self, uid: &Uid) {
         let Some(pod) = self.pods.get_mut(uid).filter(|pod| pod.nominated.is_some()) else { return };
         pod.nominated = None;
         pod.unconfirmed = false;
         self.actions.push(Action::Withdraw { pod: pod.reference(uid) });
-        // It held the node as a placed pod does, of whose end others are told.
+        // It occupied the node like a placed pod, so other pods are notified as if it were deleted.
         self.nominated.remove(uid);
     }
 
@@ -102,7 +104,7 @@ impl Engine {
         self.profiles.get(record.profile).map_or(EventSet::ALL, |profile| profile.plugin_events(plugin))
     }
 
-    /// Rejects pods that waited too long, and those whose plugins lost their books.
+    /// Rejects pods that timed out, and pods whose plugins lost their reservations.
     pub(in crate::engine) fn expire(&mut self, now: Instant) {
         while let Some((at, number)) = self.placing.deadlines.first().copied()
             && at <= now
@@ -114,7 +116,8 @@ impl Engine {
                 Stage::Permit(pending) => {
                     let late = pending.iter().find(|(_, p)| p.deadline <= now);
                     let Some((plugin, _)) = late else { continue };
-                    let waited = go_duration(at.saturating_duration_since(record.since));
+                    let milliseconds = at.saturating_duration_since(record.since).as_millis();
+                    let waited = GoDuration(i64::try_from(milliseconds * 1_000_000).unwrap_or(i64::MAX));
                     let name = self.profiles.get(record.profile).map_or("", |p| p.plugin_name(*plugin));
                     let message = format!("rejected due to timeout after waiting {waited} at plugin {name}");
                     Cause::Rejected(*plugin, message)
@@ -122,18 +125,18 @@ impl Engine {
                 Stage::PreBindWaits(plugin, _, message) => self.failure(record, "PreBind", *plugin, message),
                 Stage::PreBindWrites(..) | Stage::Bind => continue,
             };
-            self.placing.work.push_back(Work::GiveBack(uid, cause));
+            self.placing.work.push_back(Work::Requeue(uid, cause));
         }
         let instances = self.profiles.iter().map(|p| p.instances()).sum();
         if instances != self.instances {
             self.instances = instances;
-            self.forget_lost_books();
+            self.reject_lost_reservations();
         }
         self.settle(now);
     }
 
-    /// An instance that was started anew knows nothing of the pods that wait for it.
-    fn forget_lost_books(&mut self) {
+    /// Rejects pods that wait for a restarted instance, which no longer knows them.
+    fn reject_lost_reservations(&mut self) {
         let lost = |r: &Record| match &r.stage {
             Stage::Permit(pending) => self.profiles.get(r.profile).is_none_or(|profile| {
                 pending.iter().any(|(plugin, p)| profile.instance(*plugin) != p.instance)
@@ -148,12 +151,12 @@ impl Engine {
             .map(|(uid, r)| (r.base.pod, uid.clone()))
             .collect();
         for uid in lost.into_values() {
-            let cause = Cause::Failed("a plugin that the pod waited for was started anew".to_owned());
-            self.placing.work.push_back(Work::GiveBack(uid, cause));
+            let cause = Cause::Failed("a plugin that the pod was waiting for was restarted".to_owned());
+            self.placing.work.push_back(Work::Requeue(uid, cause));
         }
     }
 
-    /// Watched objects changed: PreBind plugins that wait are asked again.
+    /// Calls waiting PreBind plugins again after watched objects changed.
     pub(in crate::engine) fn recheck(&mut self, now: Instant) {
         for number in std::mem::take(&mut self.placing.rechecks) {
             let Some(uid) = self.placing.numbers.get(&number).cloned() else { continue };
@@ -165,7 +168,7 @@ impl Engine {
         self.settle(now);
     }
 
-    /// A pod that waits in Permit or PreBind is to make room. Says whether it does.
+    /// Preempts a pod that waits in Permit or PreBind. Returns whether it was waiting.
     pub(in crate::engine) fn preempt_waiting(&mut self, uid: &Uid) -> bool {
         let Some(record) = self.placing.records.get(uid) else { return false };
         let cause = match &record.stage {
@@ -175,23 +178,7 @@ impl Engine {
             }
             Stage::Bind => return false,
         };
-        self.placing.work.push_back(Work::GiveBack(uid.clone(), cause));
+        self.placing.work.push_back(Work::Requeue(uid.clone(), cause));
         true
-    }
-}
-
-/// As Go prints durations of whole milliseconds.
-fn go_duration(duration: Duration) -> String {
-    let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
-    if seconds == 0 {
-        return format!("{millis}ms");
-    }
-    let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let fraction =
-        if millis == 0 { String::new() } else { format!(".{millis:03}").trim_end_matches('0').to_owned() };
-    match (hours, minutes) {
-        (0, 0) => format!("{seconds}{fraction}s"),
-        (0, _) => format!("{minutes}m{seconds}{fraction}s"),
-        _ => format!("{hours}h{minutes}m{seconds}{fraction}s"),
     }
 }

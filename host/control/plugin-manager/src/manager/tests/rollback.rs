@@ -1,4 +1,4 @@
-//! What becomes of an active revision that fails or is slow.
+//! Rollbacks of active revisions that fail or are slow.
 
 use super::rollouts::inline;
 use super::*;
@@ -6,7 +6,7 @@ use crate::comparison::Mode;
 use crate::manager::revisions::REVISIONS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_gone_back_to_now_is_gone_back_to_later() {
+async fn an_unavailable_fallback_is_retried() {
     let api = used_api();
     let cluster = Cluster::start(api.clone()).await;
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
@@ -21,12 +21,12 @@ async fn what_cannot_be_gone_back_to_now_is_gone_back_to_later() {
     cluster.active_revision("mine", 2).await;
     eventually("it is told", || cluster.status("mine", "stage") == "Active").await.unwrap();
     assert_eq!(cluster.status("mine", "standbyRevision"), 1, "another restart must know it, too");
-    // Its record cannot be had for a while.
+    // Its record is temporarily unavailable.
     let record = api.peek(&REVISIONS, "", "mine-1").unwrap().to_value();
     let at = ResourceRef::new(&REVISIONS, "", "mine-1");
     api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     let entries = &cluster.manager.entries;
-    let fallback = || entries.lock().get("mine").map(|e| (e.fallback, e.falling.is_some()));
+    let fallback = || entries.lock().get("mine").map(|e| (e.fallback, e.fallback_not_before.is_some()));
     cluster.fail("mine");
     eventually("it was looked for", || fallback() == Some((1, true))).await.unwrap();
     cluster.until("mine", "Suspended").await;
@@ -35,7 +35,7 @@ async fn what_cannot_be_gone_back_to_now_is_gone_back_to_later() {
     api.put(&REVISIONS, record).unwrap();
     eventually("it is looked for again", || {
         if let Some(entry) = entries.lock().get_mut("mine") {
-            entry.falling = entry.falling.map(|_| Instant::now());
+            entry.fallback_not_before = entry.fallback_not_before.map(|_| Instant::now());
         }
         cluster.manager.changed.notify_one();
         cluster.active("mine").unwrap().number() == 1
@@ -47,7 +47,7 @@ async fn what_cannot_be_gone_back_to_now_is_gone_back_to_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_failed_is_rolled_back_though_a_probe_succeeded() {
+async fn a_failed_revision_is_rolled_back_even_if_a_probe_succeeded() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     cluster.put("good", &admission::plugin("Good", admission::DENY));
@@ -61,7 +61,7 @@ async fn what_failed_is_rolled_back_though_a_probe_succeeded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_candidate_begins_anew_beside_what_takes_over() {
+async fn a_candidate_restarts_its_comparison_after_a_rollback() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     cluster.put("good", &admission::plugin("Good", admission::DENY));
@@ -85,7 +85,7 @@ async fn a_candidate_begins_anew_beside_what_takes_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_slow_on_every_request_is_rolled_back() {
+async fn a_consistently_slow_revision_is_rolled_back() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     let wasm = admission::plugin("Good", admission::DENY);
@@ -97,16 +97,16 @@ async fn what_is_slow_on_every_request_is_rolled_back() {
         (0..answers).for_each(|_| active.health.latency.add(Duration::from_millis(millis)));
         let mut entries = cluster.manager.entries.lock();
         let entry = entries.get_mut("good").unwrap();
-        entry.keep_pace();
-        entry.fault().map(ToOwned::to_owned)
+        entry.check_latency();
+        entry.violation().map(ToOwned::to_owned)
     };
     for (answers, millis) in [(0, 0), (50, 20), (5, 20), (50, 20)] {
         assert_eq!(judge(answers, millis), None, "{answers} answers in {millis} ms");
     }
-    assert!(judge(50, 20).is_some_and(|fault| fault.contains("5 ms are allowed")));
+    assert!(judge(50, 20).is_some_and(|violation| violation.contains("above the limit of 5 ms")));
     cluster.manager.changed.notify_one();
     cluster.until("good", "RolledBack").await;
-    cluster.says("good", "was too slow: 99 of 100 answers").await;
+    cluster.await_message("good", "was too slow: the 99th percentile latency").await;
     assert_eq!(cluster.status("good", "conditions")[0]["reason"], "TooSlow");
     assert!(cluster.active("good").unwrap().builtin);
     cluster.stop().await;
@@ -127,8 +127,8 @@ async fn slow_requests_do_not_roll_back_an_admission_plugin_that_is_fast_on_othe
         (0..50).for_each(|_| health.latency.add(Duration::from_millis(20)));
         let mut entries = cluster.manager.entries.lock();
         let entry = entries.get_mut("mine").unwrap();
-        entry.keep_pace();
-        assert_eq!(entry.fault(), None);
+        entry.check_latency();
+        assert_eq!(entry.violation(), None);
     }
     assert!(health.take_baseline_request());
     cluster.stop().await;

@@ -1,9 +1,9 @@
-//! Which of several masters speaks for a plugin: the one that asks it.
+//! Determines which master is the leader for a plugin: the one that calls it.
 //!
-//! Scheduler and controllers run on the master that holds their Lease, so that nobody else can compare or judge their
-//! plugins. Admission plugins are asked on all masters; the one on which the controllers run speaks for them. It
-//! writes what an object's status says of the plugin, judges its rollout and removes old revisions. The others load the
-//! same, follow what it decides, and say in `status.masters` how they are.
+//! The scheduler and the controllers run on the master that holds their Lease, so only that master can compare and
+//! evaluate their plugins. Admission plugins are called on all masters, and the one that runs the controllers leads for
+//! them. The leader writes the plugin's status, evaluates its rollout and prunes old revisions. The other masters load
+//! the same revisions, follow its decisions, and report their own state in `status.masters`.
 
 use orlop_apimachinery::Object;
 use orlop_client::lease::LEASES;
@@ -31,28 +31,29 @@ struct Spec {
     renew_time: Option<String>,
 }
 
-/// A Lease as it was seen last.
+/// The last observed state of a Lease.
 struct Held {
     holder: String,
     renewed: Option<String>,
-    /// By this process' clock: those of the others may be wrong.
+    /// The expiry by this process's clock, because other masters' clocks may be wrong.
     until: Instant,
 }
 
-/// Knows who holds the Leases.
+/// Tracks the holders of the Leases.
 #[derive(Clone, Default)]
-pub(super) struct Speaker {
+pub(super) struct Leadership {
     identity: String,
     held: Arc<Mutex<HashMap<String, Held>>>,
 }
 
-impl Speaker {
-    /// The master of this identity. It speaks for all plugins until it sees that another one holds their Lease.
+impl Leadership {
+    /// Creates the tracker for this master, which leads for all plugins until it sees another holder of their Lease.
     pub(super) fn new(identity: &str) -> Self {
         Self { identity: identity.to_owned(), held: Arc::default() }
     }
 
-    /// Follows the Leases until `cancel`, and tells `changed` of others who hold them. Returns when they are known first.
+    /// Watches the Leases until `cancel` fires, and notifies `changed` when others hold them. Returns after the initial
+    /// sync.
     pub(super) fn follow(
         &self,
         client: Arc<dyn ApiClient>,
@@ -70,19 +71,19 @@ impl Speaker {
         (async move { _ = cache.synced().await }, following)
     }
 
-    fn speaks(&self, lease: &str) -> bool {
+    fn leads(&self, lease: &str) -> bool {
         self.held.lock().get(lease).is_none_or(|held| {
             held.holder.is_empty() || held.holder == self.identity || held.until <= Instant::now()
         })
     }
 
-    /// Whether it speaks for plugins of this kind, or for one of which nobody knows the kind.
-    pub(super) fn speaks_for(&self, kind: Option<Kind>) -> bool {
-        self.speaks(if kind == Some(Kind::Scheduler) { SCHEDULER } else { CONTROLLERS })
+    /// Whether this master leads for plugins of this kind. `None` is a plugin of unknown kind.
+    pub(super) fn leads_for(&self, kind: Option<Kind>) -> bool {
+        self.leads(if kind == Some(Kind::Scheduler) { SCHEDULER } else { CONTROLLERS })
     }
 }
 
-/// Takes in a Lease; returns whether somebody else holds it now.
+/// Records a Lease update, and returns whether another master now holds it.
 fn see(held: &mut HashMap<String, Held>, delta: &Delta) -> bool {
     let Some(object) = delta.latest() else { return false };
     if ![SCHEDULER, CONTROLLERS].contains(&object.name()) {
@@ -94,10 +95,10 @@ fn see(held: &mut HashMap<String, Held>, delta: &Delta) -> bool {
     if before.is_some_and(|before| before.holder == holder && before.renewed == spec.renew_time) {
         return false;
     }
-    let is_news = before.is_none_or(|before| before.holder != holder);
+    let has_changed = before.is_none_or(|before| before.holder != holder);
     let until = Instant::now() + Duration::from_secs(spec.lease_duration_seconds.unwrap_or_default());
     held.insert(object.name().to_owned(), Held { holder, renewed: spec.renew_time, until });
-    is_news
+    has_changed
 }
 
 fn spec_of(lease: &Object) -> Spec {
@@ -115,22 +116,22 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn whoever_holds_the_lease_speaks() {
-        let speaker = Speaker::new("a");
+    fn the_lease_holder_leads() {
+        let leadership = Leadership::new("a");
         let told = |holder: &str, seconds: u64, renewed: &str| {
             let lease = json!({ "metadata": { "name": SCHEDULER, "namespace": NAMESPACE },
                 "spec": { "holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": renewed } });
             see(
-                &mut speaker.held.lock(),
+                &mut leadership.held.lock(),
                 &Delta { old: None, new: Some(Arc::new(Object::from_value(&lease).unwrap())) },
             )
         };
-        assert!(speaker.speaks(SCHEDULER), "nobody else does");
+        assert!(leadership.leads(SCHEDULER), "nobody else does");
         assert!(told("b", 3600, "1"));
-        assert!(!speaker.speaks_for(Some(Kind::Scheduler)) && speaker.speaks_for(Some(Kind::Admission)));
+        assert!(!leadership.leads_for(Some(Kind::Scheduler)) && leadership.leads_for(Some(Kind::Admission)));
         assert!(!told("b", 3600, "2"), "a renewal is no news");
-        assert!(told("a", 3600, "3") && speaker.speaks(SCHEDULER));
-        assert!(told("b", 0, "4") && speaker.speaks(SCHEDULER), "its time is over");
-        assert!(told("", 3600, "5") && speaker.speaks(SCHEDULER), "it was given back");
+        assert!(told("a", 3600, "3") && leadership.leads(SCHEDULER));
+        assert!(told("b", 0, "4") && leadership.leads(SCHEDULER), "its time is over");
+        assert!(told("", 3600, "5") && leadership.leads(SCHEDULER), "it was given back");
     }
 }

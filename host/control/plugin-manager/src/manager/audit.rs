@@ -1,25 +1,25 @@
-//! Whether what was staged once may still run: policy, keys and roles change while plugins run.
+//! Rechecks that staged revisions may still run, because the policy, keys and roles can change.
 //!
-//! All are looked at when the policy changes, and now and then, since roles change without a word. What may not run
-//! any more is asked nothing more at once: the built-in plugin of that name decides, or none.
+//! All revisions are checked when the policy changes, and periodically because role changes are not announced. A
+//! revision that is no longer allowed stops immediately. The built-in plugin of that name takes over, if there is one.
 
-use super::entry::{Pace, Rejected};
-use super::report::Standing;
+use super::entry::{LatencyWatch, Rejected};
+use super::report::PluginStatus;
 use super::revisions::REFUSED;
 use super::stage::{Stage, check_origin};
 use super::{PluginManager, Session};
 use crate::access;
 use crate::object::StageError;
-use crate::rollout::ENOUGH;
+use crate::rollout::MIN_SAMPLES;
 use crate::set::ActivePlugin;
 use orlop_plugin::Kind;
 use std::sync::Arc;
 
-/// So often in a row an active revision may be too slow.
-const LATE: u32 = 3;
+/// The limit on consecutive latency checks that an active revision may fail.
+const MAX_SLOW_CHECKS: u32 = 3;
 
 impl PluginManager {
-    /// Whether the operator still wants it to run.
+    /// Checks that the operator still allows the revision to run.
     async fn check_allowed(&self, plugin: &ActivePlugin) -> Result<(), StageError> {
         if plugin.builtin {
             return Ok(());
@@ -29,16 +29,17 @@ impl PluginManager {
         check_origin(&facts.spec, &policy)?;
         let (source, signature) = (&facts.spec.source, facts.signature.as_deref());
         policy.signatures().check(&plugin.object, source, facts.digest, signature)?;
-        access::check_shown(self.stager.access.as_ref(), &plugin.object, plugin.manifest(), &plugin.grants)
+        access::check_reads(self.stager.access.as_ref(), &plugin.object, plugin.manifest(), &plugin.grants)
             .await
     }
 
-    /// Whether a revision that ran may run again as it is: it is allowed, and the policy gives it what it gave it then.
-    pub(super) async fn may_return(&self, plugin: &ActivePlugin) -> bool {
-        self.is_as_policy_wants(plugin) && self.check_allowed(plugin).await.is_ok()
+    /// Whether an earlier revision may be reactivated unchanged: it is allowed, and the policy still gives it the same
+    /// settings.
+    pub(super) async fn may_reactivate(&self, plugin: &ActivePlugin) -> bool {
+        self.matches_policy(plugin) && self.check_allowed(plugin).await.is_ok()
     }
 
-    fn is_as_policy_wants(&self, plugin: &ActivePlugin) -> bool {
+    fn matches_policy(&self, plugin: &ActivePlugin) -> bool {
         let policy = self.policy.borrow().clone();
         let spec = &plugin.facts.spec;
         let Ok(limits) = spec.limits() else { return false };
@@ -48,7 +49,7 @@ impl PluginManager {
             && policy.failure_policy(&manifest.name, spec.failure_policy()) == plugin.failure_policy
     }
 
-    /// Ends what may not run any more, and judges how fast the others answer.
+    /// Stops the revisions that are no longer allowed, and checks the latency of the others.
     pub(super) async fn audit(self: &Arc<Self>, session: &mut Session) {
         let all: Vec<(String, Arc<ActivePlugin>)> = {
             let entries = self.entries.lock();
@@ -64,10 +65,10 @@ impl PluginManager {
                 self.ban(session, &name, &plugin, &error);
             }
         }
-        self.entries.lock().values_mut().for_each(super::Entry::keep_pace);
+        self.entries.lock().values_mut().for_each(super::Entry::check_latency);
     }
 
-    /// Whether there is anything that an audit could find.
+    /// Whether an audit could find anything.
     pub(super) fn is_audited(&self) -> bool {
         let entries = self.entries.lock();
         let foreign = |e: &super::Entry| e.active.iter().chain(&e.standby).any(|p| !p.builtin);
@@ -82,7 +83,7 @@ impl PluginManager {
         plugin: &Arc<ActivePlugin>,
         error: &StageError,
     ) {
-        tracing::warn!(plugin = name, digest = %plugin.digest(), %error, "plugin may not run any more");
+        tracing::warn!(plugin = name, digest = %plugin.digest(), %error, "plugin is no longer allowed to run");
         let decided = self.with_entry(name, |entry| {
             if entry.standby.take_if(|standby| Arc::ptr_eq(standby, plugin)).is_some() {
                 entry.fallback = 0;
@@ -92,7 +93,7 @@ impl PluginManager {
             if tried || decided {
                 let message = error.to_string();
                 let active = entry.active.as_deref();
-                entry.standing = Standing::refused(error.reason(), &message, Stage::Verify, active);
+                entry.standing = PluginStatus::refused(error.reason(), &message, Stage::Verify, active);
                 entry.banned = true;
                 entry.rejected = Some(Rejected {
                     facts: plugin.facts.clone(),
@@ -100,7 +101,7 @@ impl PluginManager {
                     stage: REFUSED,
                     message,
                 });
-                // What the object asks for is judged by what holds now.
+                // Stage the object's spec again under the current policy.
                 entry.again();
             }
             decided
@@ -115,8 +116,8 @@ impl PluginManager {
 }
 
 impl super::Entry {
-    /// Judges what the active revision answered since it was judged last, as soon as that is enough.
-    pub(super) fn keep_pace(&mut self) {
+    /// Checks the active revision's latency since the last check, once there are enough samples.
+    pub(super) fn check_latency(&mut self) {
         let Some(active) = self.active.as_ref().filter(|_| self.rollout.has_deadline()) else {
             self.pace = None;
             return;
@@ -125,23 +126,23 @@ impl super::Entry {
         match self.pace.as_mut().filter(|pace| pace.revision == active.revision) {
             None => {
                 let revision = active.revision;
-                self.pace = Some(Pace { revision, judged: now, late: 0, fault: None });
+                self.pace = Some(LatencyWatch { revision, judged: now, late: 0, violation: None });
             }
             Some(pace) => {
                 let since = now.since(&pace.judged);
-                if since.count() < ENOUGH {
+                if since.count() < MIN_SAMPLES {
                     return;
                 }
-                let mut fault = self.rollout.is_late(since.quantile(0.99));
-                if fault.is_some() && active.manifest().kind == Kind::Admission {
+                let mut violation = self.rollout.is_late(since.quantile(0.99));
+                if violation.is_some() && active.manifest().kind == Kind::Admission {
                     // Clients choose how slow their requests are, and must not be able to roll a policy back.
                     active.health.request_baseline();
                     let fastest = now.quantile(0.0);
-                    fault = fault.filter(|_| self.rollout.is_late(fastest).is_some());
+                    violation = violation.filter(|_| self.rollout.is_late(fastest).is_some());
                 }
                 pace.judged = now;
-                pace.late = if fault.is_some() { pace.late + 1 } else { 0 };
-                pace.fault = fault.filter(|_| pace.late >= LATE);
+                pace.late = if violation.is_some() { pace.late + 1 } else { 0 };
+                pace.violation = violation.filter(|_| pace.late >= MAX_SLOW_CHECKS);
             }
         }
     }

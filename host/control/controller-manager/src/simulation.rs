@@ -1,6 +1,6 @@
-//! Which keys changes of objects wake, found out without a cluster.
+//! Simulates which keys a sequence of object changes enqueues, without a cluster.
 //!
-//! A declaration's own watches and caches run, as in the manager, over an API that serves what it is told.
+//! The declaration's real watches and caches run against a scripted API.
 
 use crate::cache::Caches;
 use crate::declaration::{Declaration, InputRule, KeyRule};
@@ -23,30 +23,30 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long it may take until all watches stand. They wait for nobody outside.
+/// The time limit for the simulation. It does not wait for anything external.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What happens to an object.
+/// A change to an object.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// It appears, or changes to this.
-    Is(Object),
-    /// It goes; its last state.
-    Went(Object),
+    /// The object is added or updated.
+    Updated(Object),
+    /// The object is deleted, with this final state.
+    Removed(Object),
 }
 
-/// A key that was woken.
+/// A key that was enqueued.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Woken {
-    /// Where keys name objects of several resources: which.
+pub struct EnqueuedKey {
+    /// The object's resource, if keys span several resources.
     pub resource: Option<Gvr>,
-    /// Empty where there is none.
+    /// Empty for a key without a namespace.
     pub namespace: String,
-    /// Of the object, or of the key alone.
+    /// The name of the object or of a fixed key.
     pub name: String,
 }
 
-impl From<&Key> for Woken {
+impl From<&Key> for EnqueuedKey {
     fn from(key: &Key) -> Self {
         Self {
             resource: key.resource.clone(),
@@ -56,7 +56,7 @@ impl From<&Key> for Woken {
     }
 }
 
-/// The resources that a declaration names; `None` where it watches all.
+/// Returns the resources that a declaration names, or `None` if it watches all.
 #[must_use]
 pub fn named_resources(declaration: &Declaration) -> Option<Vec<Gvr>> {
     if declaration.needs_all_resources() {
@@ -79,44 +79,59 @@ pub fn named_resources(declaration: &Declaration) -> Option<Vec<Gvr>> {
     Some(all)
 }
 
-/// The keys that each of `changes` wakes, when the objects of `before` are there; `served` are the resources of them all.
+/// A simulation of a controller's watches could not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum SimulationError {
+    /// The async runtime could not be created.
+    #[error("cannot start the async runtime")]
+    Runtime(#[source] std::io::Error),
+    /// The watches did not process all changes in time.
+    #[error("the watches did not settle within {TIMEOUT:?}")]
+    Timeout,
+    /// The watches stopped before they were synced.
+    #[error("the watches stopped unexpectedly")]
+    Stopped,
+}
+
+/// Returns the keys that each of `changes` enqueues, starting from the objects in `before`. `served` lists the
+/// resources of all these objects.
 ///
 /// # Errors
-/// Where the watches do not come to stand.
+/// See [`SimulationError`].
 pub fn wakes(
     declaration: &Declaration,
     served: Vec<ApiResource>,
     before: Vec<(Gvr, Object)>,
     changes: Vec<(Gvr, Change)>,
-) -> Result<Vec<Vec<Woken>>, String> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(|e| e.to_string())?;
+) -> Result<Vec<Vec<EnqueuedKey>>, SimulationError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .map_err(SimulationError::Runtime)?;
     runtime.block_on(async {
-        let rehearsal = rehearse(declaration.clone(), served, before, changes);
-        tokio::time::timeout(TIMEOUT, rehearsal)
-            .await
-            .map_err(|_| "the watches do not come to stand".to_owned())?
+        let simulation = simulate(declaration.clone(), served, before, changes);
+        tokio::time::timeout(TIMEOUT, simulation).await.map_err(|_| SimulationError::Timeout)?
     })
 }
 
-async fn rehearse(
+async fn simulate(
     declaration: Declaration,
     served: Vec<ApiResource>,
     before: Vec<(Gvr, Object)>,
     changes: Vec<(Gvr, Change)>,
-) -> Result<Vec<Vec<Woken>>, String> {
+) -> Result<Vec<Vec<EnqueuedKey>>, SimulationError> {
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let _ends = cancel.clone().drop_guard();
-    let script = Arc::new(Script::default());
+    let script = Arc::new(ScriptedApi::default());
     let caches = Arc::new(Caches::new(script.clone(), served, tasks, cancel));
     let queue = WorkQueue::default();
     for (gvr, object) in before {
-        script.tell(&caches, &gvr, Change::Is(object)).await;
+        script.tell(&caches, &gvr, Change::Updated(object)).await;
     }
     let name = declaration.name.clone();
-    let watches = Watches::start(&name, Arc::new(Mute(declaration)), caches.clone(), queue.clone());
-    let _watches = watches.await.ok_or("the watches ended")?;
-    // To a controller that starts everything is new.
+    let watches = Watches::start(&name, Arc::new(NoopPlugin(declaration)), caches.clone(), queue.clone());
+    let _watches = watches.await.ok_or(SimulationError::Stopped)?;
+    // Discard the initial keys, which cover every existing object.
     take(&queue).await;
     let mut woken = Vec::with_capacity(changes.len());
     for (gvr, change) in changes {
@@ -127,39 +142,39 @@ async fn rehearse(
 }
 
 /// All keys that are ready.
-async fn take(queue: &WorkQueue<Key>) -> Vec<Woken> {
+async fn take(queue: &WorkQueue<Key>) -> Vec<EnqueuedKey> {
     let ready = queue.len();
     if ready == 0 {
         return Vec::new();
     }
     let keys = queue.get_batch(ready).await.unwrap_or_default();
     keys.iter().for_each(|key| queue.done(key));
-    let mut woken: Vec<Woken> = keys.iter().map(Woken::from).collect();
+    let mut woken: Vec<EnqueuedKey> = keys.iter().map(EnqueuedKey::from).collect();
     woken.sort();
     woken
 }
 
-/// A plugin that is never asked.
-struct Mute(Declaration);
+/// A plugin that is never called.
+struct NoopPlugin(Declaration);
 
-impl ControllerPlugin for Mute {
+impl ControllerPlugin for NoopPlugin {
     fn declaration(&self) -> &Declaration {
         &self.0
     }
 
     fn instantiate(&self) -> Result<Box<dyn ControllerInstance>, PluginFailure> {
-        Err(PluginFailure::Denied("it is only rehearsed what wakes its keys".to_owned()))
+        Err(PluginFailure::Denied("the simulation runs only the plugin's watches".to_owned()))
     }
 }
 
-/// An API in which nothing is but what it is told.
+/// An API that serves only scripted changes.
 #[derive(Default)]
-struct Script {
+struct ScriptedApi {
     told: Mutex<HashMap<Gvr, Channel>>,
     revision: Mutex<u64>,
 }
 
-/// Events of one resource, whose one informer takes the other end.
+/// The events of one resource. Its informer takes the receiving end.
 struct Channel {
     events: UnboundedSender<WatchEvent>,
     unwatched: Option<UnboundedReceiver<WatchEvent>>,
@@ -172,8 +187,8 @@ impl Default for Channel {
     }
 }
 
-impl Script {
-    /// Returns when caches and watches have seen it.
+impl ScriptedApi {
+    /// Emits a change and waits until caches and watches have seen it.
     async fn tell(&self, caches: &Caches, gvr: &Gvr, change: Change) {
         let revision = {
             let mut revision = self.revision.lock();
@@ -187,10 +202,10 @@ impl Script {
             Arc::new(Object::from_value(&value).unwrap_or(object))
         };
         let event = match change {
-            Change::Is(object) => WatchEvent::Modified(at(object)),
-            Change::Went(object) => WatchEvent::Deleted(at(object)),
+            Change::Updated(object) => WatchEvent::Modified(at(object)),
+            Change::Removed(object) => WatchEvent::Deleted(at(object)),
         };
-        // Only a cache that ended does not listen.
+        // Sending fails only if the cache has stopped.
         let _ = self.told.lock().entry(gvr.clone()).or_default().events.unbounded_send(event);
         caches.resource(gvr).cache.reached(revision).await;
     }
@@ -201,7 +216,7 @@ fn unable() -> ApiError {
 }
 
 #[async_trait]
-impl ApiClient for Script {
+impl ApiClient for ScriptedApi {
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
         Err(Status::not_found(at.gvr, at.name).into())
     }

@@ -1,10 +1,10 @@
-//! What users see of it: conditions, Events, metrics, and what holds from the start.
+//! Conditions, Events and metrics, and the settings that apply from startup.
 
 use super::rollouts::inline;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_refused_shows_how_far_it_came() {
+async fn a_refused_revision_reports_the_stage_that_it_reached() {
     let cluster = Cluster::start(used_api()).await;
     cluster.put("mine", &admission::refusing("Mine"));
     cluster.until("mine", "Refused").await;
@@ -39,7 +39,7 @@ async fn what_is_refused_shows_how_far_it_came() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_configuration_is_news() {
+async fn a_configuration_change_is_reported() {
     let cluster = Cluster::start(used_api()).await;
     let wasm = admission::plugin("Mine", admission::ALLOW);
     cluster.put("mine", &wasm);
@@ -56,7 +56,7 @@ async fn another_configuration_is_news() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_master_speaks_for_itself() {
+async fn every_master_reports_its_own_state() {
     let cluster = Cluster::start(used_api()).await;
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
     cluster.active_revision("mine", 1).await;
@@ -72,7 +72,7 @@ async fn every_master_speaks_for_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_switched_off_or_configured_is_so_from_the_start() {
+async fn disabling_and_configuration_apply_from_startup() {
     let more = Box::leak(Box::new([
         ("good", leak(admission::plugin("Good", admission::ALLOW))),
         ("fine", leak(admission::plugin("Fine", admission::ALLOW))),
@@ -96,9 +96,9 @@ async fn what_is_switched_off_or_configured_is_so_from_the_start() {
     cluster.stop().await;
 }
 
-/// A second master beside that of the cluster, which holds the Leases.
+/// Starts a second master while the first one holds the Leases.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_holds_no_lease_follows_and_speaks_of_itself_only() {
+async fn a_master_without_the_lease_follows_and_reports_only_itself() {
     let api = used_api();
     for lease in ["kube-scheduler", "kube-controller-manager"] {
         let spec = json!({ "holderIdentity": "local", "leaseDurationSeconds": 3600, "renewTime": "now" });
@@ -124,16 +124,16 @@ async fn who_holds_no_lease_follows_and_speaks_of_itself_only() {
     eventually("both have it", || is_at(&first, 1) && is_at(&second, 1)).await.unwrap();
     let both_say = |number: u64| {
         let masters = first.status("mine", "masters");
-        let says = |name: &str| {
+        let await_message = |name: &str| {
             masters
                 .as_array()
                 .is_some_and(|all| all.iter().any(|m| m["name"] == name && m["activeRevision"] == number))
         };
-        says("local") && says("second")
+        await_message("local") && await_message("second")
     };
     eventually("both say so", || both_say(1)).await.unwrap();
 
-    // A rollout that only the first may judge: nothing is asked of either.
+    // Only the first master may evaluate the rollout. Neither receives calls.
     let next = admission::plugin("Mine", admission::DENY);
     first
         .apply("mine", json!({ "source": inline(&next), "rollout": { "shadow": { "minimumRequests": 1 } } }));

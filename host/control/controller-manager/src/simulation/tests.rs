@@ -23,18 +23,18 @@ fn served() -> Vec<ApiResource> {
     ]
 }
 
-/// The keys that changes wake, as text: `namespace/name`, or `name`.
+/// Returns the enqueued keys as `namespace/name` or `name`.
 fn woken(controller: Value, before: &[(&str, Value)], changes: &[(&str, Change)]) -> Vec<String> {
     let mut section = json!({ "name": "c" });
     section.as_object_mut().unwrap().extend(controller.as_object().unwrap().clone());
     let declaration = Declaration::parse(&section).unwrap();
     let before = before.iter().map(|(at, value)| (gvr(at), object(value))).collect();
     let changes = changes.iter().map(|(at, change)| (gvr(at), change.clone())).collect();
-    let word = |key: &Woken| {
+    let word = |key: &EnqueuedKey| {
         let place = if key.namespace.is_empty() { String::new() } else { format!("{}/", key.namespace) };
         format!("{place}{}", key.name)
     };
-    let words = |keys: Vec<Woken>| keys.iter().map(word).collect::<Vec<_>>().join(" ");
+    let words = |keys: Vec<EnqueuedKey>| keys.iter().map(word).collect::<Vec<_>>().join(" ");
     wakes(&declaration, served(), before, changes).unwrap().into_iter().map(words).collect()
 }
 
@@ -50,9 +50,9 @@ fn owned_by(kind: &str, name: &str) -> Value {
     json!({ "metadata": { "ownerReferences": [owner] } })
 }
 
-/// What matched and matches no longer, and what goes while it matches, wakes the same keys.
+/// An object that stops matching or is deleted enqueues the keys that it matched.
 #[test]
-fn every_rule_tells_of_what_matches_no_longer_and_of_what_goes() {
+fn every_rule_enqueues_on_unmatch_and_on_deletion() {
     let deployment = json!({
         "metadata": { "name": "web", "namespace": "shop", "uid": "web" },
         "spec": { "selector": { "matchLabels": { "app": "web" } }, "pod": "p" },
@@ -91,11 +91,11 @@ fn every_rule_tells_of_what_matches_no_longer_and_of_what_goes() {
         });
         let (plain, matching) = (pod(&json!({})), pod(fields));
         let changes = [
-            ("v1/pods", Change::Is(object(&matching))),
-            ("v1/pods", Change::Is(object(&plain))),
-            ("v1/pods", Change::Is(object(&pod(&json!({ "spec": { "a": 1 } }))))),
-            ("v1/pods", Change::Is(object(&matching))),
-            ("v1/pods", Change::Went(object(&matching))),
+            ("v1/pods", Change::Updated(object(&matching))),
+            ("v1/pods", Change::Updated(object(&plain))),
+            ("v1/pods", Change::Updated(object(&pod(&json!({ "spec": { "a": 1 } }))))),
+            ("v1/pods", Change::Updated(object(&matching))),
+            ("v1/pods", Change::Removed(object(&matching))),
         ];
         assert_eq!(woken(section, &there, &changes), [key, key, "", key, key], "{rule}");
     }
@@ -114,14 +114,14 @@ fn every_rule_tells_of_what_matches_no_longer_and_of_what_goes() {
             "primary": { "apiVersion": "apps/v1", "resource": "deployments" },
             "watches": [{ "apiVersion": "v1", "resource": "pods", "keys": [rule] }],
         });
-        let gone = Change::Went(object(&pod(&json!({}))));
-        let changes = [("v1/pods", Change::Is(object(&pod(&json!({}))))), ("v1/pods", gone)];
+        let gone = Change::Removed(object(&pod(&json!({}))));
+        let changes = [("v1/pods", Change::Updated(object(&pod(&json!({}))))), ("v1/pods", gone)];
         assert_eq!(woken(section, &there, &changes), [key, key], "{rule}");
     }
 }
 
 #[test]
-fn a_dependent_that_goes_after_its_owner_is_told_of_through_it() {
+fn a_dependent_deleted_after_its_owner_still_reaches_the_top_owner() {
     let section = json!({
         "primary": { "apiVersion": "apps/v1", "resource": "deployments" },
         "watches": [{ "apiVersion": "v1", "resource": "pods", "keys": [{
@@ -136,12 +136,12 @@ fn a_dependent_that_goes_after_its_owner_is_told_of_through_it() {
     let pod = pod(&owned_by("ReplicaSet", "set"));
     let before = [("apps/v1/replicasets", set.clone()), ("v1/pods", pod.clone())];
     let changes =
-        [("apps/v1/replicasets", Change::Went(object(&set))), ("v1/pods", Change::Went(object(&pod)))];
+        [("apps/v1/replicasets", Change::Removed(object(&set))), ("v1/pods", Change::Removed(object(&pod)))];
     assert_eq!(woken(section, &before, &changes), ["", "shop/web"]);
 }
 
 #[test]
-fn dependents_of_what_went_are_woken_with_their_resource() {
+fn dependents_of_a_deleted_owner_are_enqueued_with_their_resource() {
     let section = json!({ "watches": [{ "keys": [{ "by": "ownership" }] }] });
     let declaration = Declaration::parse(&json!({ "name": "c", "watches": section["watches"] })).unwrap();
     assert_eq!(named_resources(&declaration), None);
@@ -152,17 +152,17 @@ fn dependents_of_what_went_are_woken_with_their_resource() {
         (gvr("apps/v1/replicasets"), object(&owner)),
         (pods.clone(), object(&pod(&owned_by("ReplicaSet", "set")))),
     ];
-    let changes = vec![(gvr("apps/v1/replicasets"), Change::Went(object(&owner)))];
+    let changes = vec![(gvr("apps/v1/replicasets"), Change::Removed(object(&owner)))];
     let woken = wakes(&declaration, served(), before, changes).unwrap();
-    assert_eq!(woken, [[Woken { resource: Some(pods), namespace: "shop".into(), name: "p".into() }]]);
+    assert_eq!(woken, [[EnqueuedKey { resource: Some(pods), namespace: "shop".into(), name: "p".into() }]]);
 }
 
 #[test]
-fn a_change_that_does_not_count_wakes_nothing() {
+fn an_ignored_change_enqueues_nothing() {
     let section = json!({
         "watches": [{ "apiVersion": "v1", "resource": "pods", "changed": ["spec"], "keys": [{ "by": "self" }] }],
     });
-    let is = |fields: Value| ("v1/pods", Change::Is(object(&pod(&fields))));
+    let is = |fields: Value| ("v1/pods", Change::Updated(object(&pod(&fields))));
     let changes =
         [is(json!({ "status": { "phase": "Failed" } })), is(json!({ "spec": { "nodeName": "n" } }))];
     assert_eq!(woken(section, &[("v1/pods", pod(&json!({})))], &changes), ["", "shop/p"]);

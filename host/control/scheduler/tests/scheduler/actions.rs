@@ -1,4 +1,4 @@
-//! What the scheduler does at the API besides bindings: evictions, nominations, writes of plugins.
+//! API operations other than bindings: evictions, nominations and plugin writes.
 
 use crate::live::{EVENTS, Live, NODES, PODS, condition, node, node_of, pod};
 use crate::scripted::{Shared, scripted, wait};
@@ -33,7 +33,7 @@ impl PluginFactory for WithScripted {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn victims_are_marked_and_end_gracefully() {
+async fn victims_are_marked_and_terminate_gracefully() {
     let api = MemoryApi::new();
     api.put(&NODES, node("a", "4")).unwrap();
     let live = Live::start(api.clone(), None);
@@ -78,7 +78,7 @@ async fn victims_are_marked_and_end_gracefully() {
     .unwrap();
     assert_eq!(node_of(&api, "high"), None);
     assert_eq!(condition(&api, "high").unwrap()["reason"], "Unschedulable");
-    // The node is done with it.
+    // The node has finished terminating it.
     let gone = orlop_client::DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
     api.client().delete(orlop_client::ResourceRef::new(&PODS, "default", "low"), &gone).await.unwrap();
     eventually("the pod has the place", || node_of(&api, "high").as_deref() == Some("a")).await.unwrap();
@@ -115,7 +115,7 @@ async fn writes_of_plugins_are_done_before_the_binding() {
     assert!(live.users.lock().unwrap().contains("system:plugin:s"));
     let heard = || script.lock().unwrap().calls.last().is_some_and(|call| call == "S post-bind p");
     eventually("the plugin hears of it", heard).await.unwrap();
-    // A write that fails keeps the next one from its node.
+    // A failed write prevents the binding of the next pod.
     let refused = json!({
         "op": "patch", "apiVersion": "v1", "resource": "pods", "namespace": "default", "name": "nobody", "body": {},
     });
