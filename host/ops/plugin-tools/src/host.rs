@@ -3,14 +3,14 @@
 
 mod wakes;
 
-use crate::workbench::{CallMode, CheckError, ConfigRejection, Host, PlanRejection};
+use crate::workbench::{CallMode, ConfigRejection, Host, PlanRejection};
 use orlop_controller_manager::plan::Response;
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_manager::access;
 use orlop_plugin_manager::object::config::{self, ConfigError};
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
-use orlop_plugin_manager::vocabulary::{self, Known};
+use orlop_plugin_manager::vocabulary::{self, Known, NameError};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use serde_json::{Map, Value};
 
@@ -67,9 +67,9 @@ fn check_config(manifest: &Manifest, config: &Value) -> Result<(), ConfigRejecti
 }
 
 /// Rejects unknown fields. The API server drops them, so no plugin would ever see them.
-fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(), CheckError> {
+fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(), NameError> {
     match vocabulary::resource(api_version, resource)? {
-        Known::Type(id) => Ok(vocabulary::fields(id, object)?),
+        Known::Type(id) => vocabulary::fields(id, object),
         Known::Foreign => Ok(()),
     }
 }

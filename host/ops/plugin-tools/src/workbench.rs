@@ -11,6 +11,7 @@ use orlop_plugin::{
 use orlop_plugin_manager::monitor::{answers, reconciled};
 use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
+use orlop_plugin_manager::vocabulary::NameError;
 use orlop_scheduler::framework::{self, SchedulerPlugin};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -38,10 +39,7 @@ pub enum CallMode {
 
 /// Checks an object, given its `apiVersion` and plural resource name. Fails for an unknown field or an unknown
 /// resource.
-pub type CheckObject = fn(&str, &str, &Value) -> Result<(), CheckError>;
-
-/// The error of an injected check. Its type depends on the [`Host`].
-pub type CheckError = Box<dyn std::error::Error + Send + Sync>;
+pub type CheckObject = fn(&str, &str, &Value) -> Result<(), NameError>;
 
 /// Why the host would reject a plugin's configuration.
 #[derive(Debug, thiserror::Error)]

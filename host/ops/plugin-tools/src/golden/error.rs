@@ -2,11 +2,12 @@
 //!
 //! `at` is always a path in the input, such as `requests[0].object`. `suggestion` is empty or a "did you mean" clause.
 
-use crate::workbench::CheckError;
 use orlop_apimachinery::ObjectError;
 use orlop_apimachinery::patch::PatchError;
 use orlop_controller_manager::DeclarationError;
+use orlop_controller_manager::simulation::SimulationError;
 use orlop_plugin::Kind;
+use orlop_plugin_manager::vocabulary::NameError;
 
 /// Why the input of a golden test is invalid. The author must fix it.
 #[derive(Debug, thiserror::Error)]
@@ -103,7 +104,7 @@ pub enum InputError {
         at: String,
         /// The host's error.
         #[source]
-        source: CheckError,
+        source: Box<NameError>,
     },
     /// An object has invalid metadata.
     #[error("{at}")]
@@ -134,7 +135,7 @@ pub enum InputError {
     Declaration(#[from] DeclarationError),
     /// The controller manager cannot process the changes.
     #[error("cannot apply the changes")]
-    Changes(#[source] CheckError),
+    Changes(#[source] SimulationError),
 }
 
 impl InputError {
@@ -154,7 +155,7 @@ impl InputError {
         Self::mismatch("objects", "a map from apiVersion/resource, such as `v1/pods`, to lists")
     }
 
-    pub(crate) fn schema(at: impl Into<String>, source: impl Into<CheckError>) -> Self {
-        Self::Schema { at: at.into(), source: source.into() }
+    pub(crate) fn schema(at: impl Into<String>, source: NameError) -> Self {
+        Self::Schema { at: at.into(), source: Box::new(source) }
     }
 }

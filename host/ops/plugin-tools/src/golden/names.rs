@@ -1,9 +1,10 @@
 //! Rejects names in an input that the plugin or a cluster does not know, because they would silently test nothing.
 
 use super::{InputError, check_names, list};
-use crate::workbench::{CheckError, CheckObject};
+use crate::workbench::CheckObject;
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Kind, Manifest, did_you_mean};
+use orlop_plugin_manager::vocabulary::NameError;
 use serde_json::Value;
 
 /// The lists in a scheduler input, with the API version and resource of their items.
@@ -52,7 +53,7 @@ fn each(input: &Value, check: impl Fn(&str, &Value) -> Result<(), InputError>) -
 fn objects(
     at: &str,
     items: &[Value],
-    check: impl Fn(&Value) -> Result<(), CheckError>,
+    check: impl Fn(&Value) -> Result<(), NameError>,
 ) -> Result<(), InputError> {
     items
         .iter()
@@ -84,7 +85,7 @@ fn reconciled(at: &str, request: &Value, manifest: &Manifest, object: CheckObjec
 }
 
 /// Checks an object against the `apiVersion` and `resource` of `declared`. A declaration without them accepts any type.
-fn of_resource(declared: &Value, given: &Value, object: CheckObject) -> Result<(), CheckError> {
+fn of_resource(declared: &Value, given: &Value, object: CheckObject) -> Result<(), NameError> {
     match text(declared, "/resource") {
         "" => Ok(()),
         resource => object(text(declared, "/apiVersion"), resource, given),

@@ -2,6 +2,7 @@ use super::*;
 use crate::replay::replay;
 use crate::workbench::{ConfigRejection, Host, PlanRejection};
 use orlop_plugin_manager::record::{Entry, Outcome};
+use orlop_plugin_manager::vocabulary::NameError;
 use orlop_scheduler::framework::PluginError;
 use serde_json::json;
 use std::io::Read;
@@ -128,7 +129,10 @@ fn invalid_inputs_are_reported_with_their_path() {
 
 #[test]
 fn objects_and_the_names_of_inputs_are_checked() {
-    let host = Host { check_object: |at, resource, _| Err(format!("no {at}/{resource}").into()), ..HOST };
+    let host = Host {
+        check_object: |at, resource, _| Err(NameError::Scalar { path: format!("{at}/{resource}") }),
+        ..HOST
+    };
     let workbench = Workbench::deterministic(host, None).unwrap();
     let controller = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let admission = frozen(&workbench, "default-toleration-seconds.wasm.gz");
@@ -144,7 +148,7 @@ fn objects_and_the_names_of_inputs_are_checked() {
             reconcile(json!({ "key": { "nam": "a" } })),
             "requests[0].key has the unknown field `nam`",
         ),
-        (&controller, reconcile(json!({ "object": {} })), "requests[0].object: no v1/namespaces"),
+        (&controller, reconcile(json!({ "object": {} })), "requests[0].object: `v1/namespaces`"),
         (
             &controller,
             reconcile(json!({ "inputs": { "publishd": [] } })),
@@ -153,12 +157,12 @@ fn objects_and_the_names_of_inputs_are_checked() {
         (
             &controller,
             reconcile(json!({ "inputs": { "published": [{}] } })),
-            "requests[0].inputs.published[0]: no v1/configmaps",
+            "requests[0].inputs.published[0]: `v1/configmaps`",
         ),
         (
             &admission,
             json!({ "requests": [{ "operation": "CREATE", "resource": "pod", "object": {} }] }),
-            "requests[0].object: no v1/pod",
+            "requests[0].object: `v1/pod`",
         ),
         (
             &admission,

@@ -64,10 +64,12 @@ pub(super) fn wakes(
     let mut changed = Vec::with_capacity(changes.len());
     for object_change in &changes {
         let (gvr, object) = read(object_change)?;
-        changed.push((gvr, if object_change.is_deleted { Change::Removed(object) } else { Change::Updated(object) }));
+        changed.push((
+            gvr,
+            if object_change.is_deleted { Change::Removed(object) } else { Change::Updated(object) },
+        ));
     }
-    let woken = simulation::wakes(&declaration, served, before, changed)
-        .map_err(|error| InputError::Changes(error.into()))?;
+    let woken = simulation::wakes(&declaration, served, before, changed).map_err(InputError::Changes)?;
     Ok(woken.iter().map(|keys| keys.iter().map(key).collect()).collect())
 }
 
