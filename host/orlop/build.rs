@@ -1,8 +1,7 @@
-//! Embeds the built-in plugins and the pod supervisor that `cargo xtask plugins` built, and says which
-//! commit the binary is of.
+//! Embeds the built-in plugins and the pod shim that `cargo xtask plugins` built, and records the commit of the binary.
 //!
-//! A release that is built without `cargo xtask`, as by `cargo install`, builds them here. Any other build goes without
-//! them where they are missing, and says so when a server is started.
+//! A release build that does not go through `cargo xtask`, such as `cargo install`, builds them here. Any other build
+//! omits them if they are missing, and the binary reports that when a server is started.
 
 use std::env;
 use std::fmt::Write;
@@ -52,7 +51,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Builds what is embedded and returns its target folder, which is another than the one that our own cargo has locked.
+/// Builds the embedded artifacts and returns their target directory. It is separate because the outer cargo has locked
+/// its own.
 fn build(repository: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
     for sources in ["Cargo.lock", "host", "plugins", "runtime/shim"] {
         println!("cargo::rerun-if-changed={}", repository.join(sources).display());
@@ -60,16 +60,16 @@ fn build(repository: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
     let target = PathBuf::from(env::var("OUT_DIR")?).join("target");
     let mut cargo = Command::new(env::var("CARGO")?);
     cargo.args(["xtask", "plugins", "--no-image"]).current_dir(repository).env("CARGO_TARGET_DIR", &target);
-    // They are meant for the host, and would replace the flags of plugins.
+    // These variables are meant for the host build, and would override the flags for plugins.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WORKSPACE_WRAPPER"] {
         cargo.env_remove(name);
     }
     if cargo.status()?.success() { Ok(target) } else { Err("the built-in plugins could not be built".into()) }
 }
 
-/// Sets `ORLOP_GIT_COMMIT`, `ORLOP_GIT_TREE_STATE` and `ORLOP_BUILD_TIME` (seconds since 1970) for the
-/// compiler. The same commit gives the same values: the time is the commit's. Who builds without the
-/// repository may set the first two and `SOURCE_DATE_EPOCH`; what nobody knows is empty.
+/// Sets `ORLOP_GIT_COMMIT`, `ORLOP_GIT_TREE_STATE` and `ORLOP_BUILD_TIME` (Unix seconds) for the compiler. The time is
+/// the commit's, so builds are reproducible. A build without the repository may set the first two and
+/// `SOURCE_DATE_EPOCH`. Unknown values are empty.
 fn origin(repository: &Path) {
     let given = |name: &str| {
         println!("cargo::rerun-if-env-changed={name}");
@@ -79,7 +79,7 @@ fn origin(repository: &Path) {
         let out = Command::new("git").arg("-C").arg(repository).args(args).output().ok()?;
         out.status.success().then(|| String::from_utf8_lossy(&out.stdout).trim().to_owned())
     };
-    // Sources that were unpacked inside of somebody else's repository are not of it.
+    // Sources unpacked inside another project's repository must not report its commit.
     let ours = git(&["rev-parse", "--show-toplevel"]).is_some_and(|top| Path::new(&top) == repository);
     let git = |args: &[&str]| if ours { git(args) } else { None };
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"]).map(|log| repository.join(log))
@@ -89,7 +89,7 @@ fn origin(repository: &Path) {
     }
     let release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let state = given("ORLOP_GIT_TREE_STATE").or_else(|| {
-        // A build for development does not look again at each edit, and so cannot know.
+        // Development builds do not rerun this script after each edit, so their tree state is unknown.
         let changed = release.then(|| git(&["status", "--porcelain", "--untracked-files=no"])).flatten()?;
         for sources in ["Cargo.lock", "host", "runtime", "policies", "wit"] {
             println!("cargo::rerun-if-changed={}", repository.join(sources).display());

@@ -54,14 +54,15 @@ impl Addresses {
         Self { route_source: route_source.filter(|ip| usable.contains(ip)), usable }
     }
 
-    /// The source address of the default route; else any address; else loopback, which serves a cluster of one node.
+    /// Returns the source address of the default route, or else any address, or else loopback, which is enough for a
+    /// single-node cluster.
     pub(crate) fn best(&self) -> Detected {
         let ip = self.route_source.or(self.usable.first().copied()).unwrap_or(Ipv4Addr::LOCALHOST.into());
         Detected { ip, is_routed: self.route_source.is_some() }
     }
 
-    /// The address that should replace `current`: if that is gone, or was chosen before there was a default route. A new
-    /// default route alone, such as a VPN's, changes nothing, and neither does an outage of the network.
+    /// Returns a replacement for `current` if that address is gone, or was chosen before there was a default route. A
+    /// new default route alone, such as a VPN's, changes nothing, and neither does a network outage.
     fn replacement(&self, current: Detected) -> Option<IpAddr> {
         let best = self.best();
         let is_gone = !self.usable.contains(&current.ip);
@@ -87,8 +88,8 @@ pub(crate) async fn changed(mut current: Detected, virtual_ip: Option<Ipv4Addr>)
     }
 }
 
-/// Connecting a datagram socket sends nothing, but makes the kernel choose a source address. The
-/// destination is of a range reserved for documentation (RFC 5737).
+/// Connecting a datagram socket sends nothing, but makes the kernel choose a source address. The destination is in a
+/// range reserved for documentation (RFC 5737).
 fn route_source() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;

@@ -5,11 +5,14 @@ pub(crate) mod authentication;
 pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod check;
+mod client;
 pub(crate) mod cluster;
 pub(crate) mod dashboard;
 pub(crate) mod disk;
 pub(crate) mod dns;
 pub(crate) mod doctor;
+mod duration;
+pub(crate) mod help;
 pub(crate) mod image;
 pub(crate) mod kubeconfig;
 pub(crate) mod login;
@@ -26,15 +29,20 @@ pub(crate) mod supervisor;
 pub(crate) mod telemetry;
 pub(crate) mod token;
 pub(crate) mod upgrade;
+pub(crate) mod version;
 
-use anyhow::{Context, Result};
+use crate::cidrs::{PodCidrs, ServiceCidrs};
+use anyhow::Result;
 use clap::{Parser, Subcommand};
+use client::Kubeconfigs;
+use duration::duration;
+use ipnet::Ipv4Net;
 use orlop_client::https::{HttpsClient, ServerAddress};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A Kubernetes-compatible cluster in one binary: plugins decide, the host acts.
+/// Orlop is a Kubernetes-compatible cluster in one binary, extensible with WebAssembly plugins.
 #[derive(Parser, Debug)]
 #[command(name = "orlop", version)]
 pub(crate) struct Args {
@@ -44,76 +52,84 @@ pub(crate) struct Args {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run a master, which is a node, too: API server, store, scheduler, controllers, node agent, proxy
+    /// Run a master: the control plane (API server, store, scheduler, controllers) and a node
     Server(Box<ServerArgs>),
-    /// Run a node of a cluster whose masters are on other machines
+    /// Run a worker node that joins an existing cluster
     Agent(Box<AgentArgs>),
-    /// Run a machine beside the cluster, which lets administrators in, keeps the audit log and takes the backups
+    /// Run a management host outside the cluster for administrator logins, audit logs and backups
     Supervisor(Box<supervisor::SupervisorArgs>),
-    /// Say what this machine lacks to be a node, and how to install it
+    /// Check that this host meets the requirements of a node, and show how to install what is missing
     Check(check::CheckArgs),
-    /// Add the administrator's context of this master to your kubeconfig
+    /// Add this master's admin credentials to your kubeconfig
     Kubeconfig(kubeconfig::KubeconfigArgs),
-    /// Get credentials that end soon from a supervisor, into your kubeconfig
+    /// Log in to a supervisor and save short-lived credentials in your kubeconfig
     Login(login::LoginArgs),
-    /// Open the cluster's dashboard in a browser, with a login that ends soon
+    /// Open the cluster's dashboard in a browser with a short-lived login
     Dashboard(dashboard::DashboardArgs),
-    /// Look at a sick cluster, and name causes and remedies
+    /// Diagnose problems in a cluster and suggest fixes
     Doctor(doctor::DoctorArgs),
-    /// Build, change and remove clusters over SSH
+    /// Create, change and remove a cluster over SSH
     Cluster(cluster::ClusterArgs),
-    /// Give the machines of a cluster another version, one after the other
+    /// Upgrade the hosts of a cluster over SSH, one at a time
     Upgrade(upgrade::UpgradeArgs),
-    /// Tokens with which machines join the cluster
+    /// Manage the tokens with which hosts join the cluster
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// The masters of the cluster: list, remove, choose who leads
+    /// List and remove control plane members, and transfer leadership
     #[command(subcommand)]
     Master(master::MasterCommand),
-    /// Certificates and keys: their ends; renew, rotate, revoke
+    /// List, renew, rotate and revoke certificates and keys
     Certs(certs::CertsArgs),
-    /// Backups of the whole cluster, in a folder or a bucket
+    /// Create, verify and restore cluster backups in a directory or an S3 bucket
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// The store of the cluster's objects: snapshots, access by etcd's API, encryption, moving to or from etcd
+    /// Manage the datastore: snapshots, etcd API access, encryption at rest and migration
     #[command(subcommand)]
     Store(store::StoreCommand),
-    /// Images in this node's store
+    /// Manage the container images on this node
     #[command(subcommand)]
     Image(image::ImageCommand),
-    /// Plugins: write, build, test, measure, install, watch, roll back
+    /// Develop, install and operate WebAssembly plugins
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
-    /// Compile a plugin from standard input into a folder of compiled plugins; the server starts it
+    /// Compile a plugin from standard input into the plugin cache (used internally by the server)
     #[command(hide = true)]
     CompilePlugin {
-        /// The folder
+        /// Cache directory for compiled plugins
         cache: PathBuf,
     },
-    /// Make a stopped node join its cluster again with a new store and new certificates; volumes are kept
+    /// Make a stopped node join its cluster again with a new store and new certificates, keeping its volumes
     Rejoin(rejoin::RejoinArgs),
-    /// Remove every container, mount, network device, iptables rule and cgroup that a stopped
-    /// server left behind; data stays
+    /// Remove the containers, images, mounts, network devices, iptables rules and cgroups of a stopped node, keeping
+    /// the cluster's data
     Reset(reset::ResetArgs),
-    /// Print the completions for a shell
-    Completion { shell: clap_complete::Shell },
-    /// Write the manual pages into a folder
+    /// Print the version, the commit, the Kubernetes version and the platform of this binary
+    Version(version::VersionArgs),
+    /// Print a shell completion script
+    Completion {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages to a directory
     #[command(hide = true)]
-    Man { directory: PathBuf },
+    Man {
+        /// Output directory
+        directory: PathBuf,
+    },
 }
 
-/// Where a node keeps its things.
+/// The location of a node's state.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Directories {
-    /// Everything that must survive: store, keys, images, containers
+    /// Directory for persistent state: the store, keys, images and containers
     #[arg(long, value_name = "DIR", default_value = "/var/lib/orlop", env = "ORLOP_DATA_DIR")]
     pub(crate) data_dir: PathBuf,
 }
 
-/// How a command reaches the API.
+/// The flags of commands that call the API and prefer a master's own admin kubeconfig.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ApiAccess {
-    /// The administrator's kubeconfig [default: the one in the data folder, on a master; else as kubectl]
+    /// Kubeconfig to use [default: DATA_DIR/admin.kubeconfig on a master, otherwise $KUBECONFIG, then ~/.kube/config]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     #[command(flatten)]
@@ -121,71 +137,66 @@ pub(crate) struct ApiAccess {
 }
 
 impl ApiAccess {
-    fn file(&self) -> Option<PathBuf> {
-        let own = self.directories.data_dir.join("admin.kubeconfig");
-        let said = std::env::var_os("KUBECONFIG").and_then(|all| std::env::split_paths(&all).next());
-        let home = std::env::home_dir().map(|home| home.join(".kube/config"));
-        self.kubeconfig.clone().or_else(|| own.is_file().then_some(own)).or(said).or(home)
+    fn kubeconfigs(&self) -> Kubeconfigs {
+        let own = Some(self.directories.data_dir.join("admin.kubeconfig")).filter(|file| file.is_file());
+        Kubeconfigs::new(self.kubeconfig.as_deref().or(own.as_deref()))
     }
 
-    /// Does something with the API.
+    /// Runs `work` with an API client.
     ///
     /// # Errors
-    /// Where there is no kubeconfig, and whatever `work` fails with.
+    /// If there is no usable kubeconfig, or `work` fails.
     pub(crate) fn run(&self, work: impl AsyncFnOnce(HttpsClient) -> Result<()>) -> Result<()> {
-        let file = self.file().context("there is no kubeconfig; name one by --kubeconfig")?;
-        block_on(async {
-            let client =
-                HttpsClient::from_kubeconfig(&file, None, concat!("orlop/", env!("CARGO_PKG_VERSION")))?;
-            work(client).await
-        })
+        block_on(async { work(self.kubeconfigs().https_client().await?).await })
     }
 }
 
-fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
+/// Runs a command's async work on the current thread.
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-/// What every node is told.
+/// The flags that masters and workers share.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct NodeArgs {
     #[command(flatten)]
     pub(crate) directories: Directories,
-    /// Name of this node [default: the host's name]
+    /// Name of this node [default: the hostname]
     #[arg(long, value_name = "NAME")]
     pub(crate) node_name: Option<String>,
-    /// Address of this node [default: the one that routes to the world]
+    /// IP address of this node [default: the source address of the default route]
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) node_ip: Option<IpAddr>,
-    /// The resolver configuration that pods are given the servers of; empty for none
+    /// Resolver configuration that provides the upstream name servers for pods; empty for none
     #[arg(long, value_name = "FILE", default_value = "/etc/resolv.conf")]
     pub(crate) resolv_conf: String,
-    /// Static pods: every manifest in this folder is run [default: DATA_DIR/manifests]
+    /// Directory of static pod manifests [default: DATA_DIR/manifests]
     #[arg(long, value_name = "DIR")]
     pub(crate) manifests: Option<PathBuf>,
-    /// More static pods: asked for every 20 s
+    /// URL of additional static pod manifests, polled every 20 seconds
     #[arg(long, value_name = "URL")]
     pub(crate) manifest_url: Option<String>,
-    /// Sent with that request
+    /// HTTP header to send to --manifest-url; may be repeated
     #[arg(long, value_name = "NAME:VALUE", requires = "manifest_url")]
     pub(crate) manifest_url_header: Vec<String>,
-    /// Directory for pod volumes and for the sockets of storage drivers and device plugins [default: /var/lib/kubelet, or DATA_DIR/node/kubelet with a --data-dir of your own]
+    /// Directory for pod volumes and for the sockets of CSI drivers and device plugins [default: /var/lib/kubelet, or
+    /// DATA_DIR/node/kubelet with a custom --data-dir]
     #[arg(long, value_name = "DIR")]
     pub(crate) kubelet_dir: Option<PathBuf>,
-    /// Where the volumes of the StorageClass `local-path` are made [default: DATA_DIR/volumes]
+    /// Directory for the volumes of the `local-path` StorageClass [default: DATA_DIR/volumes]
     #[arg(long, value_name = "DIR")]
     pub(crate) local_path_dir: Option<PathBuf>,
-    /// Kernel settings that pods may have beside the safe ones: names, or beginnings with a `*`
-    /// (`net.core.*`), separated by commas; only those with a namespace of the pod's own
+    /// Comma-separated unsafe sysctls that pods may set, as names or patterns such as `net.core.*`; only namespaced
+    /// sysctls are allowed
     #[arg(long, value_name = "SYSCTL", value_delimiter = ',')]
     pub(crate) allowed_unsafe_sysctls: Vec<String>,
-    /// Parts that this machine leaves to others, such as Kubernetes' own; separated by commas
-    #[arg(long, value_name = "PART", value_delimiter = ',')]
-    pub(crate) disable: Vec<Part>,
-    /// What writes the rules of Services
+    /// Comma-separated components not to run on this host, for example to replace them with upstream's
+    #[arg(long, value_name = "COMPONENT", value_delimiter = ',')]
+    pub(crate) disable: Vec<Component>,
+    /// Packet filter that implements Services
     #[arg(long, value_name = "MODE", default_value = "iptables")]
     pub(crate) proxy_mode: ProxyMode,
-    /// Port of the node's own API (logs, exec)
+    /// Port of the kubelet API (logs and exec)
     #[arg(long, value_name = "PORT", default_value_t = 10250)]
     pub(crate) kubelet_port: u16,
     #[command(flatten)]
@@ -198,8 +209,13 @@ pub(crate) struct NodeArgs {
     pub(crate) runtime: runtime::RuntimeArgs,
     #[command(flatten)]
     pub(crate) telemetry: telemetry::TelemetryArgs,
-    /// What to log, such as `info` or `info,orlop_scheduler=debug`
-    #[arg(long, env = "ORLOP_LOG", default_value = "info,openraft=off,fjall=warn,lsm_tree=warn")]
+    /// Log filter, such as `info` or `info,orlop_scheduler=debug`
+    #[arg(
+        long,
+        value_name = "FILTER",
+        env = "ORLOP_LOG",
+        default_value = "info,openraft=off,fjall=warn,lsm_tree=warn"
+    )]
     pub(crate) log: String,
 }
 
@@ -207,37 +223,39 @@ pub(crate) struct NodeArgs {
 pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) node: NodeArgs,
-    /// Address and port of the API
+    /// Address and port of the API server
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:6443")]
     pub(crate) listen: SocketAddr,
-    /// Become one more master of the cluster that this one belongs to; needed once
-    #[arg(long, value_name = "https://MASTER:6443")]
+    /// URL of an existing master, such as https://192.0.2.1:6443, to join its cluster as an additional master; needed only on the first start
+    #[arg(long, value_name = "URL")]
     pub(crate) join: Option<ServerAddress>,
-    /// What `orlop token create --master` printed there
+    /// Join token from `orlop token create --master`; needed only on the first start
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// Port for the stores of the other masters
+    /// Port for Raft traffic between masters
     #[arg(long, value_name = "PORT", default_value_t = 2380)]
     pub(crate) peer_port: u16,
-    /// Addresses of this node's pods [default: the first of the cluster's; on further nodes, as the cluster says]
+    /// CIDR of this node's pods [default: the first /24 of the cluster CIDR on the first master; assigned by the
+    /// cluster on other nodes]
+    #[arg(long, value_name = "CIDR", value_parser = orlop_network::parse_cidr)]
+    pub(crate) pod_cidr: Option<Ipv4Net>,
+    /// CIDR of all pods, from which each node gets a range; for dual-stack, add an IPv6 CIDR after a comma. Cannot be
+    /// changed later [default: 10.244.0.0/16]
     #[arg(long, value_name = "CIDR")]
-    pub(crate) pod_cidr: Option<String>,
-    /// Addresses of all pods, of which each node gets a range; for dual stack, a range of IPv6 after a comma [default: 10.244.0.0/16]
+    pub(crate) cluster_cidr: Option<PodCidrs>,
+    /// CIDR of Service cluster IPs; for dual-stack, add an IPv6 CIDR after a comma. Cannot be changed later [default:
+    /// 10.96.0.0/16]
     #[arg(long, value_name = "CIDR")]
-    pub(crate) cluster_cidr: Option<String>,
-    /// Addresses of Services; for dual stack, a range of IPv6 after a comma [default: 10.96.0.0/16]
-    #[arg(long, value_name = "CIDR")]
-    pub(crate) service_cidr: Option<String>,
-    /// How pods reach those of other nodes: `vxlan`, `host-gw` where all nodes share a link, or `none` where you see to it
-    /// [default: vxlan]
+    pub(crate) service_cidr: Option<ServiceCidrs>,
+    /// Pod network between nodes: `vxlan`, `host-gw` if all nodes are on one layer 2 network, or `none` to provide the
+    /// routes yourself. Cannot be changed later [default: vxlan]
     #[arg(long, value_name = "MODE")]
-    pub(crate) network: Option<String>,
-    /// Scheduler profiles, plugin policy and authorization, each reloaded when its file changes
-    /// [default: those built in]
+    pub(crate) network: Option<orlop_network::Mode>,
+    /// Directory with scheduler.yaml, plugins.yaml and authorization.yaml, which are reloaded when they change
+    /// [default: the built-in policies]
     #[arg(long, value_name = "DIR")]
     pub(crate) policies: Option<PathBuf>,
-    /// Where compiled plugins are kept; nothing but a cache, readable by root alone
-    /// [default: DATA_DIR/plugin-cache]
+    /// Cache directory for compiled plugins, readable only by root [default: DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
     /// CA file (PEM) for verifying the serving certificates of kubelets. Orlop's own nodes are always
@@ -254,21 +272,23 @@ pub(crate) struct ServerArgs {
     pub(crate) audit: audit::AuditArgs,
     #[command(flatten)]
     pub(crate) authentication: authentication::AuthenticationArgs,
-    /// A free IPv4 address on the masters' link, which one living master holds; it is in their certificates and kubeconfigs.
-    /// The master remembers it; `none` removes it
+    /// Unused IPv4 address on the masters' network that one healthy master holds, for high availability. It is added to
+    /// certificates and kubeconfigs, and remembered across restarts; `none` removes it
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) virtual_ip: Option<VirtualIp>,
-    /// How many Events are kept, at about 2 kB of memory each; once a minute, the namespaces with the most lose their oldest
-    #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
+    /// Maximum number of Events, at about 2 kB of memory each; once a minute, the oldest Events of the namespaces with
+    /// the most are deleted
+    #[arg(long, value_name = "COUNT", default_value_t = 100_000)]
     pub(crate) max_events: usize,
-    /// After which time without a word from the master that schedules another one takes over
-    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = disk::duration)]
+    /// How long to wait after the leader's last lease renewal before another master takes over the scheduler and the
+    /// controllers
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = duration)]
     pub(crate) leader_elect_lease_duration: Duration,
-    /// How long that master tries to be heard before it stops
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = disk::duration)]
+    /// How long the leader keeps trying to renew its lease before it stops leading
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) leader_elect_renew_deadline: Duration,
-    /// Time between two tries
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = disk::duration)]
+    /// Interval between attempts to acquire or renew the lease
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub(crate) leader_elect_retry_period: Duration,
 }
 
@@ -284,9 +304,9 @@ impl std::str::FromStr for VirtualIp {
     }
 }
 
-/// What a machine can do without.
+/// A component that `--disable` can turn off.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum Component {
     Scheduler,
     ControllerManager,
     Proxy,
@@ -294,7 +314,7 @@ pub(crate) enum Part {
     LoadBalancer,
     Ingress,
     Dashboard,
-    /// The port at which the store speaks etcd's API
+    /// The store's etcd API
     EtcdApi,
 }
 
@@ -302,12 +322,12 @@ pub(crate) enum Part {
 pub(crate) enum ProxyMode {
     Iptables,
     Nftables,
-    /// nftables where `nft` is installed
+    /// nftables if `nft` is installed, otherwise iptables
     Auto,
 }
 
 impl NodeArgs {
-    pub(crate) fn runs(&self, part: Part) -> bool {
+    pub(crate) fn runs(&self, part: Component) -> bool {
         !self.disable.contains(&part)
     }
 }
@@ -316,10 +336,10 @@ impl NodeArgs {
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) node: NodeArgs,
-    /// A master of the cluster to join; all others are learnt from it. Needed once
-    #[arg(long, value_name = "https://MASTER:6443", value_delimiter = ',')]
+    /// Comma-separated URLs of masters; the node discovers the others. Needed only on the first start
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) server: Vec<ServerAddress>,
-    /// What `orlop token create` printed on a master; needed once
+    /// Join token from `orlop token create`; needed only on the first start
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Gives each error with which a node exits the [`Code`] that `orlop doctor` reports. Only types decide, never messages.
+//! Maps the error with which a node exits to the [`Code`] that `orlop doctor` reports. The mapping uses only error
+//! types, never messages.
 
 use orlop_apimachinery::status::{Cause, Details};
 use orlop_apimachinery::{Reason, Status};

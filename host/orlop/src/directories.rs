@@ -1,4 +1,4 @@
-//! Where a node keeps its things.
+//! The layout of a node's data directory.
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
@@ -6,31 +6,31 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The folders below the data folder.
+/// The paths in the data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     data: PathBuf,
 }
 
 impl Layout {
-    /// Makes the data folder, for nobody else to read: it holds keys.
+    /// Creates the data directory, readable only by its owner because it holds keys.
     ///
     /// # Errors
-    /// Where it cannot be made.
+    /// If it cannot be created.
     pub(crate) fn new(data: &Path) -> Result<Self> {
-        let context = || format!("cannot use the data folder {}", data.display());
+        let context = || format!("cannot use the data directory {}", data.display());
         orlop_durable::create_dir_all(data, 0o777).with_context(context)?;
         fs::set_permissions(data, fs::Permissions::from_mode(0o700)).with_context(context)?;
         Self::existing(data)
     }
 
-    /// The layout of a folder that is there.
+    /// Returns the layout of an existing data directory.
     ///
     /// # Errors
-    /// Where it is not.
+    /// If it does not exist.
     pub(crate) fn existing(data: &Path) -> Result<Self> {
         let data = fs::canonicalize(data)
-            .with_context(|| format!("cannot use the data folder {}", data.display()))?;
+            .with_context(|| format!("cannot use the data directory {}", data.display()))?;
         Ok(Self { data })
     }
 
@@ -38,7 +38,7 @@ impl Layout {
         &self.data
     }
 
-    /// What the node knows of its cluster.
+    /// The cluster settings that this node has recorded.
     pub(crate) fn cluster(&self) -> PathBuf {
         self.data.join("cluster.json")
     }
@@ -73,7 +73,7 @@ impl Layout {
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// There while a master is joining.
+    /// Exists while a master is joining.
     pub(crate) fn joining(&self) -> PathBuf {
         self.data.join("joining.json")
     }
@@ -82,7 +82,7 @@ impl Layout {
         self.data.join("store")
     }
 
-    /// There where the cluster's objects are in somebody's etcd.
+    /// Exists if the cluster's objects are in an external etcd.
     pub(crate) fn external_store(&self) -> PathBuf {
         self.data.join("store-is-etcd")
     }
@@ -99,7 +99,7 @@ impl Layout {
         self.data.join("plugin-cache")
     }
 
-    /// Modules that were fetched: what plugins are after a restart, where files and registries are gone.
+    /// Fetched modules, so that plugins start after a restart even if their file or registry is gone.
     pub(crate) fn plugin_modules(&self) -> PathBuf {
         self.data.join("plugin-modules")
     }
@@ -116,40 +116,40 @@ impl Layout {
         self.data.join("node")
     }
 
-    /// What this node's DNS knew last.
+    /// The checkpoint of this node's DNS records.
     pub(crate) fn dns(&self) -> PathBuf {
         self.data.join("dns.json")
     }
 
-    /// Images, layers and what containers write.
+    /// Images, layers and the writable layers of containers.
     pub(crate) fn containers(&self) -> PathBuf {
         self.data.join("containers")
     }
 
-    /// What need not survive the machine: sockets and pinned namespaces. One per data folder.
+    /// State that need not survive a reboot: sockets and pinned namespaces. Each data directory has its own.
     pub(crate) fn run(&self) -> PathBuf {
         Path::new("/run/orlop").join(self.id())
     }
 
-    /// Tells this folder from others of the machine.
+    /// Distinguishes this data directory from others on the same host.
     pub(crate) fn id(&self) -> String {
         hex::encode(Sha256::digest(self.data.as_os_str().as_encoded_bytes()).get(..6).unwrap_or_default())
     }
 
-    /// Which container runtime the node uses.
+    /// Records which container runtime the node uses.
     pub(crate) fn driver(&self) -> PathBuf {
         self.data.join("runtime")
     }
 
-    /// Where a running server takes requests about images.
+    /// The socket on which a running node accepts image requests.
     pub(crate) fn image_socket(&self) -> PathBuf {
         self.run().join("images.sock")
     }
 
-    /// Fails where a server or an agent has the folder.
+    /// Fails if a server or an agent is using the data directory.
     pub(crate) fn ensure_stopped(&self) -> Result<()> {
         let runs = std::os::unix::net::UnixStream::connect(self.image_socket()).is_ok();
-        anyhow::ensure!(!runs, "a server runs on {}; stop it first", self.data.display());
+        anyhow::ensure!(!runs, "a node is running in {}; stop it first", self.data.display());
         Ok(())
     }
 
@@ -163,7 +163,7 @@ impl Layout {
     }
 
     /// The pod network of this node.
-    pub(crate) fn network(&self, pods: Option<orlop_network::Cidr>) -> orlop_network::Config {
+    pub(crate) fn network(&self, pods: Option<orlop_network::Ipv4Net>) -> orlop_network::Config {
         orlop_network::Config::new(pods, self.network_state())
     }
 }
@@ -176,10 +176,10 @@ pub(crate) fn remove_file(path: &Path) -> Result<()> {
     }
 }
 
-/// Unmounts whatever is mounted below `dir` (volumes in memory), deepest first, and removes it.
+/// Unmounts everything below `dir`, such as tmpfs volumes, deepest first, and removes the directory.
 ///
 /// # Errors
-/// Where something is in use.
+/// If something is still in use.
 pub(crate) fn remove_mounts_below(dir: &Path) -> Result<()> {
     let points = orlop_container::mount_table::below(dir).context("cannot list the mounts")?;
     for point in points.iter().rev() {

@@ -1,4 +1,5 @@
-//! Which container runtime a node uses. The data folder remembers it: pods of one are not seen by another.
+//! Selects a node's container runtime. The choice is recorded in the data directory, because one runtime cannot see the
+//! pods of another.
 
 use crate::directories::Layout;
 use anyhow::{Context, Result, ensure};
@@ -10,7 +11,7 @@ use std::{fmt, fs};
 
 const SOCKETS: [&str; 2] = ["/run/containerd/containerd.sock", "/run/crio/crio.sock"];
 
-/// See the module.
+/// A container runtime: the embedded one that uses runc, or a CRI socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Driver {
     Runc,
@@ -24,7 +25,7 @@ impl std::str::FromStr for Driver {
         match text.strip_prefix("unix://").unwrap_or(text) {
             "runc" => Ok(Self::Runc),
             path if path.starts_with('/') => Ok(Self::Remote(path.into())),
-            _ => Err(format!("say runc, or a socket such as unix://{}", SOCKETS[0])),
+            _ => Err(format!("expected runc, or a socket such as unix://{}", SOCKETS[0])),
         }
     }
 }
@@ -39,32 +40,35 @@ impl fmt::Display for Driver {
 }
 
 impl Driver {
-    /// The one that this folder was last used with. A folder of 0.1.0 does not say, but has containers.
+    /// Returns the runtime that this data directory was last used with. Release 0.1.0 recorded none, but left a
+    /// containers directory.
     pub(crate) fn remembered(layout: &Layout) -> Option<Self> {
         // A damaged file is written again at the next start.
         let recorded = fs::read_to_string(layout.driver()).ok().and_then(|text| text.trim().parse().ok());
         recorded.or_else(|| layout.containers().exists().then_some(Self::Runc))
     }
 
-    /// Whether there is one to ask.
+    /// Returns whether a well-known CRI socket exists.
     pub(crate) fn has_socket() -> bool {
         SOCKETS.iter().any(|socket| Path::new(socket).exists())
     }
 
-    /// What was said, else what was used, else what the machine has.
-    pub(crate) async fn choose(said: Option<&Self>, layout: &Layout) -> Result<Self> {
+    /// Returns the runtime from the flag, or else the recorded one, or else the one that the host has.
+    pub(crate) async fn choose(requested: Option<&Self>, layout: &Layout) -> Result<Self> {
         let before = Self::remembered(layout);
-        if let Some((said, before)) = said.zip(before.as_ref()).filter(|(said, before)| said != before) {
+        if let Some((requested, before)) =
+            requested.zip(before.as_ref()).filter(|(requested, before)| requested != before)
+        {
             ensure!(
                 !before.has_pods(layout).await,
-                "this node has pods in {before}: drain it and run `orlop reset` before it uses {said}"
+                "this node has pods in {before}: drain it and run `orlop reset` before it uses {requested}"
             );
         }
-        if let Some(chosen) = said.cloned().or(before) {
+        if let Some(chosen) = requested.cloned().or(before) {
             return Ok(chosen);
         }
         for socket in SOCKETS {
-            if RemoteRuntime::answers(Path::new(socket)).await {
+            if RemoteRuntime::serves_cri(Path::new(socket)).await {
                 return Ok(Self::Remote(socket.into()));
             }
         }
@@ -91,10 +95,11 @@ impl Driver {
     }
 }
 
-/// Releases what the pods of the embedded runtime hold of CNI plugins, and forgets that it used those.
+/// Releases the CNI resources of the embedded runtime's pods, and removes the CNI state.
 ///
 /// # Errors
-/// If the records cannot be read or removed. A plugin's failure is only reported: it may need an API server that is gone.
+/// If the records cannot be read or removed. A plugin's failure is only a warning, because it may need an API server
+/// that is gone.
 pub(crate) async fn cleanup_cni(layout: &Layout) -> Result<()> {
     let state_dir = layout.cni();
     if !state_dir.exists() {
@@ -107,7 +112,7 @@ pub(crate) async fn cleanup_cni(layout: &Layout) -> Result<()> {
     fs::remove_dir_all(layout.cni()).with_context(|| format!("cannot remove {}", layout.cni().display()))
 }
 
-/// The runtime at a socket, as this node sees it.
+/// Returns this node's configuration for the CRI runtime at a socket.
 pub(crate) fn remote(socket: &Path, layout: &Layout) -> RemoteConfig {
     let registries = crate::cli::runtime::registries(layout);
     RemoteConfig { socket: socket.to_owned(), owner: layout.id(), registries, ..RemoteConfig::default() }

@@ -1,4 +1,4 @@
-//! What `cargo xtask plugins` built and this binary carries: see `build.rs`.
+//! The built-in plugins and the shim, which `cargo xtask plugins` builds and `build.rs` embeds.
 
 use anyhow::{Context, Result, bail};
 use std::fs;
@@ -6,25 +6,25 @@ use std::path::{Path, PathBuf};
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The built-in plugins: name and core module.
+/// Returns the name and core module of each built-in plugin.
 ///
 /// # Errors
-/// Where the binary was built without them.
+/// If the binary was built without them.
 pub(crate) fn plugins() -> Result<&'static [(&'static str, &'static [u8])]> {
     if PLUGINS.is_empty() || SHIM.is_empty() {
         bail!(
-            "this binary was built without its plugins: build it by `cargo build --release`, or run `cargo xtask plugins` first"
+            "this binary was built without its plugins: build it with `cargo build --release`, or run `cargo xtask plugins` first"
         );
     }
     Ok(PLUGINS)
 }
 
-/// Writes the pod supervisor to `dir`, unless it is there, and returns its path.
+/// Writes the pod shim to `dir` unless it is up to date, and returns its path.
 ///
-/// A supervisor that runs keeps its own file: another build gets another name.
+/// The file name includes the version, so running shims of another release keep their binary.
 ///
 /// # Errors
-/// Where the folder cannot be written.
+/// If the directory cannot be written.
 pub(crate) fn extract_shim(dir: &Path) -> Result<PathBuf> {
     let path = dir.join(format!("orlop-shim-{}", env!("CARGO_PKG_VERSION")));
     if fs::read(&path).is_ok_and(|present| present == SHIM) {

@@ -1,7 +1,6 @@
-//! Images of a node, reached by its command line: over a socket of the server where one runs, else
-//! on the folders themselves.
+//! Gives `orlop image` access to a node's images: through a socket if the node is running, and otherwise directly.
 //!
-//! One request and one answer per connection, each a line of JSON. The socket is root's alone.
+//! Each connection carries one request and one response, each a line of JSON. Only root can access the socket.
 
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_container::cri::{ImageService, ImageSpec};
@@ -13,18 +12,18 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// A request is a path or a reference; nothing longer is read.
+/// The maximum size of a request, which holds only a path or a reference.
 const MAX_REQUEST: u64 = 64 * 1024;
 
-/// What is asked.
+/// A request about images.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Request {
-    /// Imports an archive; absolute path.
+    /// Imports the archive at an absolute path.
     Import(PathBuf),
     /// Pulls an image.
     Pull(String),
-    /// Lists all.
+    /// Lists all images.
     List,
     /// Removes an image and its tags.
     Remove(String),
@@ -36,24 +35,24 @@ pub(crate) enum Request {
 pub(crate) struct ListedImage {
     pub(crate) id: String,
     pub(crate) references: Vec<String>,
-    /// Bytes.
+    /// The size in bytes.
     pub(crate) size: u64,
 }
 
-/// What is answered.
+/// The response to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Answer {
-    /// References that are there now.
+pub(crate) enum Response {
+    /// The references that were imported, pulled or removed.
     Done(Vec<String>),
     /// All images.
     Images(Vec<ListedImage>),
-    /// Why not.
+    /// The error message.
     Failed(String),
 }
 
-/// Does what is asked on the service itself.
-pub(crate) async fn perform(images: &dyn ImageService, request: Request) -> Answer {
+/// Executes a request on an image service.
+pub(crate) async fn perform(images: &dyn ImageService, request: Request) -> Response {
     let done = match request {
         Request::Import(path) => images.import_image(path).await,
         Request::Pull(reference) => {
@@ -66,7 +65,7 @@ pub(crate) async fn perform(images: &dyn ImageService, request: Request) -> Answ
         }
         Request::List => {
             return match images.list_images(None).await {
-                Ok(all) => Answer::Images(
+                Ok(all) => Response::Images(
                     all.into_iter()
                         .map(|i| ListedImage {
                             id: i.id,
@@ -75,20 +74,20 @@ pub(crate) async fn perform(images: &dyn ImageService, request: Request) -> Answ
                         })
                         .collect(),
                 ),
-                Err(error) => Answer::Failed(orlop_apimachinery::ErrorChain(&error).to_string()),
+                Err(error) => Response::Failed(orlop_apimachinery::ErrorChain(&error).to_string()),
             };
         }
     };
     match done {
-        Ok(references) => Answer::Done(references),
-        Err(error) => Answer::Failed(orlop_apimachinery::ErrorChain(&error).to_string()),
+        Ok(references) => Response::Done(references),
+        Err(error) => Response::Failed(orlop_apimachinery::ErrorChain(&error).to_string()),
     }
 }
 
 /// Serves requests on `socket` until `cancel`.
 ///
 /// # Errors
-/// Where the socket cannot be made.
+/// If the socket cannot be created.
 pub(crate) fn serve(
     socket: &Path,
     images: Arc<dyn ImageService>,
@@ -96,7 +95,7 @@ pub(crate) fn serve(
     cancel: &CancellationToken,
 ) -> Result<()> {
     use std::os::unix::fs::PermissionsExt;
-    let context = || format!("cannot make the socket {}", socket.display());
+    let context = || format!("cannot create the socket {}", socket.display());
     if let Some(dir) = socket.parent() {
         std::fs::create_dir_all(dir).with_context(context)?;
         std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)).with_context(context)?;
@@ -124,7 +123,7 @@ pub(crate) fn serve(
                     answered = answer(stream, images.as_ref()) => answered,
                 };
                 if let Err(error) = answered {
-                    tracing::warn!(error = format!("{error:#}"), "an image request was not answered");
+                    tracing::warn!(error = format!("{error:#}"), "cannot handle an image request");
                 }
             });
         }
@@ -138,7 +137,7 @@ async fn answer(stream: UnixStream, images: &dyn ImageService) -> Result<()> {
     BufReader::new(reader.take(MAX_REQUEST)).read_line(&mut line).await?;
     let answer = match serde_json::from_str(&line) {
         Ok(request) => perform(images, request).await,
-        Err(error) => Answer::Failed(format!("not a request: {error}")),
+        Err(error) => Response::Failed(format!("invalid request: {error}")),
     };
     let mut bytes = serde_json::to_vec(&answer)?;
     bytes.push(b'\n');
@@ -146,16 +145,18 @@ async fn answer(stream: UnixStream, images: &dyn ImageService) -> Result<()> {
     Ok(())
 }
 
-/// Asks the server behind `socket`; `None` where none runs.
+/// Sends a request to the node behind `socket`. Returns `None` if no node is running.
 ///
 /// # Errors
-/// Where one runs but gives no answer.
-pub(crate) async fn ask(socket: &Path, request: &Request) -> Result<Option<Answer>> {
+/// If a node is running but does not respond.
+pub(crate) async fn ask(socket: &Path, request: &Request) -> Result<Option<Response>> {
     use std::io::ErrorKind::{ConnectionRefused, NotFound, PermissionDenied};
     let stream = match UnixStream::connect(socket).await {
         Ok(stream) => stream,
         Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
-        Err(error) if error.kind() == PermissionDenied => bail!("images are root's: run it with sudo"),
+        Err(error) if error.kind() == PermissionDenied => {
+            bail!("managing images requires root: run it with sudo")
+        }
         Err(error) => return Err(anyhow!(error).context(format!("cannot reach {}", socket.display()))),
     };
     let (reader, mut writer) = stream.into_split();
@@ -164,5 +165,5 @@ pub(crate) async fn ask(socket: &Path, request: &Request) -> Result<Option<Answe
     writer.write_all(&bytes).await?;
     let mut line = String::new();
     BufReader::new(reader).read_line(&mut line).await?;
-    Ok(Some(serde_json::from_str(&line).context("the server ended before it answered")?))
+    Ok(Some(serde_json::from_str(&line).context("the node closed the connection without a response")?))
 }

@@ -1,4 +1,4 @@
-//! What `orlop rejoin` leaves for the next start of the node.
+//! The record that `orlop rejoin` leaves for the node's next start.
 
 use crate::directories::{Layout, remove_file};
 use anyhow::{Context, Result};

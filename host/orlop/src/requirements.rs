@@ -1,4 +1,4 @@
-//! What a node needs of its machine.
+//! The host requirements of a node.
 
 use crate::cli::NodeArgs;
 use crate::driver::Driver;
@@ -6,18 +6,18 @@ use anyhow::{Result, bail};
 use orlop_doctor::Code;
 use orlop_preflight::{install, is_on_path};
 
-/// The programs without which there are no containers or Services, each with Debian's name of its package.
+/// Returns the binaries that containers and Services need, each with its Debian package.
 pub(crate) fn programs(runtime: Option<&Driver>) -> Vec<(&'static str, &'static str)> {
     // A runtime behind a socket brings its own runc.
-    let is_remote = runtime.map_or_else(Driver::has_socket, |said| *said != Driver::Runc);
+    let is_remote = runtime.map_or_else(Driver::has_socket, |requested| *requested != Driver::Runc);
     let runc = (!is_remote).then_some(("runc", "runc"));
     runc.into_iter().chain([("iptables-restore", "iptables"), ("iptables-save", "iptables")]).collect()
 }
 
-/// Fails with what to do, before anything is begun.
+/// Checks the requirements before anything is started. The error says how to fix them.
 pub(crate) fn check(node: &NodeArgs) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
-        bail!("a node makes containers and networks, which takes root: run it with sudo");
+        bail!("a node needs root to create containers and networks: run it with sudo");
     }
     let missing =
         programs(node.runtime.runtime.as_ref()).into_iter().filter(|(program, _)| !is_on_path(program));

@@ -1,5 +1,4 @@
-//! Which parts run in a process, and how they begin and end: a master ([`master`]), which is a node, too, or a node alone
-//! ([`agent`]).
+//! Starts and stops the components of a process: a master ([`master`]), which is also a node, or a worker ([`agent`]).
 
 pub(crate) mod agent;
 mod backups;
@@ -9,8 +8,8 @@ mod cluster_record;
 mod dashboard;
 mod dns;
 mod encryption;
+mod handover;
 pub(crate) mod joining;
-mod leaving;
 pub(crate) mod log;
 pub(crate) mod master;
 mod masters;
@@ -34,45 +33,45 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long the parts may take to end after a signal.
-const SHUTDOWN: Duration = Duration::from_secs(15);
+/// How long the components may take to stop after a signal.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The host has another address than the node was started with. The process shuts down and executes itself again.
 #[derive(Debug, thiserror::Error)]
 #[error("the address of this host has changed to {0}")]
 struct AddressChanged(std::net::IpAddr);
 
-/// What runs together and ends together.
+/// A group of tasks that are stopped together.
 #[derive(Clone, Default)]
 struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
     failure: Arc<parking_lot::Mutex<Option<anyhow::Error>>>,
-    farewell: Arc<parking_lot::Mutex<Option<futures::future::BoxFuture<'static, ()>>>>,
+    shutdown_hook: Arc<parking_lot::Mutex<Option<futures::future::BoxFuture<'static, ()>>>>,
 }
 
 impl Tasks {
-    /// Ends all, and the process with an error.
+    /// Stops all tasks, and makes the process exit with an error.
     fn fail(&self, error: impl Into<anyhow::Error>) {
         self.failure.lock().get_or_insert_with(|| error.into());
         self.cancel.cancel();
     }
 
-    /// Has `work` done before all are ended, unless a failure ends them.
-    fn before_end(&self, work: impl Future<Output = ()> + Send + 'static) {
-        *self.farewell.lock() = Some(Box::pin(work));
+    /// Runs `work` before the tasks are stopped, unless they stop because of a failure.
+    fn before_shutdown(&self, work: impl Future<Output = ()> + Send + 'static) {
+        *self.shutdown_hook.lock() = Some(Box::pin(work));
     }
 
-    /// Waits for the end of all, not for ever.
+    /// Stops all tasks and waits for them, up to a timeout.
     async fn end(&self, what: &str) {
-        let farewell = self.farewell.lock().take();
-        if let Some(farewell) = farewell {
-            self.cancel.run_until_cancelled(farewell).await;
+        let shutdown_hook = self.shutdown_hook.lock().take();
+        if let Some(shutdown_hook) = shutdown_hook {
+            self.cancel.run_until_cancelled(shutdown_hook).await;
         }
         self.cancel.cancel();
         self.tracker.close();
-        if tokio::time::timeout(SHUTDOWN, self.tracker.wait()).await.is_err() {
-            tracing::warn!(what, seconds = SHUTDOWN.as_secs(), "not all has ended in time");
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.tracker.wait()).await.is_err() {
+            tracing::warn!(what, seconds = SHUTDOWN_TIMEOUT.as_secs(), "some tasks did not stop in time");
         }
     }
 }
@@ -88,7 +87,7 @@ async fn signalled() -> Result<&'static str> {
     })
 }
 
-/// Runs what `start` starts until a signal comes or a part ends all.
+/// Runs `start`, then waits for a signal or for a component to stop the process.
 async fn until_signalled(
     tasks: &Tasks,
     pods: orlop_node::Shutdown,
@@ -98,9 +97,9 @@ async fn until_signalled(
     let signal = signalled();
     tokio::pin!(signal, moved);
     tokio::select! {
-        // A start may wait for other machines.
+        // Startup may wait for other hosts, so it must be interruptible.
         why = &mut signal => {
-            tracing::info!(why = why?, "shutting down before all was started");
+            tracing::info!(why = why?, "shutting down before startup has finished");
             return Ok(());
         }
         moved = &mut moved => return Err(moved.into()),
@@ -109,19 +108,19 @@ async fn until_signalled(
     let why = tokio::select! {
         why = &mut signal => why?,
         moved = &mut moved => return Err(moved.into()),
-        () = tasks.cancel.cancelled() => "a part that ended",
+        () = tasks.cancel.cancelled() => "a component stopped",
     };
-    if why == "SIGPWR" || why == "SIGTERM" && machine_stops().await {
+    if why == "SIGPWR" || why == "SIGTERM" && is_host_shutting_down().await {
         tracing::info!(why, "the host is shutting down; stopping all containers");
         pods.end_pods().await;
     } else {
-        tracing::info!(why, "shutting down; containers run on");
+        tracing::info!(why, "shutting down; containers keep running");
     }
     tasks.failure.lock().take().map_or(Ok(()), Err)
 }
 
-/// Whether systemd stops everything, and not just us.
-async fn machine_stops() -> bool {
+/// Returns whether systemd is shutting down the whole host, and not just this service.
+async fn is_host_shutting_down() -> bool {
     let asked =
         tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     // Without systemctl there is no systemd.
@@ -139,12 +138,12 @@ async fn is_stopping(state: impl Future<Output = Vec<u8>>) -> bool {
     state == b"stopping\n"
 }
 
-/// Runs a supervisor until a signal ends it.
+/// Runs a supervisor until it receives a signal.
 pub(crate) fn supervise(config: orlop_supervisor::Config) -> Result<()> {
     block_on(async {
         let tasks = Tasks::default();
         let ended = tokio::select! {
-            ended = orlop_supervisor::run(config, tasks.tracker.clone(), tasks.cancel.clone()) => ended,
+            ended = orlop_supervisor::run(config, tasks.tracker.clone(), tasks.cancel.clone()) => ended.map_err(anyhow::Error::from),
             why = signalled() => why.map(|why| tracing::info!(why, "shutting down")),
         };
         tasks.end("the supervisor").await;
@@ -152,7 +151,7 @@ pub(crate) fn supervise(config: orlop_supervisor::Config) -> Result<()> {
     })
 }
 
-/// Runs `serve` on a runtime of its own.
+/// Runs `serve` on a new multi-threaded runtime.
 fn block_on(serve: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let served = runtime.block_on(serve);

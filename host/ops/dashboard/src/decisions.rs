@@ -107,7 +107,7 @@ async fn ask(options: &Options, master: ServerAddress, path: &str) -> Result<Val
         servers: vec![master],
         // Only masters have a certificate for this name, so a forged endpoint cannot respond.
         server_name: ServerName::try_from("kubernetes.default.svc").ok(),
-        patience: Duration::from_secs(1),
+        retry_timeout: Duration::from_secs(1),
         tracker: options.tasks.clone(),
         cancel,
         ..own.map_err(|e| unavailable(e.to_string()))?

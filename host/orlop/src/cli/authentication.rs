@@ -1,5 +1,5 @@
-//! `--token-auth-file`, `--oidc-*`, `--authentication-*`, `--authorization-webhook-*`: who knows users, and what they may do,
-//! beside the cluster itself.
+//! The flags for external authentication and authorization: `--token-auth-file`, `--oidc-*`, `--authentication-*` and
+//! `--authorization-webhook-*`.
 
 use anyhow::{Context, Result, bail};
 use orlop_apiserver::{
@@ -8,28 +8,28 @@ use orlop_apiserver::{
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How often the configuration is looked at, as upstream.
+/// How often the configuration file is checked for changes, as upstream.
 const PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct AuthenticationArgs {
-    /// Tokens that never change: a line `token,user,uid,"group1,group2"` for each
+    /// CSV file of static tokens, with one `token,user,uid,"group1,group2"` per line
     #[arg(long, value_name = "FILE")]
     pub(crate) token_auth_file: Option<PathBuf>,
-    /// Who else issues tokens, and what they say of users: an AuthenticationConfiguration of apiserver.config.k8s.io/v1,
-    /// read again when it changes
+    /// AuthenticationConfiguration file (apiserver.config.k8s.io/v1) for JWT issuers, reloaded when it changes; cannot
+    /// be combined with --oidc-*
     #[arg(long, value_name = "FILE")]
     pub(crate) authentication_config: Option<PathBuf>,
-    /// An issuer of OpenID Connect whose tokens are believed
+    /// URL of an OpenID Connect issuer whose ID tokens are accepted
     #[arg(long, value_name = "URL")]
     pub(crate) oidc_issuer_url: Option<String>,
-    /// For whom its tokens must be
+    /// Client ID that ID tokens must have as their audience
     #[arg(long, value_name = "ID")]
     pub(crate) oidc_client_id: Option<String>,
-    /// The claim that is the user's name
+    /// Token claim to use as the username
     #[arg(long, value_name = "CLAIM", default_value = "sub")]
     pub(crate) oidc_username_claim: String,
-    /// Goes before the name; `-` for nothing [default: the issuer and #, but nothing before `email`]
+    /// Prefix for usernames; `-` for none [default: the issuer URL and `#`, or none for the `email` claim]
     #[arg(
         long,
         value_name = "PREFIX",
@@ -38,42 +38,42 @@ pub(crate) struct AuthenticationArgs {
         allow_hyphen_values = true
     )]
     pub(crate) oidc_username_prefix: String,
-    /// The claim that has the user's groups
+    /// Token claim that lists the user's groups
     #[arg(long, value_name = "CLAIM")]
     pub(crate) oidc_groups_claim: Option<String>,
-    /// Goes before each group
+    /// Prefix for group names
     #[arg(long, value_name = "PREFIX")]
     pub(crate) oidc_groups_prefix: Option<String>,
-    /// A claim that must have that value; once for each
+    /// Claim that ID tokens must have, with its value; may be repeated
     #[arg(long, value_name = "CLAIM=VALUE", value_delimiter = ',')]
     pub(crate) oidc_required_claim: Vec<String>,
-    /// How tokens may be signed
+    /// Comma-separated signing algorithms to accept
     #[arg(long, value_name = "ALGORITHM", value_delimiter = ',', default_value = "RS256")]
     pub(crate) oidc_signing_algs: Vec<String>,
-    /// The CA of the issuer, as PEM [default: those of the system]
+    /// CA file (PEM) for verifying the issuer [default: the host's CAs]
     #[arg(long, value_name = "FILE")]
     pub(crate) oidc_ca_file: Option<PathBuf>,
-    /// A server that is asked about tokens that are not known here, as a kubeconfig
+    /// Kubeconfig of a webhook that authenticates bearer tokens that the cluster does not know
     #[arg(long, value_name = "FILE")]
     pub(crate) authentication_token_webhook_config_file: Option<PathBuf>,
-    /// How long its answers count
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = super::disk::duration)]
+    /// How long to cache the responses of the token webhook
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = super::duration::duration)]
     pub(crate) authentication_token_webhook_cache_ttl: Duration,
-    /// A server that is asked what users may do where nothing here says that they may, as a kubeconfig
+    /// Kubeconfig of a webhook that authorizes requests that no built-in authorizer allows
     #[arg(long, value_name = "FILE")]
     pub(crate) authorization_webhook_config_file: Option<PathBuf>,
-    /// How long it counts that somebody may
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = super::disk::duration)]
+    /// How long to cache "allowed" responses of the authorization webhook
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = super::duration::duration)]
     pub(crate) authorization_webhook_cache_authorized_ttl: Duration,
-    /// How long it counts that he may not
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = super::disk::duration)]
+    /// How long to cache "denied" responses of the authorization webhook
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = super::duration::duration)]
     pub(crate) authorization_webhook_cache_unauthorized_ttl: Duration,
 }
 
 impl AuthenticationArgs {
     pub(crate) fn read(&self) -> Result<AuthenticationConfig> {
         let issuers = match (self.oidc()?, &self.authentication_config) {
-            (Some(_), Some(_)) => bail!("--authentication-config and --oidc-* exclude each other"),
+            (Some(_), Some(_)) => bail!("--authentication-config cannot be combined with the --oidc-* flags"),
             (Some(oidc), None) => TokenIssuers::Oidc(Box::new(oidc)),
             (None, Some(path)) => TokenIssuers::File { path: path.clone(), period: PERIOD },
             (None, None) => TokenIssuers::None,
@@ -100,18 +100,18 @@ impl AuthenticationArgs {
                 return Ok(None);
             }
             _ => {
-                bail!("--oidc-issuer-url and --oidc-client-id go together, and the other --oidc-* need both")
+                bail!("the --oidc-* flags require both --oidc-issuer-url and --oidc-client-id")
             }
         };
         let required_claims = self.oidc_required_claim.iter().map(|claim| {
             let pair = claim.split_once('=').filter(|(name, _)| !name.is_empty());
             let (name, value) =
-                pair.with_context(|| format!("--oidc-required-claim {claim}: write CLAIM=VALUE"))?;
+                pair.with_context(|| format!("invalid --oidc-required-claim {claim}: expected CLAIM=VALUE"))?;
             Ok((name.to_owned(), value.to_owned()))
         });
         let certificate_authority = match &self.oidc_ca_file {
             Some(file) => std::fs::read_to_string(file)
-                .with_context(|| format!("--oidc-ca-file {} cannot be read", file.display()))?,
+                .with_context(|| format!("cannot read --oidc-ca-file {}", file.display()))?,
             None => String::new(),
         };
         Ok(Some(OidcConfig {

@@ -14,9 +14,9 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a command waits for the machines; they go on without it.
+/// How long a command waits for the nodes. The change continues after the command exits.
 const TIMEOUT: Duration = Duration::from_secs(120);
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DAY: i64 = 86_400;
 
 #[derive(clap::Args, Debug)]
@@ -39,36 +39,38 @@ struct ListArgs {
 
 #[derive(clap::Subcommand, Debug)]
 enum CertsCommand {
-    /// All CAs, token keys and certificates of machines, with their ends; the default
+    /// List all CAs, token signing keys and node certificates with their expiry dates (the default)
     List(ListArgs),
-    /// Have every machine replace its certificates and their keys now; the old ones count until their ends
+    /// Make every node replace its certificates and their keys now; the old certificates stay valid until they expire
     Renew(ApiAccess),
-    /// Let a new CA or token key sign; the former one is trusted until it is retired
+    /// Replace a CA or the token signing key; the previous one stays trusted until you retire it
     Rotate {
+        /// Kind of key
         #[arg(value_parser = kind())]
         kind: Kind,
-        /// A CA of your own instead of a new one, as PEM; the root that has signed it, if any, stands after it
+        /// Use your own CA certificate (PEM) instead of generating one; append the root that signed it, if there is one
         #[arg(long, value_name = "FILE", requires = "key")]
         certificate: Option<PathBuf>,
-        /// Its key, as PKCS#8
+        /// Private key (PKCS#8) of --certificate
         #[arg(long, value_name = "FILE", requires = "certificate")]
         key: Option<PathBuf>,
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// Stop trusting the former CAs or token keys, and with them all that they have signed
+    /// Stop trusting previous CAs or token signing keys, and everything that they signed
     Retire {
+        /// Kind of key
         #[arg(value_parser = kind())]
         kind: Kind,
-        /// Also where machines or pods may still depend on them
+        /// Retire them even if nodes or pods may still depend on them
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// Lock a certificate out, everywhere and for good
+    /// Permanently revoke a certificate in the whole cluster
     Revoke {
-        /// A certificate, a kubeconfig with one, or an id of `orlop certs` or `orlop supervisor logins`
+        /// A certificate file, a kubeconfig that contains one, or an ID from `orlop certs` or `orlop supervisor logins`
         #[arg(value_name = "FILE|ID")]
         what: String,
         #[command(flatten)]
@@ -77,26 +79,25 @@ enum CertsCommand {
 }
 
 fn kind() -> impl TypedValueParser<Value = Kind> {
-    let named = |name: String| Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or("no such key");
-    PossibleValuesParser::new(Kind::ALL.map(Kind::name)).try_map(named)
+    let parse =
+        |name: String| Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or("unknown kind of key");
+    PossibleValuesParser::new(Kind::ALL.map(Kind::name)).try_map(parse)
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// What the masters said.
 pub(crate) fn run(args: CertsArgs) -> Result<()> {
     match args.command.unwrap_or(CertsCommand::List(args.list)) {
         CertsCommand::List(ListArgs { json, api }) => api.run(async |client| {
-            let listing = ask(&client, None).await?;
+            let listing = request(&client, None).await?;
             let text = if json { serde_json::to_string_pretty(&listing)? + "\n" } else { table(&listing) };
-            // Whoever reads may have had enough.
+            // The reader may have closed the pipe.
             let _ = std::io::stdout().write_all(text.as_bytes());
             Ok(())
         }),
         CertsCommand::Renew(api) => api.run(async |client| {
-            settle(&client, ask(&client, Some(Change::Renew)).await?.generation, true).await?;
-            println!("all machines have new certificates");
+            wait_for_generation(&client, request(&client, Some(Change::Renew)).await?.generation, true)
+                .await?;
+            println!("all nodes have new certificates");
             Ok(())
         }),
         CertsCommand::Rotate { kind, certificate, key, api } => {
@@ -104,18 +105,20 @@ pub(crate) fn run(args: CertsArgs) -> Result<()> {
             api.run(async |client| rotate(&client, kind, key).await)
         }
         CertsCommand::Retire { kind, force, api } => api.run(async |client| {
-            ask(&client, Some(Change::Retire { kind, force })).await?;
-            println!("no former {} is trusted any more", kind.name());
+            request(&client, Some(Change::Retire { kind, force })).await?;
+            println!("the previous {} is no longer trusted", kind.name());
             Ok(())
         }),
         CertsCommand::Revoke { what, api } => {
-            let revoked = named(&what)?;
+            let revoked = find_certificate(&what)?;
             api.run(async |client| {
                 let (id, subject) = (revoked.id.clone(), revoked.subject.clone());
-                ask(&client, Some(Change::Revoke(revoked))).await?;
+                request(&client, Some(Change::Revoke(revoked))).await?;
                 println!("{} is revoked", format!("{id} {subject}").trim_end());
                 if subject == "kubernetes-admin" {
-                    println!("the master that had it has a new one; take that by `orlop kubeconfig`");
+                    println!(
+                        "the master that used it has a new admin certificate; get it with `orlop kubeconfig`"
+                    );
                 }
                 Ok(())
             })
@@ -123,58 +126,61 @@ pub(crate) fn run(args: CertsArgs) -> Result<()> {
     }
 }
 
-async fn ask(client: &HttpsClient, change: Option<Change>) -> Result<Listing> {
+async fn request(client: &HttpsClient, change: Option<Change>) -> Result<Listing> {
     let answer = match change {
         Some(change) => client.raw(Method::POST, PATH, serde_json::to_vec(&change)?.into()).await,
         None => client.raw(Method::GET, PATH, Bytes::new()).await,
     };
     if answer.as_ref().is_err_and(orlop_client::ApiError::is_not_found) {
-        bail!("this master is of a release that cannot do this; upgrade it");
+        bail!("this master's version does not support this command; upgrade it");
     }
-    serde_json::from_slice(&answer?).context("the answer cannot be read")
+    serde_json::from_slice(&answer?).context("invalid response from the API server")
 }
 
 async fn rotate(client: &HttpsClient, kind: Kind, key: Option<Key>) -> Result<()> {
     let name = kind.name();
-    let mut listing = ask(client, Some(Change::Rotate { kind, key })).await?;
+    let mut listing = request(client, Some(Change::Rotate { kind, key })).await?;
     let is_waiting =
         |listing: &Listing| listing.shared.iter().any(|it| it.kind == kind && it.state == State::Next);
     while is_waiting(&listing) {
-        listing = settle(client, listing.generation, false).await?;
-        tokio::time::sleep(LOOK).await;
+        listing = wait_for_generation(client, listing.generation, false).await?;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    println!("a new {name} signs");
-    settle(client, listing.generation, kind == Kind::Ca).await?;
+    println!("the new {name} is now used for signing");
+    wait_for_generation(client, listing.generation, kind == Kind::Ca).await?;
     match kind {
         Kind::Ca => println!(
-            "all machines have certificates of it. Kubeconfigs of the former one work for a year, or until: orlop certs retire ca"
+            "all nodes have certificates from the new CA. Kubeconfigs from the previous CA work for a year, \
+             or until you run: orlop certs retire ca"
         ),
         Kind::TokenKey => {
-            println!("tokens of the former one count for a year, or until: orlop certs retire {name}")
+            println!(
+                "tokens signed with the previous key stay valid for a year, or until you run: orlop certs retire {name}"
+            )
         }
-        Kind::FrontProxyCa | Kind::MastersCa => println!("all masters have certificates of it"),
+        Kind::FrontProxyCa | Kind::MastersCa => println!("all masters have certificates from the new CA"),
     }
     Ok(())
 }
 
-/// Waits until the masters, and maybe the nodes that say such things, have come to a generation.
-async fn settle(client: &HttpsClient, generation: u64, nodes: bool) -> Result<Listing> {
-    let (began, mut said) = (Instant::now(), String::new());
+/// Waits until all masters have reached a keyring generation. With `nodes`, also waits for the workers that report one.
+async fn wait_for_generation(client: &HttpsClient, generation: u64, nodes: bool) -> Result<Listing> {
+    let (began, mut last_reported) = (Instant::now(), String::new());
     loop {
-        let listing = ask(client, None).await?;
+        let listing = request(client, None).await?;
         let behind = names(listing.behind(generation).filter(|it| it.master || nodes && it.report.is_some()));
         if behind.is_empty() {
             return Ok(listing);
         }
         ensure!(
             began.elapsed() < TIMEOUT,
-            "{behind} did not follow in time; it goes on by itself once they are back or removed, and `orlop certs` shows how far it is"
+            "timed out waiting for {behind}; the change continues once they are back or removed, and `orlop certs` shows its progress"
         );
-        if behind != said && began.elapsed() > 4 * LOOK {
+        if behind != last_reported && began.elapsed() > 4 * POLL_INTERVAL {
             eprintln!("waiting for {behind}");
-            said = behind;
+            last_reported = behind;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -192,11 +198,11 @@ fn given(certificate: &Path, key: &Path) -> Result<Key> {
     Ok(Key { certificate: all, secret: read(key)?, root, bridges: Vec::new(), until: 0 })
 }
 
-/// What the argument of `revoke` means.
-fn named(what: &str) -> Result<Revoked> {
+/// Identifies the certificate that the argument of `revoke` refers to.
+fn find_certificate(what: &str) -> Result<Revoked> {
     let path = Path::new(what);
     if what.len() == ID_LENGTH && what.bytes().all(|b| b.is_ascii_hexdigit()) && !path.exists() {
-        // Its end is not known here, and may be that of its CA.
+        // The expiry date is unknown here, and may be as late as that of the CA.
         let until = jiff::Timestamp::now().as_second() + 3650 * DAY;
         return Ok(Revoked { id: what.to_ascii_lowercase(), subject: String::new(), until });
     }
@@ -216,11 +222,11 @@ fn named(what: &str) -> Result<Revoked> {
     match <[_; 1]>::try_from(found) {
         Ok([one]) => Ok(one.into()),
         Err(none) if none.is_empty() => {
-            Err(anyhow!("{what} is neither a certificate in PEM nor a kubeconfig with one"))
+            Err(anyhow!("{what} is neither a certificate (PEM) nor a kubeconfig that contains one"))
         }
         Err(all) => {
             let all: Vec<String> = all.iter().map(|it| format!("{} ({})", it.id, it.subject)).collect();
-            Err(anyhow!("{what} has several certificates; name one by its id: {}", all.join(", ")))
+            Err(anyhow!("{what} contains several certificates; specify one by its ID: {}", all.join(", ")))
         }
     }
 }
@@ -231,10 +237,10 @@ fn table(listing: &Listing) -> String {
         let day = jiff::Timestamp::from_second(until).map(|it| it.strftime("%Y-%m-%d").to_string());
         format!("{} {:>5}", day.unwrap_or_default(), until.saturating_sub(now).div_euclid(DAY))
     };
-    let mut rows = vec![["MACHINE", "NAME", "ID", "ENDS        DAYS", "STATE"].map(str::to_owned)];
+    let mut rows = vec![["MACHINE", "NAME", "ID", "EXPIRES     DAYS", "STATE"].map(str::to_owned)];
     for key in &listing.shared {
         let state = match key.state {
-            State::Next => "signs once all masters know it",
+            State::Next => "signs once all masters have it",
             State::Signing => "signs",
             State::Former => "trusted until it is retired",
         };
@@ -251,13 +257,12 @@ fn table(listing: &Listing) -> String {
         let name = &machine.name;
         let Some(report) = &machine.report else {
             rows.push(
-                [name, "-", "-", "-", "does not say: an earlier release, or another agent"]
-                    .map(str::to_owned),
+                [name, "-", "-", "-", "not reported: an older release, or another agent"].map(str::to_owned),
             );
             continue;
         };
         let lags =
-            if report.generation < listing.generation { "; has not followed the last change" } else { "" };
+            if report.generation < listing.generation { "; has not applied the latest change" } else { "" };
         for (file, it) in &report.certificates {
             rows.push([
                 name.clone(),
@@ -276,6 +281,6 @@ fn table(listing: &Listing) -> String {
     let line = |[machine, name, id, end, state]: &[String; 5]| {
         format!("{machine:a$}  {name:b$}  {id:c$}  {end:d$}  {state}")
     };
-    // Nodes write some of it.
+    // Some of this text comes from nodes, so control characters are removed.
     rows.iter().map(|row| line(row).replace(char::is_control, "?") + "\n").collect()
 }

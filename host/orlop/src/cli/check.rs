@@ -1,4 +1,4 @@
-//! `orlop check`: what this machine lacks to be a node. It changes nothing.
+//! `orlop check`: reports whether this host meets the requirements of a node. It changes nothing.
 
 use super::Directories;
 use crate::directories::Layout;
@@ -14,42 +14,42 @@ use std::process::ExitCode;
 pub(crate) struct CheckArgs {
     #[command(flatten)]
     directories: Directories,
-    /// As for `orlop server`
-    #[arg(long)]
+    /// Container runtime to check for: `runc`, or a CRI socket as `unix:///PATH`
+    #[arg(long, value_name = "RUNTIME")]
     runtime: Option<Driver>,
 }
 
 #[derive(Default)]
 struct Report {
-    lacks: bool,
+    has_failures: bool,
 }
 
 impl Report {
-    fn needs(&mut self, what: &str, is_there: bool, advice: &str) {
-        self.lacks |= !is_there;
-        if is_there { println!("ok       {what}") } else { println!("MISSING  {what}: {advice}") }
+    fn require(&mut self, what: &str, is_present: bool, advice: &str) {
+        self.has_failures |= !is_present;
+        if is_present { println!("ok       {what}") } else { println!("MISSING  {what}: {advice}") }
     }
 }
 
-/// Something that a node can do without.
-fn wants(what: &str, is_there: bool, advice: &str) {
-    if is_there { println!("ok       {what}") } else { println!("note     {what}: {advice}") }
+/// Reports an optional requirement.
+fn recommend(what: &str, is_present: bool, advice: &str) {
+    if is_present { println!("ok       {what}") } else { println!("note     {what}: {advice}") }
 }
 
-/// Fails where a node would not work.
+/// Exits with code 1 if a node would not work on this host.
 pub(crate) fn run(args: &CheckArgs) -> ExitCode {
     let mut report = Report::default();
     for (program, package) in requirements::programs(args.runtime.as_ref()) {
-        report.needs(program, which(program).is_some(), &install(&[package]));
+        report.require(program, which(program).is_some(), &install(&[package]));
     }
     for (program, package, purpose) in [
         ("kubectl", "kubernetes-client", "to use the cluster"),
         ("mount.nfs", "nfs-common", "for NFS volumes"),
     ] {
-        wants(program, which(program).is_some(), &format!("{purpose}, {}", install(&[package])));
+        recommend(program, which(program).is_some(), &format!("{purpose}, {}", install(&[package])));
     }
     for controller in ["cpu", "memory", "pids"] {
-        report.needs(
+        report.require(
             &format!("cgroup controller {controller}"),
             has_controller(controller),
             &format!("mount /sys/fs/cgroup, or boot with cgroup_enable={controller}"),
@@ -58,53 +58,57 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
     for module in ["overlay", "bridge", "veth", "br_netfilter", "nf_conntrack", "vxlan"] {
         let what = format!("kernel module {module}");
         match has_module(module) {
-            Some(is_there) => report.needs(&what, is_there, "install the extra modules of your kernel"),
-            None => wants(&what, false, "this kernel does not say whether it has it"),
+            Some(is_present) => report.require(&what, is_present, "install the extra modules of your kernel"),
+            None => recommend(&what, false, "cannot tell whether this kernel has it"),
         }
     }
     let dropping = orlop_preflight::firewall::chains_that_drop("orlop0");
-    wants(
+    recommend(
         "host firewall",
         dropping.is_empty(),
         &format!(
-            "these nftables chains drop by default and have no rule for orlop0: {}; see \"Host firewalls\" in docs/getting-started/install.md",
+            "these nftables chains drop by default and have no rule for orlop0: {}; see \"Host firewalls\" in docs/operating/firewalls.md",
             dropping.join(", ")
         ),
     );
     let data = &args.directories.data_dir;
     if let Some(disk) = data.ancestors().find_map(|directory| nix::sys::statfs::statfs(directory).ok()) {
         let is_overlay = disk.filesystem_type() == nix::sys::statfs::OVERLAYFS_SUPER_MAGIC;
-        report.needs(
-            &format!("a disk for {}", data.display()),
+        report.require(
+            &format!("file system for {}", data.display()),
             !is_overlay,
-            "containers cannot lie on an overlay; choose another --data-dir",
+            "containers cannot be stored on overlayfs; choose another --data-dir",
         );
-        wants(
+        recommend(
             "free space",
             disk.blocks_available() > disk.blocks() / 10,
-            "pods are evicted while less than a tenth is free",
+            "pods are evicted while less than 10% of the disk is free",
         );
     }
     let runs = Layout::existing(data)
         .is_ok_and(|layout| std::os::unix::net::UnixStream::connect(layout.image_socket()).is_ok());
     for (port, flag) in [(6443, "--listen"), (2380, "--peer-port"), (10250, "--kubelet-port")] {
         let is_free = runs || std::net::TcpListener::bind(("0.0.0.0", port)).is_ok();
-        wants(&format!("port {port}"), is_free, &format!("it is in use; {flag} chooses another"));
+        recommend(
+            &format!("port {port}"),
+            is_free,
+            &format!("already in use; choose another port with {flag}"),
+        );
     }
-    if report.lacks { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if report.has_failures { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 fn has_controller(name: &str) -> bool {
     let Some(directory) = Cgroups::detect().ok().and_then(|cgroups| cgroups.directory(name, "/")) else {
         return false;
     };
-    // Only version 2 has this list.
+    // Only cgroup v2 has this file.
     fs::read_to_string(directory.join("cgroup.controllers"))
         .ok()
         .is_none_or(|all| all.split_whitespace().any(|one| one == name))
 }
 
-/// Whether it is loaded, built in or can be loaded; `None` where the kernel came without lists of its modules.
+/// Returns whether a kernel module is loaded, built in or loadable, or `None` if the kernel has no module lists.
 fn has_module(name: &str) -> Option<bool> {
     if Path::new("/sys/module").join(name).exists() {
         return Some(true);

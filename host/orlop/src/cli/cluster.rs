@@ -1,7 +1,7 @@
-//! `orlop cluster`: many machines at once.
+//! `orlop cluster`: manages all hosts of a cluster over SSH.
 
-use super::disk::duration;
-use super::{ApiAccess, Args, Directories};
+use super::duration::duration;
+use super::{ApiAccess, Args, Directories, block_on};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use orlop_machines::version::{Version, check_directory};
@@ -18,20 +18,20 @@ pub(crate) struct ClusterArgs {
 
 #[derive(clap::Subcommand, Debug)]
 enum ClusterCommand {
-    /// Make the cluster as the file says: machines join, get other settings, or go
+    /// Create or update a cluster to match a machines file: add, reconfigure and remove hosts
     Apply(Change),
-    /// Remove the cluster and all its data from the machines of the file
+    /// Remove the cluster and all its data from the hosts in a machines file
     Down(Change),
-    /// Print the administrator's kubeconfig
+    /// Print the cluster's admin kubeconfig
     Kubeconfig {
-        /// The machines
+        /// Machines file that describes the cluster
         #[arg(default_value = "machines.yaml")]
         file: PathBuf,
     },
-    /// On a master: answer a question of `apply` or `upgrade` from standard input
+    /// Process a request from `apply` or `upgrade` on standard input (used internally, on a master)
     #[command(hide = true)]
     Ask(ApiAccess),
-    /// Print this program's version, unless it must not run on the data folder
+    /// Print this binary's version if it is compatible with the data directory (used internally)
     #[command(hide = true)]
     Fits(Directories),
 }
@@ -40,61 +40,57 @@ enum ClusterCommand {
 struct Change {
     #[command(flatten)]
     machines: MachinesArgs,
-    /// Delete the data of machines without asking
+    /// Do not ask for confirmation before deleting a host's data
     #[arg(long, short)]
     yes: bool,
-    /// Machines that are worked on at a time; masters join and restart one after the other
+    /// Number of hosts to change at the same time; masters always join and restart one at a time
     #[arg(long, value_name = "COUNT", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
 }
 
-/// What all commands are told that change machines.
+/// The arguments of all commands that change hosts.
 #[derive(clap::Args, Debug)]
 pub(super) struct MachinesArgs {
-    /// The machines
+    /// Machines file that describes the cluster
     #[arg(default_value = "machines.yaml")]
     pub(super) file: PathBuf,
-    /// Say what would be done, and change nothing
+    /// Print the plan without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// How long a machine may take to come up, or to be drained
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
+    /// How long to wait for a host to become ready or to be drained
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     timeout: Duration,
 }
 
 impl MachinesArgs {
     pub(super) fn options(&self) -> Options {
-        Options { dry_run: self.dry_run, timeout: self.timeout, ..looking() }
+        Options { dry_run: self.dry_run, timeout: self.timeout, ..read_only_options() }
     }
 }
 
 impl Change {
     fn options(&self) -> Options {
-        let confirm = if self.yes { |_: &str| Ok(()) } else { confirm };
+        let confirm = if self.yes { |_: &str| Ok(()) } else { read_only_options().confirm };
         Options { parallel: self.parallel.into(), confirm, ..self.machines.options() }
     }
 }
 
-/// For a command that only looks.
-pub(super) fn looking() -> Options {
-    Options { parallel: 16, timeout: Duration::ZERO, dry_run: true, confirm }
+/// Returns the options for a read-only command.
+pub(super) fn read_only_options() -> Options {
+    Options { parallel: 16, timeout: Duration::ZERO, dry_run: true, confirm: |names| Ok(confirm(names)?) }
 }
 
 fn confirm(names: &str) -> Result<()> {
-    let loss = format!("the pods, keys and volumes of {names} would be deleted for good");
-    ensure!(std::io::stdin().is_terminal(), "{loss}; say --yes if you mean that");
-    eprint!("Note that {loss}. Go on? [y/N] ");
+    let loss = format!("the pods, keys and volumes of {names} would be permanently deleted");
+    ensure!(std::io::stdin().is_terminal(), "{loss}; pass --yes to confirm");
+    eprint!("Warning: {loss}. Continue? [y/N] ");
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
     ensure!(matches!(answer.trim(), "y" | "Y" | "yes"), "nothing was changed");
     Ok(())
 }
 
-pub(super) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
-}
-
-/// A mistake in the flags is found here, and not by a node that was stopped for it.
+/// Validates the flags of every host before any node is stopped to apply them.
 fn check_flags(file: &File) -> Result<()> {
     for machine in &file.machines {
         let line = ["orlop", machine.role()].into_iter().chain(machine.flags.iter().map(String::as_str));
@@ -102,7 +98,7 @@ fn check_flags(file: &File) -> Result<()> {
             let error = error.to_string();
             let first = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
             return Err(anyhow!(
-                "the flags of {}: {first}; see `orlop {} --help`",
+                "invalid flags for {}: {first}; see `orlop {} --help`",
                 machine.name,
                 machine.role()
             ));
@@ -116,23 +112,27 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Apply(change) => {
             let file = File::read(&change.machines.file)?;
             check_flags(&file)?;
-            block_on(orlop_machines::apply(&file, &change.options()))
+            block_on(async { Ok(orlop_machines::apply(&file, &change.options()).await?) })
         }
         ClusterCommand::Down(change) => {
-            block_on(orlop_machines::down(&File::read(&change.machines.file)?, &change.options()))
+            let file = File::read(&change.machines.file)?;
+            block_on(async { Ok(orlop_machines::down(&file, &change.options()).await?) })
         }
         ClusterCommand::Kubeconfig { file } => {
-            println!("{}", block_on(orlop_machines::kubeconfig(&File::read(file)?, &looking()))?);
+            let file = File::read(file)?;
+            println!(
+                "{}",
+                block_on(async { Ok(orlop_machines::kubeconfig(&file, &read_only_options()).await?) })?
+            );
             Ok(())
         }
         ClusterCommand::Ask(api) => {
-            // Root's own kubeconfig may be that of another cluster.
+            // Do not fall back to root's own kubeconfig, which may belong to another cluster.
             ensure!(
                 api.directories.data_dir.join("admin.kubeconfig").is_file(),
-                "this master has not served yet"
+                "this master has not served the API yet"
             );
-            let ask =
-                serde_json::from_reader(std::io::stdin().take(16 << 20)).context("this is no question")?;
+            let ask = serde_json::from_reader(std::io::stdin().take(16 << 20)).context("invalid request")?;
             api.run(async |client| {
                 println!("{}", orlop_machines::api::answer(&client, ask).await?);
                 Ok(())

@@ -1,18 +1,17 @@
 //! `orlop dashboard`.
 
-use super::ApiAccess;
+use super::{ApiAccess, block_on, client};
 use anyhow::{Context, Result, bail, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DashboardArgs {
-    /// How long the login lasts, at most 12h
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = super::disk::duration)]
+    /// How long the login is valid, at most 12h
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = super::duration::duration)]
     duration: Duration,
-    /// Only print the address
+    /// Print the login URL without opening a browser
     #[arg(long)]
     no_browser: bool,
     #[command(flatten)]
@@ -27,14 +26,13 @@ struct Login {
 }
 
 pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
-    ensure!((1..=12 * 3600).contains(&args.duration.as_secs()), "--duration: a login lasts from 1s to 12h");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (server, Login { code, user, until }) = runtime.block_on(login(args))?;
-    // A browser sends the fragment to nobody.
+    ensure!((1..=12 * 3600).contains(&args.duration.as_secs()), "--duration must be between 1s and 12h");
+    let (server, Login { code, user, until }) = block_on(login(args))?;
+    // The code is in the URL fragment, which browsers do not send to any server.
     let address = format!("{}/dashboard/#login={code}", server.trim_end_matches('/'));
     let until = jiff::Timestamp::from_second(until)?.to_zoned(jiff::tz::TimeZone::system());
     eprintln!(
-        "This address logs in as {user} until {}. It works once, within five minutes:",
+        "This URL logs you in as {user} until {}. It can be used once, within five minutes:",
         until.strftime("%H:%M %Z")
     );
     println!("{address}");
@@ -44,38 +42,32 @@ pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
         let mut command = Command::new(&browser);
         command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if let Err(error) = command.spawn() {
-            eprintln!("note: {} does not start ({error}); open the address yourself", browser.display());
+            eprintln!("note: cannot start {} ({error}); open the URL yourself", browser.display());
         }
     }
     Ok(())
 }
 
-/// By kube's client, which also runs the programs that kubeconfigs name for OpenID Connect.
+/// Requests a one-time login code, and returns it with the server's URL.
 async fn login(args: &DashboardArgs) -> Result<(String, Login)> {
-    let Some(file) = args.api.file().filter(|file| file.exists()) else {
-        bail!("there is no kubeconfig; run `orlop kubeconfig` on a master, or name one by --kubeconfig");
-    };
-    let kubeconfig =
-        Kubeconfig::read_from(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    (config.connect_timeout, config.read_timeout) =
-        (Some(Duration::from_secs(10)), Some(Duration::from_secs(70)));
+    let mut config = args.api.kubeconfigs().config().await?;
+    config.read_timeout = Some(Duration::from_secs(70));
     let server = config.cluster_url.to_string();
-    let wish = json!({"seconds": args.duration.as_secs()}).to_string();
-    let request = http::Request::post("/dashboard/api/login").body(wish.into_bytes())?;
-    match kube::Client::try_from(config)?.request(request).await {
+    let body = json!({"seconds": args.duration.as_secs()}).to_string();
+    let request = http::Request::post("/dashboard/api/login").body(body.into_bytes())?;
+    match client::connect(config)?.request(request).await {
         Ok(login) => Ok((server, login)),
         Err(kube::Error::Api(status))
             if status.code == 404 || status.message.contains("/dashboard/api/login") =>
         {
             bail!(
-                "{server} serves no dashboard: it runs with `--disable dashboard`, or is older than this program"
+                "{server} has no dashboard: it runs with `--disable dashboard`, or is older than this binary"
             )
         }
         Err(kube::Error::Api(status)) if status.code == 401 => {
-            bail!("{server} does not take the credentials of {}", file.display())
+            bail!("{server} rejected the kubeconfig's credentials")
         }
-        Err(kube::Error::Api(status)) => bail!("{server} gives no login: {}", status.message),
+        Err(kube::Error::Api(status)) => bail!("{server} rejected the login request: {}", status.message),
         Err(error) => Err(error).with_context(|| format!("cannot reach {server}")),
     }
 }

@@ -1,51 +1,45 @@
-//! How much of its disk a node may fill: flags with the kubelet's names.
+//! The flags that limit the disk space of logs and images. They have the kubelet's names.
 
+use super::duration::duration;
 use anyhow::{Result, ensure};
-use jiff::SignedDuration;
 use orlop_apimachinery::quantity::Quantity;
 use orlop_node::{ImageCollection, LogRotation};
 use std::time::Duration;
 
-/// See the module.
+/// The flags for container logs and image garbage collection.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DiskArgs {
     /// Directory in which container logs are written to `pods/`, with symlinks in `containers/`
     #[arg(long, value_name = "DIR", default_value = "/var/log")]
     pub(crate) container_log_root: std::path::PathBuf,
-    /// Size at which a container's log is rotated; a negative one never rotates
+    /// Size at which a container's log is rotated; a negative value disables rotation
     #[arg(long, value_name = "QUANTITY", default_value = "10Mi", allow_negative_numbers = true, value_parser = max_size)]
     pub(crate) container_log_max_size: Size,
-    /// Log files that are kept of a container, at least 2
-    #[arg(long, value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..))]
+    /// Maximum number of log files per container, at least 2
+    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..))]
     pub(crate) container_log_max_files: u16,
-    /// Use of the disk in percent above which unused images are removed; 100 never removes any
+    /// Disk usage in percent above which unused images are removed; 100 disables image garbage collection
     #[arg(long, value_name = "PERCENT", default_value_t = 85, value_parser = clap::value_parser!(u8).range(..=100))]
     pub(crate) image_gc_high_threshold: u8,
-    /// Use of the disk in percent down to which unused images are removed
+    /// Disk usage in percent at which the removal of unused images stops
     #[arg(long, value_name = "PERCENT", default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
     pub(crate) image_gc_low_threshold: u8,
-    /// Time for which an image stays after it was brought or last used, such as `2m` or `1h30m`
+    /// Minimum time to keep an image after it was pulled or last used
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration)]
     pub(crate) minimum_image_ttl_duration: Duration,
 }
 
-/// Bytes of a log file; `None` for any number.
+/// The maximum size of a log file in bytes; `None` for no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Size(Option<u64>);
 
-fn max_size(text: &str) -> Result<Size, String> {
-    let quantity = Quantity::parse(text).map_err(|e| e.to_string())?;
+fn max_size(text: &str) -> Result<Size> {
+    let quantity = Quantity::parse(text)?;
     Ok(Size(u64::try_from(quantity.value()).ok()))
 }
 
-/// A time such as `90s` or `1h30m`.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let duration: SignedDuration = text.parse().map_err(|e: jiff::Error| e.to_string())?;
-    Duration::try_from(duration).map_err(|_| "it cannot be negative".to_owned())
-}
-
 impl DiskArgs {
-    /// When logs are rotated.
+    /// Returns the settings for log rotation.
     pub(crate) fn log_rotation(&self) -> LogRotation {
         LogRotation {
             max_size: self.container_log_max_size.0,
@@ -53,10 +47,10 @@ impl DiskArgs {
         }
     }
 
-    /// When images are removed.
+    /// Returns the settings for image garbage collection.
     ///
     /// # Errors
-    /// Where the thresholds do not fit together.
+    /// If the low threshold is not below the high one.
     pub(crate) fn image_collection(&self) -> Result<ImageCollection> {
         let (high, low) = (self.image_gc_high_threshold, self.image_gc_low_threshold);
         ensure!(
@@ -89,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn as_the_kubelet() {
+    fn flags_and_defaults_match_the_kubelet() {
         let default = parse(&[]).unwrap();
         assert_eq!(default.log_rotation(), LogRotation::default());
         assert_eq!(default.image_collection().unwrap(), ImageCollection::default());

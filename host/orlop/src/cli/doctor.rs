@@ -1,61 +1,64 @@
-//! `orlop doctor`: causes and remedies.
+//! `orlop doctor`: diagnoses problems and suggests fixes.
 
-use super::ApiAccess;
-use super::cluster::{block_on, looking};
+use super::cluster::read_only_options;
+use super::{ApiAccess, block_on};
 use crate::directories::Layout;
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, Run};
-use orlop_doctor::{Patient, Report};
+use orlop_doctor::{Report, Target};
 use orlop_machines::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 #[derive(clap::Args, Debug)]
-#[command(
-    after_help = "Ends with 0 where all works, with 1 where something does not, and with 2 where it cannot look."
-)]
+#[command(after_help = "Exit code: 0 if healthy, 1 if problems were found, 2 if the checks could not run.")]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     api: ApiAccess,
-    /// Look on all machines of this file, over SSH
+    /// Check all hosts in this machines file over SSH
     #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
     machines: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// End with 1 for warnings, too
+    /// Also exit with code 1 if there are only warnings
     #[arg(long)]
     strict: bool,
 }
 
-fn patient(api: &ApiAccess) -> Result<Patient> {
+async fn target(api: &ApiAccess) -> Result<Target> {
     let data = api.directories.data_dir.clone();
     let is_node = data.join("pki").is_dir() || data.join(Run::FILE).is_file();
     let runs = Layout::existing(&data).is_ok_and(|layout| layout.ensure_stopped().is_err());
-    // On a node, another kubeconfig than its own may be of another cluster.
-    let own = data.join("admin.kubeconfig");
-    let kubeconfig = if is_node { Some(own) } else { api.file() }.filter(|file| file.is_file());
-    let kubeconfig = api.kubeconfig.clone().or(kubeconfig);
+    // On a node, any kubeconfig other than its own may belong to another cluster.
+    let (kubeconfigs, uses_own) = (api.kubeconfigs(), is_node && api.kubeconfig.is_none());
+    let kubeconfig = match uses_own {
+        true => Some(data.join("admin.kubeconfig")).filter(|file| file.is_file()),
+        false => kubeconfigs.files().first().map(PathBuf::from),
+    };
     if !is_node && kubeconfig.is_none() {
         let is_closed =
             std::fs::read_dir(&data).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
         ensure!(!is_closed, "only root can read {}; run it with sudo", data.display());
         bail!(
-            "no node has run on {}, and there is no kubeconfig; say --data-dir, --kubeconfig or --machines",
+            "no node has run in {}, and there is no kubeconfig; pass --data-dir, --kubeconfig or --machines",
             data.display()
         );
     }
-    Ok(Patient { data, is_node, runs, kubeconfig })
+    let client = if uses_own { None } else { Some(kubeconfigs.https_client().await.map_err(Into::into)) };
+    Ok(Target { data, is_node, runs, kubeconfig, client })
 }
 
 async fn of_machines(file: &Path) -> Result<Report> {
     let mut report = Report::default();
-    for (name, said) in orlop_machines::everywhere(&File::read(file)?, &looking(), "doctor --json").await {
-        match said.and_then(|said| Ok(serde_json::from_str(&said)?)) {
+    for (name, output) in
+        orlop_machines::everywhere(&File::read(file)?, &read_only_options(), "doctor --json").await
+    {
+        match output.map_err(anyhow::Error::from).and_then(|output| Ok(serde_json::from_str(&output)?)) {
             Ok(found) => report.merge(&name, found),
             Err(error) => {
-                let remedy = "switch it on, or mend the way there by SSH; a machine without a node gets one by `orlop cluster apply`";
+                let remedy = "start the host, or fix SSH access to it; if it has no node yet, run `orlop cluster apply`";
                 report.error(
                     "machine-unreachable",
                     &format!("machine {name}"),
@@ -73,7 +76,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<ExitCode> {
     let report = block_on(async {
         match &args.machines {
             Some(file) => of_machines(file).await,
-            None => Ok(orlop_doctor::examine(&patient(&args.api)?).await),
+            None => Ok(orlop_doctor::examine(&target(&args.api).await?).await),
         }
     });
     let report = match report {
@@ -85,5 +88,5 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<ExitCode> {
     };
     let text = if args.json { serde_json::to_string_pretty(&report)? } else { report.to_string() };
     writeln!(std::io::stdout(), "{text}")?;
-    Ok(u8::from(report.is_sick() || args.strict && !report.findings.is_empty()).into())
+    Ok(u8::from(report.has_errors() || args.strict && !report.findings.is_empty()).into())
 }

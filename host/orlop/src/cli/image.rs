@@ -3,33 +3,33 @@
 use super::Directories;
 use crate::directories::Layout;
 use crate::driver::{self, Driver};
-use crate::image_service::{self, Answer, ListedImage, Request};
+use crate::image_service::{self, ListedImage, Request, Response};
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use orlop_container::{RemoteRuntime, RuncConfig, RuncRuntime, RuntimeError};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a server may take to answer after it took the folders.
+/// How long to wait for a node that has locked the image store but is not responding yet.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ImageCommand {
-    /// Import an archive: an OCI layout or the output of `docker save`, plain, gzip or zstd
+    /// Import images from an OCI layout or `docker save` archive, optionally compressed with gzip or zstd
     Import {
-        /// The archive
+        /// Archive to import
         file: PathBuf,
         #[command(flatten)]
         directories: Directories,
     },
     /// Pull an image from its registry
     Pull {
-        /// Such as `docker.io/library/busybox:latest`
+        /// Image reference, such as `docker.io/library/busybox:latest`
         reference: String,
         #[command(flatten)]
         directories: Directories,
     },
-    /// List the images
+    /// List the images on this node
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
@@ -38,17 +38,14 @@ pub(crate) enum ImageCommand {
     /// Remove an image and all its tags
     #[command(visible_alias = "rm")]
     Remove {
-        /// A reference or an id
+        /// Image reference or ID
         reference: String,
         #[command(flatten)]
         directories: Directories,
     },
 }
 
-/// Runs the command on the server of the data folder, or on the folder itself where none runs.
-///
-/// # Errors
-/// What the server or the image store said.
+/// Runs the command through the running node, or directly on the data directory if the node is stopped.
 pub(crate) fn run(command: ImageCommand) -> Result<()> {
     let (request, directories) = match command {
         ImageCommand::Import { file, directories } => {
@@ -64,16 +61,16 @@ pub(crate) fn run(command: ImageCommand) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let answer = runtime.block_on(answer(&layout, request))?;
     match answer {
-        Answer::Done(references) => references.iter().for_each(|r| println!("{r}")),
-        Answer::Images(images) => print(&images),
-        Answer::Failed(why) => bail!("{why}"),
+        Response::Done(references) => references.iter().for_each(|r| println!("{r}")),
+        Response::Images(images) => print(&images),
+        Response::Failed(why) => bail!("{why}"),
     }
     Ok(())
 }
 
-/// Asks the server; where none runs, does it here. A server that is starting or ending holds the
-/// folders but does not answer: that is waited for.
-async fn answer(layout: &Layout, request: Request) -> Result<Answer> {
+/// Sends the request to the running node, or executes it here if there is none. Waits for a node that is starting or
+/// stopping, which holds the lock but does not respond.
+async fn answer(layout: &Layout, request: Request) -> Result<Response> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = image_service::ask(&layout.image_socket(), &request).await? {

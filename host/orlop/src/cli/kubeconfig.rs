@@ -1,4 +1,4 @@
-//! `orlop kubeconfig`: puts the administrator's context among those that a user has.
+//! `orlop kubeconfig`: merges the admin context into a user's kubeconfig.
 
 use super::Directories;
 use anyhow::{Context, Result, ensure};
@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-/// How long a server that was just started may take to write its file.
-const START: Duration = Duration::from_secs(5);
+/// How long to wait for a server that has just started to write its kubeconfig.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubeconfigArgs {
@@ -21,20 +21,21 @@ pub(crate) struct KubeconfigArgs {
     to: Destination,
 }
 
-/// Where a context goes.
+/// The kubeconfig and context that credentials are written to.
 #[derive(clap::Args, Debug)]
 pub(super) struct Destination {
-    /// The file to add to, or `-` to print [default: $KUBECONFIG, then ~/.kube/config; under sudo, that of who called it]
+    /// Kubeconfig to update, or `-` for standard output [default: $KUBECONFIG, then ~/.kube/config; under sudo, the
+    /// invoking user's]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Name of the context, of its cluster and of its user; entries of that name are replaced
+    /// Name of the context, cluster and user entries; existing entries with this name are replaced
     #[arg(long, default_value = "orlop")]
     name: String,
 }
 
 pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
     let (from, begun) = (args.directories.data_dir.join("admin.kubeconfig"), Instant::now());
-    while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < START {
+    while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < STARTUP_TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
     }
     let admin = fs::read(&from).with_context(|| {
@@ -51,30 +52,33 @@ impl Destination {
         if self.output.as_deref() == Some(Path::new("-")) {
             return Ok(std::io::stdout().write_all(merged(b"", admin, &self.name)?.as_bytes())?);
         }
-        let said = env::var_os("KUBECONFIG")
+        let from_env = env::var_os("KUBECONFIG")
             .and_then(|all| env::split_paths(&all).find(|path| path != Path::new("")));
-        let to =
-            self.output.clone().or(said).map_or_else(|| home().map(|home| home.join(".kube/config")), Ok)?;
-        // A link stays one.
+        let to = self
+            .output
+            .clone()
+            .or(from_env)
+            .map_or_else(|| home().map(|home| home.join(".kube/config")), Ok)?;
+        // Write through a symlink instead of replacing it.
         let to = fs::canonicalize(&to).or_else(|_| std::path::absolute(&to))?;
         let old = match fs::read(&to) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             old => old.with_context(|| format!("cannot read {}", to.display()))?,
         };
         let text = merged(&old, admin, &self.name).with_context(|| {
-            format!("{} was left as it is; repair it, or name another file by --output", to.display())
+            format!("{} was not changed; repair it, or choose another file with --output", to.display())
         })?;
         replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
-        println!("{} has the context {}, which is the current one now", to.display(), self.name);
+        println!("updated {}; the current context is now {}", to.display(), self.name);
         Ok(())
     }
 }
 
-/// Under sudo, this process goes on as the user who called it: the files are theirs.
+/// Returns the home directory. Under sudo, first switches to the invoking user, who must own the files.
 fn home() -> Result<PathBuf> {
     let caller = env::var("SUDO_USER").ok().filter(|_| unistd::geteuid().is_root());
     let Some(user) = caller.and_then(|name| User::from_name(&name).ok()?) else {
-        return env::home_dir().context("there is no home folder; name a file by --output");
+        return env::home_dir().context("cannot find the home directory; choose a file with --output");
     };
     unistd::setgroups(&[user.gid])?;
     unistd::setgid(user.gid)?;
@@ -85,14 +89,11 @@ fn home() -> Result<PathBuf> {
 fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
     let mut config = orlop_yaml::from_slice::<Option<Value>>(old)?
         .unwrap_or_else(|| json!({ "apiVersion": "v1", "kind": "Config" }));
-    ensure!(
-        config.is_object() && config.get("kind").is_none_or(|kind| kind == "Config"),
-        "it is no kubeconfig"
-    );
+    ensure!(config.is_object() && config.get("kind").is_none_or(|kind| kind == "Config"), "not a kubeconfig");
     for (list, field) in [("clusters", "cluster"), ("users", "user"), ("contexts", "context")] {
         let all: Option<Vec<Value>> = serde_json::from_value(config[list].take())
             .ok()
-            .with_context(|| format!("`{list}` is no list"))?;
+            .with_context(|| format!("`{list}` is not a list"))?;
         let (ours, mut all): (Vec<_>, Vec<_>) =
             all.into_iter().flatten().partition(|entry| entry["name"] == name);
         let mut value = admin[list][0][field].clone();
@@ -108,9 +109,9 @@ fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
     Ok(orlop_yaml::to_string(&config))
 }
 
-/// In one step, and for its owner alone to read.
+/// Replaces a file atomically, and makes it readable only by its owner.
 fn replace(file: &Path, text: &str) -> Result<()> {
-    let directory = file.parent().context("it is no file")?;
+    let directory = file.parent().context("not a file")?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut fresh = orlop_durable::StagedFile::create(file, orlop_durable::PRIVATE)?;
     fresh.write_all(text.as_bytes())?;
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_contexts_stay_and_ours_is_there_once() {
+    fn other_contexts_are_kept_and_ours_is_not_duplicated() {
         let admin =
             json!({"clusters": [{"cluster": {"server": "new"}}], "users": [{"user": {"token": "t"}}]});
         let old = "\u{feff}clusters: [{name: work, cluster: {server: a}}, {name: orlop, cluster: {server: old}}]\r\n\

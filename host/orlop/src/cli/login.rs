@@ -9,18 +9,19 @@ use std::process::{Command, Stdio};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct LoginArgs {
-    #[arg(value_name = "https://SUPERVISOR:8443")]
+    /// URL of the supervisor, such as https://supervisor.example.org:8443
+    #[arg(value_name = "URL")]
     supervisor: String,
-    /// Your name there; password and code are asked for, or are two lines of the standard input
+    /// Username; the password and one-time code are prompted for, or read as two lines from standard input
     #[arg(long, short, value_name = "NAME")]
     user: Option<String>,
-    /// Log in at the supervisor's issuer instead, in a browser of this machine
+    /// Log in through the supervisor's OpenID Connect issuer, in a browser on this host
     #[arg(long, conflicts_with = "user")]
     oidc: bool,
-    /// The hash of the cluster's CA, as the supervisor's log shows it [default: trust the CAs of this machine]
+    /// Hash of the cluster CA, as printed in the supervisor's log [default: trust the host's CAs]
     #[arg(long, value_name = "HASH")]
     ca_hash: Option<String>,
-    /// The CA of the supervisor's certificate, as PEM
+    /// CA file (PEM) for verifying the supervisor's certificate
     #[arg(long, value_name = "FILE", conflicts_with = "ca_hash")]
     certificate_authority: Option<PathBuf>,
     #[command(flatten)]
@@ -52,13 +53,16 @@ pub(crate) fn run(args: &LoginArgs) -> Result<()> {
             let user = args.user.clone().map_or_else(|| prompt::line("Name"), Ok)?;
             supervisor.by_password(&user, &prompt::secret("Password")?, &prompt::line("Code")?).await?
         };
-        let said: serde_json::Value =
-            orlop_yaml::from_str(&kubeconfig).ok().context("the answer is no kubeconfig")?;
-        // Not all that a kubeconfig can say: it could name programs for kubectl to run.
-        let (cluster, user) = (&said["clusters"][0]["cluster"], &said["users"][0]["user"]);
+        let issued: serde_json::Value = orlop_yaml::from_str(&kubeconfig)
+            .ok()
+            .context("the supervisor returned an invalid kubeconfig")?;
+        // Copy only known fields, because a kubeconfig can also specify commands for kubectl to run.
+        let (cluster, user) = (&issued["clusters"][0]["cluster"], &issued["users"][0]["user"]);
         let only = |of: &serde_json::Value, keys: [&str; 2]| -> Result<serde_json::Value> {
             keys.iter()
-                .map(|key| Ok((*key, of[key].as_str().context("the answer is no kubeconfig")?)))
+                .map(|key| {
+                    Ok((*key, of[key].as_str().context("the supervisor returned an invalid kubeconfig")?))
+                })
                 .collect()
         };
         args.to.add(&serde_json::json!({

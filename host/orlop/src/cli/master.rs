@@ -1,4 +1,4 @@
-//! `orlop master`: who keeps the cluster.
+//! `orlop master`: manages the members of the control plane.
 
 use super::ApiAccess;
 use anyhow::{Context, Result};
@@ -10,44 +10,42 @@ use serde_json::json;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MasterCommand {
-    /// List the masters
+    /// List the masters with their Raft role and replication lag
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// Remove a master, whether it lives or not; its pods are those of a node, which `kubectl delete node` removes
+    /// Remove a running or failed master from the control plane; remove its Node separately with `kubectl delete node`
     #[command(visible_alias = "rm")]
     Remove {
-        /// Name or id
+        /// Name or ID of the master
         master: String,
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// Let another master lead, as before work on the one that does
+    /// Transfer Raft leadership to a master, for example before maintenance on the current leader
     Lead {
-        /// Name or id
+        /// Name or ID of the new leader
         master: String,
         #[command(flatten)]
         api: ApiAccess,
     },
 }
 
-/// A name as part of a path.
+/// Strips the characters that cannot appear in a URL path segment.
 fn segment(name: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     name.chars().filter(|c| plain(*c)).collect()
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// What the masters said.
 pub(crate) fn run(command: MasterCommand) -> Result<()> {
     match command {
         MasterCommand::List { api } => api.run(async |client| {
             let answer = client.raw(Method::GET, PATH, Bytes::new()).await?;
-            let masters: Masters = serde_json::from_slice(&answer).context("the answer cannot be read")?;
+            let masters: Masters =
+                serde_json::from_slice(&answer).context("invalid response from the API server")?;
             println!("{:<4} {:<24} {:<9} {:<22} BEHIND BY", "ID", "NAME", "ROLE", "ADDRESS");
             for master in masters.items {
                 let lag = master.lag.map(|lag| lag.to_string()).unwrap_or_default();
@@ -60,13 +58,13 @@ pub(crate) fn run(command: MasterCommand) -> Result<()> {
         }),
         MasterCommand::Remove { master, api } => api.run(async |client| {
             client.raw(Method::DELETE, &format!("{PATH}/{}", segment(&master)), Bytes::new()).await?;
-            println!("{master} is no master any more");
+            println!("{master} is no longer a master");
             Ok(())
         }),
         MasterCommand::Lead { master, api } => api.run(async |client| {
             let body = Bytes::from(json!({"name": master}).to_string());
             client.raw(Method::PUT, LEADER_PATH, body).await?;
-            println!("{master} leads");
+            println!("{master} is now the leader");
             Ok(())
         }),
     }

@@ -1,23 +1,23 @@
-//! `orlop plugin`: everything about plugins, from an empty folder to a rollback in a cluster.
+//! `orlop plugin`: the whole life of a plugin, from an empty directory to a rollback in a cluster.
 //!
-//! What works on files is [`orlop_plugin_tools`]'s; what asks a cluster does it over the API, like any other
-//! client. Exit codes: 0 all is well; 1 the answer is no (a test failed, figures got worse, decisions differ, the
-//! cluster refused); 2 it could not be done.
+//! Commands that work on files use [`orlop_plugin_tools`]; the others use the API like any other client. Exit code: 0
+//! on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the cluster rejected
+//! the plugin); 2 if the command could not run.
 
 mod api;
 mod audit;
 mod author;
 mod cluster;
 mod inspect;
+mod permissions;
 mod profiles;
 mod registry;
-mod rights;
 mod show;
 mod spec;
 mod status;
 mod streams;
 
-use anyhow::Result;
+use super::block_on;
 use clap::{Args, Subcommand, ValueEnum};
 use orlop_plugin::Kind;
 use std::path::PathBuf;
@@ -25,57 +25,58 @@ use std::process::ExitCode;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum PluginCommand {
-    /// Make a folder for a new plugin, which builds and tests as it is
+    /// Create a plugin project from a template that builds and passes its tests
     New(NewArgs),
-    /// Build the plugin of a folder, with its manifest, into target/orlop/NAME.wasm
+    /// Build a plugin project into target/orlop/NAME.wasm, with its manifest embedded
     Build(BuildArgs),
-    /// Run the golden tests of a folder in the real runtime, and show what differs
+    /// Run a project's golden tests in the real plugin runtime and show the differences
     Test(TestArgs),
-    /// Measure time, fuel and memory of each hook, and compare with saved figures
+    /// Measure the time, fuel and memory of each hook, and compare them with saved results
     Bench(BenchArgs),
-    /// Write down what a plugin of a cluster is asked, and what it answers
+    /// Record the calls to a plugin in a cluster, and its responses
     ///
-    /// The file holds all that the plugin is shown, Secrets included: keep it as you would keep those.
-    /// Whoever records needs the permission to `create` `plugins/recording`.
+    /// The recording contains everything that the plugin receives, including Secrets, so protect it accordingly.
+    /// Recording requires permission to `create` `plugins/recording`.
     Record(RecordArgs),
-    /// Ask a plugin what was recorded, and compare its answers with the recorded ones
+    /// Replay a recording against a module and compare the responses
     Replay(ReplayArgs),
-    /// Show what two versions of a plugin decide differently, over a recording or golden tests
+    /// Compare the decisions of two versions of a plugin on a recording or on golden tests
     Diff(DiffArgs),
-    /// Install or replace a plugin, and wait until it is active, refused, or tried as its rollout says
+    /// Install or update a plugin, and wait until it is active, rejected, or in a shadow or canary rollout
     Apply(ApplyArgs),
-    /// Have a scheduler profile ask a plugin
+    /// Enable a scheduler plugin in a scheduler profile
     Enable(profiles::EnableArgs),
-    /// Have a scheduler profile go without a plugin
+    /// Disable a scheduler plugin in a scheduler profile
     Disable(profiles::Target),
-    /// Show how a plugin is: stage, profiles, failures, findings of its shadow, missing rights, revisions
+    /// Show a plugin's state, profiles, failures, shadow results, missing permissions and revisions
     Status(NameArgs),
-    /// Give a plugin the rights that it lacks, by `spec.grants`; you must hold them yourself
+    /// Grant a plugin its missing permissions through `spec.grants`; you must hold them yourself
     Grant(NameArgs),
-    /// Show what an admission plugin would say about the objects that are there, if they were created now
+    /// Show what an admission plugin would do to the existing objects if they were created now
     Audit(audit::AuditArgs),
-    /// Put a module into a registry, with the credentials of `docker login`
+    /// Push a module to an OCI registry, using the credentials from `docker login`
     Push(registry::PushArgs),
-    /// List the plugins in a registry
+    /// List the plugins in an OCI registry
     Search {
-        /// REGISTRY or REGISTRY/PATH
+        /// Registry host, optionally followed by a path
+        #[arg(value_name = "REGISTRY[/PATH]")]
         place: String,
     },
-    /// List the plugins of the cluster
+    /// List the plugins in the cluster
     List(ListArgs),
     /// List the revisions of a plugin
     History(NameArgs),
-    /// Let a revision that is tried in shadow or as a canary decide about everything, at once
+    /// Activate a shadow or canary revision for all requests immediately
     ///
-    /// Takes `spec.rollout` away; a later change takes effect at once unless it comes with one again.
+    /// This removes `spec.rollout`, so later updates take effect immediately unless they specify a rollout again.
     Promote(NameArgs),
-    /// Return to an earlier revision of a plugin, at once; switches off what has none
+    /// Roll a plugin back to an earlier revision immediately, or disable it if it has none
     Rollback(RollbackArgs),
-    /// Show the log of a plugin and the Events about it
+    /// Show a plugin's log and Events
     Logs(LogsArgs),
-    /// Show what a plugin file says about itself, without a cluster
+    /// Show a module's digest, imports and manifest; no cluster is needed
     Inspect {
-        /// A core module or a component, gzip allowed; or oci://REFERENCE
+        /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
         file: PathBuf,
     },
 }
@@ -101,92 +102,92 @@ impl From<KindArg> for Kind {
 
 #[derive(Args, Debug)]
 pub(crate) struct NewArgs {
-    /// Name of the folder and of the plugin, such as `disk-type`
+    /// Name of the plugin and its directory, such as `disk-type`
     name: String,
-    /// What the plugin decides
+    /// Kind of plugin
     #[arg(long, required_unless_present = "example")]
     kind: Option<KindArg>,
-    /// Begin with a copy of an example in Rust
+    /// Start from a copy of a Rust example instead of a template
     #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples().into_keys()))]
     example: Option<String>,
-    /// Language: rust, c, js, python, go
-    #[arg(long, default_value = "rust")]
+    /// Programming language: rust, c, js, python or go
+    #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
-    /// The folder that gets the new one
+    /// Directory in which to create the project
     #[arg(long = "in", value_name = "DIR", default_value = ".")]
     parent: PathBuf,
-    /// Rust: the SDK, `plugins/sdk` in a clone of the repository [default: of the clone that the working folder
-    /// or this program lies in; else a copy of the one in this program]
+    /// Path of the Rust SDK, which is `plugins/sdk` in a clone of the repository [default: the clone that contains the
+    /// working directory or this binary, or else a copy of the embedded SDK]
     #[arg(long, value_name = "DIR", env = "ORLOP_SDK")]
     sdk: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct BuildArgs {
-    /// Folder of the plugin
+    /// Project directory
     #[arg(default_value = ".")]
     directory: PathBuf,
 }
 
-/// Which module, and where compiled code is kept.
+/// Selects the module to run.
 #[derive(Args, Debug)]
 pub(crate) struct ModuleArgs {
-    /// The module [default: target/orlop/NAME.wasm of the folder]
+    /// Module to use [default: target/orlop/NAME.wasm in the project]
     #[arg(long, value_name = "FILE")]
     module: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct TestArgs {
-    /// Folder of the plugin
+    /// Project directory
     #[arg(default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
-    /// Make what comes out the expectation; look at the difference before you commit it
+    /// Save the actual output as the expected output; review the diff before you commit it
     #[arg(long)]
     update: bool,
-    /// Show what the plugin logs
+    /// Print the plugin's log
     #[arg(long)]
     log: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct BenchArgs {
-    /// Folder of the plugin, whose golden tests are the inputs
+    /// Project directory; its golden tests are the inputs
     #[arg(default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
-    /// Synthetic nodes, made of those of the golden tests
-    #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    /// Number of synthetic nodes to generate from those in the golden tests
+    #[arg(long, value_name = "COUNT", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     nodes: u32,
-    /// Keep the figures
+    /// Save the results to this file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Fail where figures are worse than these, which `--save` kept
+    /// Fail if the results are worse than those saved in this file by --save
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
-    /// By how much fuel and memory may grow, in percent; they are exact
+    /// Allowed growth of fuel and memory, which are exact, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 5.0)]
     tolerance: f64,
-    /// By how much time may grow, in percent; it is noisy
+    /// Allowed growth of time, which is noisy, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 100.0)]
     time_tolerance: f64,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct RecordArgs {
-    /// The Plugin object
+    /// Name of the Plugin object
     name: String,
-    /// Where it is written; compressed where the name ends in .gz
+    /// File to write; compressed if its name ends in .gz
     #[arg(long, short, value_name = "FILE")]
     output: PathBuf,
-    /// Ends after so many seconds
+    /// Stop after this many seconds
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Ends after so many calls
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    /// Stop after this many calls
+    #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     calls: u64,
     #[command(flatten)]
     connection: Connection,
@@ -194,59 +195,59 @@ pub(crate) struct RecordArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
-    /// What `orlop plugin record` wrote
+    /// File written by `orlop plugin record`
     recording: PathBuf,
-    /// The module to ask
+    /// Module to replay the calls against
     module: PathBuf,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct DiffArgs {
-    /// The module as it was
+    /// Old version of the module
     old: PathBuf,
-    /// The module as it is
+    /// New version of the module
     new: PathBuf,
-    /// Compare over what `orlop plugin record` wrote
+    /// Compare on this file written by `orlop plugin record`
     #[arg(long, value_name = "FILE", conflicts_with = "tests")]
     recording: Option<PathBuf>,
-    /// Compare over the golden tests of this folder [default: tests]
+    /// Compare on the golden tests in this directory [default: tests]
     #[arg(long, value_name = "DIR")]
     tests: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
-    /// A core module or a component, gzip allowed; or oci://REFERENCE
+    /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
     file: PathBuf,
-    /// Name of the Plugin object [default: of the plugin that has this name already, else made of
-    /// the name in the manifest]
+    /// Name of the Plugin object [default: the existing object of this plugin, or a name derived from the manifest]
     #[arg(long)]
     name: Option<String>,
-    /// Configuration, as a JSON object
+    /// Plugin configuration as a JSON object
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
-    /// Let the masters read the module from this path of theirs (`spec.source.file`); it does not go into the object,
-    /// which a large one does not fit into
+    /// Absolute path from which every master reads the module (`spec.source.file`), for a module too large to embed in
+    /// the object
     #[arg(long, value_name = "PATH", conflicts_with = "image")]
     at: Option<String>,
-    /// Let the masters pull the module, which is that of FILE, from a registry (`spec.source.image`), such as
+    /// Registry reference from which the masters pull the same module (`spec.source.image`), such as
     /// oci://registry.example.org/team/quota:1.2
     #[arg(long, value_name = "REFERENCE")]
     image: Option<String>,
-    /// Signature of the module: its base64, or a file that holds it [default: none; an earlier version's is removed]
+    /// Signature of the module in base64, or a file that contains it [default: none; the previous version's signature
+    /// is removed]
     #[arg(long, value_name = "TEXT|FILE")]
     signature: Option<String>,
-    /// Sign the module with this ed25519 key, in PEM
+    /// Sign the module with this ed25519 private key (PEM)
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     key: Option<PathBuf>,
-    /// Where a cloud plugin may send requests, with the Secret in kube-system whose credentials they get, and the PEM file or
-    /// the fingerprint of whom to trust. May be repeated [default: those that it has]
+    /// URL that a cloud plugin may call, optionally with a Secret in kube-system for credentials, and a CA file (PEM)
+    /// or certificate fingerprint to trust; may be repeated [default: the current endpoints]
     #[arg(long, value_name = "URL[,secret=NAME][,ca=FILE][,fingerprint=SHA256]")]
     endpoint: Vec<String>,
-    /// Give it the rights that its manifest asks for; you must hold them yourself
+    /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
-    /// Let it run in shadow until `promote`: it is asked, and its answers are only compared
+    /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
     #[command(flatten)]
@@ -261,7 +262,7 @@ pub(crate) struct ListArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
-    /// The Plugin object
+    /// Name of the Plugin object
     name: String,
     #[command(flatten)]
     connection: Connection,
@@ -269,12 +270,13 @@ pub(crate) struct NameArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RollbackArgs {
-    /// The Plugin object
+    /// Name of the Plugin object
     name: String,
-    /// The revision, as `history` lists it [default: the active one where another is tried, else the one before it]
+    /// Revision number from `orlop plugin history` [default: the active revision during a rollout, otherwise the
+    /// previous one]
     #[arg(long, value_name = "REVISION", conflicts_with = "undo")]
     to: Option<i64>,
-    /// Return to what the object's spec says
+    /// Undo a rollback and return to the revision in the object's spec
     #[arg(long)]
     undo: bool,
     #[command(flatten)]
@@ -283,13 +285,13 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct LogsArgs {
-    /// The Plugin object
+    /// Name of the Plugin object
     name: String,
-    /// Go on with what is to come
+    /// Keep streaming new lines
     #[arg(long, short)]
     follow: bool,
-    /// Lines of the past; the host keeps the last 1,000 since it started
-    #[arg(long, default_value_t = 200)]
+    /// Number of recent lines to show; the master keeps the last 1,000 since it started
+    #[arg(long, value_name = "LINES", default_value_t = 200)]
     tail: usize,
     #[command(flatten)]
     connection: Connection,
@@ -297,15 +299,15 @@ pub(crate) struct LogsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct Connection {
-    /// How to reach the cluster [default: $KUBECONFIG, then ~/.kube/config]
+    /// Kubeconfig to use [default: $KUBECONFIG, then ~/.kube/config]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 }
 
-/// How a command ended.
+/// The result of a command that ran to completion.
 enum Verdict {
-    Yes,
-    No,
+    Success,
+    Failure,
 }
 
 /// Runs one command.
@@ -321,7 +323,7 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Enable(args) => block_on(profiles::enable(args)),
         PluginCommand::Disable(args) => block_on(profiles::disable(args)),
         PluginCommand::Status(args) => block_on(status::status(args)),
-        PluginCommand::Grant(args) => block_on(rights::grant(args)),
+        PluginCommand::Grant(args) => block_on(permissions::grant(args)),
         PluginCommand::Audit(args) => block_on(audit::audit(args)),
         PluginCommand::Push(args) => block_on(registry::push(args)),
         PluginCommand::Search { place } => block_on(registry::search(&place)),
@@ -334,30 +336,30 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
     };
     match ended {
-        Ok(Verdict::Yes) => ExitCode::SUCCESS,
-        Ok(Verdict::No) => ExitCode::from(1),
+        Ok(Verdict::Success) => ExitCode::SUCCESS,
+        Ok(Verdict::Failure) => ExitCode::from(1),
         Err(error) => {
-            eprintln!("error: {}", told(&error));
+            eprintln!("error: {}", format_error(&error));
             ExitCode::from(2)
         }
     }
 }
 
-/// An error and its causes, as far as they say more. What a cluster answers is in its message.
-fn told(error: &anyhow::Error) -> String {
+/// Formats an error and its causes without repetition. For an API error, uses the server's message.
+fn format_error(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain() {
-        let said = match cause.downcast_ref::<kube::Error>() {
-            Some(error) => api::sentence(error),
+        let message = match cause.downcast_ref::<kube::Error>() {
+            Some(error) => api::describe_error(error),
             _ => cause.to_string(),
         };
-        if text.contains(&said) {
+        if text.contains(&message) {
             continue;
         }
         if !text.is_empty() {
             text.push_str(": ");
         }
-        text.push_str(&said);
+        text.push_str(&message);
         if matches!(cause.downcast_ref(), Some(kube::Error::Api(_) | kube::Error::Service(_))) {
             break;
         }
@@ -365,24 +367,20 @@ fn told(error: &anyhow::Error) -> String {
     text
 }
 
-fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anyhow::Context;
+    use anyhow::{Context, Result};
 
     #[test]
-    fn causes_are_told_once() {
+    fn causes_are_not_repeated() {
         let status = serde_json::from_value(serde_json::json!({
             "status": "Failure", "code": 422, "reason": "Invalid", "message": "metadata.name: Invalid value",
         }));
         let refused: Result<()> = Err(kube::Error::Api(status.unwrap())).context("it cannot be written");
-        assert_eq!(told(&refused.unwrap_err()), "it cannot be written: metadata.name: Invalid value");
+        assert_eq!(format_error(&refused.unwrap_err()), "it cannot be written: metadata.name: Invalid value");
         let missing = std::io::Error::other("not there");
         let twice = anyhow::Error::new(missing).context("cannot read a: not there").context("cannot load it");
-        assert_eq!(told(&twice), "cannot load it: cannot read a: not there");
+        assert_eq!(format_error(&twice), "cannot load it: cannot read a: not there");
     }
 }

@@ -1,4 +1,4 @@
-//! Questions to whoever types; without a terminal, lines of the standard input.
+//! Interactive prompts. Without a terminal, they read lines from standard input.
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
@@ -9,12 +9,12 @@ pub(super) fn line(question: &str) -> Result<String> {
         eprint!("{question}: ");
     }
     let mut line = String::new();
-    let read = stdin().lock().take(4096).read_line(&mut line).context("cannot read the standard input")?;
-    ensure!(read > 0, "the standard input has ended; it lacks a line: {question}");
+    let read = stdin().lock().take(4096).read_line(&mut line).context("cannot read standard input")?;
+    ensure!(read > 0, "standard input ended before this line: {question}");
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Not shown.
+/// Prompts without echoing the input.
 pub(super) fn secret(question: &str) -> Result<String> {
     let Ok(before) = tcgetattr(stdin()) else { return line(question) };
     let mut quiet = before.clone();
@@ -25,9 +25,12 @@ pub(super) fn secret(question: &str) -> Result<String> {
     line
 }
 
-/// Asked twice of a person.
+/// Prompts for a new secret, and on a terminal asks for it twice.
 pub(super) fn new_secret(question: &str) -> Result<String> {
     let first = secret(question)?;
-    ensure!(!stdin().is_terminal() || secret("Once more")? == first, "the two differ; nothing was changed");
+    ensure!(
+        !stdin().is_terminal() || secret("Once more")? == first,
+        "the two entries do not match; nothing was changed"
+    );
     Ok(first)
 }

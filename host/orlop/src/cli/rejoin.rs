@@ -11,18 +11,18 @@ use orlop_doctor::notes::{Members, Note, Revision};
 use orlop_join::{JoinToken, trust};
 use orlop_record::Record;
 
-const AGENT: &str = concat!("orlop/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("orlop/", env!("CARGO_PKG_VERSION"));
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "First stop the node, and remove it from the cluster: `orlop master remove NAME` if it is a master, \
-                        then `kubectl delete node NAME`. Afterwards start it with its usual flags."
+    after_help = "First stop the node and remove it from the cluster: run `orlop master remove NAME` if it is a master, \
+     then `kubectl delete node NAME`. Afterwards, start it with its usual flags."
 )]
 pub(crate) struct RejoinArgs {
-    /// A running master of the cluster
-    #[arg(long, value_name = "https://MASTER:6443", visible_alias = "join")]
+    /// URL of a running master
+    #[arg(long, value_name = "URL", visible_alias = "join")]
     server: ServerAddress,
-    /// From `orlop token create`; with --master if this node is to be a master
+    /// Join token from `orlop token create`, with --master if this node is to be a master
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     token: String,
     #[command(flatten)]
@@ -37,10 +37,10 @@ pub(crate) fn run(args: &RejoinArgs) -> Result<()> {
     let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
     let token: JoinToken = args.token.parse()?;
-    // Reading the CA takes a quorum, so the store here is not the last copy.
+    // Reading the CA requires a quorum, which proves that the local store is not the last copy.
     block_on(async {
-        let ca = trust::authority(&args.server, &token, AGENT).await?;
-        check_version(&trust::client(&args.server, &ca, &token, AGENT)?, "orlop token create").await
+        let ca = trust::authority(&args.server, &token, USER_AGENT).await?;
+        check_version(&trust::client(&args.server, &ca, &token, USER_AGENT)?, "orlop token create").await
     })?;
     // The new Node gets another pod CIDR, so the containers cannot stay.
     reset::clean(&layout, true)?;
@@ -54,9 +54,9 @@ pub(crate) fn run(args: &RejoinArgs) -> Result<()> {
 }
 
 fn forget_cluster(layout: &Layout, rejoin: &Rejoin) -> Result<()> {
-    // First, so that a master never finds an empty directory without it and creates a new cluster.
+    // Written first, so that a master never finds an empty directory without this file and creates a new cluster.
     rejoin.write_file(&layout.rejoin())?;
-    // An empty one may be a mount point.
+    // An empty store directory may be a mount point, so it is left in place.
     let mut entries = std::fs::read_dir(layout.store()).into_iter().flatten().flatten();
     if entries.any(|entry| entry.file_name() != "lost+found") {
         set_aside(&layout.store())?;

@@ -1,4 +1,4 @@
-//! `orlop reset`: what a server left in the kernel, and its containers and images.
+//! `orlop reset`: removes a stopped node's kernel state, containers and images.
 
 use super::Directories;
 use crate::directories::Layout;
@@ -13,16 +13,16 @@ use orlop_network_policy::PolicyController;
 pub(crate) struct ResetArgs {
     #[command(flatten)]
     directories: Directories,
-    /// Leave the images
+    /// Keep the container images
     #[arg(long)]
     keep_images: bool,
 }
 
-/// Removes containers, images, logs, mounts, network devices, iptables rules and cgroups. Objects and
-/// keys stay. Tries everything before it fails; may be run again.
+/// Removes containers, images, logs, mounts, network devices, iptables rules and cgroups. Keeps objects and keys.
+/// Attempts every step before it reports an error, and is safe to run again.
 ///
 /// # Errors
-/// Where a server still runs, or something could not be removed.
+/// If the node is still running, or something cannot be removed.
 pub(crate) fn run(args: &ResetArgs) -> Result<()> {
     if !args.directories.data_dir.exists() {
         return Ok(());
@@ -32,17 +32,17 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
     clean(&layout, args.keep_images)
 }
 
-/// The same for the layout of a stopped node.
+/// Cleans up after a stopped node.
 pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(Driver::Remote(socket)) = Driver::remembered(layout) {
-        // Pods that go on would lose their volumes and their network.
+        // Fail early: pods that keep running would lose their volumes and their network.
         let removed = runtime.block_on(async {
             RemoteRuntime::open(driver::remote(&socket, layout)).await?.cleanup_all().await
         });
         removed.with_context(|| {
             format!(
-                "cannot remove the pods (delete {} if their runtime is gone for good)",
+                "cannot remove the pods (delete {} if their runtime has been uninstalled)",
                 layout.driver().display()
             )
         })?;
@@ -64,7 +64,8 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 
-/// Also of pods that the runtime had not begun yet: each has a folder for logs before it has a cgroup.
+/// Removes the cgroups of all pods, including those that the runtime has not started yet: a pod's log directory is
+/// created before its cgroup.
 fn remove_cgroups(layout: &Layout) -> Result<()> {
     let cgroups = Cgroups::detect()?;
     for logs in std::fs::read_dir(layout.node().join("logs")).into_iter().flatten().flatten() {
@@ -74,7 +75,7 @@ fn remove_cgroups(layout: &Layout) -> Result<()> {
             cgroups.remove(&format!("/kubepods{class}/pod{uid}"))?;
         }
     }
-    // Their parents stay where another node of this machine has pods in them.
+    // The parent cgroups stay if another node on this host has pods in them.
     cgroups.prune("/kubepods");
     Ok(())
 }

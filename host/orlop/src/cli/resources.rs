@@ -1,94 +1,110 @@
-//! How a node shares out its machine, and when it takes it back: flags with the kubelet's names.
+//! The flags for node capacity, eviction and graceful shutdown. They have the kubelet's names.
 
-use super::disk::duration;
+use super::duration::duration;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_node::{CpuSet, Eviction, NodeConfig, Shutdown, Signal, Threshold};
 use std::time::Duration;
 
-/// See the module.
+/// The flags for resources and eviction.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ResourceArgs {
-    /// Most pods on this node; more than 253 take a wider --pod-cidr
-    #[arg(long, value_name = "NUMBER", default_value_t = 110)]
+    /// Maximum number of pods on this node; more than 253 need a larger --pod-cidr
+    #[arg(long, value_name = "COUNT", default_value_t = 110)]
     max_pods: u32,
     /// Maximum number of processes and threads in each pod; -1 for no limit
-    #[arg(long, value_name = "NUMBER", default_value_t = -1, allow_negative_numbers = true,
+    #[arg(long, value_name = "COUNT", default_value_t = -1, allow_negative_numbers = true,
           value_parser = clap::value_parser!(i64).range(-1..=4_194_304))]
     pod_max_pids: i64,
-    /// What pods leave to the machine, such as `cpu=500m,memory=1Gi,ephemeral-storage=5Gi`
-    #[arg(long, visible_alias = "kube-reserved", value_name = "RESOURCE=AMOUNT", value_delimiter = ',')]
-    system_reserved: Vec<String>,
-    /// `static` gives containers of Guaranteed pods the whole processors that they ask for, for themselves
+    /// Resources reserved for the host and unavailable to pods, such as `cpu=500m,memory=1Gi,ephemeral-storage=5Gi`
+    #[arg(long, visible_alias = "kube-reserved", value_name = "RESOURCE=AMOUNT", value_delimiter = ',', value_parser = reservation)]
+    system_reserved: Vec<Reservation>,
+    /// CPU manager policy; `static` gives exclusive CPUs to containers of Guaranteed pods that request whole CPUs
     #[arg(long, value_name = "POLICY", default_value = "none", value_parser = ["none", "static"])]
     cpu_manager_policy: String,
-    /// The processors that are left to the machine, such as `0-1` [default with `static`: the first]
+    /// CPUs reserved for the host, such as `0-1` [default: the first CPU with the `static` policy]
     #[arg(long, value_name = "LIST")]
     reserved_cpus: Option<CpuSet>,
-    /// Below what pods are evicted at once
+    /// Comma-separated thresholds below which pods are evicted immediately
     #[arg(long, value_name = "SIGNAL<AMOUNT", value_delimiter = ',', default_value = Eviction::HARD)]
     eviction_hard: Vec<Threshold>,
-    /// Below what they are after a while
+    /// Comma-separated thresholds below which pods are evicted after --eviction-soft-grace-period
     #[arg(long, value_name = "SIGNAL<AMOUNT", value_delimiter = ',')]
     eviction_soft: Vec<Threshold>,
-    /// That while, such as `memory.available=90s`
-    #[arg(long, value_name = "SIGNAL=TIME", value_delimiter = ',', value_parser = grace)]
+    /// Grace period for each soft eviction threshold, such as `memory.available=90s`
+    #[arg(long, value_name = "SIGNAL=DURATION", value_delimiter = ',', value_parser = grace)]
     eviction_soft_grace_period: Vec<(Signal, Duration)>,
-    /// Most seconds in which a pod may end then
+    /// Maximum termination grace period, in seconds, for pods evicted by a soft threshold
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     eviction_max_pod_grace_period: u32,
-    /// For how long the node stays under pressure after its cause
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
+    /// How long the node keeps a pressure condition after the pressure has ended
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
     eviction_pressure_transition_period: Duration,
-    /// Time in which pods are terminated for good when the host shuts down. With 0s their containers are stopped
-    /// gracefully and start again after the boot
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration)]
+    /// Time allowed for terminating pods when the host shuts down. With 0s, their containers are stopped gracefully and
+    /// restart after the boot
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     shutdown_grace_period: Duration,
-    /// The last part of that time, which is for critical pods
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration)]
+    /// The final part of --shutdown-grace-period, which is reserved for critical pods
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     shutdown_grace_period_critical_pods: Duration,
 }
 
-fn grace(text: &str) -> Result<(Signal, Duration), String> {
-    let (signal, time) = text.split_once('=').ok_or("write it as memory.available=90s")?;
+/// One item of `--system-reserved`.
+#[derive(Clone, Copy, Debug)]
+enum Reservation {
+    CpuMillis(i64),
+    MemoryBytes(i64),
+    StorageBytes(i64),
+}
+
+fn reservation(text: &str) -> Result<Reservation> {
+    let pair = text.split_once('=').and_then(|(name, amount)| Some((name, Quantity::parse(amount).ok()?)));
+    Ok(match pair.filter(|(_, amount)| amount.milli_value() >= 0) {
+        Some(("cpu", amount)) => Reservation::CpuMillis(amount.milli_value()),
+        Some(("memory", amount)) => Reservation::MemoryBytes(amount.value()),
+        Some(("ephemeral-storage", amount)) => Reservation::StorageBytes(amount.value()),
+        _ => bail!("expected a value such as cpu=500m, memory=1Gi or ephemeral-storage=5Gi"),
+    })
+}
+
+fn grace(text: &str) -> Result<(Signal, Duration)> {
+    let (signal, time) =
+        text.split_once('=').context("expected SIGNAL=DURATION, such as memory.available=90s")?;
     Ok((signal.parse()?, duration(time)?))
 }
 
 impl ResourceArgs {
+    /// Copies the flags into the node's configuration.
+    ///
     /// # Errors
-    /// Where the flags do not fit together, or not to this machine.
+    /// If the flags contradict each other or exceed the host's resources.
     pub(crate) fn apply(&self, config: &mut NodeConfig) -> Result<()> {
         config.max_pods = self.max_pods;
         config.pod_max_pids = Some(self.pod_max_pids).filter(|limit| *limit > 0);
-        for text in &self.system_reserved {
-            let pair =
-                text.split_once('=').and_then(|(name, amount)| Some((name, Quantity::parse(amount).ok()?)));
-            let (sum, more) = match pair.filter(|(_, amount)| amount.milli_value() >= 0) {
-                Some(("cpu", amount)) => (&mut config.reserved_cpu_millis, amount.milli_value()),
-                Some(("memory", amount)) => (&mut config.reserved_memory_bytes, amount.value()),
-                Some(("ephemeral-storage", amount)) => (&mut config.reserved_storage_bytes, amount.value()),
-                _ => bail!(
-                    "--system-reserved {text}: write it as cpu=500m, memory=1Gi or ephemeral-storage=5Gi"
-                ),
+        for reservation in &self.system_reserved {
+            let (sum, more) = match *reservation {
+                Reservation::CpuMillis(amount) => (&mut config.reserved_cpu_millis, amount),
+                Reservation::MemoryBytes(amount) => (&mut config.reserved_memory_bytes, amount),
+                Reservation::StorageBytes(amount) => (&mut config.reserved_storage_bytes, amount),
             };
             *sum = sum.saturating_add(more);
         }
         let memory = nix::sys::sysinfo::sysinfo()?.ram_total();
         ensure!(
             config.reserved_memory_bytes.unsigned_abs() < memory,
-            "--system-reserved leaves pods none of the machine's {memory} bytes of memory"
+            "--system-reserved leaves none of the host's {memory} bytes of memory for pods"
         );
         if let Some(cpus) = &self.reserved_cpus {
             ensure!(
                 cpus.0.is_subset(&CpuSet::online().0),
-                "--reserved-cpus: this machine has only {}",
+                "--reserved-cpus: this host only has the CPUs {}",
                 CpuSet::online()
             );
             config.reserved_cpu_millis = i64::try_from(cpus.0.len())? * 1000;
         }
         if self.cpu_manager_policy == "static" {
             config.static_cpus = Some(self.reserved_cpus.clone().unwrap_or_default());
-            // One processor always stays shared, which the scheduler has to know.
+            // One CPU always stays shared, so the scheduler must not count it as fully allocatable.
             config.reserved_cpu_millis = config.reserved_cpu_millis.max(1);
         }
         let mut thresholds = self.eviction_hard.clone();
@@ -98,7 +114,7 @@ impl ResourceArgs {
                 grace
                     .with_context(|| {
                         format!(
-                            "--eviction-soft takes --eviction-soft-grace-period {}=TIME",
+                            "--eviction-soft requires --eviction-soft-grace-period {}=DURATION",
                             soft.signal.name()
                         )
                     })?
@@ -114,7 +130,7 @@ impl ResourceArgs {
         let (total, critical) = (self.shutdown_grace_period, self.shutdown_grace_period_critical_pods);
         ensure!(
             critical <= total,
-            "--shutdown-grace-period-critical-pods is a part of --shutdown-grace-period, and cannot be longer"
+            "--shutdown-grace-period-critical-pods must not be longer than --shutdown-grace-period"
         );
         config.shutdown = Shutdown::new(total, critical);
         Ok(())

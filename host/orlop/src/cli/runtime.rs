@@ -1,4 +1,4 @@
-//! Flags about the container runtime and registries.
+//! The flags for the container runtime and registries.
 
 use crate::directories::Layout;
 use crate::driver::Driver;
@@ -7,34 +7,36 @@ use orlop_container::cni::CniConfig;
 use orlop_container::image::registries::Mirror;
 use std::path::PathBuf;
 
-/// See the module.
+/// The flags for the container runtime.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RuntimeArgs {
-    /// `runc`, or the socket of containerd or CRI-O as `unix:///PATH` [default: the one used last, else a socket that answers, else runc]
+    /// Container runtime: `runc`, or the CRI socket of containerd or CRI-O as `unix:///PATH` [default: the runtime used
+    /// last, or else a responding socket, or else runc]
     #[arg(long, alias = "container-runtime-endpoint")]
     pub(crate) runtime: Option<Driver>,
-    /// Leave the pod network to CNI plugins; the node is NotReady until one is configured
+    /// Use CNI plugins instead of the built-in pod network; the node is NotReady until one is configured
     #[arg(long)]
     pub(crate) cni: bool,
-    /// With runc and --cni: directory of network configurations [default: /etc/cni/net.d]
+    /// Directory of CNI network configurations, with runc and --cni [default: /etc/cni/net.d]
     #[arg(long, value_name = "DIR", requires = "cni")]
     pub(crate) cni_conf_dir: Option<PathBuf>,
-    /// With runc and --cni: directories of plugins, separated by commas [default: /opt/cni/bin,/usr/lib/cni]
+    /// Comma-separated directories of CNI plugin binaries, with runc and --cni [default: /opt/cni/bin,/usr/lib/cni]
     #[arg(long, value_name = "DIR", value_delimiter = ',', requires = "cni")]
     pub(crate) cni_bin_dir: Vec<PathBuf>,
-    /// With runc: another program with its command line, for RuntimeClasses that name this handler
-    #[arg(long, value_name = "NAME=PROGRAM", value_parser = handler)]
+    /// runc-compatible binary for RuntimeClasses with this handler, such as `crun=/usr/bin/crun`; runc only, may be
+    /// repeated
+    #[arg(long, value_name = "NAME=BINARY", value_parser = handler)]
     pub(crate) runtime_handler: Vec<(String, PathBuf)>,
-    /// With runc: ask there first for the images of a registry, or of any with `*`
+    /// Mirror to try first for a registry, or for all registries with `*`; runc only, may be repeated
     #[arg(long, value_name = "REGISTRY=URL")]
     pub(crate) registry_mirror: Vec<Mirror>,
-    /// With runc: speak plain HTTP to this registry
+    /// Comma-separated registries to access over plain HTTP; runc only
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) insecure_registry: Vec<String>,
 }
 
 impl RuntimeArgs {
-    /// Where the embedded runtime finds CNI's files.
+    /// Returns the CNI settings of the embedded runtime.
     pub(crate) fn cni_config(&self, layout: &Layout) -> std::io::Result<CniConfig> {
         let defaults = ["/opt/cni/bin", "/usr/lib/cni"].map(PathBuf::from);
         let bin_dirs = if self.cni_bin_dir.is_empty() { &defaults[..] } else { &self.cni_bin_dir };
@@ -47,13 +49,14 @@ impl RuntimeArgs {
 }
 
 fn handler(text: &str) -> Result<(String, PathBuf), String> {
-    let (name, program) = text.split_once('=').ok_or("write it as crun=/usr/bin/crun")?;
+    let (name, program) = text.split_once('=').ok_or("expected NAME=BINARY, such as crun=/usr/bin/crun")?;
     Ok((name.to_owned(), std::fs::canonicalize(program).map_err(|e| format!("{program}: {e}"))?))
 }
 
-/// Where the machine has CAs and credentials: in the data folder, and where Docker, Podman and the kubelet keep them.
+/// Returns the locations of registry CAs and credentials: the data directory, and those of Docker, Podman and the
+/// kubelet.
 pub(crate) fn registries(layout: &Layout) -> Registries {
-    let mut all = Registries::of_machine();
+    let mut all = Registries::from_host();
     all.certificates.insert(0, layout.data().join("certs.d"));
     all.credentials.splice(..0, [layout.data().join("config.json"), "/var/lib/kubelet/config.json".into()]);
     all

@@ -15,19 +15,19 @@ use orlop_encryption::Usage;
 use orlop_join::master::ENCRYPTION_PATH;
 use std::path::PathBuf;
 
-/// etcd's port for clients.
+/// etcd's standard client port.
 const PORT: u16 = 2379;
 
-/// Of `orlop server`.
+/// The store flags of `orlop server`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct StoreArgs {
-    /// Port at which the store speaks etcd's API
+    /// Port on which the store serves the etcd API
     #[arg(long, value_name = "PORT", default_value_t = PORT)]
     pub(crate) store_port: u16,
-    /// Size of the store's tables, such as `8Gi`, above which writes are refused; 0 leaves it to the disk
+    /// Store size, such as `8Gi`, above which writes are rejected; 0 for no limit other than the disk
     #[arg(long, value_name = "QUANTITY", default_value = "0", value_parser = quota)]
     pub(crate) store_quota: u64,
-    /// An EncryptionConfiguration: which objects are encrypted in the store, with which keys; reloaded when it changes
+    /// EncryptionConfiguration file for encrypting objects at rest, reloaded when it changes
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_provider_config: Option<PathBuf>,
     #[command(flatten)]
@@ -38,44 +38,41 @@ fn quota(text: &str) -> Result<u64, String> {
     let bytes = u64::try_from(Quantity::parse(text).map_err(|e| e.to_string())?.value()).ok();
     bytes
         .filter(|bytes| *bytes == 0 || *bytes >= 16 << 20)
-        .ok_or_else(|| "a cluster needs at least 16Mi".to_owned())
+        .ok_or_else(|| "the quota must be 0 or at least 16Mi".to_owned())
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum StoreCommand {
-    /// All objects of the cluster in one file
+    /// Save, check and restore snapshots of all objects
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// After the loss of a majority: make this stopped master the only one, with all that it has
+    /// Recover from a lost quorum: make this stopped master the only member, with the data that it has
     Recover(Directories),
-    /// Print the variables with which etcdctl is this master's administrator: eval "$(orlop store env)"
-    Env(access::Place),
-    /// Make a certificate for a client of etcd's API that may use some keys only
+    /// Print the environment variables that give etcdctl admin access to this master
+    Env(access::LocalMaster),
+    /// Create a client certificate for the etcd API that is limited to some key prefixes
     Credentials(access::CredentialsArgs),
-    /// Objects that are encrypted at rest
+    /// Manage the encryption of objects at rest
     #[command(subcommand)]
     Encryption(EncryptionCommand),
-    /// Move the objects of a cluster whose masters are stopped to an etcd, or back
+    /// Move a stopped cluster's objects to an external etcd, or back to the built-in store
     Migrate(migrate::MigrateArgs),
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum EncryptionCommand {
-    /// Count the objects of each key
+    /// Count the objects encrypted with each key
     Status(ApiAccess),
-    /// Write all objects again that are not stored as the configuration says now
+    /// Rewrite all objects that do not match the current encryption configuration
     Rewrite(ApiAccess),
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// With what to do.
 pub(crate) fn run(command: StoreCommand) -> Result<()> {
     match command {
         StoreCommand::Snapshot(command) => snapshot::run(command),
         StoreCommand::Recover(directories) => snapshot::recover(&directories),
-        StoreCommand::Env(place) => access::env(&place),
+        StoreCommand::Env(master) => access::env(&master),
         StoreCommand::Credentials(args) => access::credentials(&args),
         StoreCommand::Encryption(EncryptionCommand::Status(api)) => encryption(&api, &Method::GET),
         StoreCommand::Encryption(EncryptionCommand::Rewrite(api)) => encryption(&api, &Method::POST),
@@ -88,23 +85,23 @@ fn encryption(api: &ApiAccess, method: &Method) -> Result<()> {
         let mut before = usize::MAX;
         let usage = loop {
             let answer = client.raw(method.clone(), ENCRYPTION_PATH, Bytes::new()).await?;
-            let usage: Usage = serde_json::from_slice(&answer).context("the answer cannot be read")?;
+            let usage: Usage = serde_json::from_slice(&answer).context("invalid response from the API server")?;
             if usage.stale == 0 || method == Method::GET {
                 break usage;
             }
             ensure!(
                 usage.stale < before,
-                "{} objects stay as they were; give all masters the same configuration",
+                "{} objects could not be rewritten; make sure that all masters have the same encryption configuration",
                 usage.stale
             );
             before = usage.stale;
-            eprintln!("{before} objects are left");
+            eprintln!("{before} objects remaining");
         };
         println!("{:<24} OBJECTS", "KEY");
         usage.keys.iter().for_each(|(key, objects)| println!("{key:<24} {objects}"));
         if usage.stale > 0 {
             println!(
-                "{} objects are not stored as the configuration says: orlop store encryption rewrite",
+                "{} objects do not match the encryption configuration; run `orlop store encryption rewrite`",
                 usage.stale
             );
         }

@@ -1,7 +1,7 @@
-//! `orlop supervisor`: its flags, and the commands for its users.
+//! `orlop supervisor`: its flags, and the commands that manage its users.
 
 use super::backup::ScheduleArgs;
-use super::disk::duration;
+use super::duration::duration;
 use super::prompt;
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
@@ -16,43 +16,47 @@ use std::time::Duration;
 pub(crate) struct SupervisorArgs {
     #[command(subcommand)]
     command: Option<SupervisorCommand>,
-    /// Everything that it keeps: users, logins, audit logs, keys
+    /// Directory for the supervisor's users, login history, audit logs and keys
     #[arg(long, global = true, value_name = "DIR", default_value = "/var/lib/orlop-supervisor")]
     data_dir: PathBuf,
-    /// A master, or the address that they share; it stands in the kubeconfigs that are given out. Needed once
-    #[arg(long, value_name = "https://MASTER:6443")]
+    /// URL of a master or of the virtual IP, which is also written into issued kubeconfigs; needed only on the first
+    /// start
+    #[arg(long, value_name = "URL")]
     server: Option<ServerAddress>,
-    /// What `orlop token create --master` printed there; needed once
+    /// Join token from `orlop token create --master`; needed only on the first start
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Address and port of its page
+    /// Address and port of the supervisor's web interface
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8443")]
     listen: SocketAddr,
-    /// Names and addresses under which people reach it, separated by commas; the first stands in links [default: this machine's]
+    /// Comma-separated DNS names and IP addresses of the supervisor; the first is used in links [default: this host's
+    /// address and hostname]
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host: Vec<String>,
-    /// A certificate that browsers trust, read again when it changes [default: one of the cluster's CA]
+    /// Serving certificate (PEM) that browsers trust, reloaded when it changes [default: a certificate signed by the
+    /// cluster CA]
     #[arg(long, value_name = "FILE", requires = "tls_private_key_file")]
     tls_cert_file: Option<PathBuf>,
-    /// Its key
+    /// Private key (PEM) of --tls-cert-file
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
-    /// How long the credentials of a login last, from 10m to 24h
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
+    /// How long issued credentials are valid, from 10m to 24h
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     credential_ttl: Duration,
-    /// Keep the key of the cluster's root CA here, and lend the masters a CA below it
+    /// Keep the key of the cluster's root CA on this host, and give the masters an intermediate CA
     #[arg(long)]
     hold_ca: bool,
-    /// Days for which the copies of the audit logs are kept [default: for ever]
+    /// Number of days to keep the copies of the audit logs [default: no limit]
     #[arg(long, value_name = "DAYS", default_value_t = 0, hide_default_value = true)]
     audit_log_maxage: u32,
     #[command(flatten)]
     backups: ScheduleArgs,
     #[command(flatten)]
     issuer: IssuerArgs,
-    /// What to log
+    /// Log filter, such as `info` or `debug`
     #[arg(
         long,
+        value_name = "FILTER",
         env = "ORLOP_LOG",
         default_value = "info,openraft=off,orlop_raft=warn,fjall=warn,lsm_tree=warn"
     )]
@@ -61,63 +65,69 @@ pub(crate) struct SupervisorArgs {
 
 #[derive(clap::Args, Debug)]
 struct IssuerArgs {
-    /// An issuer of OpenID Connect; tell it to redirect to https://HOST:PORT/login/oidc/back
+    /// URL of an OpenID Connect issuer; register https://HOST:PORT/login/oidc/back as the redirect URI
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     oidc_issuer_url: Option<String>,
-    /// This supervisor's name there
+    /// Client ID of the supervisor at the issuer
     #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
     oidc_client_id: Option<String>,
-    /// A file with its secret there, if it has one
+    /// File with the client secret, if the client has one
     #[arg(long, value_name = "FILE", requires = "oidc_issuer_url")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// The issuer's CA [default: those of this machine]
+    /// CA file (PEM) for verifying the issuer [default: the host's CAs]
     #[arg(long, value_name = "FILE", requires = "oidc_issuer_url")]
     oidc_ca_file: Option<PathBuf>,
-    /// What is asked for beside `openid`, separated by commas; some issuers tell groups only for `groups`
+    /// Comma-separated scopes to request in addition to `openid`; some issuers return groups only for the `groups`
+    /// scope
     #[arg(long, value_name = "SCOPE", value_delimiter = ',', default_value = "email,profile")]
     oidc_scopes: Vec<String>,
-    /// The claim that names the user; in the cluster `oidc:` stands before it
+    /// Token claim to use as the username, which gets the prefix `oidc:` in the cluster
     #[arg(long, value_name = "CLAIM", default_value = "email")]
     oidc_username_claim: String,
-    /// The claim with his groups
+    /// Token claim that lists the user's groups
     #[arg(long, value_name = "CLAIM", default_value = "groups")]
     oidc_groups_claim: String,
-    /// Users who are let in, separated by commas
+    /// Comma-separated users who may log in
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "oidc_issuer_url")]
     oidc_admins: Vec<String>,
-    /// Groups whose members are
+    /// Comma-separated groups whose members may log in
     #[arg(long, value_name = "GROUP", value_delimiter = ',', requires = "oidc_issuer_url")]
     oidc_admin_groups: Vec<String>,
 }
 
 #[derive(Subcommand, Debug)]
 enum SupervisorCommand {
-    /// Who was let in and who was not, the oldest first
+    /// List successful and failed logins, oldest first
     Logins {
-        /// Print JSON, one login a line
+        /// Print one JSON object per login
         #[arg(long)]
         json: bool,
     },
-    /// Users with a password and a second factor
+    /// Manage users who log in with a password and a one-time code
     #[command(subcommand)]
     User(UserCommand),
 }
 
 #[derive(Subcommand, Debug)]
 enum UserCommand {
-    /// Add one, or give him a new password and second factor; the password is asked for, or is a line of the standard input
+    /// Add a user, or reset a user's password and second factor; the password is prompted for, or read from standard
+    /// input
     Add {
+        /// Username
         name: String,
-        /// His groups in the cluster, separated by commas
+        /// Comma-separated groups of the user in the cluster
         #[arg(long, value_name = "GROUP", value_delimiter = ',', default_value = ADMINS)]
         groups: Vec<String>,
     },
-    /// List them
+    /// List the users and their groups
     #[command(visible_alias = "ls")]
     List,
-    /// Remove one; credentials that he has count until their end, or until `orlop certs revoke`
+    /// Remove a user; credentials already issued stay valid until they expire or are revoked with `orlop certs revoke`
     #[command(visible_alias = "rm")]
-    Remove { name: String },
+    Remove {
+        /// Username
+        name: String,
+    },
 }
 
 impl IssuerArgs {
@@ -128,7 +138,7 @@ impl IssuerArgs {
         ensure!(url.starts_with("https://"), "--oidc-issuer-url must begin with https://");
         ensure!(
             !self.oidc_admins.is_empty() || !self.oidc_admin_groups.is_empty(),
-            "nobody of the issuer would be let in; say --oidc-admins or --oidc-admin-groups"
+            "no OIDC user could log in; pass --oidc-admins or --oidc-admin-groups"
         );
         let read = |file: PathBuf| {
             std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
@@ -153,10 +163,7 @@ impl IssuerArgs {
     }
 }
 
-/// Runs the supervisor, or one of its commands.
-///
-/// # Errors
-/// With what to do.
+/// Runs the supervisor, or one of its subcommands.
 pub(crate) fn run(args: SupervisorArgs) -> Result<()> {
     let data = &args.data_dir;
     match &args.command {
@@ -166,7 +173,7 @@ pub(crate) fn run(args: SupervisorArgs) -> Result<()> {
             users::check(name, groups)?;
             let link = users::set(data, name, &prompt::new_secret("Password")?, groups)?;
             eprintln!(
-                "{name} can log in. Give this to an authenticator app, or type its secret there; it is shown once:"
+                "{name} can now log in. Add this URI, or its secret, to an authenticator app; it is shown only once:"
             );
             println!("{link}");
             Ok(())
@@ -177,7 +184,7 @@ pub(crate) fn run(args: SupervisorArgs) -> Result<()> {
             all.iter().for_each(|(name, groups)| println!("{name:<24} {}", groups.join(",")));
             Ok(())
         }
-        Some(SupervisorCommand::User(UserCommand::Remove { name })) => users::remove(data, name),
+        Some(SupervisorCommand::User(UserCommand::Remove { name })) => Ok(users::remove(data, name)?),
     }
 }
 
@@ -188,17 +195,17 @@ fn logins(data: &Path, json: bool) -> Result<()> {
     let head = (!json).then(|| line(journal::Entry::COLUMNS.map(str::to_uppercase)));
     let all = journal::read(data, u64::MAX)?
         .map(|it| if json { serde_json::json!(it).to_string() } else { line(it.cells()) });
-    // Whoever reads may have had enough.
+    // The reader may have closed the pipe.
     let _ = head.into_iter().chain(all).try_for_each(|line| writeln!(std::io::stdout(), "{line}"));
     Ok(())
 }
 
 fn serve(args: SupervisorArgs) -> Result<()> {
     crate::roles::log::init(&args.log)?;
-    ensure!(args.server.is_some() || args.token.is_none(), "--token needs --server https://MASTER:6443");
+    ensure!(args.server.is_some() || args.token.is_none(), "--token requires --server https://MASTER:6443");
     ensure!(
         (600..=86_400).contains(&args.credential_ttl.as_secs()),
-        "--credential-ttl must be from 10m to 24h"
+        "--credential-ttl must be between 10m and 24h"
     );
     let mut hosts = args.host;
     if hosts.is_empty() {

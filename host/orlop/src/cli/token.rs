@@ -1,7 +1,7 @@
-//! `orlop token`: with what machines join.
+//! `orlop token`: manages the tokens with which hosts join the cluster.
 
 use super::ApiAccess;
-use super::disk::duration;
+use super::duration::duration;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::Subcommand;
@@ -15,30 +15,30 @@ static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TokenCommand {
-    /// Make a token and print it: for workers, or with --master for a further master
+    /// Create and print a join token for workers, or with --master for masters
     Create {
-        /// For a machine that becomes a master, and gets all keys of the cluster
+        /// Create a token for joining as a master, which gives access to all keys of the cluster
         #[arg(long)]
         master: bool,
-        /// How long the token is good, such as `24h`
-        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = duration)]
+        /// How long the token is valid
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
         ttl: Duration,
-        /// What the token is for
+        /// Note on what the token is for
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// List the tokens, without their secrets
+    /// List the tokens without their secrets
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
         api: ApiAccess,
     },
-    /// Delete a token; machines that have joined stay
+    /// Delete a token; nodes that have already joined are not affected
     #[command(visible_alias = "rm")]
     Delete {
-        /// The token, or what stands before its first point
+        /// The token, or its ID: the part before the first dot
         id: String,
         #[command(flatten)]
         api: ApiAccess,
@@ -46,17 +46,14 @@ pub(crate) enum TokenCommand {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// What the API server said.
 pub(crate) fn run(command: TokenCommand) -> Result<()> {
     match command {
         TokenCommand::Create { master, ttl, description, api } => api.run(async |client| {
             let maps = Gvr::new("", "v1", "configmaps");
             let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
-            let info = info.context("the cluster does not tell its CA")?.to_value();
-            let ca = trust::ca_of(&info).context("the cluster does not tell its CA")?;
-            let token = JoinToken::new(&ca).context("the cluster's CA cannot be read")?;
+            let info = info.context("cannot get the cluster's CA")?.to_value();
+            let ca = trust::ca_of(&info).context("the cluster does not publish its CA")?;
+            let token = JoinToken::new(&ca).context("the cluster's CA is invalid")?;
             let role = if master { Role::Master } else { Role::Worker };
             let secret = token.secret(role, ttl, &description, jiff::Timestamp::now());
             let at = ResourceRef::new(&SECRETS, NAMESPACE, "");

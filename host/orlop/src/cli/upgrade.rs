@@ -1,6 +1,7 @@
-//! `orlop upgrade`: another version, machine by machine.
+//! `orlop upgrade`: installs another version on each host in turn.
 
-use super::cluster::{MachinesArgs, block_on};
+use super::block_on;
+use super::cluster::MachinesArgs;
 use orlop_machines::{File, Target, Upgrade};
 use std::path::PathBuf;
 
@@ -8,19 +9,19 @@ use std::path::PathBuf;
 pub(crate) struct UpgradeArgs {
     #[command(flatten)]
     machines: MachinesArgs,
-    /// The program or Debian package that the machines get [default: `program` of the file, else this program]
+    /// Binary or Debian package to install [default: `program` in the machines file, or this binary]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Go back to what the machines ran before the last upgrade
+    /// Return to the version that each host ran before the last upgrade
     #[arg(long, conflicts_with = "to")]
     rollback: bool,
-    /// Move the pods off each worker first; without this they run on through the restart
+    /// Drain each worker first; by default, pods keep running during the restart
     #[arg(long)]
     drain: bool,
-    /// Workers at a time; masters go one after the other
+    /// Number of workers to upgrade at the same time; masters are always upgraded one at a time
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
-    /// Only these machines; separated by commas
+    /// Comma-separated names of the only hosts to upgrade
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
 }
@@ -28,5 +29,6 @@ pub(crate) struct UpgradeArgs {
 pub(crate) fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
     let target = if args.rollback { Target::Previous } else { Target::Program(args.to.clone()) };
     let upgrade = Upgrade { target, drain: args.drain, width: args.parallel.into(), only: args.only.clone() };
-    block_on(orlop_machines::upgrade(&File::read(&args.machines.file)?, &args.machines.options(), &upgrade))
+    let file = File::read(&args.machines.file)?;
+    block_on(async { Ok(orlop_machines::upgrade(&file, &args.machines.options(), &upgrade).await?) })
 }

@@ -1,4 +1,5 @@
-//! `orlop agent`: a node and nothing else. It has no store and runs no plugins, knows all masters, and goes on without them.
+//! `orlop agent`: a worker node. It has no store and runs no plugins. It knows all masters, and keeps running without
+//! them.
 
 use super::joining;
 use super::node::{Access, Machine};
@@ -16,10 +17,10 @@ use orlop_pki::{NodeCertificate, NodeKeys};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// How the agent calls itself.
-const AGENT: &str = concat!("orlop-agent/", env!("CARGO_PKG_VERSION"));
+/// The agent's HTTP user agent.
+const USER_AGENT: &str = concat!("orlop-agent/", env!("CARGO_PKG_VERSION"));
 
-/// Runs a node until a signal ends it.
+/// Runs a worker until it receives a signal.
 pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
@@ -47,18 +48,18 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     let machine = Machine::open(settings, &cluster, None, tasks).await?;
 
     let servers = [cluster.servers(), args.server.clone()].concat();
-    let mut config = HttpsConfig::new(servers, keys.client_config()?, AGENT).masters_only();
+    let mut config = HttpsConfig::new(servers, keys.client_config()?, USER_AGENT).masters_only();
     config.tracker = tasks.tracker.clone();
     let client = HttpsClient::new(config)?;
     super::versions::of_worker(client.clone(), settings, tasks);
     let remembered = parking_lot::Mutex::new(cluster);
     let layout = settings.layout.clone();
-    let told = move |masters: &[ServerAddress]| {
+    let on_masters = move |masters: &[ServerAddress]| {
         let mut known = remembered.lock();
         known.learn_masters(masters);
         known.store_or_warn(&layout);
     };
-    tasks.tracker.spawn(client.follow_masters(told, tasks.cancel.clone()));
+    tasks.tracker.spawn(client.follow_masters(on_masters, tasks.cancel.clone()));
 
     tasks.tracker.spawn(orlop_join::follow::follow(client.clone(), keys.clone(), tasks.cancel.clone()));
     certificates::metrics::report(&keys);
@@ -67,7 +68,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     tasks.tracker.spawn(async move {
         let renewed = || match renewing.client_config() {
             Ok(tls) => renewer.set_tls(&tls),
-            Err(error) => tracing::error!(%error, "the new certificate of this node cannot be used"),
+            Err(error) => tracing::error!(error = %orlop_apimachinery::ErrorChain(&error), "cannot use this node's new certificate"),
         };
         certificates::keep(&renewer, &renewing, &name, &[ip], renewed, &cancel).await;
     });
@@ -82,17 +83,17 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
         clients: keys.clients(),
     };
     machine.run(settings, IpAddr::V4(Ipv4Addr::UNSPECIFIED), access, tasks)?;
-    tracing::info!(node = settings.name, "this machine is a node");
+    tracing::info!(node = settings.name, "the node is running");
     Ok(())
 }
 
-/// The keys of this node and what it knows of its cluster: from the data folder, or by joining now.
+/// Loads this node's keys and cluster settings from the data directory, or joins the cluster to get them.
 async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, ClusterSettings)> {
     let layout = &settings.layout;
     let data = layout.data().display();
     if layout.has_store() || layout.has_master_keys() {
         bail!(Code::FlagsConflict.error(format!(
-            "{data} holds a master; start it with `orlop server`, or run `orlop rejoin` to make it a worker"
+            "{data} belongs to a master; start it with `orlop server`, or run `orlop rejoin` to make it a worker"
         )));
     }
     let (servers, token) = match Rejoin::pending(layout)? {
@@ -100,14 +101,13 @@ async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, 
         None => (args.server.clone(), args.token.clone()),
     };
     let token = token.as_deref().map(str::parse::<JoinToken>).transpose()?;
-    let mut missing = "this machine is in no cluster yet; make a token on a master (orlop token create), then run: \
-                       orlop agent --server https://MASTER:6443 --token TOKEN";
+    let mut missing = "this host has not joined a cluster yet; run `orlop token create` on a master, then run: orlop agent \
+     --server https://MASTER:6443 --token TOKEN";
     if let Some(keys) = NodeKeys::open(&layout.pki())? {
         let ever = orlop_pki::authorities_ever(&layout.pki()).unwrap_or_default();
         if token.as_ref().is_some_and(|token| !token.trusts(&ever)) {
             bail!(Code::JoinToken.error(format!(
-                "{data} belongs to a node of another cluster than the token; `orlop rejoin` changes clusters and keeps \
-                 the volumes"
+                "{data} belongs to a node of another cluster than the token; to change clusters and keep the volumes, run `orlop rejoin`"
             )));
         }
         if !keys.is_expired(NodeCertificate::Client)? {
@@ -124,12 +124,12 @@ async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, 
                    a new token (orlop token create)";
     }
     let (Some(server), Some(token)) = (servers.first(), token) else { bail!(Code::JoinToken.error(missing)) };
-    let ca = trust::authority(server, &token, AGENT).await?;
-    let client = trust::client(server, &ca, &token, AGENT)?;
+    let ca = trust::authority(server, &token, USER_AGENT).await?;
+    let client = trust::client(server, &ca, &token, USER_AGENT)?;
     joining::check_version(&client, "orlop token create").await?;
     let mut cluster = joining::cluster_settings(&client).await?;
     cluster.masters = servers.iter().map(ToString::to_string).collect();
-    // Nothing of it is kept before the cluster has said yes.
+    // The keys stay in a temporary directory until the cluster has accepted the node.
     let temporary = tempfile::Builder::new()
         .prefix("joining-")
         .tempdir_in(layout.data())
@@ -148,7 +148,7 @@ async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, 
     cluster.store(layout)?;
     orlop_durable::rename(temporary.keep(), &pki)
         .with_context(|| format!("cannot write {}", pki.display()))?;
-    let keys = NodeKeys::open(&pki)?.context("the keys of this node have gone")?;
+    let keys = NodeKeys::open(&pki)?.context("this node's keys have disappeared")?;
     tracing::info!(node = settings.name, %server, "joined the cluster");
     Ok((keys, cluster))
 }
@@ -161,7 +161,7 @@ async fn rebuild(keys: &NodeKeys, servers: &[ServerAddress]) -> Result<ClusterSe
                 .error("no master is known; start once with --server https://MASTER:6443, without a token")
         );
     }
-    let config = HttpsConfig::new(servers.to_vec(), keys.client_config()?, AGENT).masters_only();
+    let config = HttpsConfig::new(servers.to_vec(), keys.client_config()?, USER_AGENT).masters_only();
     let _ends = config.cancel.clone().drop_guard();
     let cluster = joining::cluster_settings(&HttpsClient::new(config)?).await?;
     Ok(ClusterSettings { masters: servers.iter().map(ToString::to_string).collect(), ..cluster })

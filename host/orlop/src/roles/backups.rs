@@ -1,16 +1,16 @@
-//! A master's part in backups: it gives them, and takes them where it has a schedule and leads.
+//! Serves backups on a master, and takes scheduled backups while the master is the leader.
 
 use super::master::Master;
 use anyhow::{Context, Result};
 use orlop_apimachinery::UserInfo;
-use orlop_backup::{Belongings, Giver, Plan};
+use orlop_backup::{Exporter, MasterFiles, Plan};
 use orlop_raft::Role;
 use orlop_record::Record;
 use std::sync::Arc;
 
-pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<Giver>> {
-    let (layout, member) = (&master.node.layout, master.keeper.member().cloned());
-    let belongings = Belongings {
+pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<Exporter>> {
+    let (layout, member) = (&master.node.layout, master.backend.member().cloned());
+    let master_files = MasterFiles {
         master: master.node.name.clone(),
         pki: layout.pki(),
         cluster: master.cluster.encode()?,
@@ -18,15 +18,17 @@ pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<G
         policies: master.args.policies.clone(),
         modules: layout.plugin_modules(),
     };
-    let giver = Arc::new(Giver::new(member.clone(), belongings));
+    let exporter = Arc::new(Exporter::new(member.clone(), master_files));
     if let Some(plan) = plan {
         let status = member
-            .context("--backup-to is not supported beside an etcd; back that up, and DATA_DIR/pki")?
+            .context(
+                "--backup-to is not supported with an external etcd; back up etcd and DATA_DIR/pki instead",
+            )?
             .status();
-        let (source, api) = (giver.clone(), master.api.loopback(UserInfo::master("system:backup")));
+        let (source, api) = (exporter.clone(), master.api.loopback(UserInfo::master("system:backup")));
         master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {
             plan.run(&*source, &*api, || status.borrow().role == Role::Leader).await;
         }));
     }
-    Ok(giver)
+    Ok(exporter)
 }

@@ -1,4 +1,4 @@
-//! A master's keys: followed, renewed, and used to sign.
+//! Keeps a master's keys up to date, renews its certificates and signs certificate requests.
 
 use super::Tasks;
 use super::master::Master;
@@ -14,17 +14,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// `None` beside an etcd.
-struct OfStore(Option<Arc<RaftStore>>);
+/// The members of the built-in store; `None` with an external etcd.
+struct StoreMembers(Option<Arc<RaftStore>>);
 
 #[async_trait]
-impl Members for OfStore {
+impl Members for StoreMembers {
     async fn names(&self) -> Option<Vec<String>> {
         Some(self.0.as_ref()?.members().await.into_iter().map(|member| member.name).collect())
     }
 }
 
-/// Looks after the keys of the master called `name`, and after the administrator's kubeconfig.
+/// Maintains the keys of the master called `name`, and the admin kubeconfig.
 pub(super) fn keep(
     pki: Pki,
     name: &str,
@@ -39,12 +39,12 @@ pub(super) fn keep(
     });
     let client = api.loopback(UserInfo::master("system:certificate-signer"));
     tasks.tracker.spawn(signer::run(client.clone(), sign, tasks.cancel.clone()));
-    let keys = Keys::new(pki, store, client, Box::new(OfStore(member)), name, kubeconfig);
+    let keys = Keys::new(pki, store, client, Box::new(StoreMembers(member)), name, kubeconfig);
     tasks.tracker.spawn(keys.clone().run(tasks.cancel.clone()));
     keys
 }
 
-/// Tells the controllers that give the CAs to pods of each change.
+/// Notifies the controllers that publish the CA bundle to pods whenever it changes.
 pub(super) fn publish(master: &Master<'_>) {
     let (clients, tell) = (master.pki.clients(), master.plugins.root_ca());
     let mut generations = clients.generation();

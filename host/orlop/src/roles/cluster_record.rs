@@ -5,18 +5,20 @@
 
 use super::settings::ClusterSettings;
 use super::{Tasks, encryption};
+use crate::cidrs::PodCidrs;
 use crate::cli::ServerArgs;
 use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use orlop_doctor::Code;
 use orlop_doctor::notes::{Members, Note};
-use orlop_network::Cidr;
+use orlop_network::Mode;
 use orlop_store::{Span, Store};
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Pause before an external etcd is asked again.
+/// The interval between attempts to reach an external etcd.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Fails if a start would create a second cluster in place of the one that the data directory belongs to.
@@ -31,7 +33,7 @@ pub(super) fn check(args: &ServerArgs, layout: &Layout, recorded: Option<&Cluste
     if layout.joining().exists() {
         if args.join.is_none() {
             bail!(Code::JoinUnfinished.error(
-                "this machine has not finished joining its cluster; run the same command with --join and --token again"
+                "this host has not finished joining its cluster; run the same command with --join and --token again"
             ));
         }
         return Ok(());
@@ -55,7 +57,7 @@ pub(super) fn check(args: &ServerArgs, layout: &Layout, recorded: Option<&Cluste
     Ok(())
 }
 
-/// The settings that the store has; `None` if there is no store yet, or it does not have them.
+/// Reads the cluster settings from the store. Returns `None` if there is no store yet, or it does not have them.
 pub(super) async fn rebuild(args: &ServerArgs, layout: &Layout) -> Result<Option<ClusterSettings>> {
     if !layout.has_store() || layout.joining().exists() {
         return Ok(None);
@@ -84,29 +86,27 @@ async fn stored(args: &ServerArgs, layout: &Layout, key: Bytes) -> Result<Option
             Ok(store) => {
                 return Ok(store.range(Span::single(key).into()).await?.kvs.pop().map(|kv| kv.value));
             }
-            Err(error) => tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers run on"),
+            Err(error) => {
+                tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers keep running")
+            }
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// The settings of a new cluster: the flags, and the defaults for what they leave out.
+/// Returns the settings of a new cluster, from the flags and their defaults.
 pub(super) fn from_flags(args: &ServerArgs, own: IpAddr) -> ClusterSettings {
-    let given = |flag: &Option<String>, default: &str| flag.clone().unwrap_or_else(|| default.to_owned());
-    let mut cluster_cidr = given(&args.cluster_cidr, "10.244.0.0/16");
-    if let Some(pods) = &args.pod_cidr
-        && args.cluster_cidr.is_none()
-        && let (Ok(all), Ok(own)) = (cluster_cidr.parse::<Cidr>(), pods.parse::<Cidr>())
-        && !all.contains(own)
-    {
-        // A cluster of one node whose pods have other addresses.
-        cluster_cidr.clone_from(pods);
-    }
+    let cluster_cidr = match (&args.cluster_cidr, args.pod_cidr) {
+        (Some(all), _) => all.clone(),
+        // A single-node cluster whose pod CIDR is outside the default cluster CIDR.
+        (None, Some(pods)) if !PodCidrs::default().ipv4.contains(&pods) => pods.into(),
+        (None, _) => PodCidrs::default(),
+    };
     ClusterSettings {
-        service_cidr: given(&args.service_cidr, "10.96.0.0/16"),
+        service_cidr: args.service_cidr.clone().unwrap_or_default(),
         cluster_cidr,
-        // Packets go between nodes of IPv4.
-        network: given(&args.network, if own.is_ipv4() { "vxlan" } else { "none" }),
+        // VXLAN needs IPv4 node addresses.
+        network: args.network.unwrap_or(if own.is_ipv4() { Mode::Vxlan } else { Mode::None }),
         cluster_dns: None,
         cluster_domain: None,
         virtual_ip: None,
@@ -115,28 +115,29 @@ pub(super) fn from_flags(args: &ServerArgs, own: IpAddr) -> ClusterSettings {
     }
 }
 
-/// Takes the flags that may change, and fails if one of the others contradicts the cluster.
+/// Applies the flags that may change, and fails if any other flag contradicts the cluster.
 pub(super) fn apply_flags(args: &ServerArgs, cluster: &mut ClusterSettings) -> Result<()> {
-    for (flag, given, known) in [
-        ("--service-cidr", &args.service_cidr, &cluster.service_cidr),
-        ("--cluster-cidr", &args.cluster_cidr, &cluster.cluster_cidr),
-        ("--network", &args.network, &cluster.network),
-    ] {
-        if let Some(given) = given.as_ref().filter(|given| *given != known) {
-            bail!(
-                Code::FlagsConflict
-                    .error(format!("{flag} {given}: the cluster has {known}; leave the flag out"))
-            );
-        }
-    }
+    ensure_unchanged("--service-cidr", args.service_cidr.as_ref(), &cluster.service_cidr)?;
+    ensure_unchanged("--cluster-cidr", args.cluster_cidr.as_ref(), &cluster.cluster_cidr)?;
+    ensure_unchanged("--network", args.network.as_ref(), &cluster.network)?;
     if let Some(choice) = args.virtual_ip {
         cluster.virtual_ip = choice.0;
     }
     if let Some(choice) = &args.node.dns.cluster_dns {
-        cluster.cluster_dns = choice.0.as_ref().map(ToString::to_string);
+        cluster.cluster_dns.clone_from(&choice.0);
     }
     if let Some(domain) = &args.node.dns.cluster_domain {
         cluster.cluster_domain = Some(domain.clone());
+    }
+    Ok(())
+}
+
+fn ensure_unchanged<T: PartialEq + Display>(flag: &str, given: Option<&T>, known: &T) -> Result<()> {
+    if let Some(given) = given.filter(|given| *given != known) {
+        bail!(
+            Code::FlagsConflict
+                .error(format!("{flag} {given}: the cluster was created with {known}; remove the flag"))
+        );
     }
     Ok(())
 }
@@ -217,6 +218,24 @@ mod tests {
         assert!(apply_flags(&args("--service-cidr 10.96.0.0/16"), &mut cluster).is_err());
         apply_flags(&args("--virtual-ip none --cluster-dns builtin"), &mut cluster).unwrap();
         assert_eq!((cluster.virtual_ip, cluster.cluster_dns), (None, None));
+    }
+
+    #[test]
+    fn the_record_keeps_its_format() {
+        let flags = args(
+            "--cluster-cidr 10.0.0.0/11,fd00:244::/56 --service-cidr 10.96.0.0/16,fd00:96::/112 --cluster-dns 10.96.0.9,fd00::9",
+        );
+        let mut cluster = from_flags(&flags, [192, 0, 2, 1].into());
+        apply_flags(&flags, &mut cluster).unwrap();
+        cluster.validate().unwrap();
+        let expected = serde_json::json!({
+            "serviceCidr": "10.96.0.0/16,fd00:96::/112", "clusterCidr": "10.0.0.0/11,fd00:244::/56", "network": "vxlan",
+            "clusterDns": "10.96.0.9,fd00::9", "clusterDomain": null, "virtualIp": null, "masters": [],
+        });
+        assert_eq!(serde_json::to_value(&cluster).unwrap(), expected);
+        assert_eq!(serde_json::from_value::<ClusterSettings>(expected).unwrap(), cluster);
+        assert!(ClusterSettings { network: Mode::HostGw, ..cluster.clone() }.validate().is_err());
+        assert!(ClusterSettings { cluster_cidr: PodCidrs::default(), ..cluster }.validate().is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A master's dashboard.
 
 use super::master::Master;
-use crate::cli::Part;
+use crate::cli::Component;
 use crate::embedded;
 use anyhow::Result;
 use orlop_apiserver::TokenIssuers;
@@ -9,7 +9,7 @@ use orlop_dashboard::{Issuer, Options};
 use serde_json::Value;
 
 pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
-    if !master.args.node.runs(Part::Dashboard) {
+    if !master.args.node.runs(Component::Dashboard) {
         return Ok(());
     }
     let configured = master.args.authentication.read()?.issuers;
@@ -27,7 +27,7 @@ pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Where users can log in. What is wrong with a file is for the API server to say.
+/// Returns the issuers at which users can log in. The API server reports errors in the configuration file.
 fn issuers(configured: &TokenIssuers) -> Vec<Issuer> {
     match configured {
         TokenIssuers::None => Vec::new(),

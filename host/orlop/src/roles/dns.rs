@@ -1,36 +1,35 @@
-//! Whom the pods of this node ask for names, and the DNS that answers them.
+//! Chooses the name servers of this node's pods, and starts the built-in DNS server.
 
 use super::Tasks;
-use super::settings::{ClusterSettings, NodeSettings, families};
+use super::settings::{ClusterSettings, NodeSettings};
+use crate::cidrs::ServiceCidrs;
 use crate::cli::dns::{DnsArgs, NameServers};
 use anyhow::Result;
-use orlop_client::{Cache, Delta};
 use orlop_dns::Dns;
-use orlop_network::Cidr;
-use orlop_proxy::Observer;
+use orlop_network::PodAddresses;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
-/// What the flags and the cluster say together.
+/// The DNS settings that result from the flags and the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClusterDns {
-    /// The servers in the `resolv.conf` of pods; none where pods have those of their node.
+    /// The servers in the `resolv.conf` of pods. Empty if pods use the node's name servers.
     pub(super) servers: Vec<IpAddr>,
     pub(super) domain: String,
-    /// Where each node answers itself; `None` where others do.
+    /// The address of the built-in DNS server on each node; `None` if another server is used.
     pub(super) own: Option<SocketAddrV4>,
 }
 
-/// The address that clusters give to their DNS; `None` where there is no such one.
-fn tenth(services: &str) -> Option<Ipv4Addr> {
-    let services: Cidr = families(services).0.parse().ok()?;
-    let tenth = Ipv4Addr::from(u32::from(services.base()) + 10);
-    services.number(tenth).map(|_| tenth)
+/// Returns the conventional DNS address, the tenth of the Service CIDR, or `None` if the CIDR is too small.
+fn tenth(services: &ServiceCidrs) -> Option<Ipv4Addr> {
+    let services = services.routable_ipv4()?;
+    let tenth = Ipv4Addr::from(u32::from(services.network()) + 10);
+    services.pod_index(tenth).map(|_| tenth)
 }
 
 impl ClusterDns {
-    /// Flags come first.
+    /// The flags take precedence over the cluster's settings.
     pub(super) fn new(args: &DnsArgs, cluster: &ClusterSettings) -> Self {
-        let recorded = || cluster.cluster_dns.as_ref().and_then(|text| text.parse::<NameServers>().ok());
+        let recorded = || cluster.cluster_dns.clone();
         let chosen = args.cluster_dns.clone().map_or_else(recorded, |choice| choice.0);
         let domain = args.cluster_domain.as_ref().or(cluster.cluster_domain.as_ref());
         let own = match chosen {
@@ -44,17 +43,17 @@ impl ClusterDns {
         }
     }
 
-    /// What machines that join must know of it: their names in `kube-public/cluster-info`.
+    /// Returns the entries for `kube-public/cluster-info`, from which joining hosts learn the settings.
     pub(super) fn published(&self) -> impl Iterator<Item = (String, String)> {
         let servers = self.own.is_none().then(|| NameServers(self.servers.clone()).to_string());
         let domain = ("cluster-domain".to_owned(), self.domain.clone());
         std::iter::once(domain).chain(servers.map(|servers| ("cluster-dns".to_owned(), servers)))
     }
 
-    /// Starts answering, by what the node knew last, if it is this node's job.
+    /// Starts the built-in DNS server from its checkpoint, unless another server is used.
     ///
     /// # Errors
-    /// Where the domain is none.
+    /// If the domain is invalid.
     pub(super) fn start(
         &self,
         settings: &NodeSettings,
@@ -63,16 +62,15 @@ impl ClusterDns {
     ) -> Result<Option<Dns>> {
         let Some(listen) = self.own else {
             if self.servers.is_empty() {
-                tracing::info!("pods have the name servers of their node, and no names of Services");
+                tracing::info!("pods use the node's name servers and cannot resolve Service names");
             }
             return Ok(None);
         };
-        let networks = [&cluster.service_cidr, &cluster.cluster_cidr].into_iter();
-        let networks = networks.filter_map(|cidr| families(cidr).0.parse::<Cidr>().ok());
+        let networks = cluster.service_cidr.routable_ipv4().into_iter().chain([cluster.cluster_cidr.ipv4]);
         let dns = Dns::new(orlop_dns::Config {
             listen,
             domain: self.domain.clone(),
-            networks: networks.map(|cidr| (cidr.base(), cidr.prefix())).collect(),
+            networks: networks.collect(),
             resolv_conf: settings.args.resolv_conf.clone().into(),
             checkpoint: settings.layout.dns(),
         })?;
@@ -81,33 +79,16 @@ impl ClusterDns {
     }
 }
 
-/// Tells the DNS what the proxy sees.
-pub(super) struct Told(pub(super) Dns);
-
-impl Observer for Told {
-    fn service(&self, delta: &Delta) {
-        self.0.service(delta);
-    }
-
-    fn slice(&self, delta: &Delta) {
-        self.0.slice(delta);
-    }
-
-    fn complete(&self, services: Cache, slices: Cache) {
-        self.0.complete(services, slices);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn flags_come_before_the_cluster() {
+    fn flags_override_the_cluster_settings() {
         let mut cluster = ClusterSettings {
-            service_cidr: "10.96.0.0/16".to_owned(),
-            cluster_cidr: "10.244.0.0/16".to_owned(),
-            network: "vxlan".to_owned(),
+            service_cidr: "10.96.0.0/16".parse().unwrap(),
+            cluster_cidr: "10.244.0.0/16".parse().unwrap(),
+            network: "vxlan".parse().unwrap(),
             cluster_dns: None,
             cluster_domain: None,
             virtual_ip: None,
@@ -123,20 +104,20 @@ mod tests {
         assert_eq!(dns.servers, [IpAddr::from([10, 96, 0, 10])]);
         assert_eq!(published(&dns), "cluster-domain=cluster.local");
 
-        cluster.cluster_dns = Some("none".to_owned());
+        cluster.cluster_dns = Some("none".parse().unwrap());
         cluster.cluster_domain = Some("a.example".to_owned());
         let dns = ClusterDns::new(&args, &cluster);
         assert_eq!((dns.own, dns.servers.len()), (None, 0));
         assert_eq!(published(&dns), "cluster-domain=a.example cluster-dns=none");
 
-        // Somebody else answers at the usual address.
+        // Another DNS server uses the conventional address.
         args.cluster_dns = Some("10.96.0.10".parse().unwrap());
         args.cluster_domain = Some("b.example".to_owned());
         let dns = ClusterDns::new(&args, &cluster);
         assert_eq!((dns.own, dns.domain.as_str()), (None, "b.example"));
         assert_eq!(dns.servers, [IpAddr::from([10, 96, 0, 10])]);
 
-        cluster.service_cidr = "10.96.0.0/29".to_owned();
+        cluster.service_cidr = "10.96.0.0/29".parse().unwrap();
         assert_eq!(tenth(&cluster.service_cidr), None);
     }
 }

@@ -1,10 +1,10 @@
-//! Encryption at rest on a master: its file, and what `orlop store encryption` asks.
+//! Encryption at rest on a master: loads the configuration, and serves `orlop store encryption`.
 
 use super::Tasks;
 use crate::cli::store::StoreArgs;
 use anyhow::{Context, Result};
 use http::Method;
-use orlop_apimachinery::{Reason, Status};
+use orlop_apimachinery::{ErrorChain, Reason, Status};
 use orlop_encryption::{Encrypted, Keys};
 use orlop_store::Store;
 use serde_json::Value;
@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one request writes objects again; the command asks until all are done.
+/// How long one request spends rewriting objects. The command repeats the request until all are done.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The file of the flag, as it was at the start.
+/// The configuration file as it was at startup.
 pub(super) struct File {
     path: PathBuf,
     text: Vec<u8>,
@@ -29,7 +29,7 @@ pub(super) fn read(args: &StoreArgs) -> Result<Option<File>> {
     Ok(Some(File { keys: Keys::parse(&text).context(context)?, path, text }))
 }
 
-/// Also without a file, so that what is encrypted is not taken for missing.
+/// Wraps the store even without a configuration, so that encrypted objects are not mistaken for missing ones.
 pub(super) fn wrap(below: Arc<dyn Store>, file: Option<File>, tasks: &Tasks) -> Arc<Encrypted> {
     let Some(File { path, text, keys }) = file else {
         return Arc::new(Encrypted::new(below, Keys::default(), tasks.tracker.clone()));
@@ -42,7 +42,7 @@ pub(super) fn wrap(below: Arc<dyn Store>, file: Option<File>, tasks: &Tasks) -> 
     store
 }
 
-/// Tells how objects are stored; a POST first writes those again that are stale.
+/// Reports which keys the objects are encrypted with. A POST first rewrites the stale ones.
 pub(super) async fn answer(store: &Encrypted, method: &Method) -> Result<Value, Status> {
     let usage = async {
         if method == Method::POST {
@@ -50,6 +50,8 @@ pub(super) async fn answer(store: &Encrypted, method: &Method) -> Result<Value, 
         }
         store.usage().await
     };
-    let usage = usage.await.map_err(|error| Status::failure(Reason::InternalError, error.to_string()))?;
+    let usage = usage
+        .await
+        .map_err(|error| Status::failure(Reason::InternalError, ErrorChain(&error).to_string()))?;
     serde_json::to_value(usage).map_err(|error| Status::internal(error.to_string()))
 }

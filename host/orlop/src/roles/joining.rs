@@ -1,4 +1,4 @@
-//! What a machine asks the cluster before it joins, and how a master joins.
+//! The checks that a host makes before it joins a cluster, and the procedure by which a master joins.
 
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::cli::store::snapshot::set_aside;
@@ -20,30 +20,33 @@ use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::Path;
 
-const AGENT: &str = concat!("orlop-server/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("orlop-server/", env!("CARGO_PKG_VERSION"));
 
-/// Whether two versions may be in one cluster: one release apart at most. The reason where they may not.
+/// Returns why two versions cannot be in one cluster, or `None` if they are at most one release apart.
 pub(super) fn version_conflict(own: &str, other: &str) -> Option<String> {
     let (Some(mine), Some(theirs)) = (Version::parse(own), Version::parse(other)) else {
-        return Some(format!("the version `{other}` is not one of Orlop"));
+        return Some(format!("`{other}` is not an Orlop version"));
     };
-    let conflict =
-        || format!("this machine has version {mine}, the cluster {theirs}; they may be one release apart");
+    let conflict = || {
+        format!(
+            "this host has version {mine} and the cluster has {theirs}; they must be at most one release apart"
+        )
+    };
     (!mine.goes_with(theirs)).then(conflict)
 }
 
-/// Fails where the cluster's version is too far from ours. `renewal` is the command that makes another token.
+/// Checks that the cluster's version is compatible with this binary. `renewal` is the command that creates a new token.
 ///
 /// # Errors
-/// With both versions; or where the cluster gives no answer, for instance because it does not know the token.
+/// If the versions are too far apart, or the request fails, for example because the token is unknown.
 pub(crate) async fn check_version(client: &HttpsClient, renewal: &str) -> Result<()> {
     let answer = match client.raw(Method::GET, "/version", Bytes::new()).await {
         Err(error) if error.is(Reason::Unauthorized) => bail!(Code::JoinToken.error(format!(
-            "the cluster does not know this token, or its time is over; make a new one on a master: {renewal}"
+            "the cluster does not know this token, or it has expired; create a new one on a master: {renewal}"
         ))),
-        answer => answer.context("the cluster does not tell its version")?,
+        answer => answer.context("cannot get the cluster's version")?,
     };
-    let version: Value = serde_json::from_slice(&answer).context("the cluster does not tell its version")?;
+    let version: Value = serde_json::from_slice(&answer).context("cannot parse the cluster's version")?;
     let theirs = version["gitVersion"].as_str().unwrap_or_default();
     match version_conflict(env!("CARGO_PKG_VERSION"), theirs) {
         Some(conflict) => {
@@ -53,14 +56,14 @@ pub(crate) async fn check_version(client: &HttpsClient, renewal: &str) -> Result
     }
 }
 
-/// What all nodes have in common, as `kube-public/cluster-info` says it.
+/// Fetches the cluster settings from `kube-public/cluster-info`.
 ///
 /// # Errors
-/// Where it does not.
+/// If they are missing or invalid.
 pub(super) async fn cluster_settings(client: &HttpsClient) -> Result<ClusterSettings> {
     let maps = Gvr::new("", "v1", "configmaps");
     let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
-    ClusterSettings::from_cluster_info(&info.context("the cluster does not tell its settings")?.to_value())
+    ClusterSettings::from_cluster_info(&info.context("cannot get the cluster's settings")?.to_value())
 }
 
 /// `joining.json`: the membership that a joining master was promised. It has the shape of a [`Welcome`] without keys.
@@ -74,24 +77,23 @@ impl Record for Joining {
     const FORMAT: u32 = 1;
 }
 
-/// A master that has its keys and is not let in yet.
+/// A master that has received the cluster's keys but is not a member yet.
 pub(super) struct Candidate {
     client: HttpsClient,
     application: Application,
-    /// With what its store is opened; `None` beside an etcd.
+    /// The identity with which its store is opened; `None` with an external etcd.
     pub(super) invitation: Option<Invitation>,
-    /// What it learnt of the cluster.
+    /// The settings that it received from the cluster.
     pub(super) cluster: ClusterSettings,
-    /// Whether the data folder knew the cluster before.
+    /// Whether this attempt continues an earlier, interrupted join.
     resumed: bool,
 }
 
-/// Asks a master for the cluster's keys and keeps them in the data folder. `address` is where this machine's store listens,
-/// if it has one.
-/// `None` where the folder holds a member already.
+/// Requests the cluster's keys from a master and saves them in the data directory. `address` is the peer address of
+/// this host's store, if it has one. Returns `None` if the data directory already holds a member.
 ///
 /// # Errors
-/// With what to do; the data folder is as it was.
+/// If the cluster rejects the request. The data directory is then unchanged.
 pub(super) async fn apply(
     settings: &NodeSettings,
     server: &ServerAddress,
@@ -102,15 +104,15 @@ pub(super) async fn apply(
     let token: JoinToken = token.parse()?;
     if orlop_pki::authorities_ever(&layout.pki()).is_some_and(|ca| !token.trusts(&ca)) {
         bail!(Code::JoinToken.error(format!(
-            "{} belongs to another cluster than the token; `orlop rejoin` changes clusters and keeps the volumes",
+            "{} belongs to another cluster than the token; to change clusters and keep the volumes, run `orlop rejoin`",
             layout.data().display()
         )));
     }
     if layout.has_store() && !layout.joining().exists() {
         return Ok(None);
     }
-    let ca = trust::authority(server, &token, AGENT).await?;
-    let client = trust::client(server, &ca, &token, AGENT)?;
+    let ca = trust::authority(server, &token, USER_AGENT).await?;
+    let client = trust::client(server, &ca, &token, USER_AGENT)?;
     check_version(&client, "orlop token create --master").await?;
     let application = Application {
         name: settings.name.clone(),
@@ -128,7 +130,12 @@ pub(super) async fn apply(
     let keys = std::mem::take(&mut welcome.keys);
     let Welcome { cluster: id, member, service_cidr, cluster_cidr, network, .. } = welcome.clone();
     let invitation = address.map(|_| id.parse()).transpose()?.map(|cluster| Invitation { cluster, member });
-    let cluster = ClusterSettings { service_cidr, cluster_cidr, network, ..cluster_settings(&client).await? };
+    let cluster = ClusterSettings {
+        service_cidr: service_cidr.parse()?,
+        cluster_cidr: cluster_cidr.parse()?,
+        network: network.parse()?,
+        ..cluster_settings(&client).await?
+    };
     if !resumed {
         if layout.joining().exists() && orlop_raft::has_data(&layout.store()) {
             // It belongs to an earlier attempt, whose member the cluster does not have.
@@ -143,30 +150,30 @@ pub(super) async fn apply(
 }
 
 impl Candidate {
-    /// Lets the opened store in, and returns when it votes.
+    /// Adds the opened store to the cluster, and returns once it is a voting member.
     ///
     /// # Errors
-    /// With what to do.
+    /// If the cluster rejects the member.
     pub(super) async fn admit(&self, settings: &NodeSettings, store: &RaftStore) -> Result<()> {
         tracing::info!(member = store.member(), "catching up with the other masters");
         master::admit(&self.client, store.member(), &self.application).await?;
         self.joined(settings)
     }
 
-    /// Notes that nothing is left to do.
+    /// Records that the join is complete.
     ///
     /// # Errors
-    /// Where the data folder cannot be written.
+    /// If the data directory cannot be written.
     pub(super) fn joined(&self, settings: &NodeSettings) -> Result<()> {
-        remove_file(&settings.layout.joining()).context("cannot note that this machine has joined")?;
+        remove_file(&settings.layout.joining()).context("cannot record that this host has joined")?;
         tracing::info!(
             member = self.invitation.map(|invitation| invitation.member),
-            "this machine is a master"
+            "joined the cluster as a master"
         );
         Ok(())
     }
 
-    /// Leaves nothing of a cluster that did not let this machine in.
+    /// Removes everything that a failed join has written.
     pub(super) fn give_up(&self, settings: &NodeSettings) {
         if self.resumed {
             return;
@@ -174,14 +181,15 @@ impl Candidate {
         let layout = &settings.layout;
         let gone = |done: std::io::Result<()>, path: &Path| match done {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, path = %path.display(), "cannot be removed; remove it by hand");
+                tracing::warn!(%error, path = %path.display(), "cannot remove a file of the failed join; remove it manually");
             }
             _ => {}
         };
         for directory in [layout.store(), layout.pki()] {
             gone(std::fs::remove_dir_all(&directory), &directory);
         }
-        // `joining.json` goes last: until then no start takes this for a master that has lost its store.
+        // `joining.json` is removed last, so that a restart in between is not mistaken for a master that has lost its
+        // store.
         for file in [layout.cluster(), layout.external_store(), layout.joining()] {
             gone(std::fs::remove_file(&file), &file);
         }

@@ -1,9 +1,9 @@
-//! The log: to standard error, one line per event.
+//! Logs to standard error, one line per event.
 
 use anyhow::{Result, anyhow};
 use tracing_subscriber::EnvFilter;
 
-/// Starts logging; `filter` is such as `info,orlop_scheduler=debug`.
+/// Starts logging with a filter such as `info,orlop_scheduler=debug`.
 pub(crate) fn init(filter: &str) -> Result<()> {
     let filter = EnvFilter::try_new(filter).map_err(|e| anyhow!("--log `{filter}`: {e}"))?;
     tracing_subscriber::fmt()

@@ -1,15 +1,16 @@
-//! `orlop server`: a master, which is a node, too. Opens what the parts need, joins them, and ends them in order.
+//! `orlop server`: a master, which is also a node. Opens the components' resources, connects them, and stops them in
+//! order.
 
 use super::dns::ClusterDns;
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::paths::Paths;
 use super::settings::{self, ClusterSettings, NodeSettings};
-use super::store::{Keeper, Ports};
+use super::store::{Ports, StoreBackend};
 use super::store_health::{Reporter, RevisionMark};
 use super::{Tasks, block_on, certificates, log, until_signalled};
 use super::{cloud, cluster_record, dashboard, encryption, joining, telemetry};
-use crate::cli::{Part, ServerArgs};
+use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use crate::embedded;
 use crate::rejoin::Rejoin;
@@ -18,7 +19,7 @@ use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Origin, Parts};
 use orlop_client::{ApiClient, LeaderConfig};
 use orlop_doctor::notes::{Members, Note};
-use orlop_network::Cidr;
+use orlop_network::{Ipv4Net, usable_cidr};
 use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
 use orlop_plugin_manager::{Options as PluginOptions, PluginSystem};
@@ -27,31 +28,31 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// What was said on the command line, checked and completed.
+/// The validated command line, with defaults filled in.
 struct Settings {
     args: ServerArgs,
     node: NodeSettings,
     cluster: ClusterSettings,
-    /// The node's podCIDR; `None` where the cluster gives it one.
-    pods: Option<Cidr>,
+    /// The node's podCIDR; `None` if the cluster assigns it.
+    pods: Option<Ipv4Net>,
 }
 
-/// A master that is about to serve, for the parts that stand on its API.
+/// A master that is about to serve, passed to the components that use its API.
 pub(super) struct Master<'a> {
     pub(super) args: &'a ServerArgs,
     pub(super) node: &'a NodeSettings,
     pub(super) cluster: &'a ClusterSettings,
     pub(super) election: LeaderConfig,
-    /// Where clients reach the cluster.
+    /// The URL at which clients reach the cluster.
     pub(super) url: &'a str,
     pub(super) api: &'a Arc<ApiServer>,
     pub(super) plugins: &'a PluginSystem,
-    pub(super) keeper: &'a Keeper,
+    pub(super) backend: &'a StoreBackend,
     pub(super) pki: &'a Pki,
     pub(super) tasks: &'a Tasks,
 }
 
-/// Runs a master until a signal ends it.
+/// Runs a master until it receives a signal.
 pub(crate) fn run(args: Box<ServerArgs>) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
@@ -65,7 +66,7 @@ async fn wait_for_address(args: &ServerArgs, layout: &Layout) -> Result<()> {
         || args.join.is_some() && !layout.has_store();
     let is_offline = || settings::detect(layout).ip.is_loopback();
     if args.node.node_ip.is_none() && has_peers && is_offline() {
-        tracing::warn!("waiting until this host has an address; containers run on");
+        tracing::warn!("waiting until this host has an address; containers keep running");
         while is_offline() {
             tokio::time::sleep(crate::address::POLL_INTERVAL).await;
         }
@@ -79,14 +80,16 @@ impl Settings {
         if let Some(policies) = &args.policies
             && !policies.is_dir()
         {
-            bail!("--policies {}: there is no such folder", policies.display());
+            bail!("--policies {}: no such directory", policies.display());
         }
         let layout = Layout::new(&args.node.directories.data_dir)?;
         if let Some((server, token)) = Rejoin::pending(&layout)? {
             (args.join, args.token) = (Some(server), Some(token));
         }
         if args.join.is_some() != args.token.is_some() {
-            bail!("--join and --token go together: orlop server --join https://MASTER:6443 --token TOKEN");
+            bail!(
+                "--join and --token must be used together: orlop server --join https://MASTER:6443 --token TOKEN"
+            );
         }
         let mut known = ClusterSettings::load(&layout)?;
         cluster_record::check(&args, &layout, known.as_ref())?;
@@ -99,15 +102,12 @@ impl Settings {
         let is_new = known.is_none() && args.join.is_none();
         let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));
         cluster_record::apply_flags(&args, &mut cluster)?;
-        cluster.services()?;
-        let all = cluster.pods()?;
-        cluster.mode()?;
-        cluster.ipv6()?;
-        let pods = match &args.pod_cidr {
-            Some(text) => Some(text.parse().map_err(|e| anyhow!("--pod-cidr `{text}`: {e}"))?),
-            // The first node of a cluster waits for nobody. Later its Node has the CIDR.
-            None if is_new => Cidr::of(all.base(), all.prefix().max(24)),
-            None => None,
+        cluster.validate()?;
+        let all = cluster.cluster_cidr.ipv4;
+        let pods = match args.pod_cidr {
+            // The first node does not wait for a CIDR to be assigned. On later starts, its Node has the CIDR.
+            None if is_new => usable_cidr(all.network(), all.prefix_len().max(24)),
+            given => given,
         };
         Ok(Self { args, node, cluster, pods })
     }
@@ -129,9 +129,9 @@ impl Settings {
 async fn serve(mut settings: Settings) -> Result<()> {
     let listen = settings.args.listen;
     let listener = TcpListener::bind(listen).await.with_context(|| {
-        format!("cannot listen on {listen}; if another process has the port, choose one by --listen")
+        format!("cannot listen on {listen}; if another process uses the port, choose a different one with --listen")
     })?;
-    // The store ends last, so that the others can write to their end.
+    // The store stops last, so that the other components can write until they have stopped.
     let (tasks, store_tasks) = (Tasks::default(), Tasks::default());
     let ended = until_signalled(
         &tasks,
@@ -180,26 +180,26 @@ async fn start(
             || !listen.ip().is_unspecified())
     {
         bail!(
-            "the virtual address {ip} must be a free one of the masters' link, and --listen must be on all addresses"
+            "the virtual IP {ip} must be an unused address on the masters' network, and --listen must use all addresses"
         );
     }
-    // First what only one process may hold: whoever comes second is told so before anything is done.
+    // Take the exclusive resources first, so that a second process fails before it changes anything.
     let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
     let dns = ClusterDns::new(&settings.node.args.dns, &settings.cluster);
     let names = Names {
         cluster_domain: dns.domain.clone(),
         node_name: settings.node.name.clone(),
         addresses: [settings.node.ip].into_iter().chain(virtual_ip).collect(),
-        service_ip: settings.cluster.services()?.first(),
+        service_ip: settings.cluster.service_cidr.range().first(),
     };
     let opened = async {
-        // Before keys are made that would not be those of the cluster in that etcd.
-        let external = Keeper::external(&settings.args, &layout, is_new, store_tasks).await?;
+        // Check etcd before generating keys, which would not match a cluster that is already stored there.
+        let external = StoreBackend::external(&settings.args, &layout, is_new, store_tasks).await?;
         let pki = Pki::load_or_create(&layout.pki(), &names)?;
-        let keeper = match external {
-            Some(keeper) => keeper,
+        let backend = match external {
+            Some(backend) => backend,
             None => {
-                Keeper::own(
+                StoreBackend::own(
                     &settings.args,
                     &settings.node,
                     &pki,
@@ -210,12 +210,12 @@ async fn start(
                 .await?
             }
         };
-        if let (Keeper::Etcd { .. }, Some(candidate)) = (&keeper, &candidate) {
+        if let (StoreBackend::Etcd { .. }, Some(candidate)) = (&backend, &candidate) {
             candidate.joined(&settings.node)?;
         }
-        anyhow::Ok((pki, keeper))
+        anyhow::Ok((pki, backend))
     };
-    let (mut pki, keeper) = match opened.await {
+    let (mut pki, backend) = match opened.await {
         Ok(opened) => opened,
         Err(error) => {
             store_tasks.end("the store").await;
@@ -227,22 +227,22 @@ async fn start(
     };
     settings.cluster.store_or_warn(&layout);
     Rejoin::finish(&layout)?;
-    let store_id = keeper
+    let store_id = backend
         .member()
         .map_or_else(|| settings.args.store.etcd.etcd_prefix.clone(), |it| it.cluster().to_string());
-    let revision = RevisionMark::check(layout.data().to_owned(), keeper.store(), store_id).await;
-    let store = encryption::wrap(keeper.store(), keys, tasks);
-    // What was revoked while this master was away does not count for a moment.
-    if let Err(error) = orlop_keys::catch_up(&mut pki, &*keeper.store()).await {
-        tracing::warn!(error = %ErrorChain(&error), "this master begins with the keys that it had");
+    let revision = RevisionMark::check(layout.data().to_owned(), backend.store(), store_id).await;
+    let store = encryption::wrap(backend.store(), keys, tasks);
+    // Apply the revocations made while this master was down before it serves any request.
+    if let Err(error) = orlop_keys::catch_up(&mut pki, &*backend.store()).await {
+        tracing::warn!(error = %ErrorChain(&error), "cannot update the keyring; starting with this master's previous keys");
     }
 
     let url = format!("https://{}", SocketAddr::new(virtual_ip.unwrap_or(reached_at), listen.port()));
     let config = Config {
         advertise_address: reached_at,
         secure_port: listen.port(),
-        service_network: settings.cluster.services()?,
-        service_network_ipv6: settings.cluster.ipv6()?.map(|(_, range)| range),
+        service_network: settings.cluster.service_cidr.range(),
+        service_network_ipv6: settings.cluster.service_cidr.range_ipv6(),
         cluster_dns: dns.own.map(SocketAddr::V4),
         policy_file: settings.policy("authorization.yaml").filter(|f| f.is_file()),
         request_header: settings.args.request_header.read()?,
@@ -252,14 +252,14 @@ async fn start(
         authorization_webhook: settings.args.authentication.authorization(),
         origin: origin(),
         max_events: settings.args.max_events,
-        recall_history: keeper.member().is_some(),
+        recall_history: backend.member().is_some(),
         cluster_info: [
-            ("service-cidr", &settings.cluster.service_cidr),
-            ("cluster-cidr", &settings.cluster.cluster_cidr),
-            ("network", &settings.cluster.network),
+            ("service-cidr", settings.cluster.service_cidr.to_string()),
+            ("cluster-cidr", settings.cluster.cluster_cidr.to_string()),
+            ("network", settings.cluster.network.to_string()),
         ]
         .into_iter()
-        .map(|(key, value)| (key.to_owned(), value.clone()))
+        .map(|(key, value)| (key.to_owned(), value))
         .chain(dns.published())
         .chain(virtual_ip.map(|ip| ("virtual-ip".to_owned(), ip.to_string())))
         .collect(),
@@ -278,7 +278,7 @@ async fn start(
     };
     let api = Arc::new(ApiServer::start(config, parts).await?);
 
-    // Admission comes before the first request: nothing is let in unchecked.
+    // Admission is set up before the first request, so nothing is admitted unchecked.
     let plugins = plugins(settings, &api, &pki, tasks)?;
     api.set_admission(plugins.admission());
     api.join_authorizer(plugins.authorizer());
@@ -292,7 +292,7 @@ async fn start(
         url: &url,
         api: &api,
         plugins: &plugins,
-        keeper: &keeper,
+        backend: &backend,
         pki: &pki,
         tasks,
     };
@@ -308,10 +308,10 @@ async fn start(
     let (tls, node_tls, clients) = (pki.server_config()?, pki.node_server_config()?, pki.clients());
     pki.write_kubeconfig(&layout.kubeconfig(), &url)?;
     let (kubeconfig, stores) =
-        ((layout.kubeconfig(), url.clone()), (keeper.store(), keeper.member().cloned()));
+        ((layout.kubeconfig(), url.clone()), (backend.store(), backend.member().cloned()));
     let keys = certificates::keep(pki, &settings.node.name, kubeconfig, stores, &api, tasks);
     let masters = MastersApi {
-        store: keeper.member().cloned(),
+        store: backend.member().cloned(),
         encrypted: store,
         client: api.loopback(UserInfo::master("system:masters-api")),
         pki: layout.pki(),
@@ -319,16 +319,16 @@ async fn start(
     };
     let audit_log = settings.args.audit.audit_log_path.clone();
     api.set_host_paths(Arc::new(Paths { masters, keys, backups, store: reporter, audit_log }));
-    super::leaving::serve(
+    super::handover::serve(
         &api,
-        &keeper,
+        &backend,
         (listener, tls),
         (settings.node.ip, settings.cluster.virtual_ip),
         tasks,
     )?;
     tracing::info!(%url, "serving the API");
     plugins.run();
-    let leads = Box::new(move || keeper.leads());
+    let leads = Box::new(move || backend.leads());
     let ingress = orlop_ingress::Ingress::new(
         api.loopback(UserInfo::master("system:ingress")),
         &settings.node.name,
@@ -358,16 +358,16 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
         policy_file: settings.policy("plugins.yaml"),
         scheduler_file: settings.policy("scheduler.yaml"),
         ca_certificate: pki.clients().ca(),
-        cluster_cidr: settings.cluster.cluster_cidr.clone(),
+        cluster_cidr: settings.cluster.cluster_cidr.to_string(),
         reserved: [
-            settings.cluster.cluster_cidr.clone(),
-            settings.cluster.service_cidr.clone(),
+            settings.cluster.cluster_cidr.to_string(),
+            settings.cluster.service_cidr.to_string(),
             settings.cluster.virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
         ]
         .join(","),
         election: settings.election(),
-        schedules: settings.args.node.runs(Part::Scheduler),
-        controls: settings.args.node.runs(Part::ControllerManager),
+        schedules: settings.args.node.runs(Component::Scheduler),
+        controls: settings.args.node.runs(Component::ControllerManager),
         clients: Arc::new(move |user: &str| -> Arc<dyn ApiClient> { loopback.loopback(user_info(user)) }),
         tasks: tasks.tracker.clone(),
         cancel: tasks.cancel.clone(),
@@ -375,7 +375,7 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
     plugins.map_err(|error| anyhow!("{}", ErrorChain(&error)))
 }
 
-/// With which TLS settings the API server calls the agents of nodes.
+/// Returns the TLS settings with which the API server connects to kubelets.
 fn node_tls(settings: &Settings, pki: &Pki) -> Result<NodeTls> {
     let Some(file) = &settings.args.kubelet_certificate_authority else { return Ok(pki.node_tls(None)?) };
     let context = || format!("cannot use --kubelet-certificate-authority {}", file.display());
@@ -383,7 +383,7 @@ fn node_tls(settings: &Settings, pki: &Pki) -> Result<NodeTls> {
     pki.node_tls(Some(&authority)).with_context(context)
 }
 
-/// What the build script found out.
+/// Returns the build information that the build script recorded.
 fn origin() -> Origin {
     let built = env!("ORLOP_BUILD_TIME").parse().ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
     Origin {

@@ -1,4 +1,4 @@
-//! The masters of the cluster, for commands and for machines that want to be one.
+//! The API for control plane membership, used by `orlop master` and by joining masters.
 
 use super::joining::version_conflict;
 use super::settings::ClusterSettings;
@@ -6,7 +6,7 @@ use crate::codes::rejection;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_apimachinery::{ErrorChain, Gvr, Reason, Status};
 use orlop_apiserver::HostPaths;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
@@ -18,18 +18,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// Clocks may differ by so many seconds.
-const CLOCKS: i64 = 60;
-/// How long a new master's port may take to answer.
-const REACH: Duration = Duration::from_secs(3);
+/// The maximum clock difference of a joining master, in seconds.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
+/// The timeout for connecting to a joining master's peer port.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Answers below `/orlop/v1/`.
+/// Serves the membership paths below `/orlop/v1/`.
 pub(super) struct MastersApi {
-    /// `None` beside an etcd.
+    /// `None` with an external etcd.
     pub(super) store: Option<Arc<RaftStore>>,
     pub(super) encrypted: Arc<orlop_encryption::Encrypted>,
     pub(super) client: Arc<dyn ApiClient>,
-    /// Folder of the keys that all masters share.
+    /// The directory of the keys that all masters share.
     pub(super) pki: PathBuf,
     pub(super) cluster: ClusterSettings,
 }
@@ -42,7 +42,7 @@ fn refusal(error: MembershipError) -> Status {
         MembershipError::NameTaken { .. } | MembershipError::AddressTaken { .. } => Reason::AlreadyExists,
         _ => Reason::BadRequest,
     };
-    Status::failure(reason, error.to_string())
+    Status::failure(reason, ErrorChain(&error).to_string())
 }
 
 fn shown(member: Member) -> Master {
@@ -61,34 +61,33 @@ fn shown(member: Member) -> Master {
 }
 
 fn application(body: &Bytes) -> Result<Application, Status> {
-    serde_json::from_slice(body)
-        .map_err(|e| Status::bad_request(format!("this is no application of a master: {e}")))
+    serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("invalid join request: {e}")))
 }
 
-/// Gives an id to a machine whose store can be a member.
+/// Assigns a member ID to a host whose name is unused and whose peer port is reachable.
 async fn invite(store: &RaftStore, name: &str, address: &str) -> Result<Invitation, Status> {
     if store.members().await.iter().any(|m| m.name == name) {
         return Err(refusal(MembershipError::NameTaken { name: name.to_owned() }));
     }
-    let why = match tokio::time::timeout(REACH, TcpStream::connect(address)).await {
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(_)) => return store.invite().await.map_err(refusal),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),
     };
     Err(rejection(
         Code::PortBlocked,
-        format!("the masters cannot reach this machine at {address} ({why}); open that port between masters"),
+        format!("the masters cannot reach this host at {address} ({why}); open that port between masters"),
     ))
 }
 
 impl MastersApi {
     fn store(&self) -> Result<&RaftStore, Status> {
-        let none = "the masters of this cluster use an etcd and are no members of anything; `kubectl get endpoints kubernetes` \
-                    lists them, and one that is stopped is gone";
+        let none = "this cluster uses an external etcd, so it has no membership to manage; `kubectl get endpoints \
+         kubernetes` lists the masters, and a master leaves when it is stopped";
         self.store.as_deref().ok_or_else(|| Status::bad_request(none))
     }
 
-    /// By id or name.
+    /// Finds a member by ID or name.
     async fn member(&self, named: &str) -> Result<u64, Status> {
         let members = self.store()?.members().await;
         let found = members.iter().find(|m| m.id.to_string() == named || m.name == named);
@@ -100,20 +99,20 @@ impl MastersApi {
         })
     }
 
-    /// Gives the keys of the cluster, once it is clear that the machine can be a master.
+    /// Checks that the host can become a master, and returns the cluster's keys.
     async fn apply(&self, application: &Application) -> Result<Value, Status> {
         let refuse = |code, why| Err(rejection(code, why));
         if let Some(conflict) = version_conflict(&application.version, env!("CARGO_PKG_VERSION")) {
             return refuse(Code::VersionSkew, conflict);
         }
         let ahead = application.time - jiff::Timestamp::now().as_second();
-        if ahead.abs() > CLOCKS {
+        if ahead.abs() > MAX_CLOCK_SKEW_SECONDS {
             let direction = if ahead > 0 { "ahead of" } else { "behind" };
             let seconds = ahead.abs();
             return refuse(
                 Code::ClockSkew,
                 format!(
-                    "this machine's clock is {seconds} s {direction} the cluster's; set it (NTP does), then try again"
+                    "this host's clock is {seconds} s {direction} the cluster's; synchronize it with NTP, then try again"
                 ),
             );
         }
@@ -124,8 +123,7 @@ impl MastersApi {
                 return refuse(
                     Code::JoinNameTaken,
                     format!(
-                        "a node called {name} exists; choose another --node-name, or remove the old one by \
-                     \"kubectl delete node {name}\""
+                        "a node called {name} exists; choose another --node-name, or remove the old node with \"kubectl delete node {name}\""
                     ),
                 );
             }
@@ -136,7 +134,7 @@ impl MastersApi {
             (Some(_), "") => {
                 return refuse(
                     Code::FlagsConflict,
-                    "this cluster keeps its own store; leave out --etcd-servers".to_owned(),
+                    "this cluster uses the built-in store; remove --etcd-servers".to_owned(),
                 );
             }
             (Some(store), address) => Some(invite(store, name, address).await?),
@@ -144,23 +142,21 @@ impl MastersApi {
             (None, _) => {
                 return refuse(
                     Code::FlagsConflict,
-                    "this cluster uses an etcd; give the --etcd-servers of the other masters".to_owned(),
+                    "this cluster uses an external etcd; pass the same --etcd-servers as the other masters"
+                        .to_owned(),
                 );
             }
         };
-        let keys = orlop_pki::shared_files(&self.pki).map_err(|e| Status::internal(e.to_string()))?;
-        tracing::info!(
-            name,
-            address = application.address,
-            "a machine gets the keys of the cluster to become a master"
-        );
+        let keys =
+            orlop_pki::shared_files(&self.pki).map_err(|e| Status::internal(ErrorChain(&e).to_string()))?;
+        tracing::info!(name, address = application.address, "sending the cluster's keys to a joining master");
         let welcome = Welcome {
             cluster: invitation.map(|invitation| invitation.cluster.to_string()).unwrap_or_default(),
             member: invitation.map_or(0, |invitation| invitation.member),
             keys,
-            service_cidr: self.cluster.service_cidr.clone(),
-            cluster_cidr: self.cluster.cluster_cidr.clone(),
-            network: self.cluster.network.clone(),
+            service_cidr: self.cluster.service_cidr.to_string(),
+            cluster_cidr: self.cluster.cluster_cidr.to_string(),
+            network: self.cluster.network.to_string(),
         };
         serde_json::to_value(welcome).map_err(|e| Status::internal(e.to_string()))
     }
@@ -178,8 +174,7 @@ impl HostPaths for MastersApi {
             }
             ("POST", None) if path == PATH => self.apply(&application(&body)?).await,
             ("PUT", Some(id)) => {
-                let id =
-                    id.parse().map_err(|_| Status::bad_request(format!("`{id}` is no id of a master")))?;
+                let id = id.parse().map_err(|_| Status::bad_request(format!("invalid master ID `{id}`")))?;
                 let Application { name, address, .. } = application(&body)?;
                 self.store()?.add_member(id, &name, &address).await.map_err(refusal)?;
                 Ok(json!({"id": id}))

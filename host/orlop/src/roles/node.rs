@@ -1,19 +1,19 @@
-//! The parts of every node: containers, pod network, node agent, proxy, DNS.
+//! The components of every node: container runtime, pod network, node agent, proxy and DNS.
 
-use super::dns::{ClusterDns, Told};
+use super::dns::ClusterDns;
 use super::pod_network::PodBridge;
-use super::runtime::Chosen;
-use super::settings::{ClusterSettings, NodeSettings, families};
+use super::runtime::SelectedRuntime;
+use super::settings::{ClusterSettings, NodeSettings};
 use super::{Tasks, traffic};
-use crate::cli::Part;
+use crate::cli::Component;
 use crate::image_service;
 use anyhow::{Context, Result};
 use orlop_apimachinery::UserInfo;
-use orlop_client::ApiClient;
+use orlop_client::{ApiClient, ServiceInformers};
 use orlop_container::Runtime;
 use orlop_dns::Dns;
 use orlop_ingress::Ingress;
-use orlop_network::{Cidr, Mode, Network, RouteController, Spelling};
+use orlop_network::{AddressMapping, Ipv4Net, Mode, Network, RouteController};
 use orlop_network_policy::{Isolation, PolicyController};
 use orlop_node::{Node, NodeServer};
 use orlop_pki::Clients;
@@ -22,68 +22,67 @@ use rustls::pki_types::UnixTime;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// What only one process of a machine may hold.
+/// The resources that only one process on a host may hold.
 pub(super) struct Machine {
     runtime: Arc<dyn Runtime>,
     network: Network,
     isolation: Vec<Isolation>,
     /// CNI plugins connect the pods, to other nodes too, and enforce policies.
     foreign_pods: bool,
-    /// The node's podCIDR where it was said; else the cluster gives it one.
-    pod_cidr: Option<Cidr>,
+    /// The node's podCIDR if it is set explicitly; otherwise the cluster assigns one.
+    pod_cidr: Option<Ipv4Net>,
     cluster: ClusterSettings,
     dns: ClusterDns,
-    /// The DNS of this node, where it has one.
+    /// This node's DNS server, if it runs one.
     names: Option<Dns>,
 }
 
-/// How the node reaches the API, and how it is reached.
+/// The node's API clients, and the TLS settings of its own port.
 pub(super) struct Access {
-    /// The API as the node agent.
+    /// The client of the node agent.
     pub(super) node: Arc<dyn ApiClient>,
-    /// The API as the proxy.
+    /// The client of the proxy.
     pub(super) proxy: Arc<dyn ApiClient>,
     pub(super) ingress: Ingress,
-    /// Of the node's own port.
+    /// The TLS configuration of the kubelet port.
     pub(super) tls: Arc<rustls::ServerConfig>,
-    /// Knows who calls there.
+    /// Authenticates the clients of the kubelet port.
     pub(super) clients: Arc<Clients>,
 }
 
 impl Machine {
-    /// Opens the pod network and the container runtime; what runs goes on.
+    /// Opens the pod network and the container runtime. Running containers are not affected.
     ///
     /// # Errors
-    /// Where another process has them, or the kernel refuses.
+    /// If another process holds them, or the kernel rejects the setup.
     pub(super) async fn open(
         settings: &NodeSettings,
         cluster: &ClusterSettings,
-        pod_cidr: Option<Cidr>,
+        pod_cidr: Option<Ipv4Net>,
         tasks: &Tasks,
     ) -> Result<Self> {
         orlop_container::oom::protect_host();
         let layout = &settings.layout;
-        let chosen = Chosen::new(settings, tasks).await?;
+        let chosen = SelectedRuntime::new(settings, tasks).await?;
         let foreign_pods = chosen.has_network;
         let mut network = layout.network(pod_cidr);
-        network.direct = vec![cluster.pods()?];
-        let (services, services_ipv6) = families(&cluster.service_cidr);
-        network.service_cidr = services.parse().ok();
-        network.service_cidr_ipv6 = services_ipv6.and_then(|range| range.parse().ok());
-        let ipv6 = cluster.ipv6()?.map(|(prefix, _)| prefix);
+        network.direct = vec![cluster.cluster_cidr.ipv4];
+        network.service_cidr = cluster.service_cidr.routable_ipv4();
+        network.service_cidr_ipv6 = cluster.service_cidr.ipv6();
+        let ipv6 = cluster.cluster_cidr.embedding();
         network.ipv6 = ipv6.filter(|_| !foreign_pods);
-        network.mode = cluster.mode()?;
+        network.mode = cluster.network;
         network.node_address = Some(settings.ip);
         let dns = ClusterDns::new(&settings.args.dns, cluster);
         network.dns = dns.own;
         if foreign_pods {
-            // The bridge is only where the DNS listens, and keeps out of the addresses of pods.
+            // The bridge only hosts the DNS listener, so it uses addresses outside the pod CIDR.
             (network.pod_cidr, network.mode, network.foreign_pods) =
                 ("169.254.250.0/29".parse().ok(), Mode::None, true);
         }
-        let network = Network::open(network).await.context("cannot make the pod network")?;
-        let isolation: Vec<_> = Spelling::all(ipv6)
-            .filter(|_| settings.args.runs(Part::NetworkPolicy))
+        let network = Network::open(network).await.context("cannot set up the pod network")?;
+        let isolation: Vec<_> = AddressMapping::all(ipv6)
+            .filter(|_| settings.args.runs(Component::NetworkPolicy))
             .map(Isolation::new)
             .collect();
         if isolation.is_empty() {
@@ -92,15 +91,15 @@ impl Machine {
         let runtime =
             chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
         image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
-        // Pods that run need it before any master is there.
+        // Running pods need DNS even before a master is reachable.
         let names = dns.start(settings, cluster, tasks)?;
         Ok(Self { runtime, network, foreign_pods, isolation, pod_cidr, cluster: cluster.clone(), dns, names })
     }
 
-    /// Starts everything else. A part that cannot run ends all.
+    /// Starts the remaining components. If one of them fails, the process stops.
     ///
     /// # Errors
-    /// Where the settings cannot be used.
+    /// If the settings are invalid.
     pub(super) fn run(
         self,
         settings: &NodeSettings,
@@ -109,9 +108,9 @@ impl Machine {
         tasks: &Tasks,
     ) -> Result<()> {
         let mut config = settings.config.clone();
-        let spellings = Spelling::all(self.cluster.ipv6()?.map(|(prefix, _)| prefix));
+        let spellings = AddressMapping::all(self.cluster.cluster_cidr.embedding());
         config.pod_cidr = self.pod_cidr.map(|cidr| {
-            spellings.map(|it| it.network(cidr.base(), cidr.prefix())).collect::<Vec<_>>().join(",")
+            spellings.map(|it| it.network(cidr.network(), cidr.prefix_len())).collect::<Vec<_>>().join(",")
         });
         config.cluster_dns = self.dns.servers;
         access.ingress.set_cluster_domain(&self.dns.domain);
@@ -150,20 +149,24 @@ impl Machine {
         let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.tracker.spawn(async move {
             if let Err(error) = node.run(cancel).await {
-                all.fail(anyhow::Error::new(error).context("the node agent cannot run"));
+                all.fail(anyhow::Error::new(error).context("the node agent failed"));
             }
         });
 
-        let mut proxy =
-            traffic::proxy(settings, &self.cluster, proxy, ingress, tasks).with_node_client(api.clone());
+        // The proxy, the ingress controller and DNS share one watch of Services and one of EndpointSlices.
+        let mut informers = ServiceInformers::new(proxy.clone());
+        let proxy = traffic::proxy(settings, &self.cluster, proxy, &mut informers, tasks);
+        let proxy = proxy.with_node_client(api.clone());
+        traffic::start_ingress(settings, ingress, &mut informers, tasks);
         if let Some(dns) = self.names {
-            proxy = proxy.with_observer(Arc::new(Told(dns.clone())));
+            informers.subscribe(Arc::new(dns.clone()));
             tasks.tracker.spawn(dns.follow(api, tasks.cancel.clone()));
         }
+        tasks.tracker.spawn(informers.run(tasks.cancel.clone()));
         let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.tracker.spawn(async move {
             if let Err(error) = proxy.run(cancel).await {
-                all.fail(anyhow::Error::new(error).context("the proxy cannot run"));
+                all.fail(anyhow::Error::new(error).context("the proxy failed"));
             }
         });
         Ok(())

@@ -1,4 +1,4 @@
-//! What a node writes down for `orlop doctor`.
+//! The notes that a node writes to its data directory for `orlop doctor`.
 
 use super::AddressChanged;
 use super::master::Master;
@@ -11,8 +11,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-/// How often the members are looked at.
-const LOOK: Duration = Duration::from_secs(2);
+/// How often the store's members are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a master.
 pub(crate) fn server(args: Box<ServerArgs>) -> Result<()> {
@@ -33,7 +33,7 @@ fn restart_if_moved(ended: Result<()>) -> Result<()> {
     let Some(moved) = ended.as_ref().err().and_then(|error| error.downcast_ref::<AddressChanged>()) else {
         return ended;
     };
-    tracing::warn!("{moved}; restarting, containers run on");
+    tracing::warn!("{moved}; restarting, containers keep running");
     // After an upgrade of the package, only the link still leads to this binary.
     let binary =
         std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
@@ -43,7 +43,7 @@ fn restart_if_moved(ended: Result<()>) -> Result<()> {
 }
 
 fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Result<()> {
-    // The notes are those of whoever has the folder; the role tells a second process what is wrong.
+    // Only the process that owns the data directory writes notes. A second process gets its error from the role.
     let is_root = nix::unistd::geteuid().is_root();
     let layout = is_root.then(|| Layout::new(&node.directories.data_dir).ok()).flatten();
     let Some(layout) = layout.filter(|layout| layout.ensure_stopped().is_ok()) else { return role() };
@@ -53,7 +53,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
         programs.into_iter().map(|(program, package)| (program.to_owned(), package.to_owned())).collect();
     run.address = Some(node.node_ip.unwrap_or_else(|| super::settings::detect(&layout).ip));
     run.write(layout.data());
-    let ended = version::claim_directory(layout.data()).and_then(|()| role());
+    let ended = version::claim_directory(layout.data()).map_err(anyhow::Error::from).and_then(|()| role());
     if let Err(error) = &ended {
         (run.error, run.code) = (Some(format!("{error:#}")), Some(crate::codes::of(error)));
         run.write(layout.data());
@@ -63,7 +63,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
 
 /// Keeps the note of the store's members up to date.
 pub(super) fn of_master(master: &Master<'_>) {
-    let Some(store) = master.keeper.member().cloned() else { return };
+    let Some(store) = master.backend.member().cloned() else { return };
     let data = master.node.layout.data().to_owned();
     master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {
         let mut written = None;
@@ -80,7 +80,7 @@ pub(super) fn of_master(master: &Master<'_>) {
                 let write = tokio::task::spawn_blocking(move || now.write(&data).then_some(now));
                 written = write.await.ok().flatten();
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }));
 }

@@ -1,4 +1,4 @@
-//! Who answers which path below `/orlop/`.
+//! Routes the paths below `/orlop/` to their handlers.
 
 use super::masters::MastersApi;
 use super::store_health::Reporter;
@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::Status;
 use orlop_apiserver::HostPaths;
-use orlop_backup::Giver;
+use orlop_backup::Exporter;
 use orlop_keys::Keys;
-use orlop_supervisor::{JOIN_PATH, audit, wish};
+use orlop_supervisor::{JOIN_PATH, audit, credentials_request};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(super) struct Paths {
     pub(super) masters: MastersApi,
     pub(super) keys: Arc<Keys>,
-    pub(super) backups: Arc<Giver>,
+    pub(super) backups: Arc<Exporter>,
     pub(super) store: Reporter,
     pub(super) audit_log: Option<PathBuf>,
 }
@@ -29,7 +29,7 @@ impl HostPaths for Paths {
             ("POST", orlop_backup::PATH) => self.backups.answer(&body).await,
             ("GET", orlop_doctor::store::PATH) => Ok(json!(self.store.report().await)),
             ("POST", audit::PATH) => audit::answer(self.audit_log.as_deref(), &body).await,
-            ("POST", JOIN_PATH) => self.keys.issue(&wish()).await.map(|pair| json!(pair)),
+            ("POST", JOIN_PATH) => self.keys.issue(&credentials_request()).await.map(|pair| json!(pair)),
             _ => match self.keys.answer(method, path, &body).await {
                 Some(answer) => answer,
                 None => self.masters.answer(method, path, body).await,

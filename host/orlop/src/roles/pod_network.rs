@@ -1,4 +1,4 @@
-//! Joins the runtime's `PodNetwork` to the built-in bridge and the network policies.
+//! Connects the runtime's `PodNetwork` to the built-in bridge and the network policies.
 
 use async_trait::async_trait;
 use orlop_container::cri::{self, NetworkError, PodKey, PodNetwork, PortMapping};
@@ -7,10 +7,10 @@ use orlop_network_policy::Isolation;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// The bridge as the container runtime asks for it.
+/// The built-in bridge, as the container runtime's pod network.
 pub(crate) struct PodBridge {
     network: Network,
-    /// One for each family.
+    /// One for each IP family.
     isolation: Vec<Isolation>,
 }
 
@@ -20,7 +20,7 @@ impl PodBridge {
     }
 }
 
-/// One lease per sandbox: a rebuilt sandbox is another guest of the network.
+/// Leases are per sandbox, so a recreated sandbox gets a new one.
 fn name(pod: &PodKey) -> String {
     pod.sandbox_id.clone()
 }

@@ -1,4 +1,4 @@
-//! Opens the container runtime of a node: first far enough to know who connects its pods.
+//! Opens a node's container runtime in two steps. The first determines what provides the pod network.
 
 use super::Tasks;
 use super::pod_network::PodBridge;
@@ -17,17 +17,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
 
-/// How long a command about images is waited for, or a runtime that starts with the machine.
+/// How long to wait for an `orlop image` command to finish, or for a CRI runtime to start after a boot.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) struct Chosen {
-    /// `None` for the embedded one.
+pub(super) struct SelectedRuntime {
+    /// `None` for the embedded runtime.
     remote: Option<Arc<RemoteRuntime>>,
-    /// It has CNI plugins of its own.
+    /// Whether CNI plugins provide the pod network.
     pub(super) has_network: bool,
 }
 
-impl Chosen {
+impl SelectedRuntime {
     pub(super) async fn new(settings: &NodeSettings, tasks: &Tasks) -> Result<Self> {
         let (args, layout) = (&settings.args.runtime, &settings.layout);
         let driver = Driver::choose(args.runtime.as_ref(), layout).await?;
@@ -45,13 +45,13 @@ impl Chosen {
         };
         ensure!(
             args.cni_conf_dir.is_none() && args.cni_bin_dir.is_empty(),
-            "{driver} has CNI's directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
+            "{driver} sets the CNI directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
         );
         ensure!(
             args.runtime_handler.is_empty()
                 && args.registry_mirror.is_empty()
                 && args.insecure_registry.is_empty(),
-            "{driver} has its handlers, mirrors and insecure registries in its own configuration: move them there, or say --runtime runc"
+            "{driver} sets handlers, mirrors and insecure registries in its own configuration: move them there, or pass --runtime runc"
         );
         ensure!(
             UnixStream::connect(layout.image_socket()).await.is_err(),
@@ -62,7 +62,7 @@ impl Chosen {
             cancel: tasks.cancel.clone(),
             ..driver::remote(socket, layout)
         };
-        // One that never answered is more likely misspelt than slow.
+        // A socket that has never responded is more likely misspelled than slow.
         let was_there = Driver::remembered(layout).as_ref() == Some(&driver);
         let until = Instant::now() + if was_there { TIMEOUT } else { TIMEOUT / 10 };
         let remote = loop {
@@ -77,7 +77,7 @@ impl Chosen {
         };
         driver.remember(layout)?;
         let cni = remote.own_network();
-        tracing::info!(runtime = %driver, ?cni, "pods run by CRI");
+        tracing::info!(runtime = %driver, ?cni, "running pods through CRI");
         Ok(Self { has_network: args.cni || cni.is_some(), remote: Some(remote) })
     }
 
@@ -123,7 +123,7 @@ impl Chosen {
     }
 }
 
-/// Opens the containers' folder. A command about images may have it for a moment; another server is not waited for.
+/// Opens the embedded runtime. Waits if an `orlop image` command holds its lock, but not if another node does.
 async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
     let until = Instant::now() + TIMEOUT;
     loop {

@@ -1,13 +1,14 @@
-//! What was said on the command line about a node and its cluster, checked and completed.
+//! The validated settings of a node and its cluster, with defaults filled in.
 
 use super::AddressChanged;
 use crate::address::{self, Addresses, Detected};
+use crate::cidrs::{PodCidrs, ServiceCidrs};
 use crate::cli::NodeArgs;
+use crate::cli::dns::NameServers;
 use crate::directories::Layout;
 use anyhow::{Context, Result, anyhow, bail};
-use orlop_apiserver::ServiceNetwork;
 use orlop_client::https::{ServerAddress, former_masters};
-use orlop_network::{Cidr, Embedding, Mode};
+use orlop_network::Mode;
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use orlop_record::Record;
 use serde::{Deserialize, Serialize};
@@ -16,27 +17,28 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-/// What all nodes of a cluster have in common. The first master takes it from its flags, the others from a master, and
-/// each records it in `cluster.json`.
+/// The settings that all nodes of a cluster share. The first master takes them from its flags, the other nodes get them
+/// from a master, and each node records them in `cluster.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ClusterSettings {
-    /// Addresses of Services: of IPv4, and maybe of IPv6 after a comma.
-    pub(super) service_cidr: String,
-    /// Addresses of all pods, in the same way.
-    pub(super) cluster_cidr: String,
-    /// `vxlan`, `host-gw` or `none`.
-    pub(super) network: String,
-    /// What `--cluster-dns` said of the cluster, if anything.
+    /// The CIDRs of Service cluster IPs.
+    pub(super) service_cidr: ServiceCidrs,
+    /// The CIDRs of all pods.
+    pub(super) cluster_cidr: PodCidrs,
+    /// How pods reach the pods of other nodes.
+    #[serde(with = "mode_text")]
+    pub(super) network: Mode,
+    /// The cluster's `--cluster-dns`, if it was set.
     #[serde(default)]
-    pub(super) cluster_dns: Option<String>,
-    /// Domain of the cluster's names.
+    pub(super) cluster_dns: Option<NameServers>,
+    /// The cluster's DNS domain.
     #[serde(default)]
     pub(super) cluster_domain: Option<String>,
-    /// The address that one living master holds.
+    /// The address that one healthy master holds.
     #[serde(default)]
     pub(super) virtual_ip: Option<Ipv4Addr>,
-    /// Masters that a node may ask, as `https://HOST:PORT`; empty on masters.
+    /// The masters that a worker connects to, as `https://HOST:PORT`; empty on masters.
     #[serde(default)]
     pub(super) masters: Vec<String>,
     /// Those of `masters` that the cluster no longer lists. They are in both lists so that release 0.1 tries them, too.
@@ -49,7 +51,7 @@ impl Record for ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// What an earlier start has recorded; `None` if there is no intact record.
+    /// Loads the settings that an earlier start recorded. Returns `None` if there is no intact record.
     ///
     /// # Errors
     /// If the file cannot be read, or has a newer format.
@@ -60,7 +62,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Records them for the next start.
+    /// Records the settings for the next start.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -72,7 +74,7 @@ impl ClusterSettings {
         Ok(())
     }
 
-    /// The same for a node that must go on if its disk is full.
+    /// Like [`Self::store`], but only logs a failure, so that a node with a full disk keeps running.
     pub(super) fn store_or_warn(&self, layout: &Layout) {
         if let Err(error) = self.store(layout) {
             tracing::warn!(
@@ -86,23 +88,28 @@ impl ClusterSettings {
         !self.masters.is_empty()
     }
 
-    /// The settings in the ConfigMap `kube-public/cluster-info`.
+    /// Parses the settings in the ConfigMap `kube-public/cluster-info`.
     ///
     /// # Errors
-    /// If it lacks one.
+    /// If a required setting is missing or invalid.
     pub(super) fn from_cluster_info(info: &serde_json::Value) -> Result<Self> {
-        let text = |key: &str| -> Result<String> {
-            let value = info["data"][key].as_str();
-            value.map(str::to_owned).ok_or_else(|| anyhow!("the cluster does not publish its {key}"))
-        };
+        fn setting<T: std::str::FromStr<Err: std::fmt::Display>>(
+            info: &serde_json::Value,
+            key: &str,
+        ) -> Result<T> {
+            let text = info["data"][key]
+                .as_str()
+                .with_context(|| format!("the cluster does not publish its {key}"))?;
+            text.parse().map_err(|error| anyhow!("the cluster publishes an invalid {key}: {error}"))
+        }
         Ok(Self {
-            service_cidr: text("service-cidr")?,
-            cluster_cidr: text("cluster-cidr")?,
-            network: text("network")?,
+            service_cidr: setting(info, "service-cidr")?,
+            cluster_cidr: setting(info, "cluster-cidr")?,
+            network: setting(info, "network")?,
             // Older masters do not publish these.
-            cluster_dns: text("cluster-dns").ok(),
-            cluster_domain: text("cluster-domain").ok(),
-            virtual_ip: text("virtual-ip").ok().and_then(|ip| ip.parse().ok()),
+            cluster_dns: setting(info, "cluster-dns").ok(),
+            cluster_domain: setting(info, "cluster-domain").ok(),
+            virtual_ip: setting(info, "virtual-ip").ok(),
             masters: Vec::new(),
             former_masters: Vec::new(),
         })
@@ -115,46 +122,20 @@ impl ClusterSettings {
         self.masters = [current, self.former_masters.clone()].concat();
     }
 
-    pub(super) fn services(&self) -> Result<ServiceNetwork> {
-        ServiceNetwork::parse(families(&self.service_cidr).0)
-            .filter(|range| range.first().is_ipv4())
-            .ok_or_else(|| {
-                anyhow!(
-                    "--service-cidr `{}` is not a range for Services; one of IPv4 comes first",
-                    self.service_cidr
-                )
-            })
+    /// Checks the settings that depend on each other.
+    pub(super) fn validate(&self) -> Result<()> {
+        match (self.cluster_cidr.embedding(), self.service_cidr.ipv6()) {
+            (Some(_), Some(_)) if self.network == Mode::HostGw => {
+                bail!("--network host-gw does not route IPv6; choose vxlan")
+            }
+            (Some(_), None) | (None, Some(_)) => {
+                bail!("for dual-stack, both --cluster-cidr and --service-cidr need an IPv6 CIDR")
+            }
+            _ => Ok(()),
+        }
     }
 
-    pub(super) fn pods(&self) -> Result<Cidr> {
-        families(&self.cluster_cidr)
-            .0
-            .parse()
-            .map_err(|e| anyhow!("--cluster-cidr `{}`: {e}", self.cluster_cidr))
-    }
-
-    /// The prefix of pods and the range of Services, where the cluster has IPv6.
-    pub(super) fn ipv6(&self) -> Result<Option<(Embedding, ServiceNetwork)>> {
-        let (pods, services) = match (families(&self.cluster_cidr).1, families(&self.service_cidr).1) {
-            (None, None) => return Ok(None),
-            (Some(pods), Some(services)) if self.mode()? != Mode::HostGw => (pods, services),
-            (Some(_), Some(_)) => bail!("--network host-gw does not route IPv6; choose vxlan"),
-            _ => bail!("for dual stack, both --cluster-cidr and --service-cidr need a range of IPv6"),
-        };
-        let prefix = Embedding::within(pods)
-            .with_context(|| format!("--cluster-cidr: `{pods}` must be of IPv6, and a /96 or larger"))?;
-        let range = ServiceNetwork::parse(services).filter(|range| range.first().is_ipv6());
-        Ok(Some((
-            prefix,
-            range.with_context(|| format!("--service-cidr: `{services}` is no range of IPv6"))?,
-        )))
-    }
-
-    pub(super) fn mode(&self) -> Result<Mode> {
-        self.network.parse().map_err(|e| anyhow!("--network `{}`: {e}", self.network))
-    }
-
-    /// All addresses at which a worker may find a master.
+    /// Returns all addresses at which a worker may find a master.
     pub(super) fn servers(&self) -> Vec<ServerAddress> {
         let mut servers: Vec<ServerAddress> =
             self.masters.iter().filter_map(|master| master.parse().ok()).collect();
@@ -164,12 +145,21 @@ impl ClusterSettings {
     }
 }
 
-/// The range of IPv4, and that of IPv6.
-pub(super) fn families(ranges: &str) -> (&str, Option<&str>) {
-    ranges.split_once(',').map_or((ranges, None), |(v4, v6)| (v4, Some(v6)))
+/// Stores a [`Mode`] as the value of `--network`.
+mod mode_text {
+    use orlop_network::Mode;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(mode: &Mode, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(mode)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Mode, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
 }
 
-/// One node.
+/// The settings of this node.
 pub(super) struct NodeSettings {
     pub(super) args: NodeArgs,
     pub(super) name: String,
@@ -188,7 +178,7 @@ impl NodeSettings {
         };
         let faults = orlop_apimachinery::names::dns1123_subdomain(&name);
         if let Some(fault) = faults.first() {
-            bail!("`{name}` cannot be a node's name: {fault}; name it by --node-name");
+            bail!("invalid node name `{name}`: {fault}; set another with --node-name");
         }
         let layout = Layout::new(&args.directories.data_dir)?;
         let best = detect(&layout);
@@ -237,15 +227,18 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     let made =
         DirBuilder::new().recursive(true).mode(0o700).create(&volumes).and_then(|()| volumes.canonicalize());
     config.local_path_dir = made.with_context(|| {
-        format!("cannot use {} for volumes; choose a folder by --local-path-dir", volumes.display())
+        format!(
+            "cannot use {} for volumes; choose another directory with --local-path-dir",
+            volumes.display()
+        )
     })?;
     config.static_pod_dir = Some(manifests);
-    config.validate_pod = orlop_apiserver::validate_pod;
+    config.validate_pod = |pod| Ok(orlop_apiserver::validate_pod(pod)?);
     config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
         .context("cannot use --allowed-unsafe-sysctls")?;
     args.resources.apply(&mut config)?;
     let url = args.manifest_url.as_ref().map(|url| ManifestUrl::new(url, &args.manifest_url_header));
-    config.manifest_url = url.transpose().map_err(|why| anyhow!("--manifest-url: {why}"))?;
+    config.manifest_url = url.transpose().context("--manifest-url")?;
     match &args.kubelet_dir {
         Some(dir) => config.kubelet_dir = std::path::absolute(dir)?,
         None if args.directories.data_dir == Path::new("/var/lib/orlop") => {

@@ -1,9 +1,9 @@
-//! Who keeps a master's objects: its own member of the store, or somebody's etcd.
+//! A master's store backend: its own Raft member, or an external etcd.
 
 use super::Tasks;
 use super::joining::Candidate;
 use super::settings::NodeSettings;
-use crate::cli::{Part, ServerArgs};
+use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
 use orlop_doctor::Code;
@@ -17,19 +17,19 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// After so long a start says what it waits for.
-const SILENCE: Duration = Duration::from_secs(5);
+/// How often a waiting master logs what it is waiting for.
+const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often a member is asked whether it still serves.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often the member is checked for failure or removal.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A listener, and the address at which others reach it.
 type Port = Option<(SocketAddr, TcpListener)>;
 
-/// Those of a master's own member.
+/// The ports of a master's own Raft member.
 #[derive(Default)]
 pub(super) struct Ports {
-    /// Without it a cluster of one master works, and cannot grow.
+    /// Without a peer port, a single master works but no other can join.
     peers: Port,
     clients: Port,
 }
@@ -51,15 +51,15 @@ impl Ports {
                 None
             }
             peers => Some(peers.with_context(|| {
-                format!("cannot listen on port {port} for the other masters; if another process has it, choose one by --peer-port")
+                format!("cannot listen on port {port} for the other masters; if another process uses it, choose a different one with --peer-port")
             })?),
         };
-        if !args.node.runs(Part::EtcdApi) {
+        if !args.node.runs(Component::EtcdApi) {
             return Ok(Self { peers, clients: None });
         }
         let port = args.store.store_port;
         let clients = bind(port).await.inspect_err(|error| {
-            tracing::warn!(%error, port, "the store does not speak etcd's API; choose a free port by --store-port");
+            tracing::warn!(%error, port, "the etcd API is unavailable; choose a free port with --store-port");
         });
         Ok(Self { peers, clients: clients.ok() })
     }
@@ -69,14 +69,15 @@ impl Ports {
     }
 }
 
-/// See the module.
-pub(super) enum Keeper {
+/// The built-in store or an external etcd.
+pub(super) enum StoreBackend {
     Member(Arc<RaftStore>),
     Etcd { store: Arc<EtcdStore>, cluster: Arc<Cluster> },
 }
 
-impl Keeper {
-    /// The etcd of the flags, once it answers. `is_new` where the data folder had no keys of a cluster.
+impl StoreBackend {
+    /// Connects to the external etcd, if the flags specify one. `is_new` is set if the data directory had no cluster
+    /// keys.
     pub(super) async fn external(
         args: &ServerArgs,
         layout: &Layout,
@@ -92,8 +93,8 @@ impl Keeper {
             match etcd.open(&cluster, &tasks.tracker, &tasks.cancel).await {
                 Ok(store) => break Arc::new(store),
                 Err(error) if layout.external_store().exists() => {
-                    tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers run on");
-                    tokio::time::sleep(SILENCE).await;
+                    tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers keep running");
+                    tokio::time::sleep(WAIT_LOG_INTERVAL).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -102,11 +103,11 @@ impl Keeper {
         let prefix = &etcd.etcd_prefix;
         match (is_empty, is_new && args.join.is_none()) {
             (false, true) => bail!(Code::FlagsConflict.error(format!(
-                "etcd holds a cluster below {prefix} already; become one of its masters by --join, or choose another --etcd-prefix"
+                "etcd already holds a cluster under {prefix}; join it with --join, or choose another --etcd-prefix"
             ))),
             (true, false) if layout.external_store().exists() || layout.kubeconfig().exists() || args.join.is_some() => {
                 bail!(Code::FlagsConflict.error(format!(
-                    "etcd holds nothing below {prefix}; give the --etcd-servers and the --etcd-prefix of this cluster"
+                    "etcd has no data under {prefix}; pass this cluster's --etcd-servers and --etcd-prefix"
                 )))
             }
             _ => layout.mark_external_store()?,
@@ -114,7 +115,8 @@ impl Keeper {
         Ok(Some(Self::Etcd { store, cluster }))
     }
 
-    /// Opens this master's member, and waits until it serves. Its API is among the first `tasks`, the rest among the others.
+    /// Opens this master's Raft member, and waits until it is ready. The etcd API runs in `tasks`, and the store itself
+    /// in `store_tasks`.
     pub(super) async fn own(
         args: &ServerArgs,
         node: &NodeSettings,
@@ -146,7 +148,7 @@ impl Keeper {
             store_tasks.cancel.clone(),
         )
         .await?;
-        // Also without a majority: that is when operators want its status, and a snapshot.
+        // The etcd API also serves without a quorum, which is when operators need its status and a snapshot.
         if let Some((_, listener)) = ports.clients {
             let server = Server {
                 store: store.clone(),
@@ -160,12 +162,12 @@ impl Keeper {
             candidate.admit(node, &store).await?;
         }
         loop {
-            match tokio::time::timeout(SILENCE, store.ready()).await {
-                Ok(ready) => break ready.context("the store does not serve")?,
-                Err(_) => tracing::warn!("waiting for a majority of the masters; containers run on"),
+            match tokio::time::timeout(WAIT_LOG_INTERVAL, store.ready()).await {
+                Ok(ready) => break ready.context("the store failed to become ready")?,
+                Err(_) => tracing::warn!("waiting for a majority of the masters; containers keep running"),
             }
         }
-        tasks.tracker.spawn(end_with(store.clone(), tasks.clone()));
+        tasks.tracker.spawn(stop_on_failure(store.clone(), tasks.clone()));
         Ok(Self::Member(store))
     }
 
@@ -183,12 +185,13 @@ impl Keeper {
         }
     }
 
-    /// Whether this master does what one would do for all. Beside an etcd none is special, and each does.
+    /// Returns whether this master does the work that only one master needs to do. With an external etcd, every master
+    /// does.
     pub(super) fn leads(&self) -> bool {
         self.member().is_none_or(|store| store.status().borrow().role == Role::Leader)
     }
 
-    /// Whether the store knows a leader, or answers.
+    /// Watches whether the store has a leader or, for an external etcd, is reachable.
     pub(super) fn serving(&self, tasks: &Tasks) -> watch::Receiver<bool> {
         fn follow<T: Send + Sync + 'static>(
             mut from: watch::Receiver<T>,
@@ -205,19 +208,19 @@ impl Keeper {
         }
         match self {
             Self::Member(store) => follow(store.status(), |status| status.leader.is_some(), tasks),
-            Self::Etcd { cluster, .. } => follow(cluster.trouble(), Option::is_none, tasks),
+            Self::Etcd { cluster, .. } => follow(cluster.last_error(), Option::is_none, tasks),
         }
     }
 }
 
-/// Ends the process of a master whose member serves no more. A start mends what a disk has failed to write, or says
-/// what is damaged; clients go to other masters meanwhile.
-async fn end_with(store: Arc<RaftStore>, tasks: Tasks) {
-    while tasks.cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
+/// Stops the process if this master's member fails or is removed. The next start repairs failed writes or reports the
+/// damage, and clients use other masters in the meantime.
+async fn stop_on_failure(store: Arc<RaftStore>, tasks: Tasks) {
+    while tasks.cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         let failure = store.failure();
         if store.progress().status.role == Role::Removed {
             tracing::error!(
-                "this master was removed from its cluster; `orlop rejoin` makes it a node again and keeps its volumes"
+                "this master was removed from its cluster; run `orlop rejoin` to join again and keep its volumes"
             );
             tasks.cancel.cancel();
         } else if let Some(why) = failure {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How often the store's revision is written down.
+/// How often the store's revision is recorded.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_KEY: &str = "/orlop/write-probe";
@@ -86,7 +86,7 @@ impl Reporter {
                 is_last = tasks.cancel.run_until_cancelled(tokio::time::sleep(NOTE_INTERVAL)).await.is_none();
             }
         });
-        let (name, member) = (master.node.name.clone(), master.keeper.member().cloned());
+        let (name, member) = (master.node.name.clone(), master.backend.member().cloned());
         Self { name, api: Arc::downgrade(master.api), member, mark }
     }
 

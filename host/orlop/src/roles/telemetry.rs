@@ -1,4 +1,4 @@
-//! Metrics and traces of this process, and those figures of a master that no single part has.
+//! Metrics and traces of this process, and the metrics of a master that belong to no single component.
 
 use super::Tasks;
 use super::master::Master;
@@ -15,16 +15,20 @@ use orlop_telemetry::{history, traces};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The nodes are asked what they use so often, unless they are many: each adds to the pause.
-const USAGE: Duration = Duration::from_secs(30);
-const USAGE_PER_NODE: Duration = Duration::from_millis(200);
+/// The interval between collections of node usage. In large clusters it grows with the number of nodes.
+const USAGE_INTERVAL: Duration = Duration::from_secs(30);
+const USAGE_INTERVAL_PER_NODE: Duration = Duration::from_millis(200);
 
 pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
     metrics::measure_process();
-    let version = concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION"));
-    metrics::gauges("kubernetes_build_info", "1, with the version.", &["git_commit", "git_version"])
-        .with_label_values(&[env!("ORLOP_GIT_COMMIT"), version])
-        .set(1.0);
+    let version = orlop_apiserver::version::GIT_VERSION;
+    metrics::gauges(
+        "kubernetes_build_info",
+        "Always 1, with the version and the commit as labels.",
+        &["git_commit", "git_version"],
+    )
+    .with_label_values(&[env!("ORLOP_GIT_COMMIT"), version])
+    .set(1.0);
     let flags = &node.args.telemetry;
     let Some(endpoint) = flags.tracing_endpoint.clone() else { return Ok(()) };
     let settings = traces::Settings {
@@ -39,7 +43,7 @@ pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
             ("service.instance.id", node.name.clone()),
         ],
     };
-    tasks.tracker.spawn(traces::start(settings, tasks.cancel.clone()).map_err(anyhow::Error::msg)?);
+    tasks.tracker.spawn(traces::start(settings, tasks.cancel.clone())?);
     Ok(())
 }
 
@@ -49,13 +53,13 @@ fn collector_trust() -> Result<ServerTrust> {
     let Some(file) = std::env::var(VARIABLE).ok().filter(|file| !file.is_empty()) else {
         return Ok(ServerTrust::system());
     };
-    let context = || format!("cannot use {file}, which {VARIABLE} names");
+    let context = || format!("cannot use {file} from {VARIABLE}");
     ServerTrust::from_pem(&std::fs::read(&file).with_context(context)?).with_context(context)
 }
 
 pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
     let Tasks { tracker, cancel, .. } = master.tasks;
-    if let Some(store) = master.keeper.member() {
+    if let Some(store) = master.backend.member() {
         of_store(store, master.args.store.store_quota);
     }
     let client = master.api.loopback(UserInfo::master("system:history"));
@@ -67,37 +71,36 @@ pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Under etcd's names.
+/// Reports the store's metrics under etcd's names.
 fn of_store(store: &Arc<RaftStore>, quota: u64) {
     type Read = fn(&RaftStore) -> u64;
     let levels: [(&str, &str, Read); 6] = [
-        ("etcd_server_has_leader", "1 where this member knows of a leader.", |s| {
+        ("etcd_server_has_leader", "1 if this member knows a leader.", |s| {
             s.progress().status.leader.is_some().into()
         }),
-        ("etcd_server_is_leader", "1 where this member leads.", |s| {
+        ("etcd_server_is_leader", "1 if this member is the leader.", |s| {
             (s.progress().status.role == Role::Leader).into()
         }),
-        ("etcd_server_proposals_pending", "Entries of the log that are not applied here.", |s| {
+        ("etcd_server_proposals_pending", "Log entries that this member has not applied yet.", |s| {
             let progress = s.progress();
             progress.last_log.saturating_sub(progress.applied)
         }),
         ("etcd_mvcc_db_total_size_in_bytes", "The size of the store.", RaftStore::size),
         ("etcd_debugging_mvcc_current_revision", "The revision of the store.", Store::revision),
-        ("orlop_store_lacks_room", "1 where the disk is nearly full, or the quota is reached.", |s| {
+        ("orlop_store_lacks_room", "1 if the disk is nearly full or the quota is reached.", |s| {
             s.lacks_room().into()
         }),
     ];
     let levels = levels.map(|(name, help, read)| (gauge(name, help), read));
     if quota > 0 {
-        gauge("etcd_server_quota_backend_bytes", "The most that the store may hold.").set(quota as f64);
+        gauge("etcd_server_quota_backend_bytes", "The store's size quota in bytes.").set(quota as f64);
     }
-    let applied =
-        metrics::counter("etcd_server_proposals_applied_total", "Entries of the log that were applied.");
+    let applied = metrics::counter("etcd_server_proposals_applied_total", "Log entries applied.");
     let terms = metrics::counter(
         "etcd_server_leader_changes_seen_total",
-        "Terms that began since this member started.",
+        "Raft terms started since this member started.",
     );
-    // The store is closed when the master ends, whoever has looked at it.
+    // A weak reference, so that the metrics do not keep the store open after the master stops.
     let (first_term, store) = (store.term(), Arc::downgrade(store));
     metrics::before_reading(move || {
         let Some(store) = store.upgrade() else { return false };
@@ -108,12 +111,12 @@ fn of_store(store: &Arc<RaftStore>, quota: u64) {
     });
 }
 
-/// Keeps the sum of what the nodes use, of those that answer.
+/// Keeps the total resource usage of all responding nodes up to date.
 async fn usage(client: Arc<dyn ApiClient>) {
     static NODES: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "nodes");
     let sums = [
-        ("cpu", gauge("orlop_nodes_cpu_usage_cores", "Processors that all nodes use.")),
-        ("memory", gauge("orlop_nodes_memory_usage_bytes", "Memory that all nodes use.")),
+        ("cpu", gauge("orlop_nodes_cpu_usage_cores", "CPU cores in use on all nodes.")),
+        ("memory", gauge("orlop_nodes_memory_usage_bytes", "Memory in use on all nodes.")),
     ];
     let mut nodes = Vec::new();
     loop {
@@ -132,7 +135,7 @@ async fn usage(client: Arc<dyn ApiClient>) {
         }
         drop(nodes);
         let count = metrics::Snapshot::take().total("orlop_nodes").unwrap_or_default();
-        tokio::time::sleep(USAGE.max(USAGE_PER_NODE.mul_f64(count.max(0.0)))).await;
+        tokio::time::sleep(USAGE_INTERVAL.max(USAGE_INTERVAL_PER_NODE.mul_f64(count.max(0.0)))).await;
         nodes = client.list(&NODES, &ListOptions::default()).await.map(|list| list.items).unwrap_or_default();
     }
 }

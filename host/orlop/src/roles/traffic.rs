@@ -1,75 +1,79 @@
-//! The ways in from outside: Services, the addresses of load balancers and masters, and the ingress.
+//! Incoming traffic: Services, load balancer addresses, the masters' virtual IP and the ingress.
 
 use super::Tasks;
 use super::settings::{ClusterSettings, NodeSettings};
-use crate::cli::{Part, ProxyMode};
+use crate::cli::{Component, ProxyMode};
 use orlop_client::write::Reference;
-use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, Occurrence};
+use orlop_client::{
+    ApiClient, Cache, Delta, EventRecorder, EventSource, Occurrence, ServiceCaches, ServiceInformers,
+    ServiceSubscriber,
+};
 use orlop_ingress::Ingress;
-use orlop_network::announce::{self, News, Receiver};
+use orlop_network::announce::{self, AddressEvent, Receiver};
 use orlop_proxy::model::ServiceKey;
-use orlop_proxy::{Mode, Observer, Proxy};
+use orlop_proxy::{Mode, Proxy};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a master keeps the virtual address while it knows no leader; an election takes less.
-const LEADERLESS: Duration = Duration::from_secs(3);
+/// How long a master keeps the virtual IP without a leader. An election takes less time.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Shares what the proxy watches.
-struct Told {
+/// Holds the Service cache, in which the load balancer looks up the object of an Event.
+#[derive(Default)]
+struct ServiceLookup(OnceLock<Cache>);
+
+impl ServiceSubscriber for ServiceLookup {
+    fn on_service(&self, _: &Delta) {}
+
+    fn on_slice(&self, _: &Delta) {}
+
+    fn on_synced(&self, caches: &ServiceCaches) {
+        _ = self.0.set(caches.services.clone());
+    }
+}
+
+/// Subscribes the ingress controller to `informers` and starts it.
+pub(super) fn start_ingress(
+    settings: &NodeSettings,
     ingress: Ingress,
-    services: OnceLock<Cache>,
+    informers: &mut ServiceInformers,
+    tasks: &Tasks,
+) {
+    informers.subscribe(Arc::new(ingress.clone()));
+    let enabled = settings.args.runs(Component::Ingress);
+    tasks.tracker.spawn(ingress.run(enabled, tasks.tracker.clone(), tasks.cancel.clone()));
 }
 
-impl Observer for Told {
-    fn service(&self, delta: &Delta) {
-        self.ingress.service(delta);
-    }
-
-    fn slice(&self, delta: &Delta) {
-        self.ingress.slice(delta);
-    }
-
-    fn complete(&self, services: Cache, slices: Cache) {
-        _ = self.services.set(services.clone());
-        self.ingress.complete(services, slices);
-    }
-}
-
-/// The proxy of this node, and starts what follows it.
+/// Creates this node's service proxy, and starts announcing the load balancer addresses that it serves.
 pub(super) fn proxy(
     settings: &NodeSettings,
     cluster: &ClusterSettings,
     client: Arc<dyn ApiClient>,
-    ingress: Ingress,
+    informers: &mut ServiceInformers,
     tasks: &Tasks,
 ) -> Proxy {
-    let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.clone()));
-    config.service_cidr.clone_from(&cluster.service_cidr);
+    let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.to_string()));
+    config.service_cidr = cluster.service_cidr.to_string();
     config.floating_ips.extend(cluster.virtual_ip.map(IpAddr::V4));
-    config.mode = settings.args.runs(Part::Proxy).then(|| match settings.args.proxy_mode {
+    config.mode = settings.args.runs(Component::Proxy).then(|| match settings.args.proxy_mode {
         ProxyMode::Nftables => Mode::Nftables,
         ProxyMode::Auto if orlop_preflight::is_on_path("nft") => Mode::Nftables,
         ProxyMode::Iptables | ProxyMode::Auto => Mode::Iptables,
     });
-    let told = Arc::new(Told { ingress: ingress.clone(), services: OnceLock::new() });
-    let proxy = Proxy::new(client.clone(), config).with_observer(told.clone());
-    tasks.tracker.spawn(ingress.run(
-        settings.args.runs(Part::Ingress),
-        tasks.tracker.clone(),
-        tasks.cancel.clone(),
-    ));
-    if settings.args.runs(Part::LoadBalancer) {
+    let proxy = Proxy::new(client.clone(), config, informers);
+    if settings.args.runs(Component::LoadBalancer) {
+        let services = Arc::new(ServiceLookup::default());
+        informers.subscribe(services.clone());
         let node = settings.name.clone();
         let (events, writing) = EventRecorder::new(
             client,
             EventSource { component: "load-balancer".to_owned(), host: node.clone() },
         );
         let tell = move |address, (namespace, name): &ServiceKey, news| {
-            let Some(service) = told.services.get().and_then(|all| all.get(namespace, name)) else { return };
+            let Some(service) = services.0.get().and_then(|all| all.get(namespace, name)) else { return };
             let about = Reference {
                 api_version: "v1".to_owned(),
                 kind: "Service".to_owned(),
@@ -79,11 +83,11 @@ pub(super) fn proxy(
                 ..Reference::default()
             };
             let (kind, reason, message) = match news {
-                News::Held => ("Normal", "Announced", format!("{node} answers for {address}")),
-                News::InUse(by) => (
+                AddressEvent::Held => ("Normal", "Announced", format!("{node} announces {address}")),
+                AddressEvent::InUse(by) => (
                     "Warning",
                     "AddressInUse",
-                    format!("the machine {by} has {address}; take it out of its pool"),
+                    format!("{address} is already in use by {by}; remove it from its pool"),
                 ),
             };
             events.record(Occurrence {
@@ -107,13 +111,13 @@ pub(super) fn proxy(
     proxy
 }
 
-/// Has this master stand for the virtual address for as long as its store serves.
+/// Makes this master a candidate for the virtual IP while its store is serving.
 pub(super) fn hold(address: IpAddr, node: IpAddr, mut serving: watch::Receiver<bool>, tasks: &Tasks) {
     let (wants, wanted) = watch::channel(BTreeMap::new());
     let tell = |address, (): &(), news| match news {
-        News::Held => tracing::info!(%address, "this master holds the virtual address"),
-        News::InUse(by) => {
-            tracing::error!(%address, by, "another machine has the virtual address; choose a free one")
+        AddressEvent::Held => tracing::info!(%address, "this master holds the virtual IP"),
+        AddressEvent::InUse(by) => {
+            tracing::error!(%address, by, "another host uses the virtual IP; choose an unused address")
         }
     };
     tasks.tracker.spawn(announce::run(node, Receiver::Host, wanted, tell, tasks.cancel.clone()));
@@ -123,7 +127,7 @@ pub(super) fn hold(address: IpAddr, node: IpAddr, mut serving: watch::Receiver<b
             if serving.wait_for(|serves| !serves).await.is_err() {
                 return;
             }
-            if tokio::time::timeout(LEADERLESS, serving.wait_for(|serves| *serves)).await.is_err() {
+            if tokio::time::timeout(LEADERLESS_TIMEOUT, serving.wait_for(|serves| *serves)).await.is_err() {
                 wants.send_replace(BTreeMap::new());
             }
         }

@@ -1,4 +1,4 @@
-//! A node whose version is too far from its cluster's does not run.
+//! Stops a node whose version is too far from the cluster's.
 
 use super::Tasks;
 use super::master::Master;
@@ -12,17 +12,17 @@ use orlop_machines::api::nodes;
 use orlop_machines::version::{Version, mark_directory};
 use std::time::Duration;
 
-/// Pause before masters that gave no answer are asked again.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The interval between attempts to reach the masters.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// On a full disk a node must start all the same.
+/// Only logs a failure, because a node must start even with a full disk.
 fn mark(data: &std::path::Path) {
     if let Err(error) = mark_directory(data, Version::own()) {
-        tracing::warn!(error = format!("{error:#}"), "the version of the data folder is not noted");
+        tracing::warn!(error = format!("{error:#}"), "cannot record the version of the data directory");
     }
 }
 
-/// Compares a master with all nodes that are ready, before it serves.
+/// Checks a master's version against all ready nodes before it serves.
 pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
     let own = Version::own();
     let client = master.api.loopback(UserInfo::master("system:apiserver"));
@@ -32,8 +32,8 @@ pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
             && node.name != master.node.name
         {
             bail!(Code::VersionSkew.error(format!(
-                "this master has version {own}, the node {} has {other}; they may be one release apart: start the \
-                 version that ran here before, and bring all nodes to it first",
+                "this master has version {own} and the node {} has {other}; they must be at most one \
+                 release apart: start the version that ran here before, and upgrade all nodes to it first",
                 node.name
             )));
         }
@@ -42,22 +42,22 @@ pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Compares a worker with the first master that answers; until then it works.
+/// Checks a worker's version against the first master that responds. The worker runs in the meantime.
 pub(super) fn of_worker(client: HttpsClient, settings: &NodeSettings, tasks: &Tasks) {
     let (data, ends) = (settings.layout.data().to_owned(), tasks.clone());
     tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(async move {
         let answer = loop {
             match client.raw(http::Method::GET, "/version", Bytes::new()).await {
                 Ok(answer) => break answer,
-                Err(_) => tokio::time::sleep(AGAIN).await,
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         };
         let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let own = Version::own();
         match answer["gitVersion"].as_str().and_then(Version::parse) {
             Some(other) if !own.goes_with(other) => ends.fail(Code::VersionSkew.error(format!(
-                "this machine has version {own}, the cluster {other}; they may be one release apart: install another \
-                 version of orlop here"
+                "this host has version {own} and the cluster has {other}; they must be at most one release \
+                 apart: install another version of orlop here"
             ))),
             _ => mark(&data),
         }

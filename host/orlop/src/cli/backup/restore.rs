@@ -1,6 +1,6 @@
-//! Puts the files of a backup into a data folder. Whatever was there is kept under another name.
+//! Installs the files of a backup in a data directory. Existing files are kept under another name.
 
-use crate::cli::store::snapshot::{BUMP, restore, set_aside};
+use crate::cli::store::snapshot::{REVISION_BUMP, restore, set_aside};
 use crate::directories::Layout;
 use anyhow::{Context, Result, ensure};
 use orlop_backup::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT, Unpacked};
@@ -8,12 +8,12 @@ use orlop_pki::Keyring;
 use std::fs;
 use std::path::Path;
 
-/// A data folder into which a backup can go.
+/// Checks that a backup can be restored into a data directory, and creates the directory.
 pub(super) fn ready(data: &Path) -> Result<Layout> {
     let layout = Layout::new(data)?;
     layout.ensure_stopped()?;
-    let hint = "restore to another --data-dir, then `orlop store migrate --to etcd`";
-    ensure!(!layout.external_store().exists(), "the objects of this cluster are in an etcd; {hint}");
+    let hint = "restore to another --data-dir, then run `orlop store migrate --to etcd`";
+    ensure!(!layout.external_store().exists(), "this cluster uses an external etcd; {hint}");
     Ok(layout)
 }
 
@@ -23,18 +23,18 @@ fn put(from: &Path, to: &Path) -> Result<()> {
     moved.with_context(|| format!("cannot write {}; run the same command again", to.display()))
 }
 
-/// `backup` is unpacked below the data folder.
+/// Installs a backup that has been unpacked inside the data directory.
 pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     // The unpacked files must be on disk before they get their final names.
     nix::unistd::syncfs(fs::File::open(layout.data())?)?;
-    restore(&backup.path(SNAPSHOT), layout, BUMP)?;
+    restore(&backup.path(SNAPSHOT), layout, REVISION_BUMP)?;
     let (own, theirs) = (Keyring::load(&layout.pki()).ok().flatten(), Keyring::load(&backup.path(PKI))?);
-    // Nodes have followed the later keys, and what was revoked since stays so.
+    // Newer keys are kept: nodes already use them, and certificates revoked since the backup must stay revoked.
     if own
         .zip(theirs)
         .is_some_and(|(own, theirs)| own.lineage == theirs.lineage && own.generation >= theirs.generation)
     {
-        println!("this machine keeps its keys, which are the backup's or later ones");
+        println!("this host keeps its keys, which are the same as the backup's or newer");
     } else {
         set_aside(&layout.pki())?;
         put(&backup.path(PKI), &layout.pki())?;
@@ -52,10 +52,10 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
         }
     }
     println!(
-        "restored. Start this master with the flags that the masters had, and run `orlop rejoin` on the others"
+        "restored. Start this master with the flags that the masters used before, then run `orlop rejoin` on the others"
     );
     if !flags.is_empty() {
-        println!("their files are here:{flags}");
+        println!("use these restored configuration files:{flags}");
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! `orlop plugin audit`: asks an admission plugin about the objects of a cluster.
+//! `orlop plugin audit`: runs an admission plugin against the existing objects of a cluster.
 //!
-//! The plugin runs in this process, and sees what its caller may list. Nothing is written.
+//! The plugin runs in this process, and sees only what the user may list. Nothing is written.
 
 use super::api::{client, get, plugins};
 use super::{Connection, Verdict, author, registry, spec};
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use kube::api::{Api, ListParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersion};
 use kube::discovery::{Discovery, Scope};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::manifest::admission::{AdmissionManifest, ContextObject};
 use orlop_plugin_manager::object::{PluginSpec, unpack_text};
 use orlop_plugin_tools::golden;
@@ -19,12 +19,12 @@ use std::path::Path;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AuditArgs {
-    /// A file, oci://REFERENCE, or the name of a Plugin object, whose configuration and selectors then count
+    /// Module file, oci://REFERENCE, or the name of a Plugin object, whose configuration and selectors then apply
     plugin: String,
-    /// Only objects of this namespace
+    /// Check only the objects in this namespace
     #[arg(long, short)]
     namespace: Option<String>,
-    /// Configuration, as a JSON object
+    /// Plugin configuration as a JSON object
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
     #[command(flatten)]
@@ -34,17 +34,17 @@ pub(crate) struct AuditArgs {
 /// Objects by namespace and name.
 type Objects = BTreeMap<String, BTreeMap<String, Value>>;
 
-/// The answer is no where the plugin refuses an object, or fails.
+/// The result is negative if the plugin denies an object or fails.
 pub(super) async fn audit(args: AuditArgs) -> Result<Verdict> {
     let (wasm, asked) = module(&args).await?;
     let (workbench, selection) = (author::workbench()?, asked.selection()?);
     let plugin = workbench.load(&wasm)?;
-    let manifest = plugin.manifest().admission.as_ref().context("only admission plugins judge objects")?;
+    let manifest = plugin.manifest().admission.as_ref().context("only admission plugins can be audited")?;
     let config = args.config.as_deref().map(spec::config).transpose()?.or(asked.config).unwrap_or_default();
     let open = || {
         workbench
             .open(&plugin, &config)
-            .map_err(|failure| anyhow!("the plugin does not start: {}", failure.message))
+            .map_err(|failure| anyhow!("the plugin failed to start: {}", failure.message))
     };
     let mut guest = open()?;
 
@@ -110,10 +110,10 @@ pub(super) async fn audit(args: AuditArgs) -> Result<Verdict> {
         "{} objects: {refused} refused, {changed} changed, {warned} warned, {failed} failed",
         counts.values().sum::<usize>()
     );
-    Ok(if refused + failed == 0 { Verdict::Yes } else { Verdict::No })
+    Ok(if refused + failed == 0 { Verdict::Success } else { Verdict::Failure })
 }
 
-/// The module, and the spec of its object where one was named.
+/// Loads the module, and the Plugin's spec if the argument names a Plugin object.
 async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     let file = Path::new(&args.plugin);
     if file.is_file() || args.plugin.contains('/') || args.plugin.contains(".wasm") {
@@ -122,7 +122,7 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     let object = get(&plugins(&args.connection).await?, &args.plugin).await?;
     let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
     let wasm = if let Some(text) = &spec.source.inline {
-        unpack_text(text).map_err(anyhow::Error::msg)?
+        unpack_text(text)?
     } else if let Some(image) = &spec.source.image {
         registry::load(format!("oci://{}", image.trim_start_matches("oci://")).as_ref()).await?.0
     } else if let Some((_, wasm)) =
@@ -130,12 +130,13 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     {
         wasm.to_vec()
     } else {
-        bail!("only the masters have the module of {}; name a copy of its file", args.plugin);
+        bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
     };
     Ok((wasm, spec))
 }
 
-/// What the plugin is asked about: as a creation, or else as an update that changes nothing.
+/// Returns the resources that the plugin handles, each with the operation to simulate: a create, or else a no-op
+/// update.
 async fn resources(
     client: &kube::Client,
     manifest: &AdmissionManifest,
@@ -200,7 +201,7 @@ async fn all(client: &kube::Client, api_version: &str, plural: &str, only: Optio
     Ok(all)
 }
 
-/// A context object as the server would show it; `None` where the plugin would not be asked.
+/// Looks up a context object as the API server would. Returns `None` if the plugin would not be called.
 fn look_up(
     declared: &ContextObject,
     all: &Objects,
@@ -213,7 +214,7 @@ fn look_up(
         _ if !declared.is_for(resource, "") => Value::Null,
         Some(wanted) => near.and_then(|near| near.get(&wanted)).cloned().unwrap_or_default(),
         None => {
-            // An object that is being created is not there yet.
+            // An object that is being created does not exist yet.
             let others = near
                 .into_iter()
                 .flat_map(BTreeMap::values)
@@ -224,14 +225,14 @@ fn look_up(
     (!declared.required || !(found.is_null() || found == json!([]))).then_some(found)
 }
 
-fn finding(answer: Result<Value, String>) -> (&'static str, String) {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+fn finding(answer: Result<Value, golden::InputError>) -> (&'static str, String) {
+    let text = |value: &Value| orlop_apimachinery::json::text(value).to_owned();
     match answer {
-        Err(why) => ("failed", why),
+        Err(error) => ("failed", ErrorChain(&error).to_string()),
         Ok(it) if it["failure"].is_object() => ("failed", text(&it["failure"]["message"])),
         Ok(it) if it["allowed"] == false => ("refused", text(&it["status"]["message"])),
         Ok(it) => match (it["patch"].as_array(), it["warnings"].as_array()) {
-            // Paths only: the values may be those of a Secret.
+            // Print only the paths, because the values may come from a Secret.
             (Some(patch), _) => {
                 ("changed", patch.iter().map(|step| text(&step["path"])).collect::<Vec<_>>().join(", "))
             }

@@ -1,4 +1,4 @@
-//! What needs no cluster: new, build, test, bench, replay, diff.
+//! The plugin commands that need no cluster: new, build, test, bench, replay and diff.
 
 use super::inspect::load;
 use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
@@ -22,10 +22,7 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     let sdk = match args.sdk {
         Some(sdk) => {
             if !sdk.join("Cargo.toml").is_file() {
-                bail!(
-                    "--sdk {}: there is no SDK; it is plugins/sdk in a clone of the repository",
-                    sdk.display()
-                );
+                bail!("--sdk {}: no SDK found; use plugins/sdk in a clone of the repository", sdk.display());
             }
             Some(sdk)
         }
@@ -41,7 +38,7 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         None => None,
     };
     let of_example = args.example.as_deref().and_then(|name| examples().remove(name));
-    let kind = args.kind.map(Into::into).or(of_example).context("say what it decides, by --kind")?;
+    let kind = args.kind.map(Into::into).or(of_example).context("specify the kind of plugin with --kind")?;
     let new =
         New { name: args.name, kind, example: args.example, language: args.lang, parent: args.parent, sdk };
     let (directory, files) = new.make()?;
@@ -53,18 +50,18 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     if kind != orlop_plugin::Kind::Cloud {
         println!("  orlop plugin bench");
     }
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
-/// A folder whose manifest a cluster takes, and in which every name stands for something.
+/// Loads a project, and checks that a cluster would accept its manifest and knows every name in it.
 fn checked(directory: &Path) -> Result<Project> {
     let project = Project::load(directory)?;
     let manifest = directory.join("manifest.json");
-    sections::check(&project.manifest).with_context(|| format!("{} is refused", manifest.display()))?;
+    sections::check(&project.manifest).with_context(|| format!("invalid manifest {}", manifest.display()))?;
     let unknown = manifest_names::unknown(&project.manifest);
     if !unknown.is_empty() {
         bail!(
-            "{} has names that stand for nothing, so that they have no effect:\n  {}",
+            "{} has unknown names, which would have no effect:\n  {}",
             manifest.display(),
             unknown.join("\n  ")
         );
@@ -75,24 +72,24 @@ fn checked(directory: &Path) -> Result<Project> {
 pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
     let project = checked(&args.directory)?;
     let (module, found) = builder::build(&project)?;
-    // What links and passes its self-test here does so in a cluster.
+    // A module that links and passes its self-test here also does so in a cluster.
     let workbench = workbench()?;
     let (wasm, _) = load(&module)?;
-    let compiled = workbench.load(&wasm).context("the module would be refused by the host")?;
+    let compiled = workbench.load(&wasm).context("the host would reject this module")?;
     match workbench.self_test(&compiled, &Value::Null) {
         Ok(()) => {}
-        // It may need a configuration, which is not known here.
+        // The plugin may need a configuration, which is not known here.
         Err(orlop_plugin::PluginError::Refused { stage: "init", message }) => {
-            eprintln!("note: without a configuration it does not start: {message}");
+            eprintln!("note: the plugin does not start without a configuration: {message}");
         }
-        Err(error) => return Err(error).context("the module would be refused by the host"),
+        Err(error) => return Err(error).context("the host would reject this module"),
     }
     println!("{} ({}, {})", module.display(), show::bytes(found.size as u64), found.digest);
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
-/// A workbench with a cache, where there is a place for one: a plugin with an interpreter inside takes
-/// many seconds to compile.
+/// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
+/// seconds to compile.
 pub(super) fn workbench() -> Result<Workbench> {
     let cached = compiled().and_then(|directory| Workbench::deterministic(HOST, Some(directory)).ok());
     match cached {
@@ -101,14 +98,14 @@ pub(super) fn workbench() -> Result<Workbench> {
     }
 }
 
-/// The folder of compiled plugins of this user.
+/// Returns this user's cache directory for compiled plugins.
 fn compiled() -> Option<PathBuf> {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;
     caches.is_absolute().then(|| caches.join("orlop/plugins"))
 }
 
-/// The module of a folder.
+/// Returns the path of a project's module.
 fn module(project: &Project, args: &ModuleArgs) -> Result<PathBuf> {
     let module = args.module.clone().unwrap_or_else(|| project.module());
     if !module.is_file() {
@@ -119,7 +116,7 @@ fn module(project: &Project, args: &ModuleArgs) -> Result<PathBuf> {
 
 fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
     let (wasm, _) = load(module)?;
-    workbench.load(&wasm).with_context(|| format!("{} would be refused by the host", module.display()))
+    workbench.load(&wasm).with_context(|| format!("the host would reject {}", module.display()))
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
@@ -149,7 +146,10 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
                 failed += 1;
                 println!("FAILED   {}", test.name());
                 if expected.is_none() {
-                    println!("  there is no {}; --update writes it", test.expected_path().display());
+                    println!(
+                        "  {} does not exist; run with --update to create it",
+                        test.expected_path().display()
+                    );
                 } else {
                     print!("{shown}");
                 }
@@ -158,10 +158,12 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
     }
     println!("{passed} passed, {failed} failed");
     if failed == 0 {
-        return Ok(Verdict::Yes);
+        return Ok(Verdict::Success);
     }
-    println!("`-` is what was expected, `+` what came out; where `+` is right, run with --update");
-    Ok(Verdict::No)
+    println!(
+        "`-` is the expected output and `+` the actual output; if the actual output is correct, run with --update"
+    );
+    Ok(Verdict::Failure)
 }
 
 pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
@@ -180,7 +182,7 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
                 cost.units.to_string(),
                 format!("{:.1}", cost.nanoseconds),
                 format!("{:.1}", cost.fuel),
-                #[expect(clippy::cast_precision_loss, reason = "a figure for a reader")]
+                #[expect(clippy::cast_precision_loss, reason = "the result is only displayed")]
                 {
                     format!("{:.1}", cost.nanoseconds * cost.units as f64 / 1000.0)
                 },
@@ -193,24 +195,24 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
         let text = serde_json::to_string_pretty(&report)? + "\n";
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
-    let Some(before) = before else { return Ok(Verdict::Yes) };
+    let Some(before) = before else { return Ok(Verdict::Success) };
     if before.plugin != report.plugin {
         bail!(
-            "the saved figures are of the plugin {}, these of {}: there is nothing to compare",
+            "cannot compare: the saved results are for the plugin {}, not {}",
             before.plugin,
             report.plugin
         );
     }
     if before.nodes != report.nodes {
         bail!(
-            "the saved figures are of {} nodes, these of {}; use --nodes {}",
+            "the saved results are for {} nodes, not {}; use --nodes {}",
             before.nodes,
             report.nodes,
             before.nodes
         );
     }
     for hook in report.vanished(&before) {
-        println!("GONE     {hook}: nothing was measured of it now, so its saved figures say nothing");
+        println!("GONE     {hook}: not measured in this run, so it cannot be compared");
     }
     let tolerance = Tolerance { exact: args.tolerance, time: args.time_tolerance };
     let regressions = report.regressions(&before, tolerance);
@@ -219,10 +221,10 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
         println!("WORSE    {}: {:.1} -> {:.1} (+{percent:.0} %)", r.what, r.before, r.now);
     }
     if regressions.is_empty() {
-        println!("no figure is worse than before");
-        return Ok(Verdict::Yes);
+        println!("no regressions");
+        return Ok(Verdict::Success);
     }
-    Ok(Verdict::No)
+    Ok(Verdict::Failure)
 }
 
 pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
@@ -237,16 +239,19 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
         .collect();
     show::table(["HOOK", "CALLS", "DIFFERENT"], &rows)?;
     for failure in &result.not_opened {
-        println!("an instance could not be made: {failure}");
+        println!("cannot create an instance: {failure}");
     }
     for d in &result.differences {
         println!("call {}, {}:", d.number, d.call.hook());
         print!("{}", difference(&as_json(&d.recorded), &as_json(&d.replayed)).unwrap_or_default());
     }
     let (calls, different) = (result.calls(), result.different());
-    println!("{calls} calls, {different} answered differently");
+    println!("{calls} calls, {different} with a different response");
     if result.dropped > 0 {
-        println!("note: the recording lacks {} calls, for which its file was too slow", result.dropped);
+        println!(
+            "note: {} calls are missing from the recording because they could not be written fast enough",
+            result.dropped
+        );
     }
     if result.timed_out > 0 {
         println!(
@@ -256,11 +261,13 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
     }
     let digest = plugin.digest().to_string();
     if let Some(other) = result.digests.iter().find(|d| **d != digest) {
-        println!("note: recorded was {other}, asked was {digest}; `orlop plugin diff` says more");
+        println!(
+            "note: the recording is of {other}, but {digest} was replayed; use `orlop plugin diff` for details"
+        );
     } else if different > 0 {
-        println!("the same module answered differently: it is not deterministic");
+        println!("the same module responded differently: it is not deterministic");
     }
-    Ok(if result.is_same() { Verdict::Yes } else { Verdict::No })
+    Ok(if result.is_same() { Verdict::Success } else { Verdict::Failure })
 }
 
 fn as_json(outcome: &Outcome) -> Value {
@@ -278,7 +285,7 @@ pub(super) fn diff(args: &DiffArgs) -> Result<Verdict> {
         }
     };
     print_comparison(&comparison)?;
-    Ok(if comparison.different() == 0 { Verdict::Yes } else { Verdict::No })
+    Ok(if comparison.different() == 0 { Verdict::Success } else { Verdict::Failure })
 }
 
 fn print_comparison(comparison: &Comparison) -> Result<()> {
@@ -299,7 +306,7 @@ fn print_comparison(comparison: &Comparison) -> Result<()> {
     }
     println!("\n{} decisions, {} differ", comparison.asked(), comparison.different());
     if comparison.dropped > 0 {
-        println!("note: the recording lacks {} calls", comparison.dropped);
+        println!("note: {} calls are missing from the recording", comparison.dropped);
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Plugin objects of a running cluster: apply, list, history, promote, rollback.
 
-use super::api::{FIELD_MANAGER, POLL, TRIES, api, client, field, get, items, number, plugins, until};
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, items, number, plugins, until};
 use super::inspect::warn;
-use super::spec::{Located, Place, Wish, config, revise, signature};
+use super::spec::{ApplySettings, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, ListArgs, NameArgs, RollbackArgs, Verdict, show};
-use super::{registry, rights};
+use super::{permissions, registry};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
@@ -15,31 +15,33 @@ use serde_json::{Value, json};
 
 use std::time::{Duration, Instant};
 
-/// How long the cluster's verdict is waited for.
+/// How long to wait for the cluster to accept or reject a change.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
-/// How much longer for each MiB of a module: one with an interpreter inside takes long to compile on a busy machine.
+/// Extra time for each MiB of a module: one that embeds an interpreter compiles slowly on a busy host.
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(6);
-/// How long it takes at most until the cluster looks again at a plugin that lacked a permission.
-const RECONSIDERED: Duration = Duration::from_secs(5);
+/// The longest time until the cluster rechecks a plugin that lacked a permission.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     let (wasm, found) = registry::load(&args.file).await?;
     let signed = args.key.map(|key| registry::sign(&key, found.digest)).transpose()?;
     warn(&found);
-    let wish = Wish {
+    let settings = ApplySettings {
         config: args.config.as_deref().map(config).transpose()?,
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: if args.grant { orlop_plugin_manager::access::needs(&found.manifest) } else { Vec::new() },
         shadow: args.shadow,
         endpoints: args.endpoint.iter().map(|given| super::spec::endpoint(given)).collect::<Result<_>>()?,
     };
-    if wish.shadow && found.manifest.kind == Kind::Cloud {
-        anyhow::bail!("--shadow: a cloud plugin acts at its provider, so that it has no shadow");
+    if settings.shadow && found.manifest.kind == Kind::Cloud {
+        anyhow::bail!(
+            "--shadow is not supported for cloud plugins, because their calls change the provider's state"
+        );
     }
     let place = match (args.at, args.image.or(registry::reference(&args.file).map(str::to_owned))) {
-        (Some(path), _) => Place::File(path),
-        (None, Some(reference)) => Place::Image(reference),
-        (None, None) => Place::Inline,
+        (Some(path), _) => ModuleLocation::File(path),
+        (None, Some(reference)) => ModuleLocation::Image(reference),
+        (None, None) => ModuleLocation::Inline,
     };
     let located = place.locate(&wasm)?;
     let plugins = plugins(&args.connection).await?;
@@ -48,41 +50,44 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         None => object_name(&plugins, &found.manifest.name).await?,
     };
     let Written { generation, is_change, kept_config } =
-        write(&plugins, &name, &found, &located, &wish).await?;
-    wish.grants.iter().for_each(|rule| println!("granted: {}", rights::words(rule)));
+        write(&plugins, &name, &found, &located, &settings).await?;
+    settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
-        reconsidered(&plugins, &name).await?;
+        wait_for_recheck(&plugins, &name).await?;
     }
     let wanted = found.digest.to_string();
-    let patience = TIMEOUT + TIMEOUT_PER_MIB * u32::try_from(found.size >> 20).unwrap_or(0);
-    let is_it = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
-    let verdict = wait(&plugins, &name, generation, patience, is_it).await?;
-    if matches!(verdict, Verdict::No) && kept_config {
-        eprintln!("note: the configuration is that of the version before; --config replaces it");
+    let timeout = TIMEOUT + TIMEOUT_PER_MIB * u32::try_from(found.size >> 20).unwrap_or(0);
+    let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
+    let verdict = wait(&plugins, &name, generation, timeout, is_expected).await?;
+    if matches!(verdict, Verdict::Failure) && kept_config {
+        eprintln!("note: the previous version's configuration was kept; replace it with --config");
     }
-    if matches!(verdict, Verdict::Yes) && found.manifest.kind == Kind::Scheduler {
-        let known = until(&plugins, &name, RECONSIDERED, |p| p.data["status"]["profiles"].is_array()).await?;
+    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Scheduler {
+        let known =
+            until(&plugins, &name, RECHECK_TIMEOUT, |p| p.data["status"]["profiles"].is_array()).await?;
         if known.is_some_and(|plugin| items(&plugin, "/status/profiles").is_empty()) {
-            println!("note: no profile enables it; `orlop plugin enable {name}` does");
+            println!("note: no profile enables it; run `orlop plugin enable {name}`");
         }
     }
     Ok(verdict)
 }
 
-/// Waits for as long as it takes until a plugin that lacked a permission is looked at again: it may have got that since,
-/// and the object has not changed.
-async fn reconsidered(plugins: &Api<DynamicObject>, name: &str) -> Result<()> {
+/// Waits for the cluster to recheck a plugin that lacked a permission. The permission may have been granted since,
+/// without a change to the object.
+async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str) -> Result<()> {
     let lacks = |c: &Value| c["type"] == "Ready" && c["reason"] == FORBIDDEN;
-    until(plugins, name, RECONSIDERED, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
+    until(plugins, name, RECHECK_TIMEOUT, |p| !items(p, "/status/conditions").iter().any(lacks))
+        .await
+        .map(drop)
 }
 
-/// Waits until what was asked for by a generation is active, tried in shadow or as a canary, or refused.
+/// Waits until a generation is active, in a shadow or canary rollout, or rejected.
 pub(super) async fn wait(
     plugins: &Api<DynamicObject>,
     name: &str,
     generation: i64,
-    patience: Duration,
-    is_it: impl Fn(&DynamicObject) -> bool,
+    timeout: Duration,
+    is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<Verdict> {
     let begin = Instant::now();
     loop {
@@ -90,33 +95,33 @@ pub(super) async fn wait(
         let state = field(&plugin, "/status/state");
         if number(&plugin, "/status/observedGeneration") >= generation {
             match state.as_str() {
-                "Active" if is_it(&plugin) => {
+                "Active" if is_expected(&plugin) => {
                     println!(
                         "plugin.orlop.dev/{name} is active ({})",
                         field(&plugin, "/status/activeDigest")
                     );
-                    return Ok(Verdict::Yes);
+                    return Ok(Verdict::Success);
                 }
                 "Refused" | "RolledBack" | "Suspended" | "Disabled" => {
                     let message = field(&plugin, "/status/message");
                     eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
-                    return Ok(Verdict::No);
+                    return Ok(Verdict::Failure);
                 }
-                // How long that takes is for its rollout to say; nobody waits at a terminal for it.
-                state if is_tried(state) => {
+                // A rollout can take arbitrarily long, so the command does not wait for it.
+                state if is_in_rollout(state) => {
                     println!(
-                        "plugin.orlop.dev/{name} is in stage {state}; `orlop plugin status {name}` shows how it fares, \
-                         `orlop plugin promote {name}` switches it on"
+                        "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status \
+                         {name}`, and activate it with `orlop plugin promote {name}`"
                     );
-                    return Ok(Verdict::Yes);
+                    return Ok(Verdict::Success);
                 }
                 _ => {}
             }
         }
-        if begin.elapsed() > patience {
+        if begin.elapsed() > timeout {
             bail!(
-                "plugin.orlop.dev/{name} was written, but the cluster did not say within {} s what became of it (state {state})",
-                patience.as_secs()
+                "plugin.orlop.dev/{name} was written, but the cluster did not report a result within {} s (state {state})",
+                timeout.as_secs()
             );
         }
         tokio::time::sleep(POLL).await;
@@ -126,36 +131,36 @@ pub(super) async fn wait(
 pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
     let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
     let patched = plugins.patch(name, &parameters, &Patch::Merge(json!({ "spec": spec }))).await;
-    let patched = patched.with_context(|| format!("plugin.orlop.dev/{name} cannot be written"))?;
+    let patched = patched.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
     Ok(patched.metadata.generation.unwrap_or(0))
 }
 
-/// What became of a write.
+/// The result of a write.
 struct Written {
-    /// To wait for.
+    /// The generation to wait for.
     generation: i64,
 
-    /// The object did not ask for the same before.
+    /// Whether the write changed the spec.
     is_change: bool,
-    /// A configuration that was there stayed.
+    /// Whether an existing configuration was kept.
     kept_config: bool,
 }
 
-/// Creates the object or revises it.
+/// Creates or updates the Plugin object.
 async fn write(
     plugins: &Api<DynamicObject>,
     name: &str,
     found: &Inspection,
-    located: &Located,
-    wish: &Wish,
+    located: &ResolvedSource,
+    settings: &ApplySettings,
 ) -> Result<Written> {
     let generation = |object: &DynamicObject| object.metadata.generation.unwrap_or(0);
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let written = match plugins.get_opt(name).await? {
             Some(there) => {
                 let mut object = serde_json::to_value(&there)?;
-                revise(&mut object, found, located, wish);
-                let kept = wish.config.is_none()
+                revise(&mut object, found, located, settings);
+                let kept = settings.config.is_none()
                     && object.pointer("/spec/config").is_some_and(|c| !c.is_null() && *c != json!({}));
                 replace(plugins, name, &object).await.map(|written| Written {
                     generation: generation(&written),
@@ -170,7 +175,7 @@ async fn write(
                     "kind": "Plugin",
                     "metadata": { "name": name },
                 });
-                revise(&mut object, found, located, wish);
+                revise(&mut object, found, located, settings);
                 let params =
                     PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
                 let object = serde_json::from_value(object)?;
@@ -183,16 +188,16 @@ async fn write(
             }
         };
         match written {
-            // Somebody else, such as whoever writes the status, was faster.
+            // Another writer, such as the status update, came first.
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            written => return written.with_context(|| format!("plugin.orlop.dev/{name} cannot be written")),
+            written => return written.with_context(|| format!("cannot write plugin.orlop.dev/{name}")),
         }
     }
-    bail!("plugin.orlop.dev/{name} cannot be written: others change it again and again")
+    bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
 }
 
-/// Replaces annotations and spec, where the object is still as it was read: a merge patch would leave keys of the old
-/// values behind. Takes no more than the verb `patch`.
+/// Replaces the annotations and the spec, unless the object has changed since it was read. A merge patch would leave
+/// old keys behind. Needs only the verb `patch`.
 async fn replace(plugins: &Api<DynamicObject>, name: &str, object: &Value) -> kube::Result<DynamicObject> {
     let fields = ["/metadata/resourceVersion", "/metadata/annotations", "/spec"];
     let patch: Vec<Value> = fields
@@ -208,14 +213,14 @@ async fn replace(plugins: &Api<DynamicObject>, name: &str, object: &Value) -> ku
     plugins.clone().into_client().request(request).await
 }
 
-/// The object whose plugin calls itself `plugin`, so that applying replaces it.
+/// Returns the name of the object that already runs `plugin`, so that applying replaces it, or else derives a name.
 async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> Result<String> {
-    let all = plugins.list(&ListParams::default()).await.context("cannot list the plugins of the cluster")?;
+    let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
     let same = all.items.iter().find(|o| field(o, "/status/plugin") == plugin);
     Ok(same.and_then(|o| o.metadata.name.clone()).unwrap_or_else(|| kebab(plugin)))
 }
 
-/// `node-name` for `NodeName`.
+/// Converts `NodeName` to `node-name`.
 fn kebab(name: &str) -> String {
     let mut out = String::new();
     for c in name.chars() {
@@ -236,14 +241,14 @@ pub(super) async fn list(args: ListArgs) -> Result<Verdict> {
     };
     let rows: Vec<[String; 5]> = plugins.items.iter().map(row).collect();
     show::table(["NAME", "KIND", "STATE", "FAILURES", "MESSAGE"], &rows)?;
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
-/// The revisions of a plugin, by number.
+/// Lists the revisions of a plugin, sorted by number.
 async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject>> {
     let all = api(client, "PluginRevision", "pluginrevisions");
     let of = ListParams::default().fields(&format!("spec.plugin={name}"));
-    let mut found = all.list(&of).await.context("the revisions of plugins cannot be read")?.items;
+    let mut found = all.list(&of).await.context("cannot list the plugin's revisions")?.items;
     found.sort_by_key(|r| number(r, "/spec/revision"));
     Ok(found)
 }
@@ -267,31 +272,31 @@ pub(super) async fn history(args: NameArgs) -> Result<Verdict> {
     };
     let rows: Vec<[String; 6]> = revisions(client, &args.name).await?.iter().map(row).collect();
     show::table(["REVISION", "ACTIVE", "STAGE", "DIGEST", "AGE", "MESSAGE"], &rows)?;
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
 pub(super) async fn promote(args: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&args.connection).await?;
     let plugin = get(&plugins, &args.name).await?;
     let state = field(&plugin, "/status/state");
-    if !is_tried(&state) {
+    if !is_in_rollout(&state) {
         bail!(
-            "nothing of plugin.orlop.dev/{} is in shadow or canary that could be promoted; its state is {state}",
+            "plugin.orlop.dev/{} has no shadow or canary revision to promote; its state is {state}",
             args.name
         );
     }
     let digest = field(&plugin, "/status/activeDigest");
     let generation = patch(&plugins, &args.name, json!({ "rollout": null })).await?;
-    // Two revisions of one module are told apart by their numbers, which a new one gets a little later.
+    // Two revisions of the same module differ only in their number, which a new revision gets after a short delay.
     let candidate = number(&plugin, "/status/candidateRevision");
-    let is_it = |p: &DynamicObject| match candidate {
+    let is_expected = |p: &DynamicObject| match candidate {
         0 => field(p, "/status/activeDigest") != digest,
         candidate => number(p, "/status/activeRevision") == candidate,
     };
-    wait(&plugins, &args.name, generation, TIMEOUT, is_it).await
+    wait(&plugins, &args.name, generation, TIMEOUT, is_expected).await
 }
 
-fn is_tried(state: &str) -> bool {
+fn is_in_rollout(state: &str) -> bool {
     matches!(state, "Shadow" | "Canary")
 }
 
@@ -309,18 +314,21 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let listed = || known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let to = match args.to {
         Some(to) if known.contains(&to) => to,
-        Some(to) => bail!("plugin.orlop.dev/{} has no revision {to}; it has {}", args.name, listed()),
-        None if active > 0 && is_tried(&field(&plugin, "/status/state")) => active,
+        Some(to) => {
+            bail!("plugin.orlop.dev/{} has no revision {to}; its revisions are {}", args.name, listed())
+        }
+        None if active > 0 && is_in_rollout(&field(&plugin, "/status/state")) => active,
         None => {
             let stages = revisions.iter().map(|r| (number(r, "/spec/revision"), field(r, "/status/stage")));
             match before(active, stages) {
                 Some(to) => to,
                 None if plugin.data.pointer("/spec/source/builtin").is_none_or(Value::is_null) => {
-                    return switch_off(&plugins, &args.name).await;
+                    return disable_plugin(&plugins, &args.name).await;
                 }
                 None => bail!(
-                    "plugin.orlop.dev/{} has no revision before {active} that was not given up, and it came with the \
-                     program; it has {}; choose one by --to, or switch it off by `spec: {{enabled: false}}`",
+                    "plugin.orlop.dev/{} is built in and has no usable revision before {active}; its \
+                     revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: \
+                     false}}`",
                     args.name,
                     listed()
                 ),
@@ -331,32 +339,32 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let verdict =
         wait(&plugins, &args.name, generation, TIMEOUT, |p| number(p, "/status/activeRevision") == to)
             .await?;
-    if matches!(verdict, Verdict::Yes) {
+    if matches!(verdict, Verdict::Success) {
         println!(
-            "revision {to} runs; `orlop plugin rollback {} --undo` returns to what the object says",
+            "revision {to} is active; undo the rollback with `orlop plugin rollback {} --undo`",
             args.name
         );
     }
     Ok(verdict)
 }
 
-/// Rolls back what has no revision to go back to: as before it came.
-async fn switch_off(plugins: &Api<DynamicObject>, name: &str) -> Result<Verdict> {
+/// Rolls back a plugin that has no earlier revision by disabling it.
+async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str) -> Result<Verdict> {
     let generation = patch(plugins, name, json!({ "enabled": false })).await?;
     let begin = Instant::now();
     loop {
         let plugin = get(plugins, name).await?;
-        let told = number(&plugin, "/status/observedGeneration") >= generation;
-        if told && field(&plugin, "/status/state") == "Disabled" {
+        let is_observed = number(&plugin, "/status/observedGeneration") >= generation;
+        if is_observed && field(&plugin, "/status/state") == "Disabled" {
             println!(
-                "plugin.orlop.dev/{name} is switched off, because it has no earlier revision that is good; `orlop plugin \
-                 rollback {name} --undo` switches it on again"
+                "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable \
+                 it again with `orlop plugin rollback {name} --undo`"
             );
-            return Ok(Verdict::Yes);
+            return Ok(Verdict::Success);
         }
         if begin.elapsed() > TIMEOUT {
             bail!(
-                "plugin.orlop.dev/{name} was to be switched off, but the cluster did not say within {} s that it is",
+                "plugin.orlop.dev/{name} was set to disabled, but the cluster did not confirm that within {} s",
                 TIMEOUT.as_secs()
             );
         }
@@ -364,7 +372,7 @@ async fn switch_off(plugins: &Api<DynamicObject>, name: &str) -> Result<Verdict>
     }
 }
 
-/// The newest revision before the active one that was not given up.
+/// Returns the newest revision before the active one that was neither refused nor rolled back.
 fn before(active: i64, stages: impl Iterator<Item = (i64, String)>) -> Option<i64> {
     let good = |stage: &str| !matches!(stage, "Refused" | "RolledBack");
     stages.filter(|(number, stage)| *number < active && good(stage)).map(|(number, _)| number).max()
@@ -375,7 +383,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_revision_that_was_given_up_is_not_gone_back_to() {
+    fn rollback_skips_failed_revisions() {
         let stages = || {
             [(1, "Standby"), (2, "Refused"), (3, "RolledBack"), (4, "Active")].map(|(n, s)| (n, s.to_owned()))
         };
@@ -385,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn object_names_are_made_of_upstreams_names() {
+    fn object_names_are_derived_from_upstream_plugin_names() {
         assert_eq!(kebab("NodeName"), "node-name");
         assert_eq!(kebab("replicaset"), "replicaset");
         assert_eq!(kebab("Cost_aware"), "cost-aware");

@@ -1,4 +1,4 @@
-//! What a plugin file says about itself.
+//! `orlop plugin inspect`, and the loading of module files.
 
 use super::Verdict;
 use anyhow::{Context, Result, anyhow};
@@ -8,29 +8,27 @@ use orlop_plugin_manager::{manifest_names, sections};
 use std::io::Write;
 use std::path::Path;
 
-/// Warns of names in a manifest that have no effect.
+/// Warns about unknown names in a manifest, which have no effect.
 pub(super) fn warn(found: &Inspection) {
     for unknown in manifest_names::unknown(&found.manifest) {
-        eprintln!("warning: a name in the manifest stands for nothing: {unknown}");
+        eprintln!("warning: unknown name in the manifest: {unknown}");
     }
 }
 
-/// Reads a module, compressed or not.
+/// Reads and validates a module, which may be compressed.
 pub(super) fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     checked(file, bytes)
 }
 
-/// The same of bytes; `file` says where they are from.
+/// Decompresses and validates a module. `file` is its origin, for error messages.
 pub(super) fn checked(file: &Path, bytes: Vec<u8>) -> Result<(Vec<u8>, Inspection)> {
-    let wasm = unpack(bytes).map_err(|e| anyhow!("{}: {e}", file.display()))?;
+    let wasm = unpack(bytes).map_err(|e| anyhow!(e).context(file.display().to_string()))?;
     let inspection =
-        orlop_plugin::inspect(&wasm).with_context(|| format!("{} cannot be loaded", file.display()))?;
-    sections::check(&inspection.manifest).with_context(|| format!("{} cannot be loaded", file.display()))?;
+        orlop_plugin::inspect(&wasm).with_context(|| format!("cannot load {}", file.display()))?;
+    sections::check(&inspection.manifest).with_context(|| format!("cannot load {}", file.display()))?;
     let schema = inspection.manifest.config_schema.as_ref();
-    schema
-        .map_or(Ok(()), config::check_schema)
-        .with_context(|| format!("{} cannot be loaded", file.display()))?;
+    schema.map_or(Ok(()), config::check_schema).with_context(|| format!("cannot load {}", file.display()))?;
     Ok((wasm, inspection))
 }
 
@@ -44,5 +42,5 @@ pub(super) async fn inspect(file: &Path) -> Result<Verdict> {
     writeln!(out, "imports:  {imports}")?;
     writeln!(out, "manifest: {}", serde_json::to_string_pretty(&found.manifest)?)?;
     warn(&found);
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }

@@ -1,6 +1,6 @@
-//! `orlop plugin enable` and `disable`: they edit a SchedulerProfile, and wait for the scheduler's word.
+//! `orlop plugin enable` and `disable`: edit a SchedulerProfile, and wait for the scheduler to accept it.
 
-use super::api::{FIELD_MANAGER, TRIES, api, field, items, number, plugins, until};
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins, until};
 use super::cluster::TIMEOUT;
 use super::{Connection, Verdict, spec};
 use anyhow::{Context, Result, bail, ensure};
@@ -15,9 +15,9 @@ const LAG: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Target {
-    /// The Plugin object, or the name in its manifest
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
-    /// The `schedulerName` of the pods; a new profile begins with the default plugins
+    /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins
     #[arg(long, default_value = "default-scheduler")]
     profile: String,
     #[command(flatten)]
@@ -28,10 +28,10 @@ pub(crate) struct Target {
 pub(crate) struct EnableArgs {
     #[command(flatten)]
     target: Target,
-    /// Weight of its score [default: as before, else 1]
+    /// Weight of the plugin's score [default: the current weight, or 1]
     #[arg(long, value_parser = clap::value_parser!(i64).range(1..=1_000_000))]
     weight: Option<i64>,
-    /// Its arguments in this profile, as a JSON object [default: as before]
+    /// Arguments for the plugin in this profile, as a JSON object [default: the current arguments]
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
 }
@@ -67,7 +67,7 @@ fn default_weight(name: &str) -> Option<i64> {
     DEFAULT_PLUGINS.iter().find(|(default, _)| *default == name).map(|(_, weight)| *weight)
 }
 
-/// Takes a plugin out of all lists; returns the weight that it had.
+/// Removes a plugin from all lists of a profile, and returns its previous weight.
 fn forget(spec: &mut Value, name: &str) -> Option<i64> {
     let sets = spec.get_mut("plugins")?.as_object_mut()?.values_mut();
     let lists = sets.filter_map(Value::as_object_mut).flat_map(|set| set.values_mut());
@@ -92,58 +92,61 @@ async fn change(
     edit: &dyn Fn(&mut Value, &str),
 ) -> Result<Verdict> {
     let plugins = plugins(connection).await?;
-    let all = plugins.list(&ListParams::default()).await.context("cannot list the plugins of the cluster")?;
+    let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
     let found =
         all.iter().find(|p| p.metadata.name.as_ref() == Some(name) || field(p, "/status/plugin") == *name);
-    let plugin = found.with_context(|| {
-        format!("plugin.orlop.dev/{name} does not exist; `orlop plugin list` shows what does")
-    })?;
-    let (object, called) = (plugin.metadata.name.as_ref().unwrap_or(name), field(plugin, "/status/plugin"));
+    let plugin =
+        found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))?;
+    let (object, plugin_name) =
+        (plugin.metadata.name.as_ref().unwrap_or(name), field(plugin, "/status/plugin"));
     match &*field(plugin, "/status/kind") {
         "scheduler" => {}
         "" if !enables => {}
-        "" => bail!("plugin.orlop.dev/{object} does not run; `orlop plugin status {object}` says why"),
+        "" => bail!("plugin.orlop.dev/{object} is not running; see `orlop plugin status {object}`"),
         kind => bail!(
-            "profiles are for scheduler plugins; this {kind} plugin decides unless its spec.enabled is false"
+            "profiles are for scheduler plugins; this {kind} plugin is in effect unless its spec.enabled is false"
         ),
     }
     let profiles = api(plugins.clone().into_client(), "SchedulerProfile", "schedulerprofiles");
-    let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &called)).await?;
-    let judged =
+    let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &plugin_name)).await?;
+    let observed =
         until(&profiles, profile, TIMEOUT, |p| number(p, "/status/observedGeneration") >= generation).await?;
-    let judged = judged.context("the profile was written, but no scheduler has looked at it")?;
-    let message = field(&judged, "/status/conditions/0/message");
-    if field(&judged, "/status/conditions/0/status") != "True" {
+    let observed = observed.context("the profile was written, but no scheduler has processed it")?;
+    let message = field(&observed, "/status/conditions/0/message");
+    if field(&observed, "/status/conditions/0/status") != "True" {
         write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
-        eprintln!("error: the profile {profile} was refused: {message}");
-        return Ok(Verdict::No);
+        eprintln!("error: the profile {profile} was rejected: {message}");
+        return Ok(Verdict::Failure);
     }
     let is_as_asked = |p: &DynamicObject| items(p, "/status/profiles").contains(&json!(profile)) == enables;
-    let is_overruled = message.split("; ").any(|remark| remark.ends_with(&format!(" {called}")));
+    let is_overruled = message.split("; ").any(|remark| remark.ends_with(&format!(" {plugin_name}")));
     if is_overruled || until(&plugins, object, LAG, is_as_asked).await?.is_none() {
-        eprintln!("error: the server's scheduler.yaml decides about {called} in {profile}; change it there");
-        return Ok(Verdict::No);
+        eprintln!(
+            "error: the server's scheduler.yaml takes precedence for {plugin_name} in {profile}; change it there"
+        );
+        return Ok(Verdict::Failure);
     }
-    for remark in message.split("; ").filter(|remark| remark.starts_with(&format!("{called} is not called ")))
+    for remark in
+        message.split("; ").filter(|remark| remark.starts_with(&format!("{plugin_name} is not called ")))
     {
         eprintln!("warning: {remark}");
     }
-    println!("{called} is {} in {profile}", if enables { "enabled" } else { "disabled" });
-    Ok(Verdict::Yes)
+    println!("{plugin_name} is {} in {profile}", if enables { "enabled" } else { "disabled" });
+    Ok(Verdict::Success)
 }
 
-/// Returns the spec as it was, and the generation that it has now.
+/// Edits or creates a profile, and returns its previous spec and its new generation.
 async fn write(profiles: &Api<DynamicObject>, name: &str, edit: &dyn Fn(&mut Value)) -> Result<(Value, i64)> {
     let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
     let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let mut object =
             profiles.get_opt(name).await?.map_or_else(|| serde_json::from_value(new.clone()), Ok)?;
         let before = object.data["spec"].clone();
         let maps = [&before["plugins"], &before["plugins"]["multiPoint"]];
         ensure!(
             maps.iter().all(|map| map.is_object() || map.is_null()),
-            "spec.plugins is malformed: `kubectl edit schedulerprofile {name}`"
+            "spec.plugins is malformed; fix it with `kubectl edit schedulerprofile {name}`"
         );
         edit(&mut object.data["spec"]);
         let written = match object.metadata.uid {
@@ -155,5 +158,5 @@ async fn write(profiles: &Api<DynamicObject>, name: &str, edit: &dyn Fn(&mut Val
             written => return Ok((before, written?.metadata.generation.unwrap_or(0))),
         }
     }
-    bail!("the profile {name} cannot be written: others change it again and again")
+    bail!("cannot write the profile {name}: too many conflicting updates")
 }

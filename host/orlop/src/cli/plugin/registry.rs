@@ -1,4 +1,4 @@
-//! Modules in registries, and their signatures.
+//! Pushes, pulls, lists and signs modules in OCI registries.
 
 use super::{Verdict, inspect, show};
 use anyhow::{Context, Result, ensure};
@@ -20,16 +20,16 @@ const DESCRIPTION: &str = "org.opencontainers.image.description";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PushArgs {
-    /// The module
+    /// Module to push
     file: PathBuf,
-    /// Where to, such as oci://registry.example.org/team/quota:1.2
+    /// Destination, such as oci://registry.example.org/team/quota:1.2
     reference: String,
-    /// Sign it with this key, which `openssl genpkey -algorithm ed25519` makes
+    /// Sign the module with this ed25519 private key (PEM), from `openssl genpkey -algorithm ed25519`
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 }
 
-/// What stands in the place of a file, where that names an artifact.
+/// Returns the argument as a registry reference if it is one.
 pub(super) fn reference(file: &Path) -> Option<&str> {
     file.to_str().filter(|text| text.starts_with("oci://"))
 }
@@ -39,7 +39,7 @@ pub(super) async fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
     let Some(reference) = reference(file) else { return inspect::load(file) };
     inspect::checked(
         file,
-        artifact::pull_module(reference, &Registries::of_machine(), MAX_MODULE).await?.module,
+        artifact::pull_module(reference, &Registries::from_host(), MAX_MODULE).await?.module,
     )
 }
 
@@ -49,19 +49,19 @@ pub(super) fn sign(file: &Path, digest: Digest) -> Result<String> {
     let key = der.and_then(|der| SigningKey::from_pkcs8_der(der.secret_pkcs8_der()).ok());
     let key = key.with_context(|| {
         format!(
-            "{} is no private ed25519 key without a password; `openssl genpkey -algorithm ed25519` makes one",
+            "{} is not an unencrypted ed25519 private key; create one with `openssl genpkey -algorithm ed25519`",
             file.display()
         )
     })?;
     Ok(orlop_plugin_manager::sign(&key, digest))
 }
 
-/// A name without a host would mean a public registry.
+/// Requires an explicit host, because a name without one would refer to a public registry.
 fn check_host(place: &str) -> Result<()> {
     let host = place.trim_start_matches("oci://").split('/').next().unwrap_or_default();
     ensure!(
         host.contains(['.', ':']) || host == "localhost",
-        "begin with the host of the registry, as in oci://registry.example.org/team/quota"
+        "the reference must start with the host of the registry, as in oci://registry.example.org/team/quota"
     );
     Ok(())
 }
@@ -81,27 +81,27 @@ pub(super) async fn push(args: PushArgs) -> Result<Verdict> {
     }
     println!(
         "{}",
-        artifact::push_module(&args.reference, &Registries::of_machine(), wasm, &annotations).await?
+        artifact::push_module(&args.reference, &Registries::from_host(), wasm, &annotations).await?
     );
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
 pub(super) async fn search(place: &str) -> Result<Verdict> {
     check_host(place)?;
-    let found = artifact::list_modules(place, &Registries::of_machine()).await?;
+    let found = artifact::list_modules(place, &Registries::from_host()).await?;
     if found.is_empty() {
         eprintln!("there are no plugins at {place}");
-        return Ok(Verdict::No);
+        return Ok(Verdict::Failure);
     }
     let row = |(reference, annotations): (&String, &BTreeMap<String, String>)| {
-        let said = |key| annotations.get(key).map_or("", String::as_str);
-        let signed = if said(SIGNATURE).is_empty() { "no" } else { "yes" };
-        [reference, said(KIND), said(VERSION), signed, said(DESCRIPTION)]
+        let annotation = |key| annotations.get(key).map_or("", String::as_str);
+        let signed = if annotation(SIGNATURE).is_empty() { "no" } else { "yes" };
+        [reference, annotation(KIND), annotation(VERSION), signed, annotation(DESCRIPTION)]
             .map(|cell| cell.replace(char::is_control, " "))
     };
     show::table(
         ["REFERENCE", "KIND", "VERSION", "SIGNED", "DESCRIPTION"],
         &found.iter().map(row).collect::<Vec<_>>(),
     )?;
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }

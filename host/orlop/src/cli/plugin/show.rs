@@ -1,9 +1,9 @@
-//! Tables and numbers for a terminal.
+//! Formats tables and numbers for a terminal.
 
 use anyhow::Result;
 use std::io::Write;
 
-/// Prints rows below their heads.
+/// Prints a table with aligned columns.
 pub(super) fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> Result<()> {
     let mut widths = head.map(|h| h.chars().count());
     for row in rows {
@@ -21,7 +21,7 @@ pub(super) fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> Re
     Ok(())
 }
 
-/// Time since an RFC 3339 time, as `kubectl` words it.
+/// Formats the time since an RFC 3339 timestamp as `kubectl` does.
 pub(super) fn age(since: &str) -> String {
     let Ok(since) = since.parse::<jiff::Timestamp>() else { return "<unknown>".to_owned() };
     let seconds = jiff::Timestamp::now().as_second() - since.as_second();
@@ -33,7 +33,7 @@ pub(super) fn age(since: &str) -> String {
     }
 }
 
-/// A number of bytes.
+/// Formats a number of bytes.
 pub(super) fn bytes(bytes: u64) -> String {
     match bytes {
         b @ 0..10_240 => format!("{b} B"),

@@ -1,8 +1,8 @@
-//! What `orlop plugin apply` makes of a `Plugin` object.
+//! How `orlop plugin apply` updates a `Plugin` object.
 //!
-//! The object is read, changed and written as a whole, so that nothing of a value that is replaced stays. What nobody
-//! asked to change does stay: limits, grants, the rollout, and the configuration where none is given. What belongs to the
-//! version before (its digest, signature, source, a pinned revision) never does.
+//! The object is read, changed and written as a whole, so a replaced value leaves nothing behind. Settings that the
+//! user did not specify are kept: limits, grants, the rollout and the configuration. Fields that belong to the previous
+//! version (its digest, signature, source and pinned revision) are never kept.
 
 use anyhow::{Context, Result, bail};
 use base64::Engine as _;
@@ -16,41 +16,41 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
 
-/// What a module may have in base64: a request may have 3 MiB, and there is more in it.
+/// The maximum size of an embedded module in base64. A request is limited to 3 MiB, including the rest of the object.
 const MAX_INLINE: usize = (3 << 20) - (64 << 10);
-/// Of an ed25519 signature.
+/// The length of an ed25519 signature.
 const SIGNATURE_BYTES: usize = 64;
 
 /// Where the masters find the module.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    /// In the object.
+pub(super) enum ModuleLocation {
+    /// Embedded in the object.
     Inline,
-    /// In this file of theirs.
+    /// In this file on each master.
     File(String),
     /// In a registry.
     Image(String),
 }
 
-/// `spec.source`, and the module where the object carries it.
+/// The value of `spec.source`, and the encoded module if it is embedded.
 #[derive(Debug)]
-pub(super) struct Located {
+pub(super) struct ResolvedSource {
     source: Value,
     module: Option<String>,
 }
 
-impl Place {
-    /// Says in an object where the module is.
+impl ModuleLocation {
+    /// Builds the source of a Plugin object.
     ///
     /// # Errors
-    /// Where the module does not fit into an object, or the path depends on who reads it.
-    pub(super) fn locate(self, wasm: &[u8]) -> Result<Located> {
-        let elsewhere = |source| Located { source, module: None };
+    /// If the module is too large to embed, or the path is relative.
+    pub(super) fn locate(self, wasm: &[u8]) -> Result<ResolvedSource> {
+        let elsewhere = |source| ResolvedSource { source, module: None };
         Ok(match self {
-            // The module is in the annotation, which `kubectl describe` cuts short.
-            Self::Inline => Located { source: json!({ "inline": "" }), module: Some(encode(wasm)?) },
+            // The module goes into an annotation, which `kubectl describe` truncates.
+            Self::Inline => ResolvedSource { source: json!({ "inline": "" }), module: Some(encode(wasm)?) },
             Self::File(path) if !Path::new(&path).is_absolute() => {
-                bail!("--at {path}: it must be the whole path of the file on the masters, from / on")
+                bail!("--at {path}: expected the absolute path of the file on the masters")
             }
             Self::File(path) => elsewhere(json!({ "file": path })),
             Self::Image(reference) => elsewhere(json!({ "image": reference })),
@@ -58,19 +58,25 @@ impl Place {
     }
 }
 
-/// What a new version brings beside its module. What is `None` or `false` stays as it is, but for the signature.
+/// The settings to apply with a new module. A field that is `None`, `false` or empty keeps its current value, except
+/// for the signature.
 #[derive(Debug, Default)]
-pub(super) struct Wish {
+pub(super) struct ApplySettings {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
     pub(super) endpoints: Vec<Endpoint>,
-    /// In addition to those that it has.
+    /// Added to the existing grants.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
 }
 
-/// Puts a module into an object, which may be new.
-pub(super) fn revise(object: &mut Value, found: &Inspection, located: &Located, wish: &Wish) {
+/// Writes a module and its settings into a new or existing object.
+pub(super) fn revise(
+    object: &mut Value,
+    found: &Inspection,
+    located: &ResolvedSource,
+    settings: &ApplySettings,
+) {
     let annotations = &mut object["metadata"]["annotations"];
     if let Some(module) = &located.module {
         annotations[MODULE] = module.as_str().into();
@@ -87,40 +93,40 @@ pub(super) fn revise(object: &mut Value, found: &Inspection, located: &Located, 
     spec["world"] = found.manifest.world.as_str().into();
     spec["digest"] = found.digest.to_string().into();
     spec["source"] = located.source.clone();
-    if let Some(signature) = &wish.signature {
+    if let Some(signature) = &settings.signature {
         spec["signature"] = signature.as_str().into();
     }
-    if let Some(config) = &wish.config {
+    if let Some(config) = &settings.config {
         spec["config"] = config.clone();
     }
-    if !wish.grants.is_empty() {
-        spec["grants"] = super::rights::joined(&spec["grants"], &wish.grants);
+    if !settings.grants.is_empty() {
+        spec["grants"] = super::permissions::joined(&spec["grants"], &settings.grants);
     }
-    if !wish.endpoints.is_empty() {
-        spec["endpoints"] = json!(wish.endpoints);
+    if !settings.endpoints.is_empty() {
+        spec["endpoints"] = json!(settings.endpoints);
     }
-    if wish.shadow {
+    if settings.shadow {
         spec["rollout"] = json!({ "shadow": {}, "paused": true });
     }
 }
 
-/// The configuration that `--config` gives.
+/// Parses `--config`.
 ///
 /// # Errors
-/// Where it is no JSON object.
+/// If it is not a JSON object.
 pub(super) fn config(given: &str) -> Result<Value> {
     match serde_json::from_str(given) {
         Ok(config @ Value::Object(_)) => Ok(config),
         Ok(Value::Null) => Ok(json!({})),
-        Ok(_) => bail!("--config {given}: it must be a JSON object, such as '{{\"limit\": 3}}'"),
-        Err(error) => bail!("--config {given}: it is no JSON: {error}"),
+        Ok(_) => bail!("--config {given}: the value must be a JSON object, such as '{{\"limit\": 3}}'"),
+        Err(error) => bail!("--config {given}: invalid JSON: {error}"),
     }
 }
 
-/// What `--endpoint` gives.
+/// Parses `--endpoint`.
 ///
 /// # Errors
-/// Where a cluster would refuse it.
+/// If a cluster would reject the endpoint.
 pub(super) fn endpoint(given: &str) -> Result<Endpoint> {
     let mut parts = given.split(',');
     let mut endpoint = Endpoint { url: parts.next().unwrap_or_default().to_owned(), ..Endpoint::default() };
@@ -133,17 +139,19 @@ pub(super) fn endpoint(given: &str) -> Result<Endpoint> {
                 endpoint.certificate_authority =
                     pem.with_context(|| format!("--endpoint: cannot read {file}"))?;
             }
-            _ => bail!("--endpoint: after the URL there may be secret=NAME, ca=FILE and fingerprint=SHA256"),
+            _ => bail!(
+                "--endpoint: the URL may only be followed by secret=NAME, ca=FILE and fingerprint=SHA256"
+            ),
         }
     }
-    endpoint.check().map_err(|why| anyhow::anyhow!("--endpoint: {why}"))?;
+    endpoint.check().context("--endpoint")?;
     Ok(endpoint)
 }
 
-/// The signature that a text is, or that the file of this name holds.
+/// Parses `--signature`, which is a base64 signature or a file that contains one.
 ///
 /// # Errors
-/// Where it is neither.
+/// If it is neither.
 pub(super) fn signature(given: &str) -> Result<String> {
     let text = if Path::new(given).is_file() {
         std::fs::read_to_string(given).with_context(|| format!("cannot read {given}"))?
@@ -154,8 +162,7 @@ pub(super) fn signature(given: &str) -> Result<String> {
     match STANDARD.decode(&text) {
         Ok(bytes) if bytes.len() == SIGNATURE_BYTES => Ok(text),
         _ => bail!(
-            "--signature {given}: it is neither a file that holds an ed25519 signature in base64, nor one: that is the \
-             base64 of {SIGNATURE_BYTES} bytes"
+            "--signature {given}: expected an ed25519 signature ({SIGNATURE_BYTES} bytes in base64), or a file that contains one"
         ),
     }
 }
@@ -166,8 +173,9 @@ fn encode(wasm: &[u8]) -> Result<String> {
     let text = STANDARD.encode(gzip.finish()?);
     if text.len() > MAX_INLINE {
         bail!(
-            "packed, the module has {} bytes, and no more than {MAX_INLINE} fit into an object: put the file where every \
-             master can read it and name that path by --at, or put it into a registry and name it by --image",
+            "the compressed module has {} bytes, but an object can hold at most {MAX_INLINE}: copy the file \
+             to every master and pass its path with --at, or push it to a registry and pass the reference \
+             with --image",
             text.len()
         );
     }
@@ -192,11 +200,11 @@ mod tests {
         with_manifest(b"\0asm\x01\0\0\0".to_vec(), manifest.to_string().as_bytes())
     }
 
-    /// An object as the host reads it, after this module came into it.
-    fn applied(object: &mut Value, place: Place, wish: &Wish) -> PluginSpec {
+    /// Applies the module to an object, and returns the spec as the host parses it.
+    fn applied(object: &mut Value, place: ModuleLocation, settings: &ApplySettings) -> PluginSpec {
         let wasm = module();
         let found = orlop_plugin::inspect(&wasm).unwrap();
-        revise(object, &found, &place.locate(&wasm).unwrap(), wish);
+        revise(object, &found, &place.locate(&wasm).unwrap(), settings);
         let spec = PluginSpec::of(&Object::from_value(object).unwrap()).unwrap();
         assert_eq!(spec.digest, found.digest.to_string());
         spec
@@ -207,24 +215,25 @@ mod tests {
     }
 
     #[test]
-    fn the_object_says_where_the_module_is_and_which_it_is() {
+    fn the_object_has_the_source_and_digest_of_the_module() {
         let mut object = new();
-        let inline = applied(&mut object, Place::Inline, &Wish::default());
+        let inline = applied(&mut object, ModuleLocation::Inline, &ApplySettings::default());
         assert_eq!(unpack_text(&inline.source.inline.unwrap()).unwrap(), module());
-        // What `kubectl describe` prints in full holds no module.
+        // `kubectl describe` prints the spec in full, so the module must not be in it.
         assert!(object["spec"].to_string().len() < 300, "{object}");
-        let file = applied(&mut object, Place::File("/srv/quota.wasm".into()), &Wish::default());
+        let file =
+            applied(&mut object, ModuleLocation::File("/srv/quota.wasm".into()), &ApplySettings::default());
         assert_eq!((file.source.file.as_deref(), file.source.inline), (Some("/srv/quota.wasm"), None));
         assert_eq!(object["metadata"]["annotations"], json!({}));
-        let image = Place::Image("oci://registry.example.org/quota:1".into());
-        let image = applied(&mut object, image, &Wish::default());
+        let image = ModuleLocation::Image("oci://registry.example.org/quota:1".into());
+        let image = applied(&mut object, image, &ApplySettings::default());
         assert_eq!(image.source.image.as_deref(), Some("oci://registry.example.org/quota:1"));
-        let error = Place::File("quota.wasm".into()).locate(&module()).unwrap_err().to_string();
-        assert!(error.contains("the whole path"), "{error}");
+        let error = ModuleLocation::File("quota.wasm".into()).locate(&module()).unwrap_err().to_string();
+        assert!(error.contains("the absolute path"), "{error}");
     }
 
     #[test]
-    fn nothing_of_what_is_replaced_stays_and_the_rest_does() {
+    fn replaced_values_leave_nothing_behind_and_other_settings_are_kept() {
         let old = json!({
             "metadata": { "name": "quota", "annotations": { "team": "a", MODULE: "old" } },
             "spec": {
@@ -235,7 +244,7 @@ mod tests {
             },
         });
         let mut object = old.clone();
-        let spec = applied(&mut object, Place::Inline, &Wish::default());
+        let spec = applied(&mut object, ModuleLocation::Inline, &ApplySettings::default());
         assert_eq!(object["metadata"]["annotations"]["team"], "a");
         for stays in ["config", "rollout", "limits", "failurePolicy"] {
             assert_eq!(object["spec"][stays], old["spec"][stays], "{stays}");
@@ -246,8 +255,13 @@ mod tests {
         let config = json!({ "both": { "b": null } });
         let signature = Some("c2lnbmF0dXJl".to_owned());
         let mut object = old.clone();
-        let wish = Wish { config: Some(config.clone()), signature, shadow: true, ..Wish::default() };
-        let spec = applied(&mut object, Place::File("/a".into()), &wish);
+        let settings = ApplySettings {
+            config: Some(config.clone()),
+            signature,
+            shadow: true,
+            ..ApplySettings::default()
+        };
+        let spec = applied(&mut object, ModuleLocation::File("/a".into()), &settings);
         assert_eq!((spec.config, spec.signature.as_str()), (Some(config), "c2lnbmF0dXJl"));
         assert_eq!(object["spec"]["rollout"], json!({ "shadow": {}, "paused": true }));
         assert_eq!(object["spec"]["source"], json!({ "file": "/a" }));
@@ -257,14 +271,14 @@ mod tests {
     fn a_configuration_is_an_object() {
         assert_eq!(config(r#"{"limit": 3}"#).unwrap(), json!({ "limit": 3 }));
         assert_eq!(config("null").unwrap(), json!({}));
-        for (wrong, words) in [("3", "must be a JSON object"), ("{limit: 3}", "is no JSON")] {
+        for (wrong, expected) in [("3", "must be a JSON object"), ("{limit: 3}", "invalid JSON")] {
             let error = config(wrong).unwrap_err().to_string();
-            assert!(error.contains(words) && error.contains(wrong), "{error}");
+            assert!(error.contains(expected) && error.contains(wrong), "{error}");
         }
     }
 
     #[test]
-    fn a_signature_is_a_text_or_a_file() {
+    fn a_signature_is_base64_or_a_file() {
         let text = STANDARD.encode([7; SIGNATURE_BYTES]);
         assert_eq!(signature(&text).unwrap(), text);
         let directory = tempfile::tempdir().unwrap();
@@ -277,8 +291,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_for_an_object_is_told_where_to_put_it() {
-        // Bytes that gzip cannot make fewer.
+    fn the_error_for_an_oversized_module_names_the_alternatives() {
+        // Incompressible bytes.
         let mut state = 7_u64;
         let noise: Vec<u8> = std::iter::repeat_with(|| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -286,8 +300,8 @@ mod tests {
         })
         .take(MAX_INLINE)
         .collect();
-        let error = Place::Inline.locate(&noise).unwrap_err().to_string();
+        let error = ModuleLocation::Inline.locate(&noise).unwrap_err().to_string();
         assert!(error.contains("--at") && error.contains("--image"), "{error}");
-        assert!(Place::File("/a".into()).locate(&noise).is_ok());
+        assert!(ModuleLocation::File("/a".into()).locate(&noise).is_ok());
     }
 }

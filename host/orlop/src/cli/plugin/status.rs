@@ -1,29 +1,29 @@
-//! `orlop plugin status`: all that an operator asks about one plugin, on one screen.
+//! `orlop plugin status`: a one-screen summary of a plugin.
 
 use super::api::{field, get, items, plugins};
-use super::{NameArgs, Verdict, cluster, rights, told};
+use super::{NameArgs, Verdict, cluster, format_error, permissions};
 use anyhow::Result;
 use orlop_apimachinery::selector::format_label_selector;
 use serde_json::Value;
 use std::io::Write;
 
-/// The answer is no where the plugin does not do what its object asks for.
+/// The result is negative if the plugin is not working as its object specifies.
 pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     let (plugins, name) = (plugins(&args.connection).await?, &args.name);
     let plugin = get(&plugins, name).await?;
-    let said = |path: &str| field(&plugin, &format!("/status/{path}"));
-    let mut is_well = matches!(&*said("state"), "Active" | "Shadow" | "Canary");
+    let status_field = |path: &str| field(&plugin, &format!("/status/{path}"));
+    let mut is_healthy = matches!(&*status_field("state"), "Active" | "Shadow" | "Canary");
     let mut lines = vec![
-        ("plugin", said("plugin")),
-        ("kind", said("kind")),
-        ("state", said("state")),
-        ("stage", said("stage")),
-        ("message", said("message")),
-        ("failures", said("failures")),
+        ("plugin", status_field("plugin")),
+        ("kind", status_field("kind")),
+        ("state", status_field("state")),
+        ("stage", status_field("stage")),
+        ("message", status_field("message")),
+        ("failures", status_field("failures")),
     ];
     if let Some(profiles) = plugin.data["status"]["profiles"].as_array() {
         let names: Vec<&str> = profiles.iter().filter_map(Value::as_str).collect();
-        is_well &= !names.is_empty();
+        is_healthy &= !names.is_empty();
         lines.push((
             "profiles",
             if names.is_empty() {
@@ -65,14 +65,17 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
             format!("revision {revision} at {percent} %: {requests} decisions, {failures} failures"),
         ));
     }
-    match rights::missing(plugins.into_client(), name, &plugin).await {
+    match permissions::missing(plugins.into_client(), name, &plugin).await {
         Ok(missing) if missing.is_empty() => {}
         Ok(missing) => {
-            is_well = false;
-            lines.extend(missing.iter().map(|rule| ("may not", rights::words(rule))));
-            lines.push(("", format!("`orlop plugin grant {name}` allows that in all namespaces")));
+            is_healthy = false;
+            lines.extend(missing.iter().map(|rule| ("may not", permissions::format_rule(rule))));
+            lines.push((
+                "",
+                format!("`orlop plugin grant {name}` grants these permissions in all namespaces"),
+            ));
         }
-        Err(error) => lines.push(("rights", told(&error))),
+        Err(error) => lines.push(("permissions", format_error(&error))),
     }
     let mut out = std::io::stdout();
     for (label, text) in lines.iter().filter(|(_, text)| !text.is_empty()) {
@@ -80,5 +83,5 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     }
     writeln!(out)?;
     cluster::history(args).await?;
-    Ok(if is_well { Verdict::Yes } else { Verdict::No })
+    Ok(if is_healthy { Verdict::Success } else { Verdict::Failure })
 }

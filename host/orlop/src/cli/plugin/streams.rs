@@ -1,4 +1,4 @@
-//! What a running plugin says and does: logs, record.
+//! `orlop plugin logs` and `record`: stream data from a running plugin.
 
 use super::{Connection, LogsArgs, RecordArgs, Verdict};
 use anyhow::{Context, Result, bail};
@@ -14,7 +14,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::pin::pin;
 
-/// A stream of a plugin's subresource.
+/// Opens a streaming subresource of a plugin.
 async fn open(
     connection: &Connection,
     name: &str,
@@ -26,7 +26,7 @@ async fn open(
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
     let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
     let opened = client.request_stream(request).await;
-    opened.with_context(|| format!("plugin.orlop.dev/{name}: cannot have its {subresource}"))
+    opened.with_context(|| format!("cannot get the {subresource} of plugin.orlop.dev/{name}"))
 }
 
 pub(super) async fn logs(args: LogsArgs) -> Result<Verdict> {
@@ -35,16 +35,16 @@ pub(super) async fn logs(args: LogsArgs) -> Result<Verdict> {
     let lines = open(&args.connection, &args.name, http::Method::GET, "log", &query).await?;
     let mut lines = pin!(lines);
     let mut line = Vec::new();
-    while lines.read_until(b'\n', &mut line).await.context("the log broke off")? > 0 {
+    while lines.read_until(b'\n', &mut line).await.context("the log stream was interrupted")? > 0 {
         let mut out = std::io::stdout().lock();
         out.write_all(&line)?;
         out.flush()?;
         line.clear();
     }
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }
 
-/// What the host said about the plugin, oldest first.
+/// Prints the Events about the plugin, oldest first.
 async fn events(args: &LogsArgs) -> Result<()> {
     let client = super::api::client(&args.connection).await?;
     let about = format!("involvedObject.kind=Plugin,involvedObject.name={}", args.name);
@@ -66,7 +66,7 @@ async fn events(args: &LogsArgs) -> Result<()> {
     Ok(())
 }
 
-/// A file, compressed where its name says so.
+/// An output file, compressed if its name ends in `.gz`.
 enum Sink {
     Plain(BufWriter<File>),
     Gzip(Box<GzEncoder<BufWriter<File>>>),
@@ -106,11 +106,13 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
     let mut lines = pin!(lines);
     let mut line = Vec::new();
     let mut first = true;
-    while lines.read_until(b'\n', &mut line).await.context("the recording broke off")? > 0 {
+    while lines.read_until(b'\n', &mut line).await.context("the recording stream was interrupted")? > 0 {
         if first {
-            serde_json::from_slice::<Header>(&line).context("the server sends no recording")?;
+            serde_json::from_slice::<Header>(&line).context("the server sent an invalid recording header")?;
         } else {
-            match serde_json::from_slice::<Entry>(&line).context("the server sends what is no recording")? {
+            match serde_json::from_slice::<Entry>(&line)
+                .context("the server sent an invalid recording entry")?
+            {
                 Entry::Called { .. } => calls += 1,
                 Entry::Opened { .. } => instances += 1,
                 Entry::Dropped(left_out) => dropped += left_out,
@@ -123,12 +125,12 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
     file.finish().with_context(|| format!("cannot write {}", args.output.display()))?;
     println!("{}: {calls} calls of {instances} instances", args.output.display());
     if dropped > 0 {
-        println!("note: {dropped} calls were left out, because they came faster than they could be sent");
+        println!("note: {dropped} calls were dropped because they arrived faster than they could be sent");
     }
     if calls == 0 {
         bail!(
-            "the plugin was not asked anything meanwhile; is it enabled, and does the cluster do what it is for?"
+            "the plugin was not called during the recording; check that it is enabled and that the cluster has work for it"
         );
     }
-    Ok(Verdict::Yes)
+    Ok(Verdict::Success)
 }

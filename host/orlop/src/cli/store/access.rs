@@ -1,19 +1,19 @@
-//! How clients of etcd's API get at a master.
+//! `orlop store env` and `credentials`: access to a master's etcd API.
 
 use super::PORT;
 use crate::cli::Directories;
 use crate::directories::Layout;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use orlop_doctor::notes::{Note, Run};
 use orlop_etcd::Role;
 use orlop_grpc::{Client, Endpoint};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// A master on this machine.
+/// The master on this host.
 #[derive(clap::Args, Debug)]
-pub(crate) struct Place {
-    /// Where its store listens [default: the address and the --store-port of its last start]
+pub(crate) struct LocalMaster {
+    /// URL of the store's etcd API [default: the address and --store-port of the master's last start]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     #[command(flatten)]
@@ -25,30 +25,30 @@ pub(crate) struct Place {
 pub(crate) struct CredentialsArgs {
     /// Name of the client
     name: String,
-    /// It may read the keys that begin so
+    /// Allow reading keys with this prefix; may be repeated
     #[arg(long, value_name = "PREFIX", group = "roles")]
     read: Vec<String>,
-    /// It may read and write the keys that begin so
+    /// Allow reading and writing keys with this prefix; may be repeated
     #[arg(long, value_name = "PREFIX", group = "roles")]
     write: Vec<String>,
-    /// The folder for ca.crt, client.crt and client.key
+    /// Directory in which to write ca.crt, client.crt and client.key
     #[arg(long, short, value_name = "DIR")]
     output: PathBuf,
     #[command(flatten)]
-    place: Place,
+    master: LocalMaster,
 }
 
-impl Place {
+impl LocalMaster {
     fn layout(&self) -> Result<Layout> {
         let layout = Layout::existing(&self.directories.data_dir)?;
         ensure!(
             layout.pki().join("admin.key").exists(),
-            "{} is no master's; run this on a master, as root",
+            "{} is not a master's data directory; run this command as root on a master",
             layout.data().display()
         );
         ensure!(
             !layout.external_store().exists(),
-            "the objects of this cluster are in an etcd; use etcdctl on that"
+            "this cluster uses an external etcd; connect etcdctl to that instead"
         );
         Ok(layout)
     }
@@ -57,17 +57,17 @@ impl Place {
         if let Some(url) = &self.endpoint {
             return Ok(url.clone());
         }
-        // Not the address in the kubeconfig: no master holds a virtual IP without a quorum.
+        // Do not use the kubeconfig's address: without a quorum, no master holds the virtual IP.
         let run = Run::read(self.layout()?.data()).unwrap_or_default();
         let ip = run.own_api().map_or(Ipv4Addr::LOCALHOST.into(), |api| api.ip());
         Ok(format!("https://{}", SocketAddr::new(ip, run.store_port.unwrap_or(PORT))))
     }
 
-    /// As the administrator.
+    /// Creates a client with the admin certificate.
     pub(super) fn client(&self) -> Result<Client> {
         let [ca, certificate, key] = files(&self.layout()?.pki(), "admin");
         let tls = super::etcd::tls(&ca, Some((&certificate, &key)))?;
-        Endpoint::remote(&self.url()?, Some(&tls)).map(Client::of).map_err(|why| anyhow!("--endpoint: {why}"))
+        Endpoint::remote(&self.url()?, Some(&tls)).map(Client::of).context("--endpoint")
     }
 
     fn print(&self, directory: &Path, name: &str) -> Result<()> {
@@ -85,8 +85,8 @@ fn files(directory: &Path, name: &str) -> [PathBuf; 3] {
     ["ca.crt".to_owned(), format!("{name}.crt"), format!("{name}.key")].map(|file| directory.join(file))
 }
 
-pub(super) fn env(place: &Place) -> Result<()> {
-    place.print(&place.layout()?.pki(), "admin")
+pub(super) fn env(master: &LocalMaster) -> Result<()> {
+    master.print(&master.layout()?.pki(), "admin")
 }
 
 pub(super) fn credentials(args: &CredentialsArgs) -> Result<()> {
@@ -95,12 +95,12 @@ pub(super) fn credentials(args: &CredentialsArgs) -> Result<()> {
     let roles: Vec<String> = roles.into_iter().flatten().map(|role| role.to_string()).collect();
     ensure!(
         !roles.iter().any(|role| role.contains(',')),
-        "a prefix cannot have a comma; give the flag once for each"
+        "a prefix must not contain a comma; repeat the flag for each prefix"
     );
-    // The API would know the certificate, too, and must not take it for one of its users.
+    // The API server trusts the same CA, so the name is prefixed to keep it apart from API users.
     let user = format!("{}{}", orlop_etcd::GROUP, args.name);
     let output = std::path::absolute(&args.output)?;
-    orlop_pki::store_client(&args.place.layout()?.pki(), &output, &user, &roles.join(","))
-        .context("no certificate was made")?;
-    args.place.print(&output, "client")
+    orlop_pki::store_client(&args.master.layout()?.pki(), &output, &user, &roles.join(","))
+        .context("cannot create the certificate")?;
+    args.master.print(&output, "client")
 }

@@ -1,7 +1,8 @@
-//! Somebody's etcd: flags with kube-apiserver's names.
+//! The flags for an external etcd. They have kube-apiserver's names.
 
 use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
+use orlop_apimachinery::ErrorChain;
 use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore};
 use orlop_pki::Pair;
@@ -11,33 +12,33 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// See the module.
+/// The flags for an external etcd.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct EtcdArgs {
-    /// Keep the objects in this etcd, and not in a store of the masters' own; separated by commas
+    /// Comma-separated URLs of an external etcd to use instead of the built-in store
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     etcd_servers: Vec<String>,
-    /// The CA of its members
+    /// CA file (PEM) for verifying the etcd servers
     #[arg(long, value_name = "FILE", requires = "etcd_servers")]
     etcd_cafile: Option<PathBuf>,
-    /// The certificate that they are shown
+    /// Client certificate (PEM) for etcd
     #[arg(long, value_name = "FILE", requires_all = ["etcd_cafile", "etcd_keyfile"])]
     etcd_certfile: Option<PathBuf>,
-    /// Its key
+    /// Private key (PEM) of --etcd-certfile
     #[arg(long, value_name = "FILE", requires = "etcd_certfile")]
     etcd_keyfile: Option<PathBuf>,
-    /// What this cluster's keys begin with there
+    /// Prefix of this cluster's keys in etcd
     #[arg(long, value_name = "PREFIX", default_value = "/orlop/", value_parser = prefix)]
     pub(crate) etcd_prefix: String,
 }
 
-/// With a slash at its end, so that `/a` holds nothing of `/ab`.
+/// Adds a trailing slash, so that the prefix `/a` does not match the keys of `/ab`.
 fn prefix(text: &str) -> Result<String, String> {
     let name = Some(text.trim_end_matches('/')).filter(|name| !name.is_empty());
-    Ok(format!("{}/", name.ok_or("it must have a name, such as /orlop")?))
+    Ok(format!("{}/", name.ok_or("the prefix must not be empty; use a value such as /orlop")?))
 }
 
-/// TLS as a client, from files of PEM.
+/// Builds a client TLS configuration from PEM files.
 pub(super) fn tls(ca: &Path, own: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>> {
     let read = |file: &Path| {
         std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
@@ -53,17 +54,17 @@ impl EtcdArgs {
         !self.etcd_servers.is_empty()
     }
 
-    /// Fails where the flags would put the cluster of a data folder on another store, which is empty.
+    /// Fails if the flags would start an existing cluster on a different, empty store.
     pub(crate) fn agree(&self, layout: &Layout) -> Result<()> {
         let data = layout.data().display();
         if self.is_given() && layout.store().exists() {
             bail!(Code::FlagsConflict.error(format!(
-                "{data} has a store of its own; leave out --etcd-servers, or move it there: orlop store migrate --to etcd"
+                "{data} uses the built-in store; remove --etcd-servers, or migrate with `orlop store migrate --to etcd`"
             )));
         }
         if !self.is_given() && layout.external_store().exists() {
             bail!(Code::FlagsConflict.error(format!(
-                "the objects of {data} are in an etcd; give --etcd-servers, or move them here: orlop store migrate --to orlop"
+                "{data} uses an external etcd; pass --etcd-servers, or migrate with `orlop store migrate --to orlop`"
             )));
         }
         Ok(())
@@ -73,7 +74,7 @@ impl EtcdArgs {
         let own = self.etcd_certfile.as_deref().zip(self.etcd_keyfile.as_deref());
         let tls = self.etcd_cafile.as_deref().map(|ca| tls(ca, own)).transpose()?;
         Cluster::new(&self.etcd_servers, tls.as_ref())
-            .map_err(|why| Code::FlagsConflict.error(format!("--etcd-servers: {why}")).into())
+            .map_err(|why| Code::FlagsConflict.error(format!("--etcd-servers: {}", ErrorChain(&why))).into())
     }
 
     pub(crate) async fn open(
@@ -84,9 +85,10 @@ impl EtcdArgs {
     ) -> Result<EtcdStore> {
         EtcdStore::open(cluster.clone(), &self.etcd_prefix, tracker.clone(), cancel.clone()).await.map_err(
             |error| {
-                let why = cluster.trouble().borrow().clone().unwrap_or_else(|| error.to_string());
+                let why =
+                    cluster.last_error().borrow().clone().unwrap_or_else(|| ErrorChain(&error).to_string());
                 let advice = "check --etcd-servers, --etcd-cafile and --etcd-certfile";
-                Code::EtcdUnreachable.error(format!("etcd gives no answer ({why}); {advice}")).into()
+                Code::EtcdUnreachable.error(format!("cannot reach etcd ({why}); {advice}")).into()
             },
         )
     }

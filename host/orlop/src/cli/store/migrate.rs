@@ -1,6 +1,6 @@
-//! `orlop store migrate`. Both ways lead through a store in a temporary folder, and the source is left as it is.
+//! `orlop store migrate`. Both directions go through a store in a temporary directory, and leave the source unchanged.
 //!
-//! Revisions go on rising, so that nodes and other clients need no restart.
+//! Revisions keep increasing, so nodes and other clients need no restart.
 
 use super::etcd::EtcdArgs;
 use super::snapshot::{install, read_directory, set_aside};
@@ -15,23 +15,24 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The key that is written last to an etcd, with the revision that was copied.
+/// The last key written to etcd. Its value is the revision that was copied.
 const MIGRATED: &str = "/orlop/migrated";
-/// A master that runs writes within this time: it renews Leases.
-const QUIET: Duration = Duration::from_secs(3);
+/// A running master writes at least once in this time, because it renews Leases.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 enum Destination {
-    /// From this master's store. Begin with the master that was stopped last; on the others it only sets the store aside
+    /// Copy this master's store to etcd. Start with the master that stopped last; on the others, the command only moves
+    /// the store aside
     Etcd,
-    /// To a store on this master, which the others then join
+    /// Copy etcd's data to a built-in store on this master, which the other masters then join
     Orlop,
 }
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct MigrateArgs {
-    /// Where the objects go
-    #[arg(long, requires = "etcd_servers")]
+    /// Store to migrate to
+    #[arg(long, value_name = "STORE", requires = "etcd_servers")]
     to: Destination,
     #[command(flatten)]
     etcd: EtcdArgs,
@@ -57,7 +58,7 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
             Destination::Orlop => {
                 ensure!(
                     layout.external_store().exists(),
-                    "the objects of {} are not in an etcd",
+                    "{} does not use an external etcd",
                     layout.data().display()
                 );
                 orlop_raft::restore(None, &directory, etcd.revision())?;
@@ -74,7 +75,9 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
         Destination::Etcd => {
             layout.mark_external_store()?;
             set_aside(&layout.store())?;
-            println!("do the same on the other masters, then start all with these --etcd-* flags");
+            println!(
+                "run the same command on the other masters, then start all masters with these --etcd-* flags"
+            );
         }
         Destination::Orlop => {
             install(&directory, &layout)?;
@@ -87,32 +90,32 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
     Ok(())
 }
 
-/// How many keys there are, and when one was last written.
+/// Returns the number of keys and the revision of the latest write.
 async fn extent(store: &dyn Store) -> Result<(u64, Option<u64>)> {
     let all = store.range(Range { detail: Detail::Keys, ..Span::all().into() }).await?;
     Ok((all.count, all.kvs.iter().map(|kv| kv.mod_revision).max()))
 }
 
 async fn to_etcd(own: &RaftStore, etcd: &mut EtcdStore, prefix: &str) -> Result<()> {
-    let (revision, clear) = (own.revision(), format!("`etcdctl del --prefix {prefix}` removes it"));
+    let (revision, clear) = (own.revision(), format!("remove it with `etcdctl del --prefix {prefix}`"));
     if let Some(done) = etcd.range(Span::single(MIGRATED.into()).into()).await?.kvs.pop() {
         let copied: u64 = String::from_utf8_lossy(&done.value).parse().unwrap_or(0);
         ensure!(
             revision <= copied,
-            "etcd has a copy of revision {copied}, and this master has come to {revision}; {clear}"
+            "etcd has a copy of revision {copied}, but this master is at revision {revision}; {clear}"
         );
-        println!("etcd has the objects already");
+        println!("etcd already has the objects");
         return Ok(());
     }
     if extent(etcd).await?.0 > 0 {
         bail!(
-            "etcd holds something below {prefix}; choose another --etcd-prefix, or, where it is of a try that failed: {clear}"
+            "etcd already has data under {prefix}; choose another --etcd-prefix or, if the data is from a failed migration, {clear}"
         );
     }
     etcd.shift(revision.cast_signed()).await?;
     let count = copy(own, etcd)
         .await
-        .with_context(|| format!("only a part was copied, and this master is as it was; {clear}"))?;
+        .with_context(|| format!("this master is unchanged, but etcd has a partial copy; {clear}"))?;
     etcd.txn(Txn::of([Op::Put { key: MIGRATED.into(), value: revision.to_string().into() }])).await?;
     println!("copied {count} keys to etcd");
     Ok(())
@@ -120,13 +123,10 @@ async fn to_etcd(own: &RaftStore, etcd: &mut EtcdStore, prefix: &str) -> Result<
 
 async fn from_etcd(etcd: &dyn Store, own: &RaftStore) -> Result<()> {
     let before = extent(etcd).await?;
-    ensure!(
-        before.0 > 0,
-        "etcd holds nothing there; give the --etcd-servers and the --etcd-prefix of this cluster"
-    );
-    let (count, ()) = tokio::join!(copy(etcd, own), tokio::time::sleep(QUIET));
+    ensure!(before.0 > 0, "etcd has no data under this prefix; check --etcd-servers and --etcd-prefix");
+    let (count, ()) = tokio::join!(copy(etcd, own), tokio::time::sleep(QUIET_PERIOD));
     let count = count?;
-    ensure!(extent(etcd).await? == before, "somebody still writes to this cluster; stop all masters first");
+    ensure!(extent(etcd).await? == before, "the cluster is still being written to; stop all masters first");
     own.txn(Txn::of([Op::Delete { key: MIGRATED.into() }])).await?;
     println!("copied {count} keys from etcd");
     Ok(())

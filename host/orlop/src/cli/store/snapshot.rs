@@ -1,6 +1,6 @@
 //! `orlop store snapshot`
 
-use super::access::Place;
+use super::access::LocalMaster;
 use crate::cli::Directories;
 use crate::directories::{Layout, remove_file};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -14,27 +14,32 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
-/// More than a cluster writes in a year.
-pub(crate) const BUMP: u64 = 1_000_000_000;
+/// The default revision bump: more than a cluster writes in a year.
+pub(crate) const REVISION_BUMP: u64 = 1_000_000_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
-    /// Write one, on a master. It holds the Secrets, so only its owner can read the file
+    /// Save a snapshot on a master; it contains all Secrets, so only its owner can read the file
     Save {
+        /// Snapshot file to write
         file: PathBuf,
-        /// Read the data folder of a master that is stopped
+        /// Read the data directory of a stopped master
         #[arg(long, conflicts_with = "endpoint")]
         offline: bool,
         #[command(flatten)]
-        place: Place,
+        master: LocalMaster,
     },
-    /// Check one, and say what it holds
-    Status { file: PathBuf },
-    /// Make this stopped master, or a new one, the only master of a cluster with the objects of a snapshot
-    Restore {
+    /// Verify a snapshot and print its revision and size
+    Status {
+        /// Snapshot file
         file: PathBuf,
-        /// Added to all revisions, so that no client takes what it remembers for current
-        #[arg(long, value_name = "NUMBER", default_value_t = BUMP, value_parser = clap::value_parser!(u64).range(..1 << 48))]
+    },
+    /// Restore a snapshot on a stopped master or a new host, which becomes the cluster's only master
+    Restore {
+        /// Snapshot file
+        file: PathBuf,
+        /// Number added to all revisions, so that clients do not mistake their cached state for current
+        #[arg(long, value_name = "NUMBER", default_value_t = REVISION_BUMP, value_parser = clap::value_parser!(u64).range(..1 << 48))]
         bump_revision: u64,
         #[command(flatten)]
         directories: Directories,
@@ -43,13 +48,13 @@ pub(crate) enum SnapshotCommand {
 
 pub(super) fn run(command: SnapshotCommand) -> Result<()> {
     match command {
-        SnapshotCommand::Save { file, offline, place } => {
+        SnapshotCommand::Save { file, offline, master } => {
             let context = || format!("cannot write {}", file.display());
             let mut part = StagedFile::create(&file, orlop_durable::PRIVATE).with_context(context)?;
             if offline {
-                read_directory(&Layout::existing(&place.directories.data_dir)?, &mut part)?;
+                read_directory(&Layout::existing(&master.directories.data_dir)?, &mut part)?;
             } else {
-                super::block_on(download(&place, &mut part))?;
+                super::block_on(download(&master, &mut part))?;
             }
             let summary = status(part.path())?;
             part.commit().with_context(context)?;
@@ -59,13 +64,13 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
         SnapshotCommand::Restore { file, bump_revision, directories } => {
             let summary = status(&file)?;
             let layout = Layout::new(&directories.data_dir)?;
-            let hint = "restore it to another --data-dir, then `orlop store migrate --to etcd`";
-            ensure!(!layout.external_store().exists(), "the objects of this cluster are in an etcd; {hint}");
+            let hint = "restore the snapshot to another --data-dir, then run `orlop store migrate --to etcd`";
+            ensure!(!layout.external_store().exists(), "this cluster uses an external etcd; {hint}");
             restore(&file, &layout, bump_revision)?;
-            // The snapshot may be of another cluster. The next start rebuilds the record from it.
+            // The snapshot may come from another cluster. The next start rebuilds the record from it.
             remove_file(&layout.cluster())?;
             println!(
-                "restored {} keys of revision {}; start this master, and run `orlop rejoin` on the others",
+                "restored {} keys at revision {}; start this master, and run `orlop rejoin` on the others",
                 summary.keys, summary.revision
             );
             Ok(())
@@ -85,9 +90,9 @@ pub(super) fn recover(directories: &Directories) -> Result<()> {
     let mut file = NamedTempFile::new_in(layout.data())?;
     read_directory(&layout, file.as_file_mut())?;
     let Summary { keys, revision, .. } = status(file.path())?;
-    restore(file.path(), &layout, BUMP)?;
+    restore(file.path(), &layout, REVISION_BUMP)?;
     println!(
-        "recovered {keys} keys of revision {revision}; start this master, and run `orlop rejoin` on the others"
+        "recovered {keys} keys at revision {revision}; start this master, and run `orlop rejoin` on the others"
     );
     Ok(())
 }
@@ -105,12 +110,12 @@ fn show(file: &Path, Summary { revision, keys, leases }: Summary) -> Result<()> 
     Ok(())
 }
 
-async fn download(place: &Place, out: &mut dyn Write) -> Result<()> {
+async fn download(master: &LocalMaster, out: &mut dyn Write) -> Result<()> {
     let failed = |status: orlop_grpc::Status| {
-        anyhow!("{}; where the master is stopped, say --offline", status.message())
+        anyhow!("{}; if the master is stopped, pass --offline", status.message())
     };
     let mut parts =
-        place.client()?.watch::<SnapshotResponse>(method::SNAPSHOT, &Empty {}).await.map_err(failed)?;
+        master.client()?.watch::<SnapshotResponse>(method::SNAPSHOT, &Empty {}).await.map_err(failed)?;
     while let Some(part) = parts.try_next().await.map_err(failed)? {
         out.write_all(&part.blob).context("cannot write the snapshot")?;
     }
@@ -124,7 +129,7 @@ pub(super) fn read_directory(layout: &Layout, out: &mut dyn Write) -> Result<()>
     Ok(())
 }
 
-/// Puts a snapshot in place of the store.
+/// Replaces the store with a snapshot.
 pub(crate) fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
     layout.ensure_stopped()?;
     let work = tempfile::tempdir_in(layout.data())?;
@@ -132,18 +137,18 @@ pub(crate) fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
     orlop_raft::restore(Some(file), &new, bump)
         .with_context(|| format!("cannot restore {}; nothing was changed", file.display()))?;
     install(&new, layout)?;
-    // This master no longer joins another cluster.
+    // Cancel any unfinished join to another cluster.
     [layout.rejoin(), layout.joining(), layout.cluster_copy()].iter().try_for_each(|file| remove_file(file))
 }
 
-/// Puts a folder in place of the store.
+/// Replaces the store with a directory.
 pub(super) fn install(new: &Path, layout: &Layout) -> Result<()> {
     set_aside(&layout.store())?;
     orlop_durable::rename(new, layout.store())
         .with_context(|| format!("cannot write {}", layout.store().display()))
 }
 
-/// Keeps a folder under another name, where it is there.
+/// Renames a directory, if it exists, so that it is kept as a backup.
 pub(crate) fn set_aside(directory: &Path) -> Result<()> {
     if directory.exists() {
         let kept = directory
@@ -155,7 +160,10 @@ pub(crate) fn set_aside(directory: &Path) -> Result<()> {
             )
         })?;
         let name = directory.file_name().unwrap_or_default().display();
-        println!("the {name} as it was is in {}; remove it when all is well", kept.display());
+        println!(
+            "moved the previous {name} directory to {}; remove it once the cluster works",
+            kept.display()
+        );
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What a plugin needs and may not do.
+//! Finds and grants the permissions that a plugin lacks.
 
 use super::api::{get, items, plugins};
 use super::cluster::{TIMEOUT, patch, wait};
@@ -10,8 +10,8 @@ use orlop_plugin::manifest::Permission;
 use orlop_plugin_manager::access;
 use serde_json::{Value, json};
 
-/// `list, watch deployments.apps`
-pub(super) fn words(rule: &Permission) -> String {
+/// Formats a rule, such as `list, watch deployments.apps`.
+pub(super) fn format_rule(rule: &Permission) -> String {
     let named: Vec<String> = pairs(rule)
         .map(|(group, resource)| format!("{resource}.{group}").trim_end_matches('.').to_owned())
         .collect();
@@ -22,7 +22,7 @@ fn pairs(rule: &Permission) -> impl Iterator<Item = (&String, &String)> {
     rule.api_groups.iter().flat_map(|group| rule.resources.iter().map(move |resource| (group, resource)))
 }
 
-/// `spec.grants` with more rules.
+/// Returns `spec.grants` with more rules added.
 pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
     let mut all = grants.as_array().cloned().unwrap_or_default();
     for rule in more.iter().map(|rule| json!(rule)) {
@@ -33,7 +33,7 @@ pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
     all.into()
 }
 
-/// What neither its grants nor a role allow it in all namespaces.
+/// Returns the permissions that the plugin needs but has neither from its grants nor from a cluster-wide role.
 pub(super) async fn missing(
     client: kube::Client,
     name: &str,
@@ -50,7 +50,7 @@ pub(super) async fn missing(
                 rule.verbs.iter().filter(|verb| !granted.iter().any(|g| g.allows(verb, group, resource, sub)))
             {
                 let asked = json!({ "verb": verb, "group": group, "resource": resource, "subresource": sub });
-                if !may(&client, &user, asked).await.context("the rights of the plugin cannot be checked")? {
+                if !may(&client, &user, asked).await.context("cannot check the plugin's permissions")? {
                     verbs.push(verb.clone());
                 }
             }
@@ -82,11 +82,11 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
     let plugin = get(&plugins, &name).await?;
     let missing = missing(plugins.clone().into_client(), &name, &plugin).await?;
     if missing.is_empty() {
-        println!("plugin.orlop.dev/{name} lacks no right");
-        return Ok(Verdict::Yes);
+        println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
+        return Ok(Verdict::Success);
     }
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
-    missing.iter().for_each(|rule| println!("granted: {}", words(rule)));
+    missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
     wait(&plugins, &name, generation, TIMEOUT, |_| true).await
 }

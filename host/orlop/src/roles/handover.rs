@@ -1,11 +1,11 @@
-//! How a master stops without losing a request: while all its parts still work, it hands over what clients depend on.
+//! Shuts a master down without losing a request, by handing over its duties while all its components still work.
 //!
-//! 1. Another master leads the store, and this one is no endpoint of the Service `kubernetes` any more.
-//! 2. New connections to the virtual address get no answer, so that their clients try again by themselves a second later.
-//! 3. The connections that there are end when their requests have.
-//! 4. Another master takes the virtual address.
+//! 1. Leadership moves to another master, and this one leaves the endpoints of the `kubernetes` Service.
+//! 2. New connections to the virtual IP are dropped, so their clients retry a second later.
+//! 3. Existing connections close once their requests have finished.
+//! 4. Another master takes over the virtual IP.
 
-use super::store::Keeper;
+use super::store::StoreBackend;
 use super::{Tasks, traffic};
 use anyhow::Result;
 use orlop_apiserver::ApiServer;
@@ -17,51 +17,53 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// How long the other masters may take for their part; without a majority they never do it.
-const OTHERS: Duration = Duration::from_secs(3);
-/// For handshakes to end, clients of HTTP/1 to hear that they are to go, and nodes to change the rules of the Service.
-const NOTICE: Duration = Duration::from_millis(500);
+/// How long to wait for the other masters to take over. Without a quorum they never do.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for handshakes to finish, for HTTP/1 clients to receive `Connection: close`, and for nodes to update the
+/// Service's rules.
+const DRAIN_DELAY: Duration = Duration::from_millis(500);
 
-/// Serves the API and has the node at `own` stand for the virtual `address`, and leaves with `tasks` what to do before they end.
+/// Serves the API, makes the node at `own` a candidate for the virtual IP `address`, and registers the handover with
+/// `tasks`.
 pub(super) fn serve(
     api: &Arc<ApiServer>,
-    keeper: &Keeper,
+    backend: &StoreBackend,
     (listener, tls): (TcpListener, Arc<rustls::ServerConfig>),
     (own, address): (IpAddr, Option<Ipv4Addr>),
     tasks: &Tasks,
 ) -> Result<()> {
-    // The port must stay open for as long as the address is here: a closed one refuses.
+    // The port must stay open while this host has the virtual IP, because a closed port refuses connections.
     let port = SockRef::from(&listener).try_clone()?;
     let (warned, closed) = (tasks.cancel.child_token(), tasks.cancel.child_token());
     let serving = api.serve_until(listener, tls, warned.clone(), closed.clone());
     let serving = tasks.tracker.spawn(serving);
     let holding = Tasks { cancel: tasks.cancel.child_token(), ..Tasks::default() };
     if let Some(address) = address {
-        traffic::hold(address.into(), own, keeper.serving(tasks), &holding);
+        traffic::hold(address.into(), own, backend.serving(tasks), &holding);
         holding.tracker.close();
         let held = holding.tracker.clone();
         tasks.tracker.spawn(async move { held.wait().await });
     }
-    let (api, store) = (api.clone(), keeper.member().cloned());
-    tasks.before_end(async move {
-        if timeout(OTHERS, step_back(&api, store.as_ref())).await != Ok(true) {
+    let (api, store) = (api.clone(), backend.member().cloned());
+    tasks.before_shutdown(async move {
+        if timeout(HANDOVER_TIMEOUT, step_down(&api, store.as_ref())).await != Ok(true) {
             return;
         }
-        if let Some(Err(error)) = address.map(|address| turn_deaf(&port, address)) {
-            tracing::warn!(%error, "connections that begin now may be cut off");
+        if let Some(Err(error)) = address.map(|address| drop_new_connections(&port, address)) {
+            tracing::warn!(%error, "cannot pause new connections; they may be reset");
         }
         warned.cancel();
-        tokio::time::sleep(NOTICE).await;
+        tokio::time::sleep(DRAIN_DELAY).await;
         closed.cancel();
         let _ = serving.await;
-        holding.end("the virtual address").await;
+        holding.end("the virtual IP").await;
         tracing::info!("the other masters have taken over");
     });
     Ok(())
 }
 
-/// Returns whether there are other masters to serve.
-async fn step_back(api: &ApiServer, store: Option<&Arc<RaftStore>>) -> bool {
+/// Gives up leadership and leaves the Service's endpoints. Returns whether other masters are serving.
+async fn step_down(api: &ApiServer, store: Option<&Arc<RaftStore>>) -> bool {
     if let Some(store) = store.filter(|store| store.status().borrow().role == Role::Leader) {
         let mut others = store.members().await;
         others.retain(|other| other.voter && !other.leader && other.lag.is_some());
@@ -73,13 +75,13 @@ async fn step_back(api: &ApiServer, store: Option<&Arc<RaftStore>>) -> bool {
         }
     }
     api.withdraw().await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "this master stays among the endpoints of the Service `kubernetes` for some seconds");
+        tracing::warn!(%error, "cannot leave the endpoints of the `kubernetes` Service; this master stays listed for a few seconds");
         true
     })
 }
 
-/// Has the kernel drop the first packet of each new connection to `address`.
-fn turn_deaf(port: &Socket, address: Ipv4Addr) -> std::io::Result<()> {
+/// Makes the kernel drop the SYN of each new connection to `address`.
+fn drop_new_connections(port: &Socket, address: Ipv4Addr) -> std::io::Result<()> {
     use nix::libc::{
         BPF_ABS, BPF_ALU, BPF_AND, BPF_B, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, SKF_NET_OFF,
     };

@@ -1,0 +1,165 @@
+//! Turns a kubeconfig into an API client, in the same way for every command.
+//!
+//! kube-rs loads the kubeconfig, connects and authenticates, so all commands support the same credentials: client
+//! certificates, tokens, token files and `exec` plugins. Commands that call the host's libraries get an [`HttpsClient`]
+//! that sends its requests through that same client.
+
+use anyhow::{Context, Result, bail};
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::HeaderValue;
+use kube::client::Body;
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use orlop_client::https::{HttpsClient, Transport, TransportError};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("orlop/", env!("CARGO_PKG_VERSION")));
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the server may be silent during a request that is not a stream.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a failed request is retried. It is short because a user is waiting.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The kubeconfig files of a command, in order of precedence.
+#[derive(Debug)]
+pub(super) enum Kubeconfigs {
+    /// One file, which must exist.
+    Explicit(PathBuf),
+    /// The files in `$KUBECONFIG`, or else `~/.kube/config`. As in kubectl, they are merged and missing ones are skipped.
+    Search(Vec<PathBuf>),
+}
+
+impl Kubeconfigs {
+    /// Selects `explicit` if it is set, and otherwise the files that kubectl would use.
+    pub(super) fn new(explicit: Option<&Path>) -> Self {
+        if let Some(file) = explicit {
+            return Self::Explicit(file.to_owned());
+        }
+        let variable = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let mut files: Vec<_> =
+            std::env::split_paths(&variable).filter(|file| file != Path::new("")).collect();
+        if files.is_empty() {
+            files.extend(std::env::home_dir().map(|home| home.join(".kube/config")));
+        }
+        Self::Search(files)
+    }
+
+    /// Returns the files that will be read.
+    pub(super) fn files(&self) -> Vec<&Path> {
+        match self {
+            Self::Explicit(file) => vec![file],
+            Self::Search(files) => files.iter().map(PathBuf::as_path).filter(|file| file.exists()).collect(),
+        }
+    }
+
+    /// Loads the current context. Without any kubeconfig, a command in a pod uses the pod's service account.
+    pub(super) async fn config(&self) -> Result<kube::Config> {
+        let files = self.files();
+        let mut config = match self {
+            Self::Search(searched) if files.is_empty() => match kube::Config::incluster() {
+                Ok(config) => config,
+                Err(_) => bail!(
+                    "no cluster is configured: there is no {}; run `orlop kubeconfig` on a master, or set --kubeconfig or \
+                     KUBECONFIG",
+                    describe(searched)
+                ),
+            },
+            _ => load(&files).await?,
+        };
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
+        Ok(config)
+    }
+
+    /// Creates a client without a read timeout, which can stream.
+    pub(super) async fn kube_client(&self) -> Result<kube::Client> {
+        connect(self.config().await?)
+    }
+
+    /// Creates a client for the host's libraries.
+    pub(super) async fn https_client(&self) -> Result<HttpsClient> {
+        let mut config = self.config().await?;
+        // HttpsClient retries by itself, and knows which requests are safe to repeat.
+        config.default_retry = false;
+        config.read_timeout = Some(READ_TIMEOUT);
+        config.reset_reader_on_write = true;
+        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        let transport = KubeTransport { server, client: connect(config)? };
+        Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT))
+    }
+}
+
+/// Creates a client. This runs the kubeconfig's `exec` plugin, if it has one.
+pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
+    kube::Client::try_from(config).context("cannot use the kubeconfig")
+}
+
+async fn load(files: &[&Path]) -> Result<kube::Config> {
+    let mut merged = Kubeconfig::default();
+    for file in files {
+        let next = Kubeconfig::read_from(file).with_context(|| format!("cannot read {}", file.display()))?;
+        merged = merged.merge(next).with_context(|| format!("cannot merge {}", file.display()))?;
+    }
+    let has_proxy = has_proxy_url(&merged);
+    let config = kube::Config::from_custom_kubeconfig(merged, &KubeConfigOptions::default()).await;
+    let mut config = config.with_context(|| format!("cannot use {}", describe(files)))?;
+    // kube-rs is built without proxy support, and would fail just because HTTPS_PROXY is set. Connect directly instead.
+    // A `proxy-url` in the kubeconfig is meant for this cluster, so that remains an error.
+    config.proxy_url = config.proxy_url.filter(|_| has_proxy);
+    Ok(config)
+}
+
+/// Returns whether the cluster of the current context has a `proxy-url`.
+fn has_proxy_url(kubeconfig: &Kubeconfig) -> bool {
+    let proxy_url = || {
+        let current = kubeconfig.current_context.as_ref()?;
+        let context = kubeconfig.contexts.iter().find(|it| it.name == *current)?.context.as_ref()?;
+        let cluster = kubeconfig.clusters.iter().find(|it| it.name == context.cluster)?.cluster.as_ref()?;
+        cluster.proxy_url.as_ref()
+    };
+    proxy_url().is_some_and(|url| !url.is_empty())
+}
+
+fn describe(files: &[impl AsRef<Path>]) -> String {
+    let names: Vec<_> = files.iter().map(|file| file.as_ref().display().to_string()).collect();
+    if names.is_empty() { "kubeconfig".to_owned() } else { names.join(", ") }
+}
+
+/// Sends the requests of an [`HttpsClient`] through kube-rs.
+struct KubeTransport {
+    server: String,
+    client: kube::Client,
+}
+
+impl std::fmt::Debug for KubeTransport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KubeTransport").field("server", &self.server).finish_non_exhaustive()
+    }
+}
+
+impl KubeTransport {
+    fn classify(&self, error: &kube::Error) -> TransportError {
+        let first: &(dyn std::error::Error + 'static) = error;
+        let chain = || std::iter::successors(Some(first), |error| error.source());
+        // The outer errors only name the layers of the client.
+        let message = format!("{}: {}", self.server, chain().last().unwrap_or(first));
+        let is_unsent = chain()
+            .any(|error| error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect));
+        if is_unsent { TransportError::NotSent(message) } else { TransportError::Interrupted(message) }
+    }
+}
+
+#[async_trait]
+impl Transport for KubeTransport {
+    async fn send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, TransportError> {
+        let response =
+            self.client.send(request.map(Body::from)).await.map_err(|error| self.classify(&error))?;
+        let (head, body) = response.into_parts();
+        let body = body.collect_bytes().await.map_err(|error| self.classify(&error))?;
+        Ok(http::Response::from_parts(head, body))
+    }
+}
+
+#[cfg(test)]
+mod tests;
