@@ -257,7 +257,7 @@ fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
     grants.filter(|g| !g.api_groups.is_empty() && !g.resources.is_empty() && !g.verbs.is_empty()).collect()
 }
 
-/// Links what is active, or else the candidate, and reads its declaration.
+/// Links the active revision, or otherwise the candidate, and reads its declaration.
 ///
 /// # Errors
 /// Fails if the plugin was built for another host, or declares something that this host does not support.

@@ -65,7 +65,7 @@ pub enum Entry {
     Opened {
         /// Counts the instances of the recording.
         instance: u64,
-        /// Of the module, as in the status of the Plugin.
+        /// The digest of the module, as in the status of the Plugin.
         digest: String,
         /// The configuration passed to `init`.
         config: Value,

@@ -75,7 +75,7 @@ fn randomness_is_a_sequence_that_the_digest_determines() {
     let (reported, end) = run(&manifest(), body);
     end.unwrap();
     assert_eq!(reported.len(), 2);
-    assert_eq!(reported[0], reported[1], "each instance starts anew");
+    assert_eq!(reported[0], reported[1], "each instance restarts the sequence");
     let (other, _) = run(&manifest().replace("Program", "Other"), body);
     assert_ne!(reported[0], other[0], "another plugin draws other numbers");
     assert!(reported[0].1.len() == 32 && reported[0].1 != "0".repeat(32), "{reported:?}");

@@ -121,6 +121,6 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
     cluster.api.modify(&DEFINITIONS, "", "widgets.example.com", relabel).unwrap();
     stray("two");
     cluster.until("the collector still runs", || !exists("two")).await;
-    assert!(exists("of-unknown"), "what nobody knows may be there");
+    assert!(exists("of-unknown"), "an owner of unknown state may exist");
     cluster.stop().await;
 }

@@ -88,7 +88,7 @@ async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
     cluster.until("a new node is let in", || answer("new") == "Approved").await;
     cluster.api.put(&NODES, json!({"metadata": {"name": "joins"}})).unwrap();
     ask("again");
-    cluster.until("nobody takes its place", || answer("again") == "Denied").await;
+    cluster.until("the second request is denied", || answer("again") == "Denied").await;
     cluster.stop().await;
 }
 

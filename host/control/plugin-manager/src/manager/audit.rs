@@ -15,7 +15,7 @@ use crate::set::ActivePlugin;
 use orlop_plugin::Kind;
 use std::sync::Arc;
 
-/// The limit on consecutive latency checks that an active revision may fail.
+/// The number of consecutive failed latency checks at which an active revision counts as too slow.
 const MAX_SLOW_CHECKS: u32 = 3;
 
 impl PluginManager {

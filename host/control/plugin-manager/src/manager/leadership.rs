@@ -126,10 +126,10 @@ mod tests {
                 &Delta { old: None, new: Some(Arc::new(Object::from_value(&lease).unwrap())) },
             )
         };
-        assert!(leadership.leads(SCHEDULER), "nobody else does");
+        assert!(leadership.leads(SCHEDULER), "no other master leads");
         assert!(told("b", 3600, "1"));
         assert!(!leadership.leads_for(Some(Kind::Scheduler)) && leadership.leads_for(Some(Kind::Admission)));
-        assert!(!told("b", 3600, "2"), "a renewal is no news");
+        assert!(!told("b", 3600, "2"), "a renewal is not a change");
         assert!(told("a", 3600, "3") && leadership.leads(SCHEDULER));
         assert!(told("b", 0, "4") && leadership.leads(SCHEDULER), "its time is over");
         assert!(told("", 3600, "5") && leadership.leads(SCHEDULER), "it was given back");

@@ -1,4 +1,4 @@
-//! Recordings as files: lines of JSON, compressed where the name ends in `.gz`.
+//! Recordings as files: lines of JSON, compressed if the name ends in `.gz`.
 
 use super::{Entry, FORMAT, Header};
 use flate2::read::MultiGzDecoder;

@@ -34,7 +34,7 @@ pub(crate) struct Answers {
     /// Highest raw score among the feasible nodes, and how many have it.
     top: i64,
     at_top: u32,
-    /// The plugin was called for `raw`, and whether its scores were replaced for all rows.
+    /// Whether `raw` was updated. The next field is set if a call for all rows changed it.
     raw_changed: bool,
     raw_replaced: bool,
     top_changed: bool,

@@ -11,7 +11,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// How long after its back-off an entry is kept, so that repeated failures wait longer.
 const RETENTION: Duration = Duration::from_secs(300);
 
-/// The delay after so many consecutive failures: 1 s, doubling up to [`MAX_BACKOFF`].
+/// The delay after `failures` consecutive failures: 1 s, doubling up to [`MAX_BACKOFF`].
 pub(super) fn backoff(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.saturating_sub(1).min(6)).min(MAX_BACKOFF)
 }

@@ -21,7 +21,7 @@ fn engine(listener: Listener) -> (Engine, Instant) {
     (engine, Instant::now())
 }
 
-/// Places so many pods, one after the other.
+/// Places the pods one after the other.
 fn place(engine: &mut Engine, names: std::ops::Range<u32>, cpu: &str, now: Instant) {
     for name in names {
         put(engine, &pod(&format!("p{name}"), cpu, 0), now);

@@ -106,7 +106,7 @@ impl Server {
     }
 }
 
-const LOADING: &str = "Internal error occurred: failed calling admission plugin \"Mine\": it is still being loaded \
+const LOADING: &str = "Internal error occurred: failed calling admission plugin \"Mine\": the plugin is still loading \
                        after a restart";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,7 +115,7 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     let server = place.server();
     server.loaded().await;
     assert_eq!(server.ask().await, LOADING);
-    assert!(server.sees_services(), "nobody knows what it would see");
+    assert!(server.sees_services(), "its rules are unknown");
     let services = AdmissionRequest { gvr: Gvr::new("", "v1", "services"), ..create("shop", anybody()) };
     assert_eq!(denied(&server.door.validate(&[services]).await[0]), LOADING);
     // Requests that repair the plugin are admitted.

@@ -22,7 +22,7 @@ async fn verdicts_depend_on_the_plugins_and_their_context() {
     fixture.door.mutate(&mut [create("default", anybody())]).await;
     assert!(known.hold(), "what was in the cache has not changed");
     fixture.door.mutate(&mut [create("nowhere", anybody())]).await;
-    assert!(!known.hold(), "somebody looked past the cache");
+    assert!(!known.hold(), "a lookup bypassed the cache");
 
     let known = now().unwrap();
     fixture.api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "shop" } })).unwrap();

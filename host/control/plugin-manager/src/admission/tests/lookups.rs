@@ -36,7 +36,7 @@ impl Contexts {
     }
 
     fn refuse<T>() -> Result<T, ApiError> {
-        Err(Status::internal("nobody writes here").into())
+        Err(Status::internal("this API is read-only").into())
     }
 }
 

@@ -85,7 +85,7 @@ async fn a_policy_that_forbids_a_running_plugin_stops_it() {
         assert_eq!(cluster.status(name, "conditions")[0]["reason"], "NotAllowed");
     }
     cluster.await_message("good", "userPlugins: false").await;
-    assert!(cluster.manager.sets().borrow().off.contains("Mine"), "profiles go without it");
+    assert!(cluster.manager.sets().borrow().off.contains("Mine"), "profiles omit it");
 
     cluster.set_policy("userPlugins: true");
     cluster.active_revision("mine", 1).await;

@@ -101,7 +101,7 @@ fn failures_discard_the_instance_and_open_the_breaker_until_a_pod_call_succeeds(
         plugin.prepare(1, b"{}").unwrap();
         assert!(matches!(plugin.filter(1, Rows::All), Err(PluginError::Trap { .. })));
         assert!(matches!(plugin.filter(1, Rows::All), Err(PluginError::Trap { .. })), "the instance is gone");
-        assert_eq!(health.report().failures, failures, "a call that was not made is no failure");
+        assert_eq!(health.report().failures, failures, "a skipped call is not a failure");
         assert!(!health.report().open, "only the scheduler knows whether a pod was at fault");
         plugin.blame();
         plugin.reset().unwrap();
