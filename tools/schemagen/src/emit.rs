@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
-/// Types that are no plain objects, by name.
+/// Types that are not plain objects, by name.
 const SPECIAL: &[(&str, &str)] = &[
     ("apimachinery.pkg.api.resource.Quantity", "quantity"),
     ("apimachinery.pkg.apis.meta.v1.FieldsV1", "any"),
@@ -124,7 +124,7 @@ fn one(
         member.schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let Some(properties) = member.schema["properties"].as_object() else {
         if member.schema["type"] != "object" {
-            bail!("{} is no object: {}", member.name, member.schema);
+            bail!("{} is not an object: {}", member.name, member.schema);
         }
         return Ok(0);
     };
@@ -154,7 +154,8 @@ fn one(
         }
         used.insert(key);
         match golang.attribute(&member.name, name, expression.starts_with('#')) {
-            // Zeros of required fields are kept anyway, and lists and objects have none, but for what may be `false`.
+            // Zero values of required fields are always kept. Lists and objects have no zero value, except those that
+            // can be `false`.
             Some(attribute)
                 if is_required
                     || expression.starts_with(['#', '[', '{']) && !expression.ends_with("OrBool") =>
@@ -188,7 +189,7 @@ fn one(
 fn expression(schema: &Value, package: &str) -> Result<String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let (other, short) = split(reference)?;
-        // In protobuf these are messages of their own, which their names tell.
+        // In protobuf these are separate messages, which can be recognized by their names.
         let is_message = short.starts_with("JSONSchemaPropsOr") || short == "CustomResourceSubresourceStatus";
         if let Some((_, special)) = SPECIAL.iter().find(|(name, _)| *name == reference && !is_message) {
             return Ok((*special).to_owned());
@@ -237,7 +238,7 @@ fn split(name: &str) -> Result<(&str, &str)> {
     name.rsplit_once('.').with_context(|| format!("`{name}` has no package"))
 }
 
-/// Kubernetes serves no alpha or beta version by default, and neither do we.
+/// Like Kubernetes by default, Orlop serves no alpha or beta versions.
 fn stable(package: &str) -> bool {
     let last = package.rsplit('.').next().unwrap_or_default();
     !(last.contains("alpha") || last.contains("beta"))

@@ -134,7 +134,7 @@ impl AdmissionChain {
         Err(Status::failure(Reason::ServiceUnavailable, message))
     }
 
-    /// Admission of a connection to a pod, Service or node, with what the client asks of it.
+    /// Admits a connection to a pod, Service or node, with the client's options.
     pub async fn admit_connect(
         &self,
         cx: &RequestCx,
@@ -145,10 +145,10 @@ impl AdmissionChain {
         self.admit_request(cx, target, Operation::Connect, Some(options), None, none).await.map(|_| ())
     }
 
-    /// Makes of a wished object the one that is stored.
+    /// Turns the desired object into the object to store.
     ///
     /// # Errors
-    /// Who refuses it, and why.
+    /// The `Status` of the step that rejected it.
     pub async fn admit(
         &self,
         cx: &RequestCx,
@@ -168,7 +168,7 @@ impl AdmissionChain {
             self.builtin.guard(cx, target, &object, change.old()).await?;
         }
         let operation = change.operation();
-        // Of a binding they have seen the Binding.
+        // For a binding, webhooks have already seen the Binding.
         let hooks = match change {
             Change::Bind => Hooks::default(),
             Change::Create | Change::Update(..) => self.webhooks.hooks(cx, target, operation),
@@ -186,17 +186,17 @@ impl AdmissionChain {
                 change.check_limits(row, object)?;
                 schema::after_admission(row, object)?;
                 row.strategy.default(object);
-                // Admission changes no more than the endpoint does.
+                // Admission cannot change more than the endpoint itself can.
                 change.keep(&context, target, object);
                 Ok::<_, Status>(())
             };
             let changed = self.mutate(cx, target, &hooks, &mut request, &normalize).await?;
             object = request.object.take().unwrap_or_default();
-            // It gives nobody more than he holds.
+            // Admission must not grant more permissions than the user has.
             if changed && is_guarded {
                 self.builtin.guard(cx, target, &object, change.old()).await?;
             }
-            // Only here the spec is what will be stored, and all that follows from it is right.
+            // The spec is final only here, so derive and validate now.
             offload_limited(size, || change.settle(&context, target, &mut object)).await?;
             request.object = Some(object);
             self.validate(cx, target, &hooks, &request).await?;
@@ -210,7 +210,8 @@ impl AdmissionChain {
         Ok(object)
     }
 
-    /// Defaults, and who owns what. Nobody owns what the server fills in later: what plugins add, status, addresses.
+    /// Applies defaults, and records field ownership. No manager owns what the server adds later: plugin changes,
+    /// status and addresses.
     fn begin(
         &self,
         cx: &RequestCx,
@@ -254,11 +255,10 @@ impl AdmissionChain {
         Ok(())
     }
 
-    /// Has the plugins judge a request that stores no object of its own. Returns the object that came with it, as they
-    /// left it.
+    /// Admits a request that stores no object of its own. Returns the request's object after mutation.
     ///
     /// # Errors
-    /// Who refuses it, and why.
+    /// The `Status` of the step that rejected it.
     pub async fn admit_request(
         &self,
         cx: &RequestCx,
@@ -285,7 +285,7 @@ impl AdmissionChain {
     }
 }
 
-/// A request for plugins and webhooks, still without objects.
+/// Builds the request for plugins and webhooks, without its objects.
 fn admission_request(
     cx: &RequestCx,
     target: &Target<'_>,

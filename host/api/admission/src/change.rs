@@ -16,34 +16,34 @@ use std::sync::Arc;
 /// Which part of the object an update writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// All but the status.
+    /// Everything except the status.
     Main,
-    /// `/status`, or what else has a strategy of its own.
+    /// `/status`, or another subresource with its own strategy.
     Status,
-    /// A subresource that rewrites some field itself: scale, binding, finalize. Neither
-    /// `prepare_*` of the strategy nor the client's metadata count.
+    /// A subresource that sets a field itself: scale, binding or finalize. The strategy's `prepare_*` and the client's
+    /// metadata do not apply.
     Field,
 }
 
-/// A wished object.
+/// The object that a client wants to store.
 pub struct DesiredObject {
     pub object: Value,
     /// How the change is recorded in `managedFields`.
     pub kind: WriteKind,
 }
 
-/// What is done to an object that is to be stored.
+/// The kind of change to an object.
 #[derive(Clone, Copy)]
 pub enum Change<'a> {
-    /// It is new.
+    /// The object is new.
     Create,
-    /// A part of it becomes another one.
+    /// A part of the given old object is replaced.
     Update(Part, &'a Value),
-    /// A pod gets its node. Nobody comes to own a field by it.
+    /// A pod is bound to a node. This gives no manager ownership of a field.
     Bind,
 }
 
-/// The state that a change replaces, and how it was asked for.
+/// The old state, and the options of the request.
 pub struct WriteRequest<'a> {
     pub change: Change<'a>,
     pub before: Option<&'a Arc<Object>>,
@@ -65,13 +65,13 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Whether the change may give away more than its author has.
+    /// Whether the change could grant more permissions than its author has.
     pub(crate) const fn is_guarded(self) -> bool {
         matches!(self, Self::Create | Self::Update(Part::Main | Part::Status, _))
     }
 
-    /// Takes from the old state what the endpoint may not change, and derives what the server keeps. Doing it twice
-    /// changes nothing.
+    /// Restores the fields that the endpoint cannot change from the old object, and derives server-managed fields. It
+    /// is idempotent.
     pub fn keep(self, cx: &Context<'_>, target: &Target<'_>, new: &mut Value) {
         match self {
             Self::Update(Part::Main, old) => target.row.strategy.prepare_for_update(cx, new, old),
@@ -89,7 +89,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Says what follows from the object, which is as it will be stored, and checks it.
+    /// Derives the remaining fields of the final object, and validates it.
     pub fn settle(self, cx: &Context<'_>, target: &Target<'_>, new: &mut Value) -> Result<(), Status> {
         let (row, strategy) = (target.row, &target.row.strategy);
         if matches!(self, Self::Create) {
@@ -112,9 +112,9 @@ impl<'a> Change<'a> {
                 match part {
                     Part::Main => {
                         let mut found = strategy.validate_update(cx, new, old);
-                        // Custom types say themselves what a change may leave as it is.
+                        // Custom resources have their own validation ratcheting.
                         if !found.is_empty() && row.custom.is_none() {
-                            // What was stored under milder rules can still be changed elsewhere.
+                            // An object that was stored under looser rules can still be changed in other fields.
                             let before: HashSet<Cause> = strategy.validate(cx, old).into_iter().collect();
                             found.retain(|fault| !before.contains(fault));
                         }
@@ -123,7 +123,7 @@ impl<'a> Change<'a> {
                     Part::Status => {
                         errors.extend(target.part_strategy().validate_status_update(cx, new, old))
                     }
-                    // What a scale writes must fit the schema too.
+                    // The result of a scale update must also match the schema.
                     Part::Field if row.custom.is_some() => {
                         errors.extend(strategy.validate_update(cx, new, old))
                     }
@@ -140,7 +140,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// 422 with all faults, where there are any.
+/// Returns a 422 with all errors, if there are any.
 fn refuse(row: &Resource, object: &Value, errors: Vec<Cause>) -> Result<(), Status> {
     if errors.is_empty() {
         return Ok(());

@@ -8,28 +8,28 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// `Warning` headers of one response. Some clients accept only 100 headers in all.
+/// The maximum number of `Warning` headers in a response. Some clients accept only 100 headers in total.
 const MAX_WARNINGS: usize = 64;
 
 const MAX_WARNING_BYTES: usize = 16 << 10;
 
-/// What accompanies one request.
+/// The context of one request.
 pub struct RequestCx {
     pub user: Arc<UserInfo>,
     pub now: jiff::Timestamp,
-    /// The same for measuring.
+    /// The start time, for measuring latency.
     pub began: Instant,
-    /// Field manager where the client names none.
+    /// The default field manager.
     pub agent: String,
     /// Collected for the `Warning` headers.
     pub warnings: Mutex<Vec<String>>,
     /// The audit annotations of admission plugins, which are repeated for requests that reuse this one's admission.
     pub admission_annotations: Mutex<Vec<(String, String)>>,
-    /// What the audit log will tell of the request.
+    /// The request's audit record.
     pub audit: Option<Arc<dyn AuditTrail>>,
-    /// Whether a part of this process asks, which addresses what it writes.
+    /// Whether the request comes from a component in this process.
     pub is_internal: bool,
-    /// Whether webhooks have nothing to say: to what follows from a request that they have seen.
+    /// Skips webhooks, for a write that follows from a request that they have already seen.
     pub skips_webhooks: bool,
     /// Set if a list or watch is authorized only for this view of the objects.
     pub peer_view: Option<PeerView>,
@@ -54,7 +54,7 @@ impl RequestCx {
         }
     }
 
-    /// The same for what follows from a request that webhooks have seen.
+    /// Returns a context for a write that follows from a request that webhooks have already seen.
     pub fn without_webhooks(&self) -> Self {
         Self {
             skips_webhooks: true,
@@ -74,19 +74,19 @@ impl RequestCx {
         }
     }
 
-    /// Adds a note for whoever reads the audit log.
+    /// Adds an audit annotation.
     pub fn annotate(&self, key: &str, value: &str) {
         if let Some(record) = &self.audit {
             record.annotate(key, value);
         }
     }
 
-    /// What strategies see.
+    /// The context for strategies.
     pub fn context(&self) -> Context<'_> {
         Context { now: self.now, user: &self.user, random: rand::random() }
     }
 
-    /// Now, as it is written into objects.
+    /// The request's time, formatted for objects.
     pub fn timestamp(&self) -> String {
         rfc3339(self.now)
     }
@@ -97,7 +97,8 @@ pub fn rfc3339(at: jiff::Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// A random uid (version 4). From the thread's secure generator: each request takes several, and none asks the kernel.
+/// Returns a random version 4 UID. It uses the thread's secure generator, because each request needs several and a
+/// system call for each would be slow.
 pub fn new_uid() -> String {
     uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string()
 }

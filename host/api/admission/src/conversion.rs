@@ -1,8 +1,8 @@
-//! Objects in the form of the version that somebody asked for.
+//! Converts objects to the requested API version.
 //!
-//! Built-in types and most custom ones convert by themselves. Those whose definition names a conversion webhook are sent
-//! there, all of a list together, and what comes back is kept beside the cached object: the next reader and every other
-//! watcher of that version get the same one.
+//! Built-in types and most CRDs are converted locally. If a CRD has a conversion webhook, the objects of a list are
+//! sent to it in batches. The results are cached with the stored objects, so later readers and other watchers of that
+//! version reuse them.
 //!
 //! Source: `apiextensions-apiserver/pkg/apiserver/conversion`.
 
@@ -25,16 +25,16 @@ use serde_json::Value;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How long a webhook may take, as upstream's.
+/// The timeout of a webhook call, as in upstream.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Objects of one question, and bytes of them where they are large.
+/// The maximum number of objects in one review. Large objects are also limited by size.
 const MAX_BATCH_OBJECTS: usize = 500;
 const MAX_BATCH_BYTES: usize = 2 << 20;
-/// Questions about one list at a time.
+/// The maximum number of concurrent reviews for one list.
 const MAX_CONCURRENT: usize = 4;
-/// Watchers of as many objects wait for their conversions side by side,
+/// The number of objects whose conversions watchers can wait for concurrently.
 const LOCK_SHARDS: usize = 16;
-/// and after this time ask themselves.
+/// After waiting this long for another watcher's conversion, a watcher calls the webhook itself.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The webhooks of the definitions in use.
@@ -43,9 +43,9 @@ struct Webhooks(Mutex<Vec<(Weak<Conversion>, Arc<Webhook>)>>);
 
 /// One conversion webhook.
 struct Webhook {
-    /// The other side, or why there is none.
+    /// The client, or why it could not be created.
     client: Result<HookClient, String>,
-    /// Who wants one object converted has the turn of it, so that many watchers ask once.
+    /// Held while one object is converted, so that many watchers cause only one call.
     locks: [tokio::sync::Mutex<()>; LOCK_SHARDS],
 }
 
@@ -64,7 +64,7 @@ impl Webhooks {
     }
 }
 
-/// An object that has the version of `row` already, as its schema is now.
+/// Applies the current schema to an object that already has the version of `row`.
 fn shown(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
     row.strategy.from_storage(&mut value);
     set_type(&mut value, row);
@@ -87,7 +87,7 @@ impl Converter {
         Self { webhooks: Webhooks::default(), dialer }
     }
 
-    /// The object as `row` shows it.
+    /// Returns the object in the version of `row`.
     pub async fn view(&self, row: &Row, entry: &Arc<Entry>) -> Result<Arc<Object>, Status> {
         if !row.converts {
             return Ok(entry.object().clone());
@@ -108,7 +108,7 @@ impl Converter {
         views.into_iter().next().ok_or_else(|| Status::internal("the conversion brought nothing"))
     }
 
-    /// Many objects as `row` shows them.
+    /// Returns the objects in the version of `row`.
     pub async fn views(&self, row: &Row, entries: &[Arc<Entry>]) -> Result<Vec<Arc<Object>>, Status> {
         if !row.converts {
             return Ok(entries.iter().map(|entry| entry.object().clone()).collect());
@@ -145,7 +145,7 @@ impl Converter {
         Ok(())
     }
 
-    /// What a watcher of `row` is shown of a change.
+    /// Returns the object of a watch event in the version of `row`.
     pub async fn view_change(&self, row: &Row, delivery: &Delivery) -> Result<Arc<Object>, Status> {
         let change = &delivery.change;
         let nothing = || Status::internal("event without object");
@@ -162,7 +162,7 @@ impl Converter {
         Object::from_value(&gone).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
     }
 
-    /// An object of one row's version in that of another row of the same custom type.
+    /// Converts a custom resource between two versions of its CRD.
     pub async fn convert_custom(&self, from: &Row, to: &Row, mut value: Value) -> Result<Value, Status> {
         if from.gvr.version != to.gvr.version
             && let Some(conversion) = conversion_webhook(from)
@@ -179,7 +179,7 @@ impl Converter {
         Ok(value)
     }
 
-    /// Asks the webhook.
+    /// Calls the webhook.
     async fn convert(
         &self,
         conversion: &Arc<Conversion>,
@@ -202,7 +202,7 @@ impl Converter {
     }
 }
 
-/// Cuts a list into questions.
+/// Splits a list into batches.
 fn batches(entries: Vec<Arc<Entry>>) -> Vec<Vec<Arc<Entry>>> {
     let mut out: Vec<Vec<Arc<Entry>>> = Vec::new();
     let mut bytes = 0;

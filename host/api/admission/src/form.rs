@@ -8,7 +8,7 @@ use orlop_registry::{Row, SubresourceKind, set_dotted};
 use serde_json::Value;
 use std::borrow::Cow;
 
-/// The form in which a webhook wants to see objects.
+/// The version or kind in which a webhook receives objects.
 #[derive(Clone, Copy)]
 pub(crate) struct Form<'a> {
     target: &'a Target<'a>,
@@ -20,7 +20,7 @@ impl<'a> Form<'a> {
         Self { target, row }
     }
 
-    /// Whether the request is about something of another kind than the row's: a Scale, an Eviction.
+    /// Whether the request has a different kind than the resource, such as a Scale or an Eviction.
     fn has_own_kind(self) -> bool {
         self.target.subresource.is_some_and(|sub| self.target.row.body_of(sub) != self.target.row.gvk())
     }
@@ -32,7 +32,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// An object of the request's own form in this one.
+    /// Converts an object from the request's form to this one.
     pub(crate) async fn show<'v>(
         self,
         converter: &Converter,
@@ -49,7 +49,7 @@ impl<'a> Form<'a> {
         shown.map(|shown| Some(Cow::Owned(shown)))
     }
 
-    /// Makes of what a webhook left behind an object of the request's own form.
+    /// Converts a webhook's result back to the request's form.
     pub(crate) async fn take(
         self,
         converter: &Converter,
@@ -67,8 +67,8 @@ impl<'a> Form<'a> {
     }
 }
 
-/// Custom types without a conversion webhook keep their fields: what another version does not know is not lost on the way
-/// there and back.
+/// Custom resources without a conversion webhook are not pruned here, so a round trip loses no field that the other
+/// version lacks.
 async fn convert(converter: &Converter, from: &Row, to: &Row, mut object: Value) -> Result<Value, Status> {
     if from.custom.is_some() {
         return converter.convert_custom(from, to, object).await;

@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 pub enum WriteKind {
     /// The manager owns what the write changed.
     Update,
-    /// Server-side apply has settled the ownership itself.
+    /// Server-side apply has already recorded the ownership.
     Applied,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn reset(
     }
 }
 
-/// The name under which a write is recorded.
+/// The field manager of a write.
 pub fn manager<'a>(cx: &'a RequestCx, query: &'a WriteQuery) -> &'a str {
     if query.field_manager.is_empty() { &cx.agent } else { &query.field_manager }
 }

@@ -10,7 +10,7 @@ use orlop_registry::{Row, SubresourceKind, built_in, find};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The same objects in other versions and groups, as far as they have the subresource.
+/// The equivalent resources in other versions and groups that have the subresource.
 pub(crate) fn equivalents(resources: &Resources, target: &Target<'_>) -> Vec<Row> {
     let gvr = &target.row.gvr;
     let fits = |row: &&Row| {
@@ -28,10 +28,10 @@ pub(crate) fn equivalents(resources: &Resources, target: &Target<'_>) -> Vec<Row
     built_in().filter(|row| row.storage() == Some(storage)).filter(fits).cloned().collect()
 }
 
-/// Whether a selector of namespaces and one of objects select a request.
+/// Whether a namespace selector and an object selector both match a request.
 ///
 /// # Errors
-/// 404 where its namespace does not exist.
+/// 404 if its namespace does not exist.
 pub(crate) async fn selected(
     cache: &WatchCache,
     (namespaces, objects): (&Selector, &Selector),
@@ -57,7 +57,7 @@ pub(crate) async fn in_selected_namespace(
     }
     let writes = matches!(operation, Operation::Create | Operation::Update);
     if is_namespace && target.subresource.is_none() && writes {
-        // The cache does not know its new labels yet.
+        // The cache does not have the Namespace's new labels yet.
         let labels = object.and_then(|o| o.pointer("/metadata/labels")).unwrap_or(&Value::Null);
         return Ok(namespaces.matches_value(labels));
     }
@@ -75,7 +75,7 @@ pub(crate) fn is_namespace(target: &Target<'_>) -> bool {
     target.row.gvr.group.is_empty() && target.row.gvr.resource == "namespaces"
 }
 
-/// An object is selected by the labels that it has, or by those that it had.
+/// An object matches if its old or new labels do.
 fn has_selected_labels(
     objects: &Selector,
     target: &Target<'_>,
@@ -86,7 +86,7 @@ fn has_selected_labels(
         return true;
     }
     if matches!(target.kind(), Some(SubresourceKind::Scale(_))) {
-        // It is the scale that counts, which has no labels.
+        // The selector applies to the Scale, which has no labels.
         return objects.matches(&[]);
     }
     let metadata = object.and_then(|o| o.get("metadata"));

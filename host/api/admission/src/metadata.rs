@@ -1,4 +1,4 @@
-//! `metadata`, as the machine sets, protects and checks it for every type.
+//! How the server sets, protects and validates `metadata` for every type.
 //!
 //! Source: `apiserver/pkg/registry/rest/{create,update,meta}.go`, `apimachinery/pkg/api/validation`.
 
@@ -8,14 +8,14 @@ use orlop_apimachinery::{Status, field, names};
 use orlop_registry::{NameRule, Resource};
 use serde_json::{Map, Value};
 
-/// Set by the server alone; what a client sends there is dropped or must equal what is stored.
+/// Fields that only the server sets. A client's values are dropped, or must equal the stored ones.
 const SYSTEM: [&str; 6] =
     ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation", "selfLink"];
 
-/// `metadata` of an object; created where missing.
+/// Returns an object's `metadata`, and creates it if it is missing.
 ///
 /// # Errors
-/// 400 where the object or its metadata is no JSON object.
+/// 400 if the object or its metadata is not a JSON object.
 pub fn of(object: &mut Value) -> Result<&mut Map<String, Value>, Status> {
     let Value::Object(map) = object else {
         return Err(Status::bad_request("the object provided is unrecognized: it is not a JSON object"));
@@ -30,7 +30,7 @@ pub fn of(object: &mut Value) -> Result<&mut Map<String, Value>, Status> {
     }
 }
 
-/// A string of `metadata`; empty where missing.
+/// Returns a string field of `metadata`, or an empty string if it is missing.
 pub fn text<'a>(object: &'a Value, key: &str) -> &'a str {
     object.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str).unwrap_or_default()
 }
@@ -41,10 +41,10 @@ pub fn finalizers(object: &Value) -> Vec<String> {
     list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Puts the namespace of the URL into the object.
+/// Sets the object's namespace from the URL.
 ///
 /// # Errors
-/// 400 where they differ.
+/// 400 if they differ.
 pub fn settle_namespace(row: &Resource, object: &mut Value, namespace: &str) -> Result<(), Status> {
     let meta = of(object)?;
     let given = meta.get("namespace").and_then(Value::as_str).unwrap_or_default();
@@ -79,10 +79,10 @@ pub fn fill_for_create(cx: &RequestCx, object: &mut Value, generation: bool) -> 
     Ok(())
 }
 
-/// Gives the object its name.
+/// Sets the object's name from the URL.
 ///
 /// # Errors
-/// 400 where URL and body differ.
+/// 400 if they differ.
 pub fn settle_name(object: &mut Value, url_name: &str) -> Result<(), Status> {
     let meta = of(object)?;
     let given = meta.get("name").and_then(Value::as_str).unwrap_or_default();
@@ -105,7 +105,7 @@ pub fn settle_name(object: &mut Value, url_name: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses what is to replace an object and does not say its name: an empty body would empty the object.
+/// Rejects a replacement without a name, because an empty body would otherwise erase the object.
 ///
 /// # Errors
 /// 400
@@ -118,7 +118,7 @@ pub fn must_be_named(object: &Value, url_name: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Carries over what an update cannot change.
+/// Copies the fields that an update cannot change.
 pub fn carry_over(new: &mut Value, old: &Value) -> Result<(), Status> {
     let meta = of(new)?;
     let old = old.get("metadata").and_then(Value::as_object);
@@ -141,7 +141,7 @@ pub fn carry_over(new: &mut Value, old: &Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Faults of names, labels, annotations, finalizers and owner references.
+/// Validates names, labels, annotations, finalizers and owner references.
 pub fn errors(row: &Resource, object: &Value) -> Vec<Cause> {
     let path = field::Path::new("metadata");
     let mut out = Vec::new();
@@ -182,7 +182,7 @@ pub fn errors(row: &Resource, object: &Value) -> Vec<Cause> {
 
 fn finalizer_errors(row: &Resource, object: &Value, path: &field::Path, out: &mut Vec<Cause>) {
     let list = finalizers(object);
-    // Definitions and custom objects are held by names of any form.
+    // CRDs and custom resources can have finalizers of any form.
     let any = row.custom.is_some() || row.gvr.group == orlop_registry::apiextensions::GROUP;
     for (at, finalizer) in list.iter().enumerate() {
         let path = path.child("finalizers").index(at);
@@ -238,7 +238,7 @@ fn owner_errors(meta: Option<&Value>, path: &field::Path, out: &mut Vec<Cause>) 
     }
 }
 
-/// Faults of a change of metadata.
+/// Validates a change of metadata.
 pub(crate) fn update_errors(new: &Value, old: &Value) -> Vec<Cause> {
     if text(old, "deletionTimestamp").is_empty() {
         return Vec::new();

@@ -16,11 +16,11 @@ static WEBHOOKS: LazyLock<HistogramVec> = LazyLock::new(|| {
 });
 
 tokio::task_local! {
-    /// Time of the request for which this server is not to blame, and when the last part of it ended.
+    /// The time that the request has waited for other servers, and when the last wait ended.
     static EXCUSED: Cell<(Duration, Option<Instant>)>;
 }
 
-/// The request of this task has waited for somebody else since `began`. What overlaps counts once.
+/// Records that this task's request has waited for another server since `began`. Overlapping waits count once.
 pub fn excuse(began: Instant) {
     let _ = EXCUSED.try_with(|excused| {
         let (sum, until) = excused.get();
@@ -33,7 +33,7 @@ pub fn with_excused_time<T>(work: Pin<&mut impl Future<Output = T>>) -> impl Fut
     EXCUSED.scope(Cell::default(), async { (work.await, EXCUSED.with(|excused| excused.get().0)) })
 }
 
-/// A webhook that was asked at `began` has answered, or never will.
+/// Records a webhook call that started at `began` and has completed or failed.
 pub fn webhook(name: &str, operation: &str, is_mutating: bool, is_rejected: bool, began: Instant) {
     excuse(began);
     let (rejected, kind) =

@@ -4,16 +4,16 @@ use orlop_apimachinery::Status;
 use tokio::runtime::RuntimeFlavor;
 use tokio::sync::Semaphore;
 
-/// Bodies up to this size are read at once, within a millisecond or so.
+/// Bodies up to this size are parsed inline, which takes about a millisecond.
 const SMALL: usize = 32 << 10;
 
-/// Large bodies that are read at the same time; each may take many times its size in memory.
+/// Limits how many large bodies are parsed concurrently, because each can need many times its size in memory.
 static READERS: Semaphore = Semaphore::const_new(4);
 
-/// Does work that takes as long as a client's body is large, without holding up the requests of others.
+/// Runs work that is proportional to a client's body, without blocking other requests.
 ///
 /// # Errors
-/// What `work` says, or 500 where it fails altogether.
+/// The error of `work`, or 500 if it panics.
 pub async fn offload<T: Send + 'static>(
     size: usize,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -26,15 +26,16 @@ pub async fn offload<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|e| failed(e.to_string()))?
 }
 
-/// The same for work that borrows, such as applying a client's patch: others of this thread go on elsewhere.
+/// Like [`offload`], for work that borrows, such as applying a patch. The thread's other tasks move to another thread.
 pub fn offload_in_place<T>(size: usize, work: impl FnOnce() -> T) -> T {
     let runtime = tokio::runtime::Handle::try_current();
-    // A runtime of one thread has no elsewhere.
+    // A single-threaded runtime cannot move them.
     let movable = runtime.is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if size > SMALL && movable { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// [`offload_in_place`] for work on a whole object, which may take many times the object's size in memory: it waits for its turn.
+/// Like [`offload_in_place`], for work on a whole object. That can need many times the object's size in memory, so it
+/// first waits for a permit.
 pub async fn offload_limited<T>(size: usize, work: impl FnOnce() -> T) -> T {
     let _permit = if size > SMALL { READERS.acquire().await.ok() } else { None };
     offload_in_place(size, work)

@@ -1,7 +1,7 @@
-//! Admission policies: expressions of users that check objects or change them, without a server that is asked.
+//! Admission policies: CEL expressions that validate or mutate objects without calling a server.
 //!
-//! They stand beside webhooks because a request finds both by the same rules, and each is asked before the webhooks of its
-//! phase. Expressions are compiled when their object changes, as the watch cache tells of it.
+//! They match requests by the same rules as webhooks, and run before the webhooks of their phase. Expressions are
+//! compiled when the watch cache reports a change of their object.
 
 mod binding;
 mod compiled;
@@ -31,14 +31,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What policies do.
+/// Whether a policy validates or mutates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Validating,
     Mutating,
 }
 
-/// Which objects say so: resource, kind of policy, whether it is a binding.
+/// The resources that configure policies, each with its kind of policy and whether it is a binding.
 pub(crate) const SOURCES: [(&str, Kind, bool); 4] = [
     ("validatingadmissionpolicies", Kind::Validating, false),
     ("validatingadmissionpolicybindings", Kind::Validating, true),
@@ -53,27 +53,27 @@ pub(crate) struct Configured {
     bindings: BTreeMap<Box<str>, Arc<Binding>>,
 }
 
-/// A policy with all that bind it.
+/// A policy with all its bindings.
 pub struct Bound {
     policy: Arc<Policy>,
     bindings: Vec<Arc<Binding>>,
 }
 
-/// A policy whose rules match a request, and the resource in whose form it sees the object.
+/// A policy whose rules match a request, and the resource version in which it sees the object.
 pub struct Match {
     bound: Arc<Bound>,
     row: Row,
 }
 
 impl Match {
-    /// Selects the namespaces that the policy is about.
+    /// The policy's namespace selector.
     pub fn namespaces(&self) -> &Selector {
         &self.bound.policy.matched.namespaces
     }
 }
 
 impl Configured {
-    /// Takes up a changed object; `None` where it is gone.
+    /// Applies a changed object, or a deletion if it is `None`.
     pub(crate) fn set(&mut self, name: &str, object: Option<&Value>, is_binding: bool) {
         match (object, is_binding) {
             (Some(object), false) => {
@@ -87,7 +87,7 @@ impl Configured {
         }
     }
 
-    /// The policies that somebody binds: no other is ever asked.
+    /// The policies that have a binding. Others are never evaluated.
     pub(crate) fn bound(&self) -> Vec<Arc<Bound>> {
         let bound = self.policies.values().filter_map(|policy| {
             let bindings = self.bindings.values().filter(|binding| binding.policy == policy.name);
@@ -98,13 +98,13 @@ impl Configured {
     }
 }
 
-/// Policies say nothing about policies, so that one that refuses everything can be removed.
+/// Policies never apply to policies, so that one that denies everything can be removed.
 fn is_policy(target: &Target<'_>) -> bool {
     let gvr = &target.row.gvr;
     gvr.group == GROUP && SOURCES.iter().any(|(resource, ..)| gvr.resource == *resource)
 }
 
-/// The policies whose rules match a request. Their selectors have not been looked at.
+/// The policies whose rules match a request. Their selectors have not been evaluated yet.
 pub fn matching(
     all: &[Arc<Bound>],
     resources: &Resources,

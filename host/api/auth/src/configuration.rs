@@ -1,4 +1,4 @@
-//! Files that hold an object of configuration: YAML or JSON that says its `apiVersion` and `kind`.
+//! Configuration files that hold one object, as YAML or JSON with `apiVersion` and `kind`.
 
 use orlop_apimachinery::status::Cause;
 use serde::Serialize;
@@ -6,44 +6,45 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Why such a file cannot be used. The operator must correct it.
+/// An unusable configuration file. The operator must fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigurationError {
     /// It cannot be read.
-    #[error("{} cannot be read", path.display())]
+    #[error("cannot read {}", path.display())]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// It is no YAML.
-    #[error("{} is no YAML", path.display())]
+    /// It is not valid YAML.
+    #[error("{} is not valid YAML", path.display())]
     Yaml {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Where and why.
+        /// The position and the cause.
         #[source]
         source: orlop_yaml::Error,
     },
-    /// It is something else, or says something that makes no sense.
+    /// It has the wrong kind, or fails validation.
     #[error("{}: {errors}", path.display())]
     Invalid {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// All that is wrong with it.
+        /// All validation errors.
         errors: String,
     },
 }
 
-/// A file's object, and the fields in it that nobody knows.
+/// A file's object, and its unknown fields.
 pub struct Configuration<T> {
     pub object: T,
     pub unknown: Vec<String>,
 }
 
-/// Reads an object of `kind` in one of `versions`. `T` writes all of its fields, so that what it does not write is unknown.
+/// Reads an object of `kind` in one of `versions`. `T` must serialize all of its fields, because any other field is
+/// reported as unknown.
 ///
 /// # Errors
 /// [`ConfigurationError`]
@@ -60,7 +61,7 @@ pub fn read<T: DeserializeOwned + Serialize>(
     let said = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
     if said("kind") != kind || !versions.contains(&said("apiVersion")) {
         return Err(invalid(format!(
-            "it must be a {kind} of {}, and is apiVersion {:?}, kind {:?}",
+            "expected a {kind} of {}, but found apiVersion {:?}, kind {:?}",
             versions.join(" or "),
             said("apiVersion"),
             said("kind")
@@ -74,14 +75,14 @@ pub fn read<T: DeserializeOwned + Serialize>(
     Ok(Configuration { object, unknown })
 }
 
-/// What is wrong with an object, as one text.
+/// Formats validation errors as one string.
 pub fn told(errors: &[Cause]) -> String {
     let told: Vec<String> =
         errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
     told.join(", ")
 }
 
-/// A field that says null is as good as none.
+/// A null field is treated as absent.
 fn without_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

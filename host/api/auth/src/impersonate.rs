@@ -1,4 +1,4 @@
-//! `Impersonate-*` headers: somebody who may, acts as somebody else.
+//! Impersonation through the `Impersonate-*` headers.
 
 use crate::authz::{Attributes, UnionAuthorizer};
 use http::HeaderMap;
@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 const EXTRA: &str = "impersonate-extra-";
 
-/// The user as whom the request is made: the authenticated one, or the one that he names.
+/// Returns the effective user of the request: the authenticated user, or the impersonated one.
 ///
 /// # Errors
-/// 403 where he may not be that user, group, uid or extra; 400 where no user is named.
+/// 403 if the client cannot impersonate that user, group, uid or extra; 400 if no user is named.
 pub async fn effective(
     authorizer: &UnionAuthorizer,
     user: Arc<UserInfo>,

@@ -1,4 +1,4 @@
-//! Servers that are asked by reviews, and their answers, which count for a while.
+//! A client for review webhooks, with a cache of their responses.
 
 use bytes::Bytes;
 use http::Method;
@@ -15,16 +15,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Answers that are remembered.
+/// The maximum number of cached responses.
 const MAX_CACHED: usize = 32 << 10;
 
-/// Where a server is asked, and what it said.
+/// A webhook's address and its cached responses.
 pub(crate) struct Reviewer<T> {
     client: HttpsClient,
     answers: Mutex<HashMap<[u8; 32], (Instant, T)>>,
 }
 
-/// A question as it is sent.
+/// A serialized review request.
 pub(crate) struct ReviewRequest {
     text: Bytes,
     key: [u8; 32],
@@ -38,7 +38,7 @@ impl From<&Value> for ReviewRequest {
 }
 
 impl<T: Clone> Reviewer<T> {
-    /// A server as a kubeconfig names it; its address is the whole one.
+    /// Creates a client from a kubeconfig, whose server URL is the complete endpoint.
     ///
     /// # Errors
     /// [`KubeconfigError`]
@@ -54,7 +54,7 @@ impl<T: Clone> Reviewer<T> {
         Ok(Self { client, answers: Mutex::default() })
     }
 
-    /// What came of the same question, where that still counts.
+    /// Returns the cached response to the same request, if it has not expired.
     pub(crate) fn known(&self, question: &ReviewRequest) -> Option<T> {
         let answers = self.answers.lock();
         answers
@@ -63,7 +63,7 @@ impl<T: Clone> Reviewer<T> {
             .map(|(_, answer)| answer.clone())
     }
 
-    /// Remembers what came of a question.
+    /// Caches a response.
     pub(crate) fn keep(&self, question: &ReviewRequest, answer: T, ttl: Duration) {
         let now = Instant::now();
         let mut answers = self.answers.lock();

@@ -1,14 +1,14 @@
-//! Which servers are taken for a webhook: those whose certificate is of its `caBundle`, or of the system's CAs.
+//! The TLS settings for calling a webhook: its certificate must be signed by its `caBundle`, or by the system's CAs.
 
 use orlop_pki::ServerTrust;
 use rustls::client::ResolvesClientCert;
 use rustls::{CertificateError, ClientConfig, Error};
 use std::sync::{Arc, OnceLock};
 
-/// See the module.
+/// The trusted CAs, and an optional client certificate.
 pub struct Trust {
     servers: ServerTrust,
-    /// What is shown to them; nothing where there is none.
+    /// The client certificate to present, if any.
     own: Option<Arc<dyn ResolvesClientCert>>,
     config: OnceLock<Result<Arc<ClientConfig>, String>>,
 }
@@ -27,12 +27,12 @@ impl Trust {
         Ok(Self { servers, own: None, config: OnceLock::new() })
     }
 
-    /// The same, showing a certificate.
+    /// Adds a client certificate.
     pub fn showing(self, own: Arc<dyn ResolvesClientCert>) -> Self {
         Self { own: Some(own), ..self }
     }
 
-    /// Made when it is first needed.
+    /// Returns the TLS configuration, which is built on first use.
     pub fn config(&self) -> Result<Arc<ClientConfig>, String> {
         self.config.get_or_init(|| self.build()).clone()
     }
@@ -48,7 +48,7 @@ impl Trust {
     }
 }
 
-/// Why a handshake failed, in the words of Go's libraries, for which people look.
+/// Describes a failed handshake with the messages of Go's libraries, which users search for.
 pub fn describe(error: &std::io::Error) -> String {
     use CertificateError as C;
     let inner = error.get_ref().and_then(|e| e.downcast_ref::<Error>());
@@ -60,7 +60,7 @@ pub fn describe(error: &std::io::Error) -> String {
         };
     };
     let why = match fault {
-        // The second is that of a CA of the same name.
+        // A bad signature means a different CA with the same name.
         C::UnknownIssuer | C::BadSignature => "certificate signed by unknown authority".to_owned(),
         C::Expired | C::ExpiredContext { .. } | C::NotValidYet | C::NotValidYetContext { .. } => {
             "certificate has expired or is not yet valid".to_owned()

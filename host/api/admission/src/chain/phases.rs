@@ -1,5 +1,4 @@
-//! The two phases of admission: those who may change the object, then those who check it; plugins, then policies, then
-//! webhooks.
+//! The mutating and validating phases of admission. Each runs plugins, then policies, then webhooks.
 
 use super::{AdmissionChain, admission_request, options};
 use crate::context::RequestCx;
@@ -12,7 +11,7 @@ use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
 use orlop_telemetry::traces::Span;
 use serde_json::Value;
 
-/// What policies and webhooks leave for their second round.
+/// The state that policies and webhooks keep for reinvocation.
 #[derive(Default)]
 struct Reinvocations {
     is_second: bool,
@@ -21,11 +20,11 @@ struct Reinvocations {
 }
 
 impl AdmissionChain {
-    /// Has the webhooks and policies alone judge a Binding: what plugins see of it is the pod. Returns it as they left it; `None` where
-    /// none wants to see it.
+    /// Admits a Binding through webhooks and policies only; plugins see the pod instead. Returns the mutated Binding,
+    /// or `None` if nothing matches it.
     ///
     /// # Errors
-    /// Who refuses it, and why.
+    /// The `Status` of the step that rejected it.
     pub async fn admit_binding(
         &self,
         cx: &RequestCx,
@@ -52,7 +51,7 @@ impl AdmissionChain {
         Ok(request.object)
     }
 
-    /// Has the policies of users change the object, then their webhooks. `true` where anybody did.
+    /// Runs mutating policies, then mutating webhooks. Returns whether the object changed.
     async fn mutate_by_users(
         &self,
         cx: &RequestCx,
@@ -81,8 +80,8 @@ impl AdmissionChain {
         Ok(by_policies || by_webhooks)
     }
 
-    /// Has all change the object who may: plugins, policies, webhooks, and all once more where one of the latter changed it.
-    /// `true` where anybody did.
+    /// Runs mutating plugins, policies and webhooks, and all of them again if a policy or webhook changed the object.
+    /// Returns whether the object changed.
     pub(super) async fn mutate(
         &self,
         cx: &RequestCx,
@@ -120,7 +119,7 @@ impl AdmissionChain {
         Ok(changed)
     }
 
-    /// Has all check the object who want: plugins, policies, webhooks.
+    /// Runs validating plugins, policies and webhooks.
     pub(super) async fn validate(
         &self,
         cx: &RequestCx,
@@ -137,7 +136,7 @@ impl AdmissionChain {
         self.webhooks.validate_by_webhooks(cx, target, hooks, request).await
     }
 
-    /// Whether plugins want to see such a request.
+    /// Whether any plugin matches such a request.
     pub fn admits(&self, target: &Target<'_>, operation: Operation) -> bool {
         self.plugins().handles(operation, &target.row.gvr, target.subresource_name())
     }

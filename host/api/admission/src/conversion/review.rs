@@ -1,6 +1,6 @@
-//! `ConversionReview`: what a webhook is asked, and what it may answer.
+//! `ConversionReview`: the request to a webhook, and the validation of its response.
 //!
-//! Pure. Source: `conversion/webhook_converter.go`.
+//! This module does no I/O. Source: `conversion/webhook_converter.go`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use orlop_apimachinery::gvk::split_api_version;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 const GROUP: &str = "apiextensions.k8s.io";
 
-/// Of the review.
+/// The API version of the review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     V1,
@@ -35,12 +35,12 @@ impl Version {
     }
 }
 
-/// 500 without a reason: upstream has none for errors of its storage.
+/// A 500 without a reason, like upstream's storage errors.
 pub(super) fn failure(message: &str) -> Status {
     Status { status: "Failure".to_owned(), message: message.to_owned(), code: 500, ..Status::default() }
 }
 
-/// The kind of the first object, by which a failure is named.
+/// The kind of the first object, for error messages.
 pub(super) fn kind_of(objects: &[Bytes]) -> Gvk {
     let text = |key| {
         let value = objects.first().and_then(|object| raw::member(object, key)).unwrap_or_default();
@@ -51,7 +51,7 @@ pub(super) fn kind_of(objects: &[Bytes]) -> Gvk {
     Gvk { group: group.to_owned().into(), version: version.to_owned().into(), kind: kind.into() }
 }
 
-/// Asks for `objects`, which are JSON texts, in the version that `api_version` names.
+/// Builds a request to convert `objects`, which are JSON texts, to `api_version`.
 pub(super) fn question(version: Version, uid: &str, api_version: &str, objects: &[Bytes]) -> Bytes {
     let head = format!(
         "{{\"apiVersion\":\"{GROUP}/{}\",\"kind\":\"ConversionReview\",\"request\":{{\"desiredAPIVersion\":\"{api_version}\",\"uid\":\"{uid}\",\"objects\":[",
@@ -70,7 +70,7 @@ pub(super) fn question(version: Version, uid: &str, api_version: &str, objects: 
     out.freeze()
 }
 
-// Go writes null for what is empty.
+// Go encodes empty values as null.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Reply {
@@ -93,10 +93,10 @@ struct Outcome {
     message: Option<String>,
 }
 
-/// Reads the answer to the question with that uid.
+/// Parses the response to the request with this UID.
 ///
 /// # Errors
-/// Why it is none, in upstream's words.
+/// An invalid response, with upstream's message.
 pub(super) fn read(version: Version, uid: &str, json: &[u8]) -> Result<Vec<Value>, String> {
     let reply: Reply = serde_json::from_slice(json)
         .map_err(|e| format!("couldn't get version/kind; json parse error: {e}"))?;
@@ -125,10 +125,10 @@ pub(super) fn read(version: Version, uid: &str, json: &[u8]) -> Result<Vec<Value
     Ok(response.converted_objects.unwrap_or_default())
 }
 
-/// Checks what came back, and gives each object the metadata that it had: labels and annotations alone may differ.
+/// Validates the converted objects, and restores their metadata. Only labels and annotations can differ.
 ///
 /// # Errors
-/// What is wrong, in upstream's words.
+/// An invalid object, with upstream's message.
 pub(super) fn settle(
     objects: &[Bytes],
     mut converted: Vec<Value>,
@@ -211,7 +211,7 @@ fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<()
     Ok(())
 }
 
-/// Several errors as Go's one.
+/// Formats errors like a Go aggregate.
 fn aggregate(errors: &[Cause]) -> Result<(), String> {
     let texts: Vec<String> = errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
     match texts.as_slice() {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_conversion_is_refused_in_upstreams_words() {
+    fn invalid_conversions_are_rejected_with_upstreams_messages() {
         type Change = fn(&mut Value);
         let cases: [(Change, &str); 6] = [
             (
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_belongs_to_its_question() {
+    fn a_response_must_match_its_request() {
         let answer = |version: &str, uid: &str, result: Value| {
             let review = json!({"apiVersion": format!("apiextensions.k8s.io/{version}"), "kind": "ConversionReview",
                 "response": {"uid": uid, "convertedObjects": [{"a": 1}], "result": result}});
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_a_review() {
+    fn the_request_is_a_conversion_review() {
         let objects = [Bytes::from_static(b"{\"a\":1}"), Bytes::from_static(b"{\"b\":2}")];
         let question: Value =
             serde_json::from_slice(&question(Version::V1beta1, "u", "a.b/v2", &objects)).unwrap();

@@ -1,11 +1,11 @@
-//! Where a policy holds, with which parameters, and what follows.
+//! Policy bindings: where a policy applies, with which parameters and actions.
 
 use super::matched::Matched;
 use orlop_apimachinery::Selector;
 use orlop_registry::at;
 use serde_json::Value;
 
-/// What follows where a check fails.
+/// The action for a failed validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Deny,
@@ -13,7 +13,7 @@ pub(super) enum Action {
     Audit,
 }
 
-/// Objects that a policy reads beside the one in the request.
+/// Selects the parameter objects of a policy.
 pub(super) struct ParamRef {
     pub(super) name: Box<str>,
     pub(super) namespace: Box<str>,
@@ -21,12 +21,12 @@ pub(super) struct ParamRef {
     pub(super) must_exist: bool,
 }
 
-/// See the module.
+/// A parsed policy binding.
 pub(super) struct Binding {
     pub(super) name: Box<str>,
     pub(super) policy: Box<str>,
     pub(super) params: Option<ParamRef>,
-    /// `None` for all that the policy is about.
+    /// `None` matches everything that the policy matches.
     pub(super) matched: Option<Matched>,
     pub(super) actions: Vec<Action>,
 }

@@ -10,16 +10,16 @@ use orlop_registry::admissionregistration::wanted_of_mutation;
 use orlop_registry::at;
 use serde_json::Value;
 
-/// See the module.
+/// A compiled policy.
 pub(super) struct Policy {
     pub(super) name: Box<str>,
     pub(super) matched: Matched,
     pub(super) ignores_failure: bool,
     pub(super) param_kind: Option<Gvk>,
-    /// Whether its changes are made again where somebody changed the object after it.
+    /// Whether it is reinvoked if a later step changes the object.
     pub(super) is_reinvoked: bool,
     pub(super) env: Env,
-    /// What is wrong with its expressions, where one cannot be compiled.
+    /// The expressions, or the error if one does not compile.
     pub(super) expressions: Result<Expressions, String>,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Expressions {
     pub(super) mutations: Vec<Mutation>,
 }
 
-/// A check.
+/// A validation.
 pub(super) struct Validation {
     pub(super) source: String,
     pub(super) program: Program,
@@ -42,18 +42,18 @@ pub(super) struct Validation {
     pub(super) reason: String,
 }
 
-/// A note for the audit log.
+/// An audit annotation.
 pub(super) struct Annotation {
     pub(super) key: String,
     pub(super) source: String,
     pub(super) program: Program,
 }
 
-/// A change.
+/// A mutation.
 pub(super) struct Mutation {
     pub(super) source: String,
     pub(super) program: Program,
-    /// Whether it gives a JSON patch instead of a configuration to apply.
+    /// Whether it returns a JSON patch instead of an apply configuration.
     pub(super) is_patch: bool,
 }
 
@@ -89,7 +89,7 @@ impl Policy {
 }
 
 impl Expressions {
-    /// Compiles all. Texts about what was decided do not know the authorizer.
+    /// Compiles all expressions. Message expressions cannot use the authorizer.
     fn read(spec: &Value, env: &mut Env, plain: &mut Env) -> Result<Self, String> {
         let mut variables = Vec::new();
         for variable in list(spec, "variables") {
@@ -111,7 +111,7 @@ impl Expressions {
                 source: source.trim().to_owned(),
                 program: program(env, source, &[Type::Bool])?,
                 message: text(rule, &["message"]).trim().to_owned(),
-                // One that cannot be compiled leaves the message as it is.
+                // If the message expression does not compile, the static message is used.
                 message_program: message_program
                     .and_then(|source| compile(plain, source, &[Type::String]).ok()),
                 reason: text(rule, &["reason"]).to_owned(),

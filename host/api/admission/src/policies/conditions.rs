@@ -1,4 +1,4 @@
-//! `matchConditions`: the last word on whether a request is meant.
+//! `matchConditions`: the last step in matching a request.
 //!
 //! Source: `apiserver/pkg/admission/plugin/webhook/matchconditions`.
 
@@ -7,7 +7,7 @@ use orlop_cel::{Activation, Env, Program, Type, Value};
 use orlop_registry::admissionregistration::expressions::{CompileError, Given, compile, env};
 use serde_json::Value as Json;
 
-/// What all conditions of an object may cost.
+/// The cost budget for all conditions of one object.
 const BUDGET: u64 = 2_500_000;
 
 /// Compiled conditions.
@@ -19,7 +19,7 @@ struct Condition {
 }
 
 impl Conditions {
-    /// Of a policy, whose variables they may name.
+    /// Compiles a policy's conditions, which can use its variables.
     pub(super) fn read(of: &Json, env: &Env) -> Self {
         let conditions = of.get("matchConditions").and_then(Json::as_array).into_iter().flatten();
         let conditions = conditions.map(|condition| {
@@ -29,17 +29,17 @@ impl Conditions {
         Self(conditions.collect())
     }
 
-    /// Of a webhook; `None` where it has none.
+    /// Compiles a webhook's conditions. Returns `None` if it has none.
     pub(crate) fn of_webhook(hook: &Json) -> Option<(Self, Env)> {
         hook.get("matchConditions").and_then(Json::as_array).filter(|conditions| !conditions.is_empty())?;
         let env = env(&Given { authorizer: true, ..Given::default() });
         Some((Self::read(hook, &env), env))
     }
 
-    /// Whether all hold. One that does not decides, whatever others failed.
+    /// Whether all conditions are true. A false condition takes precedence over errors in others.
     ///
     /// # Errors
-    /// Why it cannot be said.
+    /// A condition failed, and none is false.
     pub(crate) fn hold<'a>(&'a self, activation: &mut Activation<'a>) -> Result<bool, String> {
         let mut budget = Budget(BUDGET);
         let mut failures = Vec::new();

@@ -2,19 +2,19 @@
 
 use orlop_cel::{Activation, Program, Value};
 
-/// What one expression may cost.
+/// The cost limit of one expression.
 const CALL: u64 = 1_000_000;
-/// What the expressions of a policy may cost together, for one binding and one parameter.
+/// The cost budget for all expressions of a policy, for one binding and one parameter.
 pub(super) const ALL: u64 = 10_000_000;
 
-/// What is left of a budget.
+/// The remaining budget.
 pub(super) struct Budget(pub(super) u64);
 
 impl Budget {
-    /// The value of an expression, or why it has none.
+    /// Returns the value of an expression, or its evaluation error.
     ///
     /// # Errors
-    /// The budget is spent, so nothing more can be run.
+    /// The budget is exhausted, so no more expressions can run.
     pub(super) fn run<'a>(
         &mut self,
         activation: &mut Activation<'a>,

@@ -1,4 +1,4 @@
-//! `MatchResources`: which requests a policy or a binding is about.
+//! `MatchResources`: the requests that a policy or a binding matches.
 //!
 //! Source: `apiserver/pkg/admission/plugin/policy/matching`.
 
@@ -9,14 +9,14 @@ use orlop_client::admission::Operation;
 use orlop_registry::Row;
 use serde_json::Value;
 
-/// A rule that may be about some objects alone.
+/// A rule that can be restricted to named objects.
 struct Named {
     rule: Rule,
-    /// Empty for all.
+    /// Empty matches all names.
     names: Vec<Box<str>>,
 }
 
-/// See the module.
+/// A parsed `MatchResources`.
 pub(super) struct Matched {
     rules: Vec<Named>,
     excluded: Vec<Named>,
@@ -57,8 +57,8 @@ impl Matched {
         }
     }
 
-    /// The resource in whose form the object is looked at; `None` where the request is not meant. `others` are the same
-    /// objects in other versions.
+    /// Returns the resource version in which the object is evaluated, or `None` if the request does not match. `others`
+    /// are the equivalent resources.
     pub(super) fn row(
         &self,
         target: &Target<'_>,

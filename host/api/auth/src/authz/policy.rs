@@ -1,5 +1,5 @@
-//! Policies from a file, in the vocabulary of Kubernetes' ABAC: an empty field matches nothing but
-//! empty, `*` matches everything.
+//! Authorization policies from a file, in the style of Kubernetes' ABAC. An empty field matches only an empty value,
+//! and `*` matches everything.
 
 use super::{Attributes, Decision};
 use arc_swap::ArcSwap;
@@ -10,27 +10,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// What holds where no file is given.
+/// The policies that apply if no file is given.
 const BUILT_IN: &str = include_str!("../../../../../policies/authorization.yaml");
 
 /// Why policies cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     /// The file cannot be read.
-    #[error("the policy file {} cannot be read", path.display())]
+    #[error("cannot read the policy file {}", path.display())]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// It is no YAML, or a field is unknown or of a wrong type.
+    /// The YAML is invalid, or a field is unknown or has the wrong type.
     #[error("document {document} of the policies is not valid")]
     Parse {
-        /// From 1.
+        /// The document's number, starting at 1.
         document: usize,
-        /// Why.
+        /// The cause.
         #[source]
         source: orlop_yaml::Error,
     },
@@ -39,11 +39,11 @@ pub enum PolicyError {
         "document {document} of the policies is {kind} of {api_version}, not Policy of abac.authorization.kubernetes.io/v1beta1"
     )]
     Kind {
-        /// From 1.
+        /// The document's number, starting at 1.
         document: usize,
-        /// What it says.
+        /// The document's `kind`.
         kind: String,
-        /// What it says.
+        /// The document's `apiVersion`.
         api_version: String,
     },
 }
@@ -70,7 +70,7 @@ struct Policy {
     readonly: bool,
 }
 
-/// The policies in force, read again when their file changes.
+/// The current policies, which are reloaded when their file changes.
 pub struct Policies {
     active: ArcSwap<Vec<Policy>>,
     file: Option<PathBuf>,
@@ -84,7 +84,7 @@ impl std::fmt::Debug for Policies {
 }
 
 impl Policies {
-    /// Reads `file`, or takes the built-in policies where there is none.
+    /// Reads `file`, or uses the built-in policies if there is none.
     ///
     /// # Errors
     /// [`PolicyError`]
@@ -100,8 +100,8 @@ impl Policies {
         })
     }
 
-    /// Reads the file again where it changed. What cannot be used changes nothing. Returns whether
-    /// new policies are in force.
+    /// Reloads the file if it has changed, and returns whether new policies took effect. An invalid file changes
+    /// nothing.
     ///
     /// # Errors
     /// [`PolicyError`]
@@ -184,7 +184,7 @@ fn matches(pattern: &str, value: &str) -> bool {
 }
 
 impl Policy {
-    /// User and group must match where they are named; at least one must be.
+    /// The user and the group must match if they are set, and at least one must be set.
     fn subject(&self, user: &UserInfo) -> bool {
         let known = user.in_group(GROUP_AUTHENTICATED) || user.in_group(GROUP_UNAUTHENTICATED);
         let by_user = match self.user.as_str() {
@@ -204,7 +204,7 @@ impl Policy {
         }
     }
 
-    /// The subject, if it is one that no administrator singled out and the policy gives it control of the cluster.
+    /// Returns the subject if it is a broad one and the policy gives it control of the cluster.
     fn dangerous_subject(&self) -> Option<&str> {
         const BROAD_GROUPS: [&str; 5] =
             ["*", GROUP_AUTHENTICATED, GROUP_UNAUTHENTICATED, "system:serviceaccounts", "system:nodes"];
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_built_in_policies_open_discovery_and_no_more() {
+    fn the_built_in_policies_allow_only_discovery() {
         let nobody = UserInfo::anonymous();
         let somebody = UserInfo::new("jane", Vec::<String>::new());
         assert!(may(&nobody, "get", "", "/healthz"));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_hand_the_cluster_to_a_broad_subject_are_dangerous() {
+    fn rules_that_give_a_broad_subject_control_are_dangerous() {
         let subject = |spec: &str| {
             let text =
                 format!("apiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec: {spec}");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_policies_are_refused_with_their_place() {
+    fn invalid_policies_are_rejected_with_their_position() {
         let bad = "apiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec: {usr: x}\n";
         assert!(matches!(parse(bad), Err(PolicyError::Parse { document: 1, .. })));
         let other = "apiVersion: v1\nkind: Pod\nspec: {}\n";

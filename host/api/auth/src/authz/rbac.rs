@@ -1,7 +1,7 @@
-//! Roles and bindings as an index by subject, kept by the watch cache.
+//! RBAC: an index of roles and bindings by subject, which the watch cache maintains.
 //!
-//! A question costs as much as the bindings of its user and his groups, whatever else is bound.
-//! The index changes with each change of a role or binding, before the cache publishes its revision.
+//! The cost of a check depends only on the bindings of the user and the user's groups. The index is updated with each
+//! change of a role or binding, before the cache publishes its revision.
 
 mod rule;
 
@@ -16,13 +16,13 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Group of roles and bindings.
+/// The API group of roles and bindings.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Whom a binding is for.
+/// A subject of a binding.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
-    /// A user; a service account by the name of its user.
+    /// A user, or a ServiceAccount by its user name.
     User(Box<str>),
     Group(Box<str>),
 }
@@ -85,7 +85,7 @@ impl SubjectBody {
         }
     }
 
-    /// As upstream names it in its reasons.
+    /// Describes the binding as upstream does in its reasons.
     fn describe(&self) -> String {
         match self.kind.as_str() {
             "ServiceAccount" => format!("ServiceAccount \"{}/{}\"", self.name, self.namespace),
@@ -102,12 +102,12 @@ struct Grant {
     subject: String,
 }
 
-/// The grants of each subject in one namespace, or in all; by the binding's name.
+/// The grants of each subject in one namespace, or cluster-wide, by the binding's name.
 type Grants = HashMap<Subject, BTreeMap<Box<str>, Grant>>;
 
 #[derive(Default)]
 struct State {
-    /// Of each ClusterRole by `name`, of each Role by `namespace/name`.
+    /// The rules of each ClusterRole by `name`, and of each Role by `namespace/name`.
     roles: HashMap<Box<str>, Arc<[Rule]>>,
     cluster: Grants,
     namespaced: HashMap<Box<str>, Grants>,
@@ -150,7 +150,7 @@ impl Rbac {
         index
     }
 
-    /// Whether a role or binding allows it.
+    /// Checks whether a bound role allows the request.
     pub(super) fn authorize(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
         let mut absent = Vec::new();
         let found = self.state.read().visit(user, attributes.namespace, &mut absent, |rules, why| {
@@ -163,7 +163,7 @@ impl Rbac {
         }
     }
 
-    /// All rules that hold for `user` in `namespace`, and which roles could not be found.
+    /// Returns all rules that apply to `user` in `namespace`, and the roles that were not found.
     pub fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Rule>, Vec<String>) {
         let mut absent = Vec::new();
         let mut all = Vec::new();
@@ -174,13 +174,13 @@ impl Rbac {
         (all, absent)
     }
 
-    /// The rules of a role; `None` where it does not exist.
+    /// Returns the rules of a role, or `None` if it does not exist.
     pub fn role(&self, role: &RoleRef, namespace: &str) -> Option<Arc<[Rule]>> {
         self.state.read().rules_of(role, namespace).cloned()
     }
 }
 
-/// As Go prints an aggregate of errors.
+/// Formats errors like a Go aggregate.
 fn listed(errors: &[String]) -> String {
     match errors {
         [one] => one.clone(),
@@ -236,8 +236,8 @@ impl State {
         }
     }
 
-    /// Calls `f` with the rules of each role that is bound to `user`, and a way to name the
-    /// binding, until it returns something.
+    /// Calls `f` with the rules of each role that is bound to `user`, and a function that describes the binding, until
+    /// it returns `Some`.
     fn visit<T>(
         &self,
         user: &UserInfo,

@@ -1,4 +1,4 @@
-//! Further authorizers beside the server's own: it is enough that one of them allows.
+//! The union of the server's own authorizer and additional ones. A request is allowed if any of them allows it.
 
 use super::{Attributes, Authorizer, Decision, PeerView, Selection, forbidden};
 use crate::audit::AuditTrail;
@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The server's authorizer, and others that joined it.
+/// The server's authorizer, and those that were added to it.
 pub struct UnionAuthorizer {
     first: Arc<dyn Authorizer>,
     others: RwLock<Arc<[Arc<dyn Authorizer>]>>,
@@ -24,12 +24,12 @@ impl UnionAuthorizer {
         *others = others.iter().cloned().chain([authorizer]).collect();
     }
 
-    /// Authorizes; `Err` is a 403 in RBAC's words.
+    /// Authorizes a user. The error is a 403 with upstream's message.
     pub async fn require(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Result<(), Status> {
         self.authorize_request(None, user, attributes).await
     }
 
-    /// The same of a request as a whole: its record tells what was decided.
+    /// Authorizes a whole request, and records the decision in its audit record.
     pub async fn authorize_request(
         &self,
         record: Option<&dyn AuditTrail>,
@@ -39,7 +39,7 @@ impl UnionAuthorizer {
         self.authorize_selection(record, user, attributes, &Selection::default()).await.map(drop)
     }
 
-    /// The same for a request that may be a list or a watch. Returns the reduced view, if that is all the user may read.
+    /// Authorizes a request that may be a list or a watch. Returns the reduced view if the user can read only that.
     pub async fn authorize_selection(
         &self,
         record: Option<&dyn AuditTrail>,
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_allows_is_enough_and_a_refusal_is_final() {
+    async fn one_allow_is_enough_and_a_deny_is_final() {
         let ask = async |joined: &UnionAuthorizer| {
             joined.authorize(&UserInfo::anonymous(), &Attributes::default()).await
         };

@@ -1,4 +1,4 @@
-//! A server that is asked what users may do, where nothing here says that they may: `SubjectAccessReview`.
+//! The authorization webhook, which receives a `SubjectAccessReview` for each request that nothing else allows.
 //!
 //! Source: `apiserver/plugin/pkg/authorizer/webhook`.
 
@@ -15,21 +15,21 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Bytes of what a client names; decisions about more are not remembered.
+/// Decisions are not cached if the client-controlled attributes exceed this many bytes.
 const MAX_NAMED: usize = 10_000;
 
-/// Where that server is, and how long its answers count.
+/// The webhook's location, and how long its responses are cached.
 #[derive(Clone, Debug)]
 pub struct AuthorizationWebhookConfig {
-    /// The kubeconfig that says where it is.
+    /// The kubeconfig with the webhook's address and credentials.
     pub kubeconfig: PathBuf,
-    /// For how long a user may what he may.
+    /// How long an allowed response is cached.
     pub authorized_ttl: Duration,
-    /// For how long he may not what he may not.
+    /// How long a denied response is cached.
     pub unauthorized_ttl: Duration,
 }
 
-/// See the module.
+/// A client for the webhook.
 pub struct AuthorizationWebhook {
     reviewer: Reviewer<Decision>,
     authorized_ttl: Duration,
@@ -87,7 +87,7 @@ fn question(user: &UserInfo, a: &Attributes<'_>) -> Value {
 #[async_trait]
 impl Authorizer for AuthorizationWebhook {
     async fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
-        // What plugins may do is said by their own objects.
+        // Plugins get their permissions from their own objects.
         if user.in_group(GROUP_PLUGINS) {
             return Decision::NoOpinion(String::new());
         }
@@ -98,7 +98,7 @@ impl Authorizer for AuthorizationWebhook {
         let Status { allowed, denied, reason } = match self.reviewer.ask::<Review>(&question).await {
             Ok(review) => review.status,
             Err(why) => {
-                tracing::warn!(why, "the authorization webhook gave no answer");
+                tracing::warn!(why, "the authorization webhook did not respond");
                 return Decision::NoOpinion(String::new());
             }
         };
@@ -115,7 +115,7 @@ impl Authorizer for AuthorizationWebhook {
     }
 
     async fn rules(&self, _: &UserInfo, _: &str) -> (Vec<Value>, Vec<Value>, bool) {
-        // It cannot be asked for all that a user may do.
+        // A webhook cannot list a user's rules.
         (Vec::new(), Vec::new(), true)
     }
 }

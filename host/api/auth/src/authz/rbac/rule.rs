@@ -1,4 +1,4 @@
-//! Rules of a role: what they allow, and whether some of them cover others.
+//! Policy rules: what they allow, and whether one set of rules covers another.
 
 use crate::authz::Attributes;
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ fn url_matches(pattern: &str, path: &str) -> bool {
 }
 
 impl Rule {
-    /// Whether the rule allows what is asked for.
+    /// Whether the rule allows the request.
     pub(crate) fn allows(&self, a: &Attributes<'_>) -> bool {
         if !has(&self.verbs, a.verb) {
             return false;
@@ -103,7 +103,7 @@ enum Field {
 const RESOURCE_FIELDS: &[Field] = &[Field::Groups, Field::Resources, Field::Verbs, Field::Names];
 const URL_FIELDS: &[Field] = &[Field::Urls, Field::Verbs];
 
-/// String comparisons of one escalation check.
+/// The maximum number of string comparisons in one escalation check.
 const MAX_COMPARISONS: usize = 50_000_000;
 /// Approximate size of the missing permissions that one error lists.
 const MAX_LISTED_BYTES: usize = 32 << 10;
@@ -113,11 +113,11 @@ const MAX_LISTED_BYTES: usize = 32 << 10;
 pub struct Missing {
     /// Rules with one value in each field.
     pub parts: BTreeSet<Rule>,
-    /// The search ended at a limit: more may be missing, even if `parts` is empty.
+    /// The search stopped at a limit, so more may be missing, even if `parts` is empty.
     pub is_incomplete: bool,
 }
 
-/// Searches the combinations of a rule without building them: a few short lists have millions.
+/// Searches the combinations of a rule without expanding them, because a few short lists can have millions.
 struct Search<'r> {
     comparisons_left: usize,
     bytes_left: usize,
@@ -197,17 +197,18 @@ fn search(held: &[Rule], wanted: &[Rule], comparisons_left: usize, bytes_left: u
     Missing { parts: search.parts, is_incomplete: finished.is_none() }
 }
 
-/// Everything that is in `wanted` and not in `held`, in parts. Only for trusted `wanted` rules.
+/// Returns the permissions that are in `wanted` but not in `held`, as single-valued rules. Use it only for trusted
+/// `wanted` rules.
 pub fn missing(held: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
     search(held, wanted, usize::MAX, usize::MAX).parts.into_iter().collect()
 }
 
-/// The same for rules that a client has sent.
+/// Like [`missing`], with limits for rules that a client has sent.
 pub fn missing_within_limits(held: &[Rule], wanted: &[Rule]) -> Missing {
     search(held, wanted, MAX_COMPARISONS, MAX_LISTED_BYTES)
 }
 
-/// The parts put together again, as upstream prints them, one line each.
+/// Merges the parts again, and formats them as upstream does, one for each line.
 pub fn describe(parts: &[Rule]) -> String {
     let mut whole: BTreeMap<Rule, Vec<String>> = BTreeMap::new();
     for part in parts {

@@ -48,7 +48,7 @@ fn rule(value: Value) -> Rule {
 }
 
 #[test]
-fn a_role_counts_where_it_is_bound() {
+fn a_role_applies_where_it_is_bound() {
     let pods = json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]);
     let roles = [("view", pods.clone()), ("a/view", json!([]))];
     let index = index(
@@ -99,7 +99,7 @@ fn a_role_counts_where_it_is_bound() {
 }
 
 #[test]
-fn changes_take_back_what_was_given() {
+fn changes_revoke_permissions() {
     let pods = json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]);
     let before = binding("ClusterRole", "view", user("jane"));
     let index = index(&[("view", pods)], &[("b", before.clone())]);
@@ -121,7 +121,7 @@ fn changes_take_back_what_was_given() {
 }
 
 #[test]
-fn rules_allow_what_they_say() {
+fn rules_match_requests() {
     let ask = |rule: &Rule, verb, group, resource, subresource, name, path| {
         rule.allows(&Attributes { verb, group, resource, subresource, name, path, ..Attributes::default() })
     };
@@ -141,7 +141,7 @@ fn rules_allow_what_they_say() {
 }
 
 #[test]
-fn what_is_missing_is_named_as_upstream_does() {
+fn missing_permissions_are_described_as_upstream_does() {
     let held = [
         rule(json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods"]})),
         rule(json!({"verbs": ["*"], "apiGroups": ["apps"], "resources": ["*"], "resourceNames": ["web"]})),
@@ -184,7 +184,7 @@ fn combinations_are_compared_without_being_expanded() {
         .collect();
     assert_eq!(outcome(&by_group), (true, false));
     assert_eq!(outcome(&by_group[1..]), (false, true));
-    // All is held, but no shortcut shows it: the check gives up, which is a denial.
+    // All permissions are held, but no shortcut proves it. The check reaches its limit, and denies.
     let halves: Vec<Rule> =
         wide.verbs.chunks(150).map(|verbs| Rule { verbs: verbs.to_vec(), ..wide.clone() }).collect();
     assert_eq!(outcome(&halves), (true, true));
