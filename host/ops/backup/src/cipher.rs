@@ -1,145 +1,193 @@
-//! A stream that only the owner of a secret can read, and nobody can change or cut off unnoticed.
+//! Encryption of backups.
 //!
-//! [`MAGIC`], a salt of 32 bytes, then pieces of a mebibyte and a last one of less, each in AES-256-GCM. The key is
-//! HKDF-SHA256 of secret and salt; the nonce is the number of the piece, as 12 bytes with the highest first.
+//! New backups use the [age](https://age-encryption.org/v1) format with a passphrase taken from the key file, so
+//! `age -d` opens them. Backups in the earlier format are still read; see [`legacy`].
+//!
+//! Invariant: only someone who has the key can write a backup that is accepted. This is why age's public-key
+//! recipients are neither written nor read: anyone who knew the public key could plant a backup of their own.
 
-use anyhow::{Context, Result, ensure};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, Nonce, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Salt};
-use std::io::{self, Cursor, ErrorKind, Read, Write};
-use std::path::Path;
+mod legacy;
 
-pub(crate) const MAGIC: &[u8; 8] = b"orlopbk1";
-const PIECE: usize = if cfg!(test) { 64 } else { 1 << 20 };
-const SHORTEST: usize = 32;
-const LONGEST: usize = 4096;
+use age::secrecy::SecretString;
+use age::{DecryptError, Decryptor, Encryptor, scrypt};
+use std::fmt::Write as _;
+use std::io::{self, BufReader, Cursor, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
 
-/// What backups are encrypted with.
+const MIN_KEY_BYTES: usize = 32;
+const MAX_KEY_BYTES: usize = 4096;
+/// The longest key that is its own passphrase. `age` reads passphrases from a terminal, and macOS limits a line
+/// of input to 1024 bytes.
+const MAX_PASSPHRASE_BYTES: usize = 1000;
+/// The base-2 logarithm of scrypt's cost, which takes 4 MiB. Keys are random, so they need little stretching.
+const WORK_FACTOR: u8 = if cfg!(test) { 2 } else { 12 };
+/// The highest cost accepted when reading, which takes 256 MiB. It is what `age --passphrase` uses.
+const MAX_WORK_FACTOR: u8 = 18;
+const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+/// The header of a file with a passphrase has about 170 bytes. The limit bounds the parser's memory.
+const MAX_HEADER_BYTES: u64 = 4096;
+
+/// The key file is unusable. The operator must provide another one.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// The file cannot be read.
+    #[error("cannot read the key {}", path.display())]
+    Read {
+        /// The key file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The key is too short or too long.
+    #[error(
+        "the key {0} must have {MIN_KEY_BYTES} to {MAX_KEY_BYTES} random bytes; create one with: \
+         head -c 32 /dev/urandom | base64 > {0}",
+        path.display()
+    )]
+    Length {
+        /// The key file.
+        path: PathBuf,
+    },
+}
+
+/// A backup cannot be encrypted or decrypted. Not retryable.
+#[derive(Debug, thiserror::Error)]
+pub enum CipherError {
+    /// The key does not decrypt the backup's header.
+    #[error("the key does not match this backup, or the start of the file is damaged")]
+    WrongKey,
+    /// The backup was modified or truncated.
+    #[error("the file is damaged or truncated")]
+    Damaged,
+    /// The backup was encrypted to a public key, which does not prove who wrote it.
+    #[error(
+        "the file is not encrypted with a passphrase, so anyone could have written it; if you trust it, \
+         decrypt it with `age -d` and use the result without --key"
+    )]
+    NotPassphrase,
+    /// Decrypting the backup would take too much memory and time.
+    #[error(
+        "the file has scrypt work factor {0}, and the limit is {MAX_WORK_FACTOR}; if you trust it, \
+         decrypt it with `age -d` and use the result without --key"
+    )]
+    WorkFactor(u8),
+    /// The key file holds an age recipient, which is public and must not become a passphrase.
+    #[error(
+        "the key file holds an age public key, but backups need a secret; create one with: \
+         head -c 32 /dev/urandom | base64"
+    )]
+    PublicKey,
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// The secret that backups are encrypted with.
 #[derive(Clone)]
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    /// The content of a file, without the blanks around it.
+    /// Reads a key file, ignoring a byte order mark and surrounding whitespace.
     ///
     /// # Errors
-    /// Where it is short enough to be guessed.
-    pub fn read(file: &Path) -> Result<Self> {
+    /// Fails if the file is unreadable, too long, or short enough to be guessed.
+    pub fn read(file: &Path) -> Result<Self, KeyError> {
         let mut bytes = Vec::new();
-        let read =
-            std::fs::File::open(file).and_then(|file| file.take(LONGEST as u64 + 1).read_to_end(&mut bytes));
-        read.with_context(|| format!("cannot read the key {}", file.display()))?;
+        std::fs::File::open(file)
+            .and_then(|file| file.take(MAX_KEY_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|source| KeyError::Read { path: file.to_owned(), source })?;
         let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
-        ensure!(
-            secret.len() >= SHORTEST && bytes.len() <= LONGEST,
-            "the key {0} must have {SHORTEST} to {LONGEST} random bytes; make one by: head -c 32 /dev/urandom | base64 > {0}",
-            file.display()
-        );
+        if secret.len() < MIN_KEY_BYTES || bytes.len() > MAX_KEY_BYTES {
+            return Err(KeyError::Length { path: file.to_owned() });
+        }
         Ok(Self(secret.to_vec()))
     }
 
-    fn key(&self, salt: &[u8]) -> io::Result<Counted> {
-        let extracted = Salt::new(HKDF_SHA256, salt).extract(&self.0);
-        let key = extracted
-            .expand(&[MAGIC], &AES_256_GCM)
-            .map_err(|_| io::Error::other("no key can be derived"))?;
-        Ok(Counted { key: LessSafeKey::new(UnboundKey::from(key)), pieces: 0 })
-    }
-}
-
-struct Counted {
-    key: LessSafeKey,
-    pieces: u64,
-}
-
-impl Counted {
-    fn nonce(&mut self) -> Nonce {
-        let mut nonce = [0; 12];
-        nonce[4..].copy_from_slice(&self.pieces.to_be_bytes());
-        self.pieces += 1;
-        Nonce::assume_unique_for_key(nonce)
-    }
-}
-
-/// Writes all of `plain` to `out`.
-pub(crate) fn seal(secret: &Secret, mut plain: impl Read, mut out: impl Write) -> io::Result<()> {
-    let salt = rand::random::<[u8; 32]>();
-    let mut counted = secret.key(&salt)?;
-    out.write_all(MAGIC)?;
-    out.write_all(&salt)?;
-    loop {
-        let mut piece = Vec::new();
-        let is_last = plain.by_ref().take(PIECE as u64).read_to_end(&mut piece)? < PIECE;
-        let nonce = counted.nonce();
-        let sealed = counted.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut piece);
-        sealed.map_err(|_| io::Error::other("a piece cannot be encrypted"))?;
-        out.write_all(&piece)?;
-        if is_last {
-            return Ok(());
+    /// Returns the age passphrase. This mapping is part of the backup format and must never change.
+    ///
+    /// One line of printable ASCII is its own passphrase. Any other key cannot be typed at a prompt, so its
+    /// passphrase is the output of `tr -d ' \t\n\f\r' < KEY | sha256sum`.
+    fn passphrase(&self) -> SecretString {
+        if self.0.len() <= MAX_PASSPHRASE_BYTES && self.0.iter().all(|byte| matches!(byte, b' '..=b'~')) {
+            return String::from_utf8_lossy(&self.0).into_owned().into();
         }
+        let bytes: Vec<u8> = self.0.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+        let mut hex = String::with_capacity(64);
+        for byte in ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref() {
+            let _ = write!(hex, "{byte:02x}");
+        }
+        hex.into()
+    }
+
+    /// Returns whether this looks like the output of `age-keygen -y`.
+    fn is_age_recipient(&self) -> bool {
+        let is_bech32 = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+        self.0.len() >= 62 && self.0.starts_with(b"age1") && self.0.iter().all(is_bech32)
     }
 }
 
-/// Reads what [`seal`] wrote.
-pub(crate) struct Opened<R> {
-    sealed: R,
-    counted: Counted,
-    piece: Cursor<Vec<u8>>,
-    is_last: bool,
+/// Returns whether a file that starts with `head` is encrypted, in either format.
+pub(crate) fn is_encrypted(head: &[u8; 8]) -> bool {
+    head == legacy::MAGIC || AGE_MAGIC.starts_with(head)
 }
 
-impl<R: Read> Opened<R> {
-    pub(crate) fn new(secret: &Secret, mut sealed: R) -> io::Result<Self> {
-        let mut head = [0; MAGIC.len() + 32];
-        sealed.read_exact(&mut head)?;
-        let salt = head.strip_prefix(MAGIC).ok_or(ErrorKind::InvalidData)?;
-        Ok(Self { counted: secret.key(salt)?, sealed, piece: Cursor::default(), is_last: false })
+/// Encrypts all of `plain` to `out`. Blocks.
+pub(crate) fn encrypt(secret: &Secret, mut plain: impl Read, out: impl Write) -> Result<(), CipherError> {
+    if secret.is_age_recipient() {
+        return Err(CipherError::PublicKey);
+    }
+    let mut recipient = scrypt::Recipient::new(secret.passphrase());
+    recipient.set_work_factor(WORK_FACTOR);
+    let encryptor = Encryptor::with_recipients(std::iter::once(&recipient as &dyn age::Recipient));
+    let mut writer = encryptor.map_err(io::Error::other)?.wrap_output(out)?;
+    io::copy(&mut plain, &mut writer)?;
+    Ok(writer.finish()?.flush()?)
+}
+
+/// Returns a reader of the plaintext. It yields only authenticated bytes, and fails at the first damage, but
+/// truncation is only detected by reading to the end. Blocks.
+pub(crate) fn decrypt<'a>(
+    secret: &Secret,
+    mut file: impl Read + 'a,
+) -> Result<Box<dyn Read + 'a>, CipherError> {
+    let mut head = Vec::new();
+    file.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut head)?;
+    if head.starts_with(legacy::MAGIC) {
+        return Ok(Box::new(legacy::Reader::new(secret, Cursor::new(head).chain(file))?));
+    }
+    // Parse the header from the bounded prefix first.
+    if !Decryptor::new_buffered(&*head).map_err(|_| CipherError::Damaged)?.is_scrypt() {
+        return Err(CipherError::NotPassphrase);
+    }
+    let mut identity = scrypt::Identity::new(secret.passphrase());
+    identity.set_max_work_factor(MAX_WORK_FACTOR);
+    let reader = Decryptor::new_buffered(BufReader::new(Cursor::new(head).chain(file)))
+        .and_then(|decryptor| decryptor.decrypt(std::iter::once(&identity as &dyn age::Identity)));
+    match reader {
+        Ok(reader) => Ok(Box::new(AgeReader(reader))),
+        Err(
+            DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed | DecryptError::NoMatchingKeys,
+        ) => Err(CipherError::WrongKey),
+        Err(DecryptError::ExcessiveWork { required, .. }) => Err(CipherError::WorkFactor(required)),
+        Err(_) => Err(CipherError::Damaged),
     }
 }
 
-impl<R: Read> Read for Opened<R> {
+fn damaged() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, CipherError::Damaged)
+}
+
+/// Reports age's authentication failures as [`CipherError::Damaged`].
+struct AgeReader<R>(R);
+
+impl<R: Read> Read for AgeReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.piece.read(buffer)?;
-        if read > 0 || self.is_last || buffer.is_empty() {
-            return Ok(read);
-        }
-        let mut piece = Vec::new();
-        self.sealed.by_ref().take((PIECE + MAX_TAG_LEN) as u64).read_to_end(&mut piece)?;
-        let why = match self.counted.pieces {
-            0 => "the key is not that of this backup, or its beginning is damaged",
-            _ => "it is damaged or cut off",
-        };
-        let nonce = self.counted.nonce();
-        let opened = self.counted.key.open_in_place(nonce, Aad::empty(), &mut piece);
-        let length = opened.map_err(|_| io::Error::new(ErrorKind::InvalidData, why))?.len();
-        piece.truncate(length);
-        (self.piece, self.is_last) = (Cursor::new(piece), length < PIECE);
-        self.piece.read(buffer)
+        self.0.read(buffer).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof => damaged(),
+            _ => error,
+        })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn open(secret: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-        let mut plain = Vec::new();
-        Opened::new(&Secret(secret.to_vec()), sealed).ok()?.read_to_end(&mut plain).ok().map(|_| plain)
-    }
-
-    proptest! {
-        #[test]
-        fn only_what_was_sealed_is_read(pieces in 0..4_usize, more in 0..3_usize, at: prop::sample::Index, flip in 1..=255_u8) {
-            let (plain, mut sealed) = (vec![7; pieces * PIECE + more], Vec::new());
-            seal(&Secret(b"one".to_vec()), &*plain, &mut sealed).unwrap();
-            prop_assert_eq!(open(b"one", &sealed), Some(plain));
-            prop_assert_eq!(open(b"two", &sealed), None);
-            for cut in 0..sealed.len() {
-                prop_assert_eq!(open(b"one", &sealed[..cut]), None);
-            }
-            let at = at.index(sealed.len());
-            sealed[at] ^= flip;
-            prop_assert_eq!(open(b"one", &sealed), None);
-        }
-    }
-}
+mod tests;

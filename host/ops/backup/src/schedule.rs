@@ -1,53 +1,54 @@
-//! Backups by the clock. The shelf says when the last one was taken, so that one that was missed is made up for, and none is
-//! taken twice where another master goes on.
+//! Scheduled backups. The time of the last backup is read from the location, so a missed backup is caught up, and none
+//! is repeated when another master takes over.
 
-use crate::{Entry, Secret, Shelf, Source, take};
-use anyhow::Result;
+use crate::error::BackupError;
+use crate::{Entry, Location, Secret, Source, take};
 use jiff::Timestamp;
-use orlop_apimachinery::Gvr;
+use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
 use orlop_cron::Schedule;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Namespace and name of the ConfigMap that says how the last scheduled backup went.
+/// The namespace and name of the ConfigMap that reports the result of the last scheduled backup.
 pub const STATUS: (&str, &str) = ("kube-system", "orlop-backup");
-/// Longest time between two looks at the clock.
-const LOOK: Duration = Duration::from_secs(5);
-/// The pause after a failure doubles up to this.
+/// Maximum time between two checks of the clock.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The retry delay doubles up to this limit.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
-/// When backups are taken, and what becomes of them.
+/// The configuration of scheduled backups.
 pub struct Plan {
-    /// Where they go.
-    pub shelf: Shelf,
-    /// When.
+    /// Where to store backups.
+    pub location: Location,
+    /// When to take them.
     pub schedule: Schedule,
-    /// How many stay.
+    /// How many to keep.
     pub keep: usize,
-    /// With what they are encrypted.
+    /// The encryption key.
     pub secret: Option<Secret>,
-    /// A folder for the work, which nobody else uses.
+    /// A working directory that nothing else uses.
     pub work: PathBuf,
 }
 
 impl Plan {
-    /// Takes backups for ever, whenever it `is_ours` to do so, and tells the cluster of each.
-    pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_ours: impl Fn() -> bool) {
-        let (mut due, mut pause) = (Timestamp::MIN, LOOK);
+    /// Takes backups while `is_responsible` returns true, and reports each in the [`STATUS`] ConfigMap. Never returns.
+    pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
+        let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
         loop {
             let left = Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default();
-            if !left.is_zero() || !is_ours() {
-                tokio::time::sleep(if left.is_zero() { LOOK } else { left.min(LOOK) }).await;
+            if !left.is_zero() || !is_responsible() {
+                tokio::time::sleep(if left.is_zero() { POLL_INTERVAL } else { left.min(POLL_INTERVAL) })
+                    .await;
                 continue;
             }
-            match self.turn(source, api).await {
-                Ok(next) => (due, pause) = (next, LOOK),
+            match self.take_if_due(source, api).await {
+                Ok(next) => (due, pause) = (next, POLL_INTERVAL),
                 Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::error!(error, "no backup was taken; trying again");
-                    self.tell(api, None, &error).await;
+                    let error = ErrorChain(&error).to_string();
+                    tracing::error!(error, "the scheduled backup failed; retrying");
+                    self.report_status(api, None, &error).await;
                     tokio::time::sleep(pause).await;
                     pause = MAX_PAUSE.min(2 * pause);
                 }
@@ -55,32 +56,32 @@ impl Plan {
         }
     }
 
-    /// Takes one if it is due. Returns when the next is.
-    async fn turn(&self, source: &dyn Source, api: &dyn ApiClient) -> Result<Timestamp> {
+    /// Takes a backup if one is due. Returns when the next is due.
+    async fn take_if_due(&self, source: &dyn Source, api: &dyn ApiClient) -> Result<Timestamp, BackupError> {
         let next = |entry: &Entry| self.schedule.next(entry.time).unwrap_or(Timestamp::MAX);
         let cluster = crate::source::cluster(source).await?;
-        let (all, now) = (self.shelf.list().await?, Timestamp::now());
-        // One of a clock that was far ahead must not end all backups.
+        let (all, now) = (self.location.list().await?, Timestamp::now());
+        // Ignore backups dated far in the future by a wrong clock, which would suppress all new ones.
         let horizon = now.saturating_add(MAX_PAUSE).unwrap_or(now);
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
         if let Some(due) = last.map(next).filter(|due| *due > now) {
             return Ok(due);
         }
-        // With what a process left that was killed.
+        // Remove anything that a killed process left behind.
         let _ = std::fs::remove_dir_all(&self.work);
-        std::fs::create_dir_all(&self.work)?;
-        let (entry, contents) = take(source, &self.shelf, self.secret.as_ref(), &self.work).await?;
+        std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
+        let (entry, contents) = take(source, &self.location, self.secret.as_ref(), &self.work).await?;
         tracing::info!(name = entry.name, objects = contents.objects, "a backup was taken and verified");
-        // A bucket may be one from which nothing can be removed.
-        if let Err(error) = self.shelf.prune(&entry, self.keep).await {
-            tracing::warn!(error = format!("{error:#}"), "old backups stay");
+        // The bucket may not allow deletions.
+        if let Err(error) = self.location.prune(&entry, self.keep).await {
+            tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
-        self.tell(api, Some(&entry), "").await;
+        self.report_status(api, Some(&entry), "").await;
         Ok(next(&entry))
     }
 
-    async fn tell(&self, api: &dyn ApiClient, taken: Option<&Entry>, error: &str) {
-        let mut data = json!({"place": self.shelf.to_string(), "error": error});
+    async fn report_status(&self, api: &dyn ApiClient, taken: Option<&Entry>, error: &str) {
+        let mut data = json!({"place": self.location.to_string(), "error": error});
         if let Some(entry) = taken {
             data["name"] = entry.name.as_str().into();
             data["last"] = entry.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into();
@@ -89,12 +90,13 @@ impl Plan {
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data});
         let (maps, options) = (Gvr::new("", "v1", "configmaps"), WriteOptions::default());
         let at = |name| ResourceRef::new(&maps, STATUS.0, name);
-        let told = match api.patch(at(STATUS.1), PatchType::Merge, map.to_string().into(), &options).await {
+        let updated = match api.patch(at(STATUS.1), PatchType::Merge, map.to_string().into(), &options).await
+        {
             Err(error) if error.is_not_found() => api.create(at(""), map.to_string().into(), &options).await,
-            told => told,
+            updated => updated,
         };
-        if let Err(error) = told {
-            tracing::warn!(%error, "the cluster is not told of its backup");
+        if let Err(error) = updated {
+            tracing::warn!(%error, "could not update the backup status ConfigMap");
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The files of a backup on their way from a master: a POST to [`PATH`] begins, and each further one gives the next part.
+//! Downloads the files of a backup from a master. One POST to [`PATH`] starts an export, and each further POST returns
+//! the next part.
 
 use crate::archive::{MAX_BYTES, MAX_FILES, Manifest, create};
-use anyhow::{Context, Result, bail, ensure};
+use crate::error::BackupError;
 use async_trait::async_trait;
 use base64::Engine;
 use orlop_client::https::HttpsClient;
@@ -10,16 +11,16 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
 
-/// Where masters give backups.
+/// The path at which masters export backups.
 pub const PATH: &str = "/orlop/v1/backup";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Ask {
-    /// Gets what [`Manifest::cluster`] would be.
+pub(crate) enum ExportRequest {
+    /// Returns the value of [`Manifest::cluster`].
     Cluster,
     Begin,
-    /// `number` counts from 0, so that an answer that was lost is noticed.
+    /// `number` counts from 0, so that a lost response is detected.
     Part {
         session: String,
         number: u64,
@@ -27,12 +28,12 @@ pub(crate) enum Ask {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Begun {
+pub(crate) struct ExportStarted {
     pub(crate) session: String,
     pub(crate) manifest: Manifest,
 }
 
-/// Goes to the end of its file. After the last one comes `null`.
+/// Data to append to `file`. The response after the last part is `null`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) file: String,
@@ -40,54 +41,58 @@ pub(crate) struct Part {
     pub(crate) data: String,
 }
 
-/// A master.
+/// A master that exports backups.
 #[async_trait]
 pub trait Source: Send + Sync {
-    /// POSTs to [`PATH`].
+    /// Sends a POST to [`PATH`].
     ///
     /// # Errors
-    /// What the master said.
-    async fn ask(&self, request: &Value) -> Result<Value>;
+    /// The master's error.
+    async fn request(&self, request: &Value) -> Result<Value, BackupError>;
 }
 
 #[async_trait]
 impl Source for HttpsClient {
-    async fn ask(&self, request: &Value) -> Result<Value> {
+    async fn request(&self, request: &Value) -> Result<Value, BackupError> {
         match self.raw(http::Method::POST, PATH, request.to_string().into()).await {
-            Err(error) if error.is_not_found() => {
-                bail!("this master is of a release that gives no backups; upgrade it")
-            }
-            answer => Ok(serde_json::from_slice(&answer?)?),
+            Err(error) if error.is_not_found() => return Err(BackupError::Unsupported),
+            response => serde_json::from_slice(&response?).map_err(BackupError::Response),
         }
     }
 }
 
-pub(crate) async fn cluster(source: &dyn Source) -> Result<String> {
-    serde_json::from_value(source.ask(&json!(Ask::Cluster)).await?)
-        .context("the master's answer cannot be read")
+pub(crate) async fn cluster(source: &dyn Source) -> Result<String, BackupError> {
+    serde_json::from_value(source.request(&json!(ExportRequest::Cluster)).await?)
+        .map_err(BackupError::Response)
 }
 
 /// Writes all files into `directory`.
-pub(crate) async fn fetch(source: &dyn Source, directory: &Path) -> Result<Manifest> {
-    let unread = "the master's answer cannot be read";
-    let Begun { session, manifest } =
-        serde_json::from_value(source.ask(&json!(Ask::Begin)).await?).context(unread)?;
+pub(crate) async fn fetch(source: &dyn Source, directory: &Path) -> Result<Manifest, BackupError> {
+    let ExportStarted { session, manifest } =
+        serde_json::from_value(source.request(&json!(ExportRequest::Begin)).await?)
+            .map_err(BackupError::Response)?;
     let (mut open, mut files, mut bytes) = (None, 0, 0);
     for number in 0.. {
-        let answer = source.ask(&json!(Ask::Part { session: session.clone(), number })).await?;
-        let Some(Part { file, data }) = serde_json::from_value(answer).context(unread)? else { break };
-        let data = base64::engine::general_purpose::STANDARD.decode(data).context(unread)?;
+        let response =
+            source.request(&json!(ExportRequest::Part { session: session.clone(), number })).await?;
+        let Some(Part { file, data }) = serde_json::from_value(response).map_err(BackupError::Response)?
+        else {
+            break;
+        };
+        let data = base64::engine::general_purpose::STANDARD.decode(data).map_err(BackupError::Base64)?;
         let mut out = match open.take() {
             Some((name, out)) if name == file => out,
             _ => {
                 files += 1;
-                create(directory, &file)?
+                create(directory, &file).map_err(BackupError::Pack)?
             }
         };
         bytes += data.len() as u64;
-        ensure!(files <= MAX_FILES && bytes <= MAX_BYTES, "the cluster is larger than a backup can be");
+        if files > MAX_FILES || bytes > MAX_BYTES {
+            return Err(BackupError::TooLarge);
+        }
         let written = tokio::task::spawn_blocking(move || out.write_all(&data).map(|()| out)).await?;
-        open = Some((file, written.with_context(|| format!("cannot write in {}", directory.display()))?));
+        open = Some((file, written.map_err(BackupError::write(directory))?));
     }
     Ok(manifest)
 }

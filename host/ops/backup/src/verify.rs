@@ -1,8 +1,8 @@
-//! A backup that was fetched, and whether a cluster can be made of it.
+//! Downloads a backup and verifies that a cluster can be restored from it.
 
 use crate::archive::{self, Manifest};
-use crate::{CLUSTER, ENCRYPTION, PKI, SNAPSHOT, Secret, Shelf, scratch};
-use anyhow::{Context, Result, ensure};
+use crate::error::{BackupError, VerifyError};
+use crate::{CLUSTER, ENCRYPTION, Location, PKI, SNAPSHOT, Secret, scratch};
 use orlop_encryption::{Encrypted, Keys};
 use orlop_pki::Keyring;
 use orlop_raft::{Options, RaftStore};
@@ -11,54 +11,68 @@ use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// What a backup was found to hold.
+/// The result of verifying a backup.
 #[derive(Clone, Copy, Debug)]
 pub struct Contents {
-    /// Of the store.
+    /// The store's revision.
     pub revision: u64,
-    /// All were read, and decrypted where they had to be.
+    /// The number of objects. All were read and, if necessary, decrypted.
     pub objects: usize,
 }
 
-/// The files of a backup, in a folder that ends with this value.
+/// The files of a backup, in a temporary directory that is removed on drop.
 pub struct Unpacked {
-    /// What it says of itself.
+    /// The backup's metadata.
     pub manifest: Manifest,
     directory: tempfile::TempDir,
 }
 
 impl Unpacked {
-    /// Fetches a backup into a new folder below `work`.
+    /// Downloads and extracts a backup into a new directory below `work`.
     ///
     /// # Errors
-    /// Where it is not there, or not whole.
-    pub async fn fetch(shelf: &Shelf, name: &str, secret: Option<&Secret>, work: &Path) -> Result<Self> {
+    /// Fails if the backup is missing or damaged, or if the key is wrong.
+    pub async fn fetch(
+        location: &Location,
+        name: &str,
+        secret: Option<&Secret>,
+        work: &Path,
+    ) -> Result<Self, BackupError> {
         let directory = scratch(work)?;
         let copy = directory.path().join("archive");
         let (file, files, secret) =
-            (shelf.get(name, &copy).await?, directory.path().join("files"), secret.cloned());
+            (location.get(name, &copy).await?, directory.path().join("files"), secret.cloned());
         let manifest =
             tokio::task::spawn_blocking(move || archive::unpack(&file, secret.as_ref(), &files)).await?;
         let _ = std::fs::remove_file(copy);
-        Ok(Self { manifest: manifest.with_context(|| format!("cannot use {name}"))?, directory })
+        Ok(Self {
+            manifest: manifest.map_err(|source| BackupError::Unpack { name: name.to_owned(), source })?,
+            directory,
+        })
     }
 
-    /// Where one of its files or folders is, if it has it.
+    /// Returns the path of one of the backup's files or directories, which may not exist.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join("files").join(name)
     }
 
-    /// Restores the store aside, starts it, and reads every object with the backup's own keys.
+    /// Restores the store in a temporary directory, starts it, and reads every object with the backup's own keys.
     ///
     /// # Errors
-    /// With what is wrong.
-    pub async fn verify(&self) -> Result<Contents> {
-        let keyring = Keyring::load(&self.path(PKI))?.context("it lacks the keys of the cluster")?;
-        ensure!(keyring.lineage == self.manifest.cluster, "its keys are those of another cluster");
-        ensure!(self.path(CLUSTER).is_file(), "it lacks {CLUSTER}");
+    /// [`BackupError::Verify`] if the backup is unusable.
+    pub async fn verify(&self) -> Result<Contents, BackupError> {
+        let keyring = Keyring::load(&self.path(PKI))
+            .map_err(VerifyError::Keys)?
+            .ok_or(VerifyError::Missing("the keys of the cluster"))?;
+        if keyring.lineage != self.manifest.cluster {
+            return Err(VerifyError::OtherCluster.into());
+        }
+        if !self.path(CLUSTER).is_file() {
+            return Err(VerifyError::Missing(CLUSTER).into());
+        }
         let keys = match std::fs::read(self.path(ENCRYPTION)) {
-            Ok(text) => Keys::parse(&text).context(ENCRYPTION)?,
+            Ok(text) => Keys::parse(&text).map_err(VerifyError::Encryption)?,
             Err(_) => Keys::default(),
         };
         let aside = scratch(self.directory.path())?;
@@ -66,7 +80,7 @@ impl Unpacked {
         let restored = directory.clone();
         tokio::task::spawn_blocking(move || orlop_raft::restore(Some(&snapshot), &restored, 0))
             .await?
-            .context(SNAPSHOT)?;
+            .map_err(VerifyError::Snapshot)?;
         let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
         let ends = cancel.clone().drop_guard();
         let read = async {
@@ -77,13 +91,15 @@ impl Unpacked {
             while let Some(page) = pages.next().await? {
                 objects += page.len();
             }
-            ensure!(objects > 0, "it has no objects");
+            if objects == 0 {
+                return Err(VerifyError::Missing("any objects"));
+            }
             Ok(Contents { revision: store.revision(), objects })
         };
         let contents = read.await;
         drop(ends);
         tracker.close();
         tracker.wait().await;
-        contents
+        Ok(contents?)
     }
 }

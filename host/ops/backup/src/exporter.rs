@@ -1,12 +1,12 @@
-//! A master's side of a backup.
+//! The master's side of a backup: exports its store and files.
 
-use crate::archive::{FORMAT, Manifest, is_plain};
-use crate::source::{Ask, Begun, Part, Source};
+use crate::archive::{FORMAT, Manifest, is_safe_name};
+use crate::error::BackupError;
+use crate::source::{ExportRequest, ExportStarted, Part, Source};
 use crate::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT};
-use anyhow::{Context, Result};
 use async_trait::async_trait;
 use base64::Engine;
-use orlop_apimachinery::{Reason, Status};
+use orlop_apimachinery::{ErrorChain, Reason, Status};
 use orlop_pki::Keyring;
 use orlop_raft::{Backup, RaftStore};
 use orlop_store::Store;
@@ -19,19 +19,19 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::Mutex;
 
-/// Bytes of a part, about.
-const PART: usize = 1 << 20;
-/// A backup that nobody asks for so long is forgotten: it keeps the store from freeing room.
-const IDLE: Duration = Duration::from_secs(60);
+/// Approximate size of a part.
+const PART_BYTES: usize = 1 << 20;
+/// An export that is idle for this long is dropped, because it keeps the store from reclaiming space.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_SESSIONS: usize = 4;
 
-/// What a master has beside its store.
-pub struct Belongings {
-    /// Its name.
+/// The files that a master exports in addition to its store.
+pub struct MasterFiles {
+    /// The master's name.
     pub master: String,
-    /// The folder of its keys.
+    /// The directory of its keys.
     pub pki: PathBuf,
-    /// What is to be [`CLUSTER`].
+    /// The contents of [`CLUSTER`].
     pub cluster: Vec<u8>,
     /// See [`ENCRYPTION`].
     pub encryption: Option<PathBuf>,
@@ -39,6 +39,23 @@ pub struct Belongings {
     pub policies: Option<PathBuf>,
     /// See [`MODULES`].
     pub modules: PathBuf,
+}
+
+/// The master cannot read its own data. The client gets this as status 500.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("this master has no keys")]
+    NoKeys,
+    #[error("cannot read {}", path.display())]
+    Read { path: PathBuf, source: std::io::Error },
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Pki(#[from] orlop_pki::PkiError),
+    #[error(transparent)]
+    Snapshot(#[from] orlop_raft::SnapshotError),
+    #[error(transparent)]
+    Store(#[from] orlop_store::StoreError),
 }
 
 enum Content {
@@ -51,22 +68,22 @@ enum Content {
 struct Session {
     files: VecDeque<(String, Content)>,
     parts: u64,
-    asked: Instant,
+    last_request: Instant,
 }
 
 impl Session {
-    async fn next(&mut self) -> Result<Option<Part>> {
+    async fn next(&mut self) -> Result<Option<Part>, ExportError> {
         let mut data = Vec::new();
         let Some((file, content)) = self.files.front_mut() else { return Ok(None) };
         let file = file.clone();
-        while data.len() < PART {
+        while data.len() < PART_BYTES {
             let has_ended = match content {
                 Content::Store(store) => store.next_part().await?.map(|part| data.extend(part)).is_none(),
-                Content::Open(open) => open.take(PART as u64).read_to_end(&mut data).await? == 0,
+                Content::Open(open) => open.take(PART_BYTES as u64).read_to_end(&mut data).await? == 0,
                 Content::Path(path) => {
                     let opened = tokio::fs::File::open(&path).await;
                     *content = Content::Open(Box::new(
-                        opened.with_context(|| format!("cannot read {}", path.display()))?,
+                        opened.map_err(|source| ExportError::Read { path: path.clone(), source })?,
                     ));
                     false
                 }
@@ -80,43 +97,44 @@ impl Session {
     }
 }
 
-/// Hands out backups of one master.
-pub struct Giver {
-    /// `None` beside an etcd.
+/// Exports the data of one master for backups.
+pub struct Exporter {
+    /// `None` with an external etcd.
     store: Option<Arc<RaftStore>>,
-    belongings: Belongings,
+    master_files: MasterFiles,
     sessions: Arc<Mutex<HashMap<String, Session>>>,
 }
 
-impl Giver {
-    /// `store` is `None` where the objects are in an etcd.
+impl Exporter {
+    /// `store` is `None` if the objects are in an external etcd.
     #[must_use]
-    pub fn new(store: Option<Arc<RaftStore>>, belongings: Belongings) -> Self {
-        Self { store, belongings, sessions: Arc::default() }
+    pub fn new(store: Option<Arc<RaftStore>>, master_files: MasterFiles) -> Self {
+        Self { store, master_files, sessions: Arc::default() }
     }
 
-    /// Answers a POST to [`crate::PATH`], which is authorized.
+    /// Handles an authorized POST to [`crate::PATH`].
     ///
     /// # Errors
-    /// What the client gets.
+    /// The status to send to the client.
     pub async fn answer(&self, body: &[u8]) -> Result<Value, Status> {
-        let ask = serde_json::from_slice(body)
-            .map_err(|e| Status::bad_request(format!("this asks for no backup: {e}")))?;
-        let failed = |error: anyhow::Error| Status::failure(Reason::InternalError, format!("{error:#}"));
-        if matches!(ask, Ask::Cluster) {
+        let request = serde_json::from_slice(body)
+            .map_err(|e| Status::bad_request(format!("invalid backup request: {e}")))?;
+        let failed =
+            |error: ExportError| Status::failure(Reason::InternalError, ErrorChain(&error).to_string());
+        if matches!(request, ExportRequest::Cluster) {
             return self.cluster().map(Value::from).map_err(failed);
         }
-        let Ask::Part { session: id, number } = ask else {
+        let ExportRequest::Part { session: id, number } = request else {
             let store = self.store.as_ref().ok_or_else(|| {
                 Status::bad_request("the objects of this cluster are in an etcd; back that up, and keep a copy of DATA_DIR/pki")
             })?;
-            // A master that is cut off from the others would give what is old.
+            // A master that is partitioned from the others would export stale data.
             store
                 .read_index()
                 .await
                 .map_err(|e| Status::failure(Reason::ServiceUnavailable, e.to_string()))?;
             let (manifest, files) = self.begin(store).map_err(failed)?;
-            return self.keep(files).await.map(|session| json!(Begun { session, manifest }));
+            return self.keep(files).await.map(|session| json!(ExportStarted { session, manifest }));
         };
         let session = self.sessions.lock().await.remove(&id).filter(|session| session.parts == number);
         let mut session =
@@ -126,34 +144,34 @@ impl Giver {
             self.sessions
                 .lock()
                 .await
-                .insert(id, Session { parts: number + 1, asked: Instant::now(), ..session });
+                .insert(id, Session { parts: number + 1, last_request: Instant::now(), ..session });
         }
         Ok(json!(part))
     }
 
-    fn cluster(&self) -> Result<String> {
-        Ok(Keyring::load(&self.belongings.pki)?.context("this master has no keys")?.lineage)
+    fn cluster(&self) -> Result<String, ExportError> {
+        Ok(Keyring::load(&self.master_files.pki)?.ok_or(ExportError::NoKeys)?.lineage)
     }
 
-    fn begin(&self, store: &RaftStore) -> Result<(Manifest, VecDeque<(String, Content)>)> {
-        let own = &self.belongings;
+    fn begin(&self, store: &RaftStore) -> Result<(Manifest, VecDeque<(String, Content)>), ExportError> {
+        let own = &self.master_files;
         let text = |bytes: Vec<u8>| Content::Open(Box::new(Cursor::new(bytes)));
         let mut files = VecDeque::from([
             (SNAPSHOT.to_owned(), Content::Store(Box::new(store.backup()?))),
             (CLUSTER.to_owned(), text(own.cluster.clone())),
         ]);
-        // After the store, so that they are not older.
+        // Read the keys after the store, so that they are not older than it.
         let keys = orlop_pki::shared_files(&own.pki)?;
         files.extend(keys.into_iter().map(|(name, key)| (format!("{PKI}/{name}"), text(key.into_bytes()))));
         files.extend(own.encryption.clone().map(|file| (ENCRYPTION.to_owned(), Content::Path(file))));
         for (name, directory) in [(POLICIES, own.policies.as_ref()), (MODULES, Some(&own.modules))] {
             let Some(directory) = directory.filter(|directory| directory.exists()) else { continue };
             for entry in std::fs::read_dir(directory)
-                .with_context(|| format!("cannot read {}", directory.display()))?
+                .map_err(|source| ExportError::Read { path: directory.clone(), source })?
             {
                 let entry = entry?;
                 let name = format!("{name}/{}", entry.file_name().to_string_lossy());
-                if is_plain(&name) && entry.path().is_file() {
+                if is_safe_name(&name) && entry.path().is_file() {
                     files.push_back((name, Content::Path(entry.path())));
                 }
             }
@@ -176,14 +194,14 @@ impl Giver {
                 "other backups are being taken; try again in two minutes",
             ));
         }
-        sessions.insert(id.clone(), Session { files, parts: 0, asked: Instant::now() });
+        sessions.insert(id.clone(), Session { files, parts: 0, last_request: Instant::now() });
         let sessions = Arc::downgrade(&self.sessions);
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(IDLE).await;
+                tokio::time::sleep(IDLE_TIMEOUT).await;
                 let Some(sessions) = sessions.upgrade() else { return };
                 let mut sessions = sessions.lock().await;
-                sessions.retain(|_, session| session.asked.elapsed() < IDLE);
+                sessions.retain(|_, session| session.last_request.elapsed() < IDLE_TIMEOUT);
                 if sessions.is_empty() {
                     return;
                 }
@@ -194,8 +212,10 @@ impl Giver {
 }
 
 #[async_trait]
-impl Source for Giver {
-    async fn ask(&self, request: &Value) -> Result<Value> {
-        self.answer(request.to_string().as_bytes()).await.map_err(|status| anyhow::anyhow!(status.message))
+impl Source for Exporter {
+    async fn request(&self, request: &Value) -> Result<Value, BackupError> {
+        self.answer(request.to_string().as_bytes())
+            .await
+            .map_err(|status| orlop_client::ApiError::Status(status).into())
     }
 }

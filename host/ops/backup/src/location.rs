@@ -1,0 +1,258 @@
+//! Where backups are stored: a directory or an S3 bucket.
+
+mod bucket;
+
+use crate::Manifest;
+use bucket::Bucket;
+pub use bucket::S3Error;
+use jiff::Timestamp;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
+const PLAIN: &str = ".tar.zst";
+const ENCRYPTED: &str = ".tar.zst.enc";
+
+/// An [`std::io::Error`] for a directory, or an [`S3Error`] for a bucket.
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// A backup location is invalid or failed. Transient S3 errors have already been retried.
+#[derive(Debug, thiserror::Error)]
+pub enum LocationError {
+    /// The URL has this unsupported scheme.
+    #[error("a backup location must be a directory or s3://BUCKET/PREFIX, not {0}://")]
+    Scheme(String),
+    /// The path is invalid, for example empty.
+    #[error("specify a directory for backups")]
+    Path(#[source] std::io::Error),
+    /// The bucket's configuration is invalid.
+    #[error(transparent)]
+    Bucket(#[from] S3Error),
+    /// This location has no backups.
+    #[error("there is no backup in {0}")]
+    Empty(String),
+    /// This location has backups of several clusters, so "the newest" is ambiguous.
+    #[error("{0} has backups of several clusters; choose one from `orlop backup list {0}`")]
+    SeveralClusters(String),
+    /// Listing or downloading failed.
+    #[error("cannot read {path}")]
+    Read {
+        /// The location or the backup.
+        path: String,
+        /// The cause.
+        source: Cause,
+    },
+    /// Uploading failed.
+    #[error("cannot write to {path}")]
+    Write {
+        /// The location.
+        path: String,
+        /// The cause.
+        source: Cause,
+    },
+    /// Deleting failed.
+    #[error("cannot remove {path}")]
+    Remove {
+        /// The backup.
+        path: String,
+        /// The cause.
+        source: Cause,
+    },
+}
+
+/// A backup in a location.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// `orlop-CLUSTER-TIME.tar.zst`, followed by `.enc` if it is encrypted. Both encryption formats use `.enc`, so that
+    /// every release lists and prunes the same files.
+    pub name: String,
+    /// As in its [`Manifest`].
+    pub cluster: String,
+    /// As in its [`Manifest`].
+    pub time: Timestamp,
+    /// The file's size.
+    pub bytes: u64,
+}
+
+impl Entry {
+    pub(crate) fn of(manifest: &Manifest, is_encrypted: bool) -> Self {
+        let cluster: String = manifest.cluster.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        let ending = if is_encrypted { ENCRYPTED } else { PLAIN };
+        let name = format!("orlop-{cluster}-{}{ending}", manifest.time.strftime(TIME));
+        Self { name, cluster, time: manifest.time, bytes: 0 }
+    }
+
+    /// Parses a file name. Returns `None` for unrelated files.
+    fn named(name: &str, bytes: u64) -> Option<Self> {
+        let stem = name.strip_prefix("orlop-")?;
+        let (cluster, time) =
+            stem.strip_suffix(PLAIN).or_else(|| stem.strip_suffix(ENCRYPTED))?.split_once('-')?;
+        let time = jiff::civil::DateTime::strptime(TIME, time)
+            .ok()?
+            .to_zoned(jiff::tz::TimeZone::UTC)
+            .ok()?
+            .timestamp();
+        let entry = Self { name: name.to_owned(), cluster: cluster.to_owned(), time, bytes };
+        cluster.chars().all(|c| c.is_ascii_alphanumeric()).then_some(entry)
+    }
+}
+
+enum Backend {
+    Directory(PathBuf),
+    Bucket(Box<Bucket>),
+}
+
+/// A directory or bucket that stores backups.
+pub struct Location {
+    backend: Backend,
+    text: String,
+}
+
+impl std::fmt::Display for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl Location {
+    /// Opens a directory, or `s3://BUCKET/PREFIX` as configured by the standard `AWS_*` variables.
+    ///
+    /// # Errors
+    /// Fails if `text` is neither, or if the variables are invalid.
+    pub fn open(text: &str) -> Result<Self, LocationError> {
+        let backend = match text.split_once("://") {
+            Some(("s3", rest)) => Backend::Bucket(Box::new(Bucket::open(rest, |name| {
+                std::env::var(name).ok().filter(|it| !it.is_empty())
+            })?)),
+            Some((scheme, _)) => return Err(LocationError::Scheme(scheme.to_owned())),
+            None => Backend::Directory(std::path::absolute(text).map_err(LocationError::Path)?),
+        };
+        Ok(Self { backend, text: text.trim_end_matches('/').to_owned() })
+    }
+
+    /// Resolves the path of a backup, or of a location to its newest backup. Returns the location and the backup's
+    /// name.
+    ///
+    /// # Errors
+    /// Fails if the location has no backups, or has backups of several clusters.
+    pub async fn find(text: &str) -> Result<(Self, String), LocationError> {
+        let (directory, name) = text.rsplit_once('/').unwrap_or((".", text));
+        if Path::new(text).is_file() || [PLAIN, ENCRYPTED].iter().any(|ending| name.ends_with(ending)) {
+            return Ok((Self::open(&format!("{directory}/"))?, name.to_owned()));
+        }
+        let location = Self::open(text)?;
+        let mut all = location.list().await?;
+        let newest = all.pop().ok_or_else(|| LocationError::Empty(location.to_string()))?;
+        if !all.iter().all(|other| other.cluster == newest.cluster) {
+            return Err(LocationError::SeveralClusters(location.to_string()));
+        }
+        Ok((location, newest.name))
+    }
+
+    /// Returns whether the location is a bucket, and so may be on someone else's disks.
+    #[must_use]
+    pub const fn is_remote(&self) -> bool {
+        matches!(self.backend, Backend::Bucket(_))
+    }
+
+    /// Lists the backups, oldest first.
+    ///
+    /// # Errors
+    /// Fails if the location cannot be read.
+    pub async fn list(&self) -> Result<Vec<Entry>, LocationError> {
+        let files = match &self.backend {
+            Backend::Bucket(bucket) => bucket.list().await.map_err(Cause::from),
+            Backend::Directory(directory) if matches!(directory.try_exists(), Ok(false)) => Ok(Vec::new()),
+            Backend::Directory(directory) => fs::read_dir(directory).map_err(Into::into).map(|all| {
+                let one =
+                    |it: fs::DirEntry| Some((it.file_name().into_string().ok()?, it.metadata().ok()?.len()));
+                all.flatten().filter_map(one).collect()
+            }),
+        };
+        let files = files.map_err(|source| LocationError::Read { path: self.to_string(), source })?;
+        let mut all: Vec<Entry> =
+            files.iter().filter_map(|(name, bytes)| Entry::named(name, *bytes)).collect();
+        all.sort_by_key(|entry| entry.time);
+        Ok(all)
+    }
+
+    /// Uploads a file atomically.
+    pub(crate) async fn put(&self, name: &str, file: &Path) -> Result<(), LocationError> {
+        let put = match &self.backend {
+            Backend::Bucket(bucket) => bucket.put(name, file).await.map_err(Cause::from),
+            Backend::Directory(directory) => {
+                let (directory, name, file) = (directory.clone(), name.to_owned(), file.to_owned());
+                let copy = move || {
+                    orlop_durable::create_dir_all(&directory, 0o700)?;
+                    let mut part =
+                        orlop_durable::StagedFile::create(directory.join(name), orlop_durable::PRIVATE)?;
+                    std::io::copy(&mut File::open(file)?, &mut part)?;
+                    part.commit()
+                };
+                tokio::task::spawn_blocking(copy)
+                    .await
+                    .unwrap_or_else(|error| Err(error.into()))
+                    .map_err(Cause::from)
+            }
+        };
+        put.map_err(|source| LocationError::Write { path: self.to_string(), source })
+    }
+
+    /// Returns a local path to the backup. A remote backup is downloaded to `copy`.
+    pub(crate) async fn get(&self, name: &str, copy: &Path) -> Result<PathBuf, LocationError> {
+        let got = match &self.backend {
+            Backend::Bucket(bucket) => {
+                bucket.get(name, copy).await.map(|()| copy.to_owned()).map_err(Cause::from)
+            }
+            Backend::Directory(directory) => directory.join(name).canonicalize().map_err(Into::into),
+        };
+        got.map_err(|source| LocationError::Read { path: format!("{self}/{name}"), source })
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), LocationError> {
+        let removed = match &self.backend {
+            Backend::Bucket(bucket) => bucket.remove(name).await.map_err(Cause::from),
+            Backend::Directory(directory) => fs::remove_file(directory.join(name)).map_err(Into::into),
+        };
+        removed.map_err(|source| LocationError::Remove { path: format!("{self}/{name}"), source })
+    }
+
+    /// Removes the oldest backups of the same cluster as `newest` until `keep` are left. Never removes `newest`.
+    /// Returns the number removed.
+    ///
+    /// # Errors
+    /// Fails if listing or deleting fails.
+    pub async fn prune(&self, newest: &Entry, keep: usize) -> Result<usize, LocationError> {
+        let mut others = self.list().await?;
+        others.retain(|entry| entry.cluster == newest.cluster && entry.name != newest.name);
+        others.truncate((others.len() + 1).saturating_sub(keep.max(1)));
+        for entry in &others {
+            self.remove(&entry.name).await?;
+        }
+        Ok(others.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_old_backups_of_the_same_cluster_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = dir.path().to_str().unwrap();
+        let name = |cluster: &str, day: u8| format!("orlop-{cluster}-2026010{day}T000000.000Z.tar.zst");
+        let kept =
+            [name("a", 2), name("a", 4), name("b", 1), "notes.txt".into(), "orlop-a-old.tar.zst".into()];
+        for file in kept.iter().chain(&[name("a", 1), name("a", 3)]) {
+            fs::write(dir.path().join(file), "").unwrap();
+        }
+        // The backup that was just verified is kept, even if the clock was set back.
+        let newest = Entry::named(&name("a", 2), 0).unwrap();
+        assert_eq!(Location::open(text).unwrap().prune(&newest, 2).await.unwrap(), 2);
+        assert!(kept.iter().all(|file| dir.path().join(file).exists()));
+        assert!(Location::find(text).await.err().unwrap().to_string().contains("several clusters"));
+        fs::remove_file(dir.path().join(name("b", 1))).unwrap();
+        assert_eq!(Location::find(text).await.unwrap().1, name("a", 4));
+    }
+}
