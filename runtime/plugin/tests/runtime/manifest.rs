@@ -22,7 +22,7 @@ fn a_valid_manifest_is_parsed() {
 #[test]
 fn errors_name_the_field() {
     for (got, expected) in [
-        (fault(|m| m["manifestVersion"] = json!(2)), "manifestVersion: 2 is not supported"),
+        (fault(|m| m["manifestVersion"] = json!(2)), "manifestVersion: version 2 is not supported"),
         (fault(|m| m["name"] = json!("")), "name: must be 1 to 63"),
         (fault(|m| m["name"] = json!("a b")), "name: must be 1 to 63"),
         (fault(|m| m["nmae"] = json!("x")), "unknown field `nmae`"),

@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(check("team-a", &inline, Some(by(1, digest))), Ok(Some("release".into())));
         assert!(check("team-a", &inline, Some(by(2, digest))).unwrap_err().contains("(release)"));
         assert!(check("team-a", &inline, Some(by(1, Digest::of(b"other")))).is_err());
-        assert!(check("team-a", &inline, None).unwrap_err().contains("from inline signed"));
+        assert!(check("team-a", &inline, None).unwrap_err().contains("from inline to be signed"));
         assert!(check("team-a", &inline, Some("junk".into())).unwrap_err().contains("64 bytes"));
         let bare = STANDARD.encode(key(1).sign(&hex::decode(digest.hex()).unwrap()).to_bytes());
         assert!(check("team-a", &inline, Some(bare)).is_err(), "without the domain");
