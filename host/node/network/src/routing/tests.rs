@@ -46,7 +46,7 @@ fn peers_that_would_misroute_packets_are_rejected() {
     let ours = refused(peer("x", ip(2), "10.244.1.128/25"));
     assert!(ours.contains("overlaps with this node's podCIDR 10.244.1.0/24"), "{ours}");
     let old = refused(peer("x", ip(1), "10.244.2.0/24"));
-    assert!(old.contains("the address 192.0.2.1, which is this node's"), "{old}");
+    assert!(old.contains("has the same address as this node, 192.0.2.1"), "{old}");
 }
 
 #[test]
