@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(
             words(&with(|cx| PluginRevisions.validate(cx, &bad))),
             [
-                "spec.plugin: Required value: the name of the Plugin",
+                "spec.plugin: Required value: must be the name of a Plugin",
                 "spec.revision: Invalid value: 0: must be greater than 0",
                 "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"cloud\", \"controller\", \"scheduler\"",
                 "spec.digest: Invalid value: \"sha256:1\": must be \"sha256:\" and 64 hexadecimal digits",
