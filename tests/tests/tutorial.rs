@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FOLDER: &str = "docs/extending/tutorials";
+const DIRECTORY: &str = "docs/extending/tutorials";
 
 /// Every tutorial has a test of its own below.
 const TUTORIALS: [&str; 7] = [
@@ -24,7 +24,7 @@ const TUTORIALS: [&str; 7] = [
 ];
 
 fn read(tutorial: &str) -> Result<Vec<Block>> {
-    let file = repository().join(FOLDER).join(format!("{tutorial}.md"));
+    let file = repository().join(DIRECTORY).join(format!("{tutorial}.md"));
     let text = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
     Ok(blocks(&text))
 }
@@ -156,9 +156,9 @@ fn shipping() -> Result<()> {
 
 #[test]
 fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
-    let there = names(&repository().join(FOLDER))?;
+    let there = names(&repository().join(DIRECTORY))?;
     let known: BTreeSet<String> = TUTORIALS.iter().map(|name| format!("{name}.md")).collect();
-    ensure!(there == known, "in {FOLDER} there are {there:?}, tested are {known:?}");
+    ensure!(there == known, "in {DIRECTORY} there are {there:?}, tested are {known:?}");
     let mut sources = Vec::new();
     for example in names(&repository().join("examples/plugins"))? {
         let directory = repository().join("examples/plugins").join(example);
@@ -172,7 +172,7 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
         }
     }
     let mut pages: Vec<PathBuf> =
-        TUTORIALS.iter().map(|t| PathBuf::from(format!("{FOLDER}/{t}.md"))).collect();
+        TUTORIALS.iter().map(|t| PathBuf::from(format!("{DIRECTORY}/{t}.md"))).collect();
     pages.push("docs/extending/plugins.md".into());
     for page in pages {
         let blocks = blocks(&fs::read_to_string(repository().join(&page))?);
@@ -207,7 +207,7 @@ fn links_resolve() -> Result<()> {
     pages(&repository().join("examples"), &mut all)?;
     let mut dead = Vec::new();
     for page in all {
-        let directory = page.parent().context("a page lies in a folder")?;
+        let directory = page.parent().context("a page lies in a directory")?;
         for link in links(&fs::read_to_string(&page)?) {
             if !directory.join(&link).exists() {
                 dead.push(format!("{}: {link}", page.display()));

@@ -1,4 +1,4 @@
-// Formats and checks the sources, and writes ../dist. With --check it writes nothing, and fails where it would.
+// Formats and checks the sources, and writes ../dist. With --check, it fails instead of writing any change.
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { gunzipSync, gzipSync } from "node:zlib";
@@ -24,7 +24,7 @@ async function bundle(entry) {
   return outputFiles[0].text.trim();
 }
 
-// One file, so that the first view waits for one answer. Editor and terminal are fetched when they are opened.
+// The page is one file, so the first view needs one request. The editor and the terminal are loaded on demand.
 const [style, script] = [await bundle("src/style.css"), await bundle("src/main.tsx")];
 const files = {
   "index.html": readFileSync("src/index.html", "utf8")
@@ -36,16 +36,16 @@ const files = {
 files["licenses.txt"] = [...libraries]
   .filter(Boolean)
   .sort()
-  .map((folder) => {
-    const { name, version } = JSON.parse(readFileSync(`${folder}/package.json`));
-    const file = readdirSync(folder).find((name) => /^licen[sc]e/i.test(name));
-    return `${name} ${version}\n\n${readFileSync(`${folder}/${file}`, "utf8").trim()}\n`;
+  .map((directory) => {
+    const { name, version } = JSON.parse(readFileSync(`${directory}/package.json`));
+    const file = readdirSync(directory).find((name) => /^licen[sc]e/i.test(name));
+    return `${name} ${version}\n\n${readFileSync(`${directory}/${file}`, "utf8").trim()}\n`;
   })
   .join(`\n${"-".repeat(80)}\n\n`);
 
 for (const [name, text] of Object.entries(files)) {
   const path = `../dist/${name}.gz`;
-  // Versions of zlib pack differently, so that it is the content that counts.
+  // Different zlib versions compress differently, so compare the uncompressed content.
   if (gunzipSync(readFileSync(path)).toString() !== text) {
     if (onlyChecks) throw new Error(`dist/${name}.gz is not what its sources make: run \`cargo xtask dashboard\``);
     writeFileSync(path, gzipSync(text, { level: 9 }));
