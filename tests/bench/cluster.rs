@@ -1,9 +1,8 @@
-//! What a whole node reaches: from exec to a serving API, from a pod's creation to its readiness,
-//! what supervision and an idle node weigh, how fast pods are bound over fake nodes, and what it costs to exchange a
-//! plugin again and again.
+//! Benchmarks a whole node: time from exec to a serving API, time from pod creation to readiness, memory of the shims
+//! and of an idle node, binding rate on fake nodes, and the cost of repeated plugin reloads.
 //!
-//! Run by `cargo xtask bench`, as is the scheduler's own. Names as arguments choose among the parts: `start`, `pods`,
-//! `memory`, `schedule`, `reloads`.
+//! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `start`, `pods`, `memory`,
+//! `schedule`, `reloads`.
 
 mod load;
 mod reloads;
@@ -62,7 +61,7 @@ fn start() -> Result<()> {
     times.sort();
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
     println!(
-        "exec to a serving API, empty data folder: median {} ms of {} (limit 500; Kubernetes 4400)",
+        "exec to a serving API, empty data directory: median {} ms of {} (limit 500; Kubernetes 4400)",
         median.as_millis(),
         times.len()
     );
@@ -70,7 +69,7 @@ fn start() -> Result<()> {
 }
 
 fn resident(cluster: &Cluster) -> Result<f64> {
-    kib_of(cluster.pid().context("the server does not run")?, "VmRSS:").map(|kib| kib / 1024.0)
+    kib_of(cluster.pid().context("the server is not running")?, "VmRSS:").map(|kib| kib / 1024.0)
 }
 
 fn kib_of(pid: u32, field: &str) -> Result<f64> {
@@ -145,7 +144,7 @@ async fn pods(cluster: &Cluster) -> Result<()> {
     }
     let mean = shims.iter().sum::<f64>() / shims.len().max(1) as f64;
     println!(
-        "supervision of a running pod: {:.2} MiB resident in {} supervisors (limit 2; shims of containerd 26)",
+        "shim memory per running pod: {:.2} MiB resident in {} shims (limit 2; containerd's shims 26)",
         mean / 1024.0,
         shims.len()
     );

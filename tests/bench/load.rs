@@ -1,6 +1,6 @@
-//! The whole binary under load: pods over fake nodes, store and API included, all plugins on.
+//! The whole binary under load: pods on fake nodes, including the store and the API, with all plugins enabled.
 //!
-//! The load generator shares the machine with the server, and sends and reads bytes with as little work as it can.
+//! The load generator shares the host with the server, so it does as little work as possible.
 
 use crate::{percentile, resident};
 use anyhow::{Context, Result, ensure};
@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 
 const NODES: u32 = 5_000;
 const CONNECTIONS: usize = 32;
-/// Pods that are created as fast as the server takes them.
+/// Number of pods that are created as fast as the server accepts them.
 const FLOOD: u32 = 9_000;
-/// How long pods are created at half of the rate that is asked for.
+/// How long pods are created at half the target rate.
 const PACED: Duration = Duration::from_secs(8);
-/// So long may a pod take to be bound before the bench gives up.
+/// How long the benchmark waits for a pod to be bound.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Pods per second: what is asked of Orlop, and what Kubernetes does on such a machine.
+/// Pods per second: Orlop's target, and the rate of Kubernetes on a comparable host.
 const fn rates(shape: Shape) -> (u32, u32) {
     match shape {
         Shape::Plain => (3_000, 149),
@@ -32,7 +32,7 @@ const fn rates(shape: Shape) -> (u32, u32) {
     }
 }
 
-/// Prints a line for each shape, each of a cluster of its own.
+/// Prints one line per shape, each measured on a new cluster.
 pub(crate) async fn load() -> Result<()> {
     for shape in Shape::ALL {
         let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
@@ -45,7 +45,7 @@ pub(crate) async fn load() -> Result<()> {
         let paced = Run::new(&client, shape, "paced", count, Some(f64::from(half))).await?;
         let mut waits = paced.waits;
         println!(
-            "{:>20}: {:.0} pods/s bound while they are created over {NODES} nodes (asked {asked}; Kubernetes {kubernetes}); at {half}/s created → bound p50 {} ms, p99 {} ms (asked 100); {:.1} MiB resident",
+            "{:>20}: {:.0} pods/s bound while they are created over {NODES} nodes (target {asked}; Kubernetes {kubernetes}); at {half}/s created → bound p50 {} ms, p99 {} ms (target 100); {:.1} MiB resident",
             shape.name(),
             f64::from(FLOOD) / flood.took.as_secs_f64(),
             percentile(&mut waits, 0.5),
@@ -83,7 +83,7 @@ async fn make_nodes(client: &Client) -> Result<()> {
     .await
 }
 
-/// Waits for the ServiceAccount that a controller makes, without which no pod is admitted.
+/// Waits until a controller has created the ServiceAccount, without which no pod is admitted.
 async fn account(client: &Client, namespace: &str) -> Result<()> {
     let began = Instant::now();
     let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/default");
@@ -94,17 +94,16 @@ async fn account(client: &Client, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// What came of creating pods.
+/// The result of creating pods.
 struct Run {
     /// From the first creation to the last binding.
     took: Duration,
-    /// From when each pod was due to be created to when a watch told of its binding.
+    /// Time from each pod's planned creation until a watch reported its binding.
     waits: Vec<Duration>,
 }
 
 impl Run {
-    /// Creates pods in a namespace of their own, as fast as possible or so many per second, and waits until all are
-    /// bound.
+    /// Creates pods in a new namespace, as fast as possible or at a fixed rate, and waits until all are bound.
     async fn new(
         client: &Client,
         shape: Shape,
@@ -124,7 +123,7 @@ impl Run {
             let path = &path;
             async move {
                 tokio::time::sleep_until((begin + due(i)).into()).await;
-                // Fewer pods of an app than nodes, so that each finds a host of its own.
+                // An app has fewer pods than there are nodes, so that each pod gets its own node.
                 let mut pod = shape.pod(i / (NODES * 3 / 4), 0);
                 pod["metadata"]["namespace"] = namespace.into();
                 pod["metadata"]["name"] = format!("pod-{i}").into();
@@ -151,7 +150,7 @@ impl Run {
         created?;
         let bound = bound?;
         ensure!(bound.len() == pods as usize, "{} of {pods} pods are bound", bound.len());
-        let last = bound.values().max().context("none is bound")?;
+        let last = bound.values().max().context("no pod is bound")?;
         let waits = bound.iter().map(|(i, at)| at.saturating_duration_since(begin + due(*i))).collect();
         Ok(Self { took: last.duration_since(begin), waits })
     }

@@ -1,7 +1,7 @@
-//! What a cluster of several machines reaches: how long a new worker takes and what it weighs, how many objects three masters
-//! create beside one, and how soon writes go again when the leader was killed.
+//! Benchmarks a multi-host cluster: the join time and memory of a new worker, the create rate of three masters compared
+//! with one, and how soon writes resume after the leader is killed.
 //!
-//! Run by `cargo xtask bench machines`, as root. The leader is killed 200 times, or as often as `ORLOP_KILLS` says.
+//! Run by `cargo xtask bench machines`, as root. The leader is killed 200 times, or `ORLOP_KILLS` times.
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt};
@@ -15,7 +15,7 @@ const MASTERS: u8 = 3;
 const WORKER: u8 = MASTERS;
 const OBJECTS: usize = 4_000;
 const CONNECTIONS: usize = 32;
-/// How long one try to write may take.
+/// Timeout of one write attempt.
 const TRY: Duration = Duration::from_millis(300);
 
 fn main() -> Result<()> {
@@ -25,7 +25,7 @@ fn main() -> Result<()> {
     }
     println!("machine noise: {}", noise());
     let mut machines = Machines::new(MASTERS, 1)?;
-    machines.found()?;
+    machines.bootstrap()?;
     machines.wait_ready(0)?;
     let alone = creations(&machines, 0, "alone")?;
     for master in 1..MASTERS {
@@ -40,7 +40,7 @@ fn main() -> Result<()> {
     failover(&mut machines)
 }
 
-/// Runs `work` on a machine's network, with a client of that master.
+/// Runs `work` in a host's network namespace, with a client for that master.
 fn on<T: Send>(machines: &Machines, at: u8, work: impl AsyncFnOnce(Client) -> Result<T> + Send) -> Result<T> {
     let kubeconfig = kube::config::Kubeconfig::read_from(machines.data(at).join("admin.kubeconfig"))?;
     machines.on(at, async || {
@@ -78,7 +78,7 @@ fn worker(machines: &mut Machines) -> Result<()> {
     let ready = began.elapsed();
     std::thread::sleep(Duration::from_secs(10));
     let of = |at| -> Result<f64> {
-        let pid = machines.pid(at).context("it does not run")?;
+        let pid = machines.pid(at).context("the node is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find(|l| l.starts_with("VmRSS:")).context("no such field")?;
         Ok(line.split_whitespace().nth(1).context("no value")?.parse::<f64>()? / 1024.0)
@@ -92,9 +92,9 @@ fn worker(machines: &mut Machines) -> Result<()> {
     Ok(())
 }
 
-/// The master that leads, once all others have caught up.
+/// Returns the leader, once all other masters have caught up.
 fn leader(machines: &Machines) -> Result<u8> {
-    eventually("all masters to be there", || {
+    eventually("all masters to be available", || {
         let listed = machines.orlop(0, &["master", "list"])?.stdout;
         let lines: Vec<&str> = listed.lines().skip(1).collect();
         let near = |line: &&str| {
@@ -134,7 +134,7 @@ fn failover(machines: &mut Machines) -> Result<()> {
         waits.get(((waits.len() - 1) as f64 * part) as usize).copied().unwrap_or_default().as_millis()
     };
     println!(
-        "the leader killed {kills} times: writes go again after {} ms, p99 {} ms, at most {} ms (limit 2000)",
+        "leader killed {kills} times: writes resume after {} ms, p99 {} ms, at most {} ms (limit 2000)",
         at(0.5),
         at(0.99),
         at(1.0)

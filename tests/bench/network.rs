@@ -1,7 +1,7 @@
-//! How much of what VXLAN carries is left for pods: one TCP connection between pods of two hosts through the pod network,
-//! beside one between the same pods, through the same hosts, over a VXLAN device that `ip` made.
+//! Compares the throughput of one TCP connection between pods on two hosts through the pod network with a connection
+//! between the same pods over a plain VXLAN device created by `ip`.
 //!
-//! Run by `cargo xtask bench network`, as root. Both are measured in turns, since a machine's speed changes.
+//! Run by `cargo xtask bench network`, as root. The measurements alternate, because the host's speed varies.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
@@ -33,7 +33,7 @@ fn main() {
     );
 }
 
-/// Two hosts, each with a pod that has two ways to the other one.
+/// Two hosts, each with a pod that has two routes to the other pod.
 struct World {
     pods: [Netns; 2],
     _networks: [Network; 2],
@@ -75,7 +75,7 @@ fn range(n: usize) -> Ipv4Net {
     format!("10.244.{n}.0/24").parse().unwrap()
 }
 
-/// The other way: `10.9.N.0/24`, a cable to the pod, a VXLAN device, a route.
+/// Sets up the reference route: `10.9.N.0/24`, a veth pair to the pod, a VXLAN device and a route.
 fn join_by_hand(host: &Netns, pod: &Netns, n: usize) {
     let other = 3 - n;
     host.cable("plain-pod", pod, "eth1");
@@ -93,7 +93,7 @@ fn join_by_hand(host: &Netns, pod: &Netns, n: usize) {
     pod.ip(&format!("route add 10.9.{other}.0/24 via 10.9.{n}.1"));
 }
 
-/// What the first pod sends to the second for a while, in Gbit/s.
+/// Measures the throughput from the first pod to the second, in Gbit/s.
 fn throughput([from, to]: &[Netns; 2], address: &str) -> f64 {
     let server = to.run(|| {
         let listener = TcpListener::bind(("0.0.0.0", PORT)).unwrap();
@@ -122,8 +122,8 @@ fn throughput([from, to]: &[Netns; 2], address: &str) -> f64 {
     server.join().unwrap()
 }
 
-fn median(figures: impl Iterator<Item = f64>) -> f64 {
-    let mut figures: Vec<f64> = figures.collect();
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
+fn median(samples: impl Iterator<Item = f64>) -> f64 {
+    let mut samples: Vec<f64> = samples.collect();
+    samples.sort_by(f64::total_cmp);
+    samples[samples.len() / 2]
 }

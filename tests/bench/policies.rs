@@ -1,5 +1,5 @@
-//! What one change costs among 1,000 policies and 10,000 pods, 100 of them on this node: from the write until a connection
-//! follows it.
+//! Measures the time from a write until it affects connections, with 1,000 policies and 10,000 pods, 100 of them on
+//! this node.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 const PODS: Gvr = Gvr::new("", "v1", "pods");
 const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 
-/// Each of 1,000 apps has ten pods, and lets in the next app, and on another port all pods.
+/// Each of 1,000 apps has ten pods. It allows ingress from the next app, and from all pods on another port.
 fn cluster() -> MemoryApi {
     let api = MemoryApi::new();
     let app = |n: u32| json!({"app": (n % 1000).to_string()});
@@ -44,7 +44,7 @@ fn main() {
     let isolation = Isolation::new(Default::default());
     host.spawn(PolicyController::new(api.client(), "n0", &isolation).run(CancellationToken::new()));
     let passes = || client.reaches(at("10.88.0.2", 80), Duration::from_millis(2));
-    wait_until("the rules are there", || !passes());
+    wait_until("the rules are installed", || !passes());
     for (gvr, name, field, values) in [
         (PODS, "p100", "/metadata/labels/app", [json!("1"), json!("100")]),
         (POLICIES, "p0", "/spec/ingress/1/ports/0/port", [json!(80), json!(81)]),
@@ -53,7 +53,7 @@ fn main() {
             std::thread::sleep(Duration::from_millis(500));
             let begun = Instant::now();
             api.modify(&gvr, "default", name, |it| *it.pointer_mut(field).unwrap() = values[n % 2].clone());
-            wait_until("the change counts", || passes() == n.is_multiple_of(2));
+            wait_until("the change takes effect", || passes() == n.is_multiple_of(2));
             begun.elapsed()
         };
         let mut times: Vec<Duration> = (0..10).map(change).collect();

@@ -1,16 +1,16 @@
-//! What it costs to exchange a scheduler plugin again and again while pods come and go.
+//! Measures the cost of reloading a scheduler plugin repeatedly while pods are created and deleted.
 
 use anyhow::{Context, Result};
-use orlop_tests::reloads::{Exchange, Figures, fleet, run, warm};
+use orlop_tests::reloads::{Exchange, ResourceUsage, fleet, run, warm};
 
-/// Reloads, where `ORLOP_RELOADS` says nothing else.
+/// Number of reloads if `ORLOP_RELOADS` is not set.
 const RELOADS: usize = 2000;
-/// Reloads for each build that is new.
+/// Number of reloads per new build.
 const NEW_EVERY: usize = 10;
 
-fn mib(figures: Figures) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "a memory's size in KiB is exact in a float")]
-    let kib = figures.resident as f64;
+fn mib(usage: ResourceUsage) -> f64 {
+    #[expect(clippy::cast_precision_loss, reason = "a memory size in KiB is exact in a float")]
+    let kib = usage.resident as f64;
     kib / 1024.0
 }
 
@@ -21,11 +21,11 @@ pub(crate) fn reloads() -> Result<()> {
     };
     let fleet = fleet()?;
     for (exchange, what, count) in [
-        (Exchange::Back, "to the revision on standby", count),
-        (Exchange::New, "to a build that is new", count / NEW_EVERY),
+        (Exchange::Back, "to the standby revision", count),
+        (Exchange::New, "to a new build", count / NEW_EVERY),
     ] {
         let done = run(&fleet, exchange, count)?;
-        #[expect(clippy::cast_precision_loss, reason = "so many reloads are exact in a float")]
+        #[expect(clippy::cast_precision_loss, reason = "the reload count is exact in a float")]
         let per_second = count as f64 / done.took.as_secs_f64();
         println!(
             "{count} reloads {what}, {} pods bound meanwhile: {per_second:.0} per second; \

@@ -1,4 +1,4 @@
-//! What one change costs among 10,000 Services: from the write of an EndpointSlice until a connection follows it.
+//! Measures the time from an EndpointSlice write until it affects connections, with 10,000 Services.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
@@ -48,7 +48,7 @@ fn measure(mode: Mode) {
     let running = Proxy::new(api.client(), config, &mut informers).run(cancel.clone());
     host.spawn(informers.run(cancel.clone()));
     host.spawn(async { running.await.unwrap() });
-    wait_until("the rules are there", || host.netns.dial(at(&address(0), 80)).is_ok());
+    wait_until("the rules are installed", || host.netns.dial(at(&address(0), 80)).is_ok());
     let change = |n| {
         std::thread::sleep(Duration::from_millis(300));
         let begun = Instant::now();

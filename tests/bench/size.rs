@@ -1,6 +1,7 @@
-//! One master under 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API: `docs/reference/size.md`.
+//! One master with 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API. See
+//! `docs/reference/size.md`.
 //!
-//! Run by `cargo xtask bench size`. `ORLOP_NODES=500` takes fewer nodes, and 30 pods for each.
+//! Run by `cargo xtask bench size`. `ORLOP_NODES=500` uses fewer nodes, with 30 pods each.
 
 #[path = "size/churn.rs"]
 mod churn;
@@ -25,21 +26,21 @@ use wire::{Authority, User, Wire, locked};
 const PODS_PER_NODE: u32 = 30;
 /// The cost of a pod is measured between these numbers of pods.
 const STEPS: [u32; 6] = [1_000, 3_000, 10_000, 50_000, 100_000, 150_000];
-/// Deployments in a namespace.
+/// Number of Deployments per namespace.
 const NEIGHBOURS: u32 = 30;
-/// Of so many Deployments one has a Service.
+/// One in this many Deployments has a Service.
 const SERVED: usize = 10;
 const CHURN_SECONDS: u32 = 60;
-/// Longest time in which nothing moves.
+/// Maximum time without progress.
 const TIMEOUT: Duration = Duration::from_secs(180);
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// What the master has used so far.
+/// The master's resource usage so far.
 #[derive(Clone, Copy)]
 struct Used {
     at: Instant,
     cpu: f64,
-    /// Bytes that are resident, those of them that are no files, and the most that ever were.
+    /// Resident bytes, their anonymous part, and their peak.
     resident: f64,
     heap: f64,
     peak: f64,
@@ -52,7 +53,7 @@ struct Bench {
     wire: Wire,
     nodes: Vec<Arc<Node>>,
     deployments: u32,
-    /// Cores that the master takes for nodes without pods.
+    /// CPU cores that the master uses for nodes without pods.
     idle: f64,
 }
 
@@ -61,7 +62,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let nodes = std::env::var("ORLOP_NODES").map_or(Ok(5_000), |text| text.parse()).context("ORLOP_NODES")?;
-    ensure!((100..=8_000).contains(&nodes), "ORLOP_NODES is to be between 100 and 8000");
+    ensure!((100..=8_000).contains(&nodes), "ORLOP_NODES must be between 100 and 8000");
     let files = nix::sys::resource::Resource::RLIMIT_NOFILE;
     let (_, most) = nix::sys::resource::getrlimit(files)?;
     ensure!(most > u64::from(nodes) + 1_000, "a process may open only {most} files: raise `ulimit -Hn`");
@@ -70,13 +71,10 @@ fn main() -> Result<()> {
     let mut bench = Bench::start()?;
     let ran = bench.run(nodes).with_context(|| bench.cluster.log_tail());
     let (failures, last) = locked(&TALLY.failures).clone();
-    println!("requests that failed and were repeated: {failures} {last}");
-    println!("times that a node would have listed all Nodes again: {}", TALLY.expired.load(Relaxed));
+    println!("failed requests that were retried: {failures} {last}");
+    println!("Node relists that agents would have needed: {}", TALLY.expired.load(Relaxed));
     let log = std::fs::read_to_string(bench.cluster.dir().join("orlop.log"))?;
-    println!(
-        "times that scheduler or controllers lost their Lease: {}",
-        log.matches("lost leadership").count()
-    );
+    println!("Leases lost by the scheduler or controllers: {}", log.matches("lost leadership").count());
     ran
 }
 
@@ -84,7 +82,7 @@ fn namespace(deployment: u32) -> String {
     format!("team-{}", deployment / NEIGHBOURS)
 }
 
-/// Waits until a count is reached, as long as it moves.
+/// Waits until a count is reached, as long as it makes progress.
 fn until(what: &str, count: &AtomicU32, wanted: u32) -> Result<()> {
     let mut last = (count.load(Relaxed), Instant::now());
     loop {
@@ -95,7 +93,7 @@ fn until(what: &str, count: &AtomicU32, wanted: u32) -> Result<()> {
         if now != last.0 {
             last = (now, Instant::now());
         }
-        ensure!(last.1.elapsed() < TIMEOUT, "{now} of {wanted} {what}, and no more");
+        ensure!(last.1.elapsed() < TIMEOUT, "no progress: {now} of {wanted} {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -124,7 +122,7 @@ impl Bench {
     }
 
     fn used(&self) -> Result<Used> {
-        let pid = self.cluster.pid().context("the server does not run")?;
+        let pid = self.cluster.pid().context("the server is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let bytes = |field| -> Result<f64> {
             let kib = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
@@ -140,7 +138,7 @@ impl Bench {
         })
     }
 
-    /// Cores that the master takes while nobody asks anything but the nodes.
+    /// Returns the CPU cores that the master uses while only the nodes send requests.
     fn rest(&self) -> Result<f64> {
         std::thread::sleep(Duration::from_secs(3));
         let before = self.used()?;
@@ -159,7 +157,7 @@ impl Bench {
         self.call("create", &path, &objects::deployment(&format!("app{number}"), REPLICAS)).map(drop)
     }
 
-    /// The first node is alone until it is full: it is the one that will die.
+    /// The first node stays alone until it is full, because it is the one that will fail.
     fn join(&mut self, nodes: u32, pods: u32) -> Result<()> {
         for number in (0..=pods / REPLICAS).step_by(NEIGHBOURS as usize) {
             self.call("create", "/api/v1/namespaces", &json!({"metadata": {"name": namespace(number)}}))?;
@@ -183,7 +181,7 @@ impl Bench {
         self.idle = self.rest()?;
         let after = self.used()?;
         println!(
-            "{nodes} nodes joined in {:.1} s; each cost {:.1} ms and takes {:.0} kB; at rest {:.2} cores, {:.0} MiB resident",
+            "{nodes} nodes joined in {:.1} s; each cost {:.1} ms and takes {:.0} kB; idle {:.2} cores, {:.0} MiB resident",
             (joined.at - before.at).as_secs_f64(),
             (joined.cpu - before.cpu) / count * 1e3,
             (after.heap - before.heap) / count / 1e3,
@@ -193,9 +191,9 @@ impl Bench {
         Ok(())
     }
 
-    /// Has the nodes follow all Nodes, once these have their ranges of addresses.
+    /// Makes the nodes watch all Nodes, once those have their pod CIDRs.
     fn follow_peers(&self) -> Result<()> {
-        let revision = orlop_tests::eventually("all nodes to have addresses for pods", || {
+        let revision = orlop_tests::eventually("all nodes to have a pod CIDR", || {
             let list: Value = serde_json::from_slice(&self.call("list", "/api/v1/nodes", &Value::Null)?)?;
             let mut nodes = list.get("items").and_then(Value::as_array).into_iter().flatten();
             let revision = list.pointer("/metadata/resourceVersion").and_then(Value::as_str);
@@ -220,7 +218,7 @@ impl Bench {
             to_bind += before.at.elapsed();
             until("pods run", &TALLY.started, step)?;
             to_run += before.at.elapsed();
-            // What controllers have left to do belongs to these pods.
+            // The controllers' remaining work counts toward these pods.
             std::thread::sleep(Duration::from_secs(2));
             let after = self.used()?;
             let cpu = after.cpu - before.cpu - self.idle * (after.at - before.at).as_secs_f64();
@@ -235,16 +233,13 @@ impl Bench {
         }
         let (cores, used) = (self.rest()?, self.used()?);
         println!(
-            "at rest: {cores:.2} cores, {:.0} MiB resident, {:.0} of them no files (goal: 2 GB)",
+            "idle: {cores:.2} cores, {:.0} MiB resident, {:.0} of them anonymous (goal: 2 GB)",
             used.resident / MIB,
             used.heap / MIB
         );
         let events: Value =
             serde_json::from_slice(&self.call("list", "/api/v1/events?limit=1", &Value::Null)?)?;
-        println!(
-            "Events by then: {}",
-            events.pointer("/metadata/remainingItemCount").unwrap_or(&Value::Null)
-        );
+        println!("Events so far: {}", events.pointer("/metadata/remainingItemCount").unwrap_or(&Value::Null));
         Ok(())
     }
 
@@ -254,7 +249,7 @@ impl Bench {
         let times = self.runtime.block_on(churn::churn(others, &self.wire, CHURN_SECONDS));
         let after = self.used()?;
         println!(
-            "churn of {CHURN_SECONDS} s: {:.2} cores, {:.0} MiB resident, {:.0} at most so far",
+            "churn of {CHURN_SECONDS} s: {:.2} cores, {:.0} MiB resident, peak so far {:.0}",
             (after.cpu - before.cpu) / (after.at - before.at).as_secs_f64(),
             after.resident / MIB,
             after.peak / MIB
@@ -272,7 +267,7 @@ impl Bench {
         Ok(())
     }
 
-    /// What the first pages of the dashboard wait for.
+    /// Measures the requests behind the first pages of the dashboard.
     fn dashboard(&self) -> Result<()> {
         let get = |path: &str| -> Result<(u128, Value)> {
             let began = Instant::now();
@@ -293,7 +288,7 @@ impl Bench {
         Ok(())
     }
 
-    /// What it costs to tell all nodes of one change.
+    /// Measures the cost of sending one change to all nodes.
     fn broadcast(&self, nodes: u32) -> Result<()> {
         const CHANGES: u32 = 20;
         std::thread::sleep(Duration::from_secs(3));
@@ -305,7 +300,7 @@ impl Bench {
         }
         let (after, took) = (self.used()?, before.at.elapsed());
         println!(
-            "a change of 3 kB reaches all nodes in {} ms; {:.0} µs of the master for each",
+            "a change of 3 kB reaches all nodes in {} ms; {:.0} µs of master CPU per node",
             (took / CHANGES).as_millis(),
             (after.cpu - before.cpu - self.idle * took.as_secs_f64()) / f64::from(CHANGES * nodes) * 1e6,
         );
@@ -352,7 +347,7 @@ impl Bench {
             let works = threads
                 .spawn(|| until("pods run", &TALLY.started, started + REPLICAS).map(|()| began.elapsed()));
             let connected = until("nodes are connected", &TALLY.connected, nodes).map(|()| began.elapsed());
-            anyhow::Ok((connected?, works.join().ok().context("a thread died")??))
+            anyhow::Ok((connected?, works.join().ok().context("a thread panicked")??))
         })?;
         println!(
             "after kill -9: the API is ready in {:.1} s (goal: 15), all nodes watch again after {:.1} s, a new Deployment runs after {:.1} s",
@@ -362,7 +357,7 @@ impl Bench {
         );
         let (cores, used) = (self.rest()?, self.used()?);
         println!(
-            "then {cores:.2} cores, {:.0} MiB resident; at most {:.0} MiB since, and {:.0} before; {} pods were moved in vain",
+            "then {cores:.2} cores, {:.0} MiB resident; at most {:.0} MiB since, and {:.0} before; {} pods were rescheduled unnecessarily",
             used.resident / MIB,
             used.peak / MIB,
             peak / MIB,

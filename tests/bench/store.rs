@@ -1,5 +1,5 @@
-//! `store`: masters beside Debian's etcd, by the same client over mutual TLS, with one member and with three.
-//! `large`: a store of 1 GB is started again, and gets a new member while somebody writes.
+//! `store` compares masters with Debian's etcd, using the same client over mutual TLS, with one member and with three.
+//! `large` restarts a 1 GB store and adds a member during writes.
 
 use anyhow::{Context, Error, Result};
 use futures::future::try_join_all;
@@ -32,12 +32,12 @@ fn main() -> Result<()> {
 
 fn masters() -> Result<Machines> {
     let mut machines = Machines::new(3, 0)?;
-    machines.found()?;
+    machines.bootstrap()?;
     machines.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
     Ok(machines)
 }
 
-/// Connections to the first `members`, in turns.
+/// Connections to the first `members`, round-robin.
 fn clients(machines: &Machines, members: u8, port: u16) -> Result<Vec<Client>> {
     let read = |name: &str| fs::read_to_string(machines.data(0).join("pki").join(name));
     let tls = orlop_pki::mutual(
@@ -100,7 +100,8 @@ async fn put(client: &Client, key: String, size: usize) -> Result<()> {
     Ok(client.call::<wire::PutResponse>(method::PUT, &request, TIMEOUT).await.map(drop)?)
 }
 
-/// Calls per second of [`CLIENTS`] clients, for as long as `goes_on` says of the number of calls and the time.
+/// Returns the calls per second of [`CLIENTS`] clients, which run while `goes_on` accepts the call count and elapsed
+/// time.
 async fn rate(
     clients: &[Client],
     goes_on: impl Fn(usize, Duration) -> bool,
@@ -225,7 +226,7 @@ fn large() -> Result<()> {
         }
         Ok(())
     })?;
-    println!("with 1 GB, writes go {:.2?} after the start (limit 2 s)", begun.elapsed());
+    println!("with 1 GB, writes resume {:.2?} after the start (limit 2 s)", begun.elapsed());
     machines.kill(0)?;
     machines.restart(&[0])?;
 
@@ -248,7 +249,7 @@ fn large() -> Result<()> {
     times.sort();
     let (p99, most) = (times[times.len() * 99 / 100], times[times.len() - 1]);
     println!(
-        "a new member has it after {:.1?}; {} writes meanwhile took {p99:.1?} at p99, {most:.1?} at most (limit 100 ms)",
+        "a new member has caught up after {:.1?}; {} writes meanwhile took {p99:.1?} at p99, {most:.1?} at most (limit 100 ms)",
         begun.elapsed(),
         times.len()
     );

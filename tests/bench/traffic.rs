@@ -1,7 +1,7 @@
-//! Requests through a Service, a node port and the ingress, by wrk, beside kube-proxy (where it is on the PATH) and nginx; and
-//! what breaks when the holder of an address dies.
+//! Uses wrk to measure requests through a Service, a node port and the ingress, compared with kube-proxy (if it is on
+//! the PATH) and nginx. Also measures the disruption when the holder of an address fails.
 //!
-//! Three nodes have one kind of rules each. The fourth machine is the client, and the backend.
+//! Each of three nodes has one kind of rules. The fourth host is both client and backend.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, Running, eventually, succeed};
@@ -17,7 +17,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let mut m = Machines::new(1, 3)?;
-    m.found()?;
+    m.bootstrap()?;
     for (at, flag) in [(1, "--proxy-mode=nftables"), (2, "--disable=proxy,load-balancer")] {
         m.spawn(at, "agent", &["--server", &m.url(0), "--token", &m.token(&[])?, flag])?;
         m.wait_ready(at)?;
@@ -76,7 +76,7 @@ fn shell(m: &Machines, at: u8, script: &str) -> Result<String> {
     succeed(m.lan().command(at, "sh").args(["-c", script]))
 }
 
-/// The Service that is asked, among a thousand others.
+/// The Service under test, among a thousand others.
 fn objects(m: &Machines) -> Value {
     let object = |version, kind, name: &str, spec| json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec});
     let backend = json!({"defaultBackend": {"service": {"name": "s500", "port": {"number": 80}}}});
@@ -110,7 +110,7 @@ fn nginx(m: &Machines, at: u8, http: &str) -> Result<Running> {
         file.display()
     );
     std::fs::write(&file, config)?;
-    // So that its workers end with it.
+    // Makes its workers exit with it.
     Ok(Running(
         m.lan()
             .command(at, "unshare")
@@ -136,7 +136,7 @@ fn kube_proxy(m: &Machines) -> Result<Running> {
 
 /// Requests per second, and their p99.
 fn load(m: &Machines, node: u8, to: &str, connection: &str) -> Result<(u32, String)> {
-    // The client would be told to go to itself, and would meet the ends of earlier connections.
+    // Otherwise the client would be redirected to itself, and would collide with the remains of earlier connections.
     shell(
         m,
         node,
@@ -154,8 +154,9 @@ fn load(m: &Machines, node: u8, to: &str, connection: &str) -> Result<(u32, Stri
     let said =
         shell(m, CLIENT, &format!("wrk -t1 -c32 -d1s --latency -H 'Connection: {connection}' http://{to}"))?;
     ensure!(!said.contains("Non-2xx"), "{said}");
-    let after =
-        |word| said.split_whitespace().skip_while(|it| *it != word).nth(1).context("wrk says something else");
+    let after = |word| {
+        said.split_whitespace().skip_while(|it| *it != word).nth(1).context("unexpected output from wrk")
+    };
     Ok((after("Requests/sec:")?.split('.').next().unwrap_or_default().parse()?, after("99%")?.to_owned()))
 }
 
@@ -188,7 +189,7 @@ fn failover(m: &Machines) -> Result<()> {
         lost.iter().sum::<f64>()
     );
     m.lan().plug(holder, true)?;
-    // Until one of the two holders has given way.
+    // Wait until one of the two holders has released the address.
     std::thread::sleep(Duration::from_secs(2));
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 /// A client with the administrator's certificate.
 ///
 /// # Errors
-/// Where the kubeconfig cannot be read.
+/// If the kubeconfig cannot be read.
 pub async fn client(cluster: &Cluster) -> Result<kube::Client> {
     // Installing the TLS provider fails only if it is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -426,7 +426,7 @@ pub fn repository() -> PathBuf {
 /// The binary under test.
 ///
 /// # Errors
-/// Where it was not built.
+/// If it was not built.
 pub fn binary() -> Result<PathBuf> {
     artifact("ORLOP_BIN", "debug/orlop")
 }

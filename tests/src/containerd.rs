@@ -61,7 +61,7 @@ cni = {{ bin_dir = "{programs}", conf_dir = "{at}/net.d" }}
     /// Starts it again after [`Self::kill`].
     ///
     /// # Errors
-    /// Where it does not start.
+    /// If it does not start.
     pub fn start(&mut self) -> Result<()> {
         self.process = Some(self.command.spawn()?);
         let listens = eventually("containerd", || Ok(self.socket().exists().then_some(())));

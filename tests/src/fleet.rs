@@ -91,7 +91,7 @@ impl Fleet {
     /// Waits until a pod is bound.
     ///
     /// # Errors
-    /// Where it is not so in time.
+    /// If the condition is not met in time.
     pub async fn bound(&self, name: &str) -> Result<()> {
         let end = Instant::now() + crate::TIMEOUT;
         loop {
@@ -157,7 +157,7 @@ impl Fleet {
     /// `orlop plugin`
     ///
     /// # Errors
-    /// Where it fails.
+    /// If it fails.
     pub fn plugin(&self, args: &[&str]) -> Result<String> {
         let out = capture(self.cluster.command(binary()?).arg("plugin").args(args))?;
         ensure!(out.success, "orlop plugin {args:?}: {out:?}");
@@ -167,7 +167,7 @@ impl Fleet {
     /// Merges something into the `spec` of a plugin.
     ///
     /// # Errors
-    /// Where it is refused.
+    /// If the request is rejected.
     pub fn patch(&self, name: &str, spec: &Value) -> Result<()> {
         let patch = json!({ "spec": spec }).to_string();
         self.cluster.kubectl(&["patch", "plugin", name, "--type=merge", "-p", &patch]).map(drop)
@@ -176,7 +176,7 @@ impl Fleet {
     /// A field of the status of `guard`.
     ///
     /// # Errors
-    /// Where kubectl fails.
+    /// If kubectl fails.
     pub fn status(&self, field: &str) -> Result<String> {
         self.cluster.jsonpath(&["plugin", "guard"], &format!("{{.status.{field}}}"))
     }
@@ -184,7 +184,7 @@ impl Fleet {
     /// Waits for a field of the status of `guard`.
     ///
     /// # Errors
-    /// Where it is not so in time.
+    /// If the condition is not met in time.
     pub fn until(&self, field: &str, wanted: &str) -> Result<()> {
         self.cluster.wait_for(&["plugin", "guard"], &format!("{{.status.{field}}}"), wanted)
     }
@@ -192,7 +192,7 @@ impl Fleet {
     /// Installs a plugin and enables it in the profile.
     ///
     /// # Errors
-    /// Where it does not become active.
+    /// If it does not become active.
     pub fn install(&self, name: &str, wasm: &[u8]) -> Result<()> {
         let file = self.cluster.dir().join("plugin.wasm");
         fs::write(&file, wasm)?;

@@ -20,7 +20,7 @@ impl Lan {
     /// A link with hosts numbered from 0.
     ///
     /// # Errors
-    /// Where the kernel refuses, or all subnets are taken.
+    /// If the kernel rejects the setup, or all subnets are taken.
     pub fn new(hosts: u8) -> Result<Self> {
         let (subnet, lock) = free_subnet()?;
         let lan = Self { subnet, hosts, _lock: lock };

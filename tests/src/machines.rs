@@ -87,7 +87,7 @@ impl Machines {
     /// Puts the data folder of an archive in `tests/fixtures/data` on a machine.
     ///
     /// # Errors
-    /// Where it cannot be unpacked.
+    /// If it cannot be unpacked.
     pub fn unpack(&self, at: u8, archive: &str) -> Result<()> {
         let archive = repository().join("tests/fixtures/data").join(archive);
         let directory = self.dir.path().join(self.name(at));
@@ -110,7 +110,7 @@ impl Machines {
     /// Adds a master.
     ///
     /// # Errors
-    /// Where it does not serve.
+    /// If it does not serve.
     pub fn join_master(&mut self, at: u8) -> Result<()> {
         let token = self.token(&["--master"])?;
         let url = self.url(0);
@@ -121,7 +121,7 @@ impl Machines {
     /// Adds a worker.
     ///
     /// # Errors
-    /// Where its process does not start.
+    /// If its process does not start.
     pub fn join_worker(&mut self, at: u8, token: &str) -> Result<()> {
         let url = self.url(0);
         self.spawn(at, "agent", &["--server", &url, "--token", token])?;
@@ -200,7 +200,7 @@ impl Machines {
     /// A token, as `orlop token create` prints it.
     ///
     /// # Errors
-    /// Where the command fails.
+    /// If the command fails.
     pub fn token(&self, args: &[&str]) -> Result<String> {
         let out = self.orlop(0, &[&["token", "create"], args].concat())?;
         if !out.success {
@@ -227,7 +227,7 @@ impl Machines {
     /// etcdctl on a master's machine, as `orlop store env` sets it up.
     ///
     /// # Errors
-    /// Where either fails.
+    /// If either fails.
     pub fn etcdctl(&self, at: u8, args: &str) -> Result<String> {
         let script = format!(r#"eval "$("$0" store env --data-dir "$1")" && etcdctl {args} 2>&1"#);
         succeed(self.lan.command(at, "sh").args(["-c", &script]).arg(binary()?).arg(self.data(at)))
@@ -279,7 +279,7 @@ impl Machines {
     /// `kubectl apply -f -` through a master.
     ///
     /// # Errors
-    /// Where it fails.
+    /// If it fails.
     pub fn apply(&self, at: u8, manifest: &str) -> Result<()> {
         let mut child = self.kubectl_command(at).args(["apply", "-f", "-"]).stdin(Stdio::piped()).spawn()?;
         if let Some(mut stdin) = child.stdin.take() {
@@ -294,7 +294,7 @@ impl Machines {
     /// Waits until `kubectl get ARGS -o jsonpath=PATH` through a master prints `wanted`.
     ///
     /// # Errors
-    /// Where it never does.
+    /// If the wait times out.
     pub fn wait_for(&self, at: u8, args: &[&str], path: &str, wanted: &str) -> Result<()> {
         let printed = format!("jsonpath={path}");
         let all = [&["get"], args, &["-o", &printed]].concat();
@@ -311,7 +311,7 @@ impl Machines {
     /// Waits until a machine's node is Ready.
     ///
     /// # Errors
-    /// Where it never is.
+    /// If the wait times out.
     pub fn wait_ready(&self, at: u8) -> Result<()> {
         let ready = "{.status.conditions[?(@.type=='Ready')].status}";
         self.wait_for(0, &["node", self.name(at)], ready, "True").with_context(|| self.log_tail(at))

@@ -7,7 +7,7 @@ use std::fs;
 /// `policies/scheduler.yaml` with `plugins` in its profile.
 ///
 /// # Errors
-/// Where the file cannot be read.
+/// If the file cannot be read.
 pub fn with_plugins(plugins: &str) -> Result<String> {
     let name = "  - schedulerName: default-scheduler\n";
     let file = fs::read_to_string(repository().join("policies/scheduler.yaml"))?;

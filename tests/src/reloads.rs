@@ -1,4 +1,4 @@
-//! A scheduler plugin is exchanged without end while pods come and go.
+//! Reloads a scheduler plugin repeatedly while pods are created and deleted.
 
 use crate::fixture::Guard;
 use crate::{Cluster, Fleet, TIMEOUT, eventually};
@@ -10,34 +10,35 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Pods that are there at the same time.
+/// Number of pods that exist at the same time.
 const WINDOW: usize = 100;
-/// Nodes that they are bound to.
+/// Number of nodes that the pods are bound to.
 const NODES: usize = 4;
 
-/// How a plugin is exchanged.
+/// How a plugin is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
-    /// Between two revisions: the other one is on standby.
+    /// Switch between two revisions; the inactive one is on standby.
     Back,
-    /// For a build that was never there: it is fetched, compiled, linked and tested.
+    /// Switch to a new build, which is fetched, compiled, linked and tested.
     New,
 }
 
-/// What the server is at a moment.
+/// A snapshot of the server's resource usage.
 #[derive(Clone, Copy, Debug)]
-pub struct Figures {
+pub struct ResourceUsage {
     /// Resident memory, in KiB.
     pub resident: u64,
     /// Threads.
     pub threads: u64,
 }
 
-impl Figures {
+impl ResourceUsage {
     /// # Errors
-    /// Where the server does not run.
+    /// If the server is not running.
     pub fn of(c: &Cluster) -> Result<Self> {
-        let status = fs::read_to_string(format!("/proc/{}/status", c.pid().context("no server runs")?))?;
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", c.pid().context("the server is not running")?))?;
         let number = |field: &str| -> Result<u64> {
             let line = status.lines().find(|l| l.starts_with(field)).context("no such field")?;
             Ok(line.split_whitespace().nth(1).context("no value")?.parse()?)
@@ -46,31 +47,31 @@ impl Figures {
     }
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome {
     /// How long it took.
     pub took: Duration,
-    /// Pods that were made, all of which were bound.
+    /// Number of pods created, all of which were bound.
     pub pods: usize,
-    /// Before the first exchange.
-    pub before: Figures,
-    /// After [`warm`] of them.
-    pub warm: Figures,
-    /// After the last exchange.
-    pub after: Figures,
+    /// Before the first reload.
+    pub before: ResourceUsage,
+    /// After [`warm`] reloads.
+    pub warm: ResourceUsage,
+    /// After the last reload.
+    pub after: ResourceUsage,
 }
 
-/// After how many of so many exchanges growth is measured from: first code and caches are got ready.
+/// Returns how many of `count` reloads warm up code and caches before growth is measured.
 #[must_use]
 pub fn warm(count: usize) -> usize {
     (count / 10).max(50).min(count)
 }
 
-/// A fleet with two revisions of the plugin `guard`, of which the second decides.
+/// Starts a fleet with two revisions of the plugin `guard`, of which the second is active.
 ///
 /// # Errors
-/// Where it does not start.
+/// If the fleet does not start.
 pub fn fleet() -> Result<Fleet> {
     let fleet = Fleet::start(NODES)?;
     fleet.install("Guard", &Guard::default().build()?)?;
@@ -79,12 +80,12 @@ pub fn fleet() -> Result<Fleet> {
     Ok(fleet)
 }
 
-/// Exchanges the plugin so many times, and has pods made, bound and deleted meanwhile.
+/// Reloads the plugin `count` times while pods are created, bound and deleted.
 ///
 /// # Errors
-/// Where an exchange or a pod is lost.
+/// If a reload or a pod is lost.
 pub fn run(fleet: &Fleet, exchange: Exchange, count: usize) -> Result<Outcome> {
-    let before = Figures::of(&fleet.cluster)?;
+    let before = ResourceUsage::of(&fleet.cluster)?;
     let over = AtomicBool::new(false);
     let exchanges = async {
         let begin = Instant::now();
@@ -95,18 +96,18 @@ pub fn run(fleet: &Fleet, exchange: Exchange, count: usize) -> Result<Outcome> {
                 Exchange::New => new(fleet, i).await?,
             }
             if i == warm(count) {
-                at_warm = Figures::of(&fleet.cluster)?;
+                at_warm = ResourceUsage::of(&fleet.cluster)?;
             }
         }
         over.store(true, Ordering::Release);
-        Ok((begin.elapsed(), at_warm, Figures::of(&fleet.cluster)?))
+        Ok((begin.elapsed(), at_warm, ResourceUsage::of(&fleet.cluster)?))
     };
     let (pods, (took, warm, after)) =
         fleet.runtime.block_on(async { tokio::try_join!(load(fleet, &over), exchanges) })?;
     Ok(Outcome { took, pods, before, warm, after })
 }
 
-/// Makes, awaits and deletes pods until it is `over`; says how many.
+/// Creates, awaits and deletes pods until `over` is set. Returns their number.
 async fn load(fleet: &Fleet, over: &AtomicBool) -> Result<usize> {
     let mut there = VecDeque::new();
     let mut count = 0_usize;
@@ -130,7 +131,7 @@ async fn load(fleet: &Fleet, over: &AtomicBool) -> Result<usize> {
     Ok(count)
 }
 
-/// To the other of two revisions.
+/// Switches to the other of two revisions.
 async fn back(fleet: &Fleet, i: usize) -> Result<()> {
     let wanted = 2 - i % 2;
     let spec = json!({ "revision": wanted });
@@ -139,7 +140,7 @@ async fn back(fleet: &Fleet, i: usize) -> Result<()> {
         .with_context(|| format!("reload {i}"))
 }
 
-/// To a build that was never there.
+/// Switches to a new build.
 async fn new(fleet: &Fleet, i: usize) -> Result<()> {
     let version = u32::try_from(1000 + i)?;
     let file = fleet.cluster.dir().join(format!("guard-{version}.wasm"));
@@ -162,15 +163,15 @@ async fn exchange(fleet: &Fleet, spec: Value, there: impl Fn(&Value) -> bool) ->
         if plugin.data.get("status").is_some_and(&there) {
             return Ok(());
         }
-        ensure!(Instant::now() < end, "it did not happen: {}; {}", plugin.data, fleet.cluster.log_tail());
+        ensure!(Instant::now() < end, "timed out: {}; {}", plugin.data, fleet.cluster.log_tail());
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// What the instances of each scheduler plugin weigh, in bytes.
+/// Returns the memory of each scheduler plugin's instances, in bytes.
 ///
 /// # Errors
-/// Where the metrics cannot be had.
+/// If the metrics cannot be fetched.
 pub fn weights(c: &Cluster) -> Result<BTreeMap<String, u64>> {
     let metrics = c.kubectl(&["get", "--raw", "/metrics"])?;
     let lines = metrics.lines().filter(|l| l.starts_with("orlop_plugin_memory_bytes"));
@@ -182,16 +183,16 @@ pub fn weights(c: &Cluster) -> Result<BTreeMap<String, u64>> {
     Ok(lines.filter_map(of).collect())
 }
 
-/// Waits until the server has at most `growth` KiB more than it had when it was warm: the allocator gives back with a
-/// delay.
+/// Waits until the server uses at most `growth` KiB more than after the warm-up, because the allocator releases memory
+/// with a delay.
 ///
 /// # Errors
-/// Where it keeps more.
-pub fn settle(fleet: &Fleet, outcome: &Outcome, growth: u64) -> Result<Figures> {
+/// If the server keeps more memory.
+pub fn settle(fleet: &Fleet, outcome: &Outcome, growth: u64) -> Result<ResourceUsage> {
     let limit = outcome.warm.resident + growth;
     let mut last = outcome.after;
     eventually(&format!("at most {limit} KiB resident"), || {
-        last = Figures::of(&fleet.cluster)?;
+        last = ResourceUsage::of(&fleet.cluster)?;
         Ok((last.resident <= limit).then_some(last))
     })
     .with_context(|| format!("{last:?} of {outcome:?}"))

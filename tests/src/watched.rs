@@ -1,15 +1,15 @@
-//! Waiting by a watch: one kubectl that is told of each change costs less than many that ask.
+//! Waits with a watch: one watching kubectl costs less than polling with many.
 
 use anyhow::Result;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Ends a watch whose server says nothing more.
+/// Ends a watch whose server has gone silent.
 const SILENCE: &str = "--request-timeout=30s";
 
-/// Lets `kubectl` watch what `kubectl get ARGS` shows until a line of `path` is `wanted`, or until the watch ends; answers
-/// whether it was. Where a watch cannot tell, it only lets some time pass.
+/// Watches the output of `kubectl get ARGS` until a line of `path` equals `wanted` or the watch ends. Returns whether
+/// it matched. If a watch cannot be used, it only sleeps briefly.
 pub(crate) fn until(kubectl: &mut Command, args: &[&str], path: &str, wanted: &str) -> Result<bool> {
     let Some(one) = one(args).filter(|_| !wanted.contains('\n')) else {
         std::thread::sleep(Duration::from_millis(100));
@@ -26,7 +26,7 @@ pub(crate) fn until(kubectl: &mut Command, args: &[&str], path: &str, wanted: &s
         .stdout
         .take()
         .is_some_and(|out| BufReader::new(out).lines().map_while(Result::ok).any(|line| line == wanted));
-    // It may have ended by itself.
+    // It may have exited already.
     let _ = child.kill();
     child.wait()?;
     if !found {
@@ -35,7 +35,7 @@ pub(crate) fn until(kubectl: &mut Command, args: &[&str], path: &str, wanted: &s
     Ok(found)
 }
 
-/// Arguments that list the one object that `args` name, which may not be there yet.
+/// Returns arguments that list the single object named by `args`, which may not exist yet.
 fn one(args: &[&str]) -> Option<Vec<String>> {
     let (first, rest) = args.split_first()?;
     let (kind, name, rest) = match first.split_once('/') {

@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// Returns the cache directory `name`, after `fill` has succeeded on it once. Concurrent callers wait for each other.
 ///
-/// The cache is `ORLOP_ACCEPTANCE_CACHE`, or `target/acceptance`. Put a version into `name` where the content can change.
+/// The cache is `ORLOP_ACCEPTANCE_CACHE`, or `target/acceptance`. Put a version into `name` if the content can change.
 ///
 /// # Errors
 /// The error of `fill`; the next call starts again with an empty directory.

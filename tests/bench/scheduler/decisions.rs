@@ -1,4 +1,4 @@
-//! Classes, pods, and the whole engine, by what pods want and by the number of nodes.
+//! Benchmarks classes, pods and the whole engine, by pod shape and number of nodes.
 
 use crate::factory::profile;
 use crate::stats::Stats;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const SIZES: [u32; 4] = [100, 1_000, 5_000, 15_000];
 const CLASSES: u32 = 120;
 const PODS: u32 = 2_000;
-/// Pods whose mean is one figure.
+/// Number of pods that are averaged into one sample.
 const CHUNK: usize = 50;
 
 fn head(what: &str) {
@@ -44,7 +44,7 @@ fn rows(wasm: &dyn PluginFactory, measure: impl Fn(&dyn PluginFactory, Shape, u3
     }
 }
 
-/// A class that nobody has asked about: all plugins, all nodes, four pods on each.
+/// Evaluates a new class: all plugins, all nodes, four pods on each node.
 pub(crate) fn classes(wasm: &dyn PluginFactory) {
     head("a new class through all plugins, µs (under 200 at 5,000)");
     rows(wasm, |factory, shape, nodes| {
@@ -59,12 +59,12 @@ pub(crate) fn classes(wasm: &dyn PluginFactory) {
             profile.evaluate(id, &table, began).expect("an answer");
             times.push(began.elapsed());
         }
-        // The first ones grow buffers and page memory in.
+        // The first runs grow buffers and page memory in.
         Stats::durations(&times.split_off(20))
     });
 }
 
-/// One more pod of a class that is open: its answers are brought up to date, a node is chosen, the pod accounted.
+/// Schedules one more pod of an open class: updates the cached results, chooses a node and accounts for the pod.
 pub(crate) fn pods(wasm: &dyn PluginFactory) {
     head("one more pod of a class, µs (the same for any number of nodes)");
     rows(wasm, |factory, shape, nodes| {
@@ -95,7 +95,7 @@ pub(crate) fn pods(wasm: &dyn PluginFactory) {
     });
 }
 
-/// From the news of a pod to the news of its binding, on one thread: parsing, queue, cycle, accounting.
+/// Measures from a pod's watch event to that of its binding, on one thread: parsing, queue, cycle, accounting.
 pub(crate) fn engine(wasm: &dyn PluginFactory) {
     println!("\nwhole engine, one thread, pods/s");
     for shape in Shape::ALL {
@@ -111,7 +111,7 @@ pub(crate) fn engine(wasm: &dyn PluginFactory) {
     }
 }
 
-/// Pods as the API server has them, before and after they are bound.
+/// A pod as the API server stores it, before or after binding.
 pub(crate) fn named_pod(shape: Shape, app: u32, number: u32, node: Option<&str>) -> Arc<Object> {
     let mut value = shape.pod(app, 0);
     value["metadata"]["name"] = json!(format!("kload-{number}"));
@@ -141,7 +141,7 @@ fn speed(factory: &dyn PluginFactory, shape: Shape, nodes: u32) -> f64 {
     bound as f64 / spent.as_secs_f64()
 }
 
-/// Tells the engine of pods, 64 at a time, and of their bindings; counts them.
+/// Feeds pods to the engine, 64 at a time, followed by their bindings, and counts them.
 pub(crate) fn drive(
     engine: &mut Engine,
     news: &[Arc<Object>],

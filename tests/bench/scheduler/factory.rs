@@ -1,4 +1,4 @@
-//! The plugins in WebAssembly, and profiles of plugins of either kind.
+//! The WebAssembly plugins, and profiles of WebAssembly or native plugins.
 
 use crate::tables::table;
 use orlop_native_plugins::Builtin;
@@ -15,13 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Keeps no record but of memory.
-struct Scales {
+/// Records only memory usage.
+struct MemoryRecorder {
     held: usize,
     all: Arc<AtomicUsize>,
 }
 
-impl wasm::Supervisor for Scales {
+impl wasm::Supervisor for MemoryRecorder {
     fn ended(&self, _: Result<(), &orlop_plugin::PluginError>) {}
 
     fn admits(&self) -> bool {
@@ -75,13 +75,13 @@ impl PluginFactory for Wasm {
         let compiled = self.plugins.iter().find(|p| p.manifest().name == name).expect("a known plugin");
         let options = PluginOptions {
             config: args.to_string().into_bytes(),
-            // A machine that does something else meanwhile ends no measurement.
+            // Generous, so that a busy host does not abort a measurement.
             deadline: Duration::from_secs(10),
             ..PluginOptions::from_manifest(compiled.manifest())
         };
         let plugin = self.runtime.link(compiled, options).map_err(|e| wasm::convert_error(&e))?;
-        let scales = Scales { held: 0, all: self.memory.clone() };
-        Ok(Box::new(wasm::WasmPlugin::new(plugin, true, Box::new(scales))?))
+        let recorder = MemoryRecorder { held: 0, all: self.memory.clone() };
+        Ok(Box::new(wasm::WasmPlugin::new(plugin, true, Box::new(recorder))?))
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn profile(factory: &dyn PluginFactory) -> Profile {
     Profile::new("default-scheduler".to_owned(), plugins.collect())
 }
 
-/// Both kinds say the same of every node.
+/// Checks that WebAssembly and native plugins give the same result for every node.
 pub(crate) fn agree(wasm: &dyn PluginFactory) {
     for shape in Shape::ALL {
         let totals = |factory: &dyn PluginFactory| {

@@ -1,4 +1,4 @@
-//! What the scheduler weighs, measured in a process of its own.
+//! The scheduler's memory usage, measured in a separate process.
 
 use crate::decisions::{drive, named_pod};
 use crate::factory::{Wasm, profile};
@@ -10,25 +10,25 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// The argument with which this program measures itself.
+/// The argument that makes this binary measure itself.
 pub(crate) const CHILD: &str = "footprint-of-this-process";
 
 const NODES: u32 = 5_000;
 const PODS: u32 = 20_000;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// Prints what the child says.
+/// Prints the output of the child process.
 pub(crate) fn report() {
-    println!("\nmemory at {NODES} nodes and {PODS} pods of ten apps, of each shape a quarter (under 60 MiB)");
+    println!("\nmemory at {NODES} nodes and {PODS} pods of ten apps, a quarter of each shape (under 60 MiB)");
     let program = std::env::current_exe().expect("this program");
     let mut child = Command::new(program);
-    // What is freed is given back at once, and not after a second, so that it is not counted.
+    // Return freed memory immediately instead of after a second, so that it is not counted.
     child.arg(CHILD).env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0,muzzy_decay_ms:0");
     let status = child.status().expect("a child");
     assert!(status.success(), "the measurement failed");
 }
 
-/// In MiB.
+/// Returns the resident memory in MiB.
 fn resident() -> f64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("procfs");
     let line = status.lines().find(|l| l.starts_with("VmRSS:")).expect("a field");
@@ -36,14 +36,14 @@ fn resident() -> f64 {
     kib / 1024.0
 }
 
-/// Prints what each step added. Objects of nodes and pods are the watch cache's and made beforehand.
+/// Prints the memory that each step adds. Node and pod objects belong to the watch cache and are created beforehand.
 pub(crate) fn measure(directory: &Path) {
     let shape = |number: u32| Shape::ALL[(number / (PODS / 4)) as usize % 4];
     let nodes: Vec<_> = (0..NODES).map(|i| object(&node(i))).collect();
     let news: Vec<_> = (0..PODS).map(|i| named_pod(shape(i), i % 10, i, None)).collect();
     let before = resident();
     let told: Vec<_> = (0..PODS).map(|i| named_pod(shape(i), i % 10, i, Some("fake-00000"))).collect();
-    // The engine holds one object of each pod, which in the real binary is the watch cache's.
+    // The engine holds one object per pod, which the real binary shares with the watch cache.
     let objects = resident() - before;
     let first = resident();
     let wasm = Wasm::load(directory);
@@ -60,11 +60,11 @@ pub(crate) fn measure(directory: &Path) {
     assert_eq!(bound, told.len(), "every pod is bound");
     let with_pods = resident() - objects;
     let instances = wasm.memory() as f64 / MIB;
-    println!("{:>46} {:>8.1} MiB", "the plugins' code and the runtime", compiled - first);
+    println!("{:>46} {:>8.1} MiB", "plugin code and runtime", compiled - first);
     println!("{:>46} {:>8.1} MiB", "instances, before any node", started - compiled);
     println!("{:>46} {:>8.1} MiB", "with nodes", with_nodes - started);
     println!("{:>46} {:>8.1} MiB", "with pods", with_pods - with_nodes);
-    println!("{:>46} {:>8.1} MiB", "objects of pods, shared and not counted", objects);
-    println!("{:>46} {:>8.1} MiB", "linear memory of all instances, part of these", instances);
-    println!("{:>46} {:>8.1} MiB", "all", with_pods - first);
+    println!("{:>46} {:>8.1} MiB", "pod objects, shared and not counted", objects);
+    println!("{:>46} {:>8.1} MiB", "linear memory of instances (included above)", instances);
+    println!("{:>46} {:>8.1} MiB", "total", with_pods - first);
 }

@@ -1,10 +1,10 @@
-//! What a scheduling decision costs: the built-in plugins in WebAssembly, and natively for comparison.
+//! Measures the cost of a scheduling decision with the built-in plugins in WebAssembly, and natively for comparison.
 //!
-//! Run by `cargo xtask bench`. Names as arguments choose among the parts: `plugins` (each plugin against its own
-//! native build), `class` (a class that is new), `pod` (one more pod of a class), `engine` (pods per second, from
-//! the watch event to the binding), `footprint` (memory). Figures are `least/median` of several rounds: on a machine
-//! that does other things as well the least is what the work costs, and the distance between them is the noise.
-#![expect(clippy::expect_used, reason = "a bench that cannot go on stops")]
+//! Run by `cargo xtask bench`. Arguments select the parts: `plugins` (each plugin against its own native build),
+//! `class` (a new class), `pod` (one more pod of a class), `engine` (pods per second, from the watch event to the
+//! binding), `footprint` (memory). Results are `minimum/median` of several rounds: on a busy host, the minimum is the
+//! cost of the work, and the difference is the noise.
+#![expect(clippy::expect_used, reason = "a benchmark fails by panicking")]
 
 mod decisions;
 mod factory;
@@ -16,7 +16,7 @@ mod tables;
 use orlop_testkit::noise::noise;
 use std::path::Path;
 
-/// As in the real binary, so that memory is that of the real one.
+/// The same allocator as in the real binary, so that memory usage is comparable.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -50,5 +50,5 @@ fn main() {
     if runs("footprint") {
         footprint::report();
     }
-    println!("machine noise after it: {}", noise());
+    println!("machine noise afterwards: {}", noise());
 }

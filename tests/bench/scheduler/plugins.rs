@@ -16,7 +16,7 @@ const NODES: u32 = 5_000;
 const ROUNDS: u32 = 15;
 const CALLS: u32 = 40;
 
-/// A plugin that was told of the table and of one class.
+/// A plugin that has received the node table and one class.
 struct Told {
     plugin: Box<dyn SchedulerPlugin>,
     descriptor: Descriptor,
@@ -47,7 +47,7 @@ impl Told {
         self.descriptor.hooks.has(Hooks::SCORE) && !self.prepared.skip_score
     }
 
-    /// Filter and scores of all nodes.
+    /// Filters and scores all nodes.
     fn ask(&mut self) {
         if self.filters() {
             self.plugin.filter(1, Rows::All).expect("an answer");
@@ -69,7 +69,7 @@ impl Told {
         }
     }
 
-    /// The class is told as if it were new.
+    /// Sends the class as if it were new.
     fn introduce(&mut self) {
         self.plugin.release(1).expect("a release");
         self.plugin.prepare(1, &self.pod).expect("a class");
@@ -81,7 +81,7 @@ pub(crate) fn report(wasm: &dyn PluginFactory) {
     println!("\nplugins over {NODES} nodes with 20,000 pods, in WebAssembly and natively (at most 1.3 x)");
     println!(
         "{:>34} | {:>15} {:>15} {:>6} | {:>11} {:>7} | {:>15} {:>15} {:>6}",
-        "plugin", "ask, µs", "native", "ratio", "ns per node", "native", "prepare, µs", "native", "ratio"
+        "plugin", "call, µs", "native", "ratio", "ns per node", "native", "prepare, µs", "native", "ratio"
     );
     for name in Builtin.names() {
         let reader = Enabled::new(Builtin.open(&name, &json!({})).expect("a plugin"));
@@ -92,7 +92,7 @@ pub(crate) fn report(wasm: &dyn PluginFactory) {
         }
         let mut prepared = (Vec::new(), Vec::new());
         let mut asked = (Vec::new(), Vec::new());
-        // In turns, so that noise meets both.
+        // Alternate, so that noise affects both equally.
         for _ in 0..ROUNDS {
             asked.0.push(each(CALLS, || w.ask()));
             asked.1.push(each(CALLS, || n.ask()));

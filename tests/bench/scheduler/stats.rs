@@ -1,9 +1,9 @@
-//! Least and median.
+//! Minimum and median.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Of several rounds of the same work, in microseconds.
+/// Statistics of several rounds of the same work, in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stats {
     pub(crate) least: f64,
@@ -28,7 +28,7 @@ impl fmt::Display for Stats {
     }
 }
 
-/// Microseconds of one of `times` runs, on average.
+/// Returns the mean duration of `times` runs, in microseconds.
 pub(crate) fn each(times: u32, mut f: impl FnMut()) -> f64 {
     let began = Instant::now();
     for _ in 0..times {

@@ -35,7 +35,7 @@ pub(crate) fn busy_pod() -> Value {
     pod
 }
 
-/// So many nodes with so many pods on each, of ten apps.
+/// Builds a table of `nodes` nodes with `pods` pods each, from ten apps.
 pub(crate) fn table(nodes: u32, pods: u32, profile: &Profile) -> NodeTable {
     let mut table = NodeTable::new();
     table.placed_mut().read(profile.placed_pod_fields().map(str::to_owned).collect());

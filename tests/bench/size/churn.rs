@@ -1,5 +1,5 @@
-//! A steady day: pods are deleted, crash and fail, and users read and write. Requests begin when they are due, however long
-//! those before them take.
+//! Steady-state churn: pods are deleted, crash and fail, and users read and write. Requests start on schedule, however
+//! long earlier ones take.
 
 use crate::nodes::{Node, noted};
 use crate::objects::Stage;
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// What happens in a second, in turn: 20 pods are deleted and replaced, 10 crash, 10 fail and are replaced, and users do
-/// 60 things.
+/// Operations per second, interleaved: 20 pods are deleted and replaced, 10 crash, 10 fail and are replaced, and users
+/// perform 60 operations.
 const TICKS: u32 = 100;
 
 pub(crate) async fn churn(nodes: &[Arc<Node>], user: &Wire, seconds: u32) -> Times {

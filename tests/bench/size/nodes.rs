@@ -1,4 +1,4 @@
-//! Nodes that behave: each has its certificate, its connection, its Lease, its watches, and starts and ends its pods.
+//! Simulated nodes. Each has its own certificate, connection, Lease and watches, and starts and stops its pods.
 
 use crate::objects::{self, Stage};
 use crate::wire::{Authority, User, Wire, is_race, locked};
@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 const RENEW: Duration = Duration::from_secs(10);
 const REPORT: Duration = Duration::from_secs(300);
-/// A watch that was not refused for so long goes on.
+/// A watch that is not rejected within this time counts as accepted.
 const TAKEN: Duration = Duration::from_millis(50);
-/// What an agent watches beside its pods and its Node, and what changes seldom.
+/// The rarely changing resources that an agent watches in addition to its pods and its Node.
 const WATCHED: [&str; 6] = [
     "/api/v1/services?",
     "/api/v1/namespaces?",
@@ -33,22 +33,22 @@ const WATCHED: [&str; 6] = [
 /// What an agent watches for its routes.
 const PEERS: &str = "/api/v1/nodes?orlop.dev/changed=spec.podCIDR,spec.podCIDRs,status.addresses&";
 
-/// What all nodes have seen and done.
+/// Counters across all nodes.
 pub(crate) struct Tally {
     /// Nodes whose watches are all up to date.
     pub(crate) connected: AtomicU32,
     pub(crate) bound: AtomicU32,
     pub(crate) started: AtomicU32,
-    /// Changes that watches of [`WATCHED`] told of.
+    /// Changes reported by watches of [`WATCHED`].
     pub(crate) told: AtomicU32,
-    /// The revision at which all nodes have joined. From there each follows all Nodes: one machine cannot carry the lists of
-    /// all to all.
+    /// The revision at which all nodes have joined. Each node watches all Nodes from there, because one host cannot
+    /// serve a full list to every node.
     pub(crate) joined: SetOnce<String>,
-    /// Watches of all Nodes that the master could not go on with, so that an agent would have listed them.
+    /// Watches of all Nodes that the master could not resume, which would have made an agent relist.
     pub(crate) expired: AtomicU32,
     /// Requests that failed, and the last reason.
     pub(crate) failures: Mutex<(u32, String)>,
-    /// Nodes wait for each other: one machine cannot be thousands at the same instant.
+    /// Limits concurrency, because one host cannot simulate thousands of nodes at the same instant.
     turns: Semaphore,
     dials: Semaphore,
 }
@@ -65,7 +65,7 @@ pub(crate) static TALLY: Tally = Tally {
     dials: Semaphore::const_new(128),
 };
 
-/// Whether a request is over, well or because somebody else was first.
+/// Returns whether a request is finished: it succeeded or lost a race.
 pub(crate) fn noted<T>(outcome: Result<T>) -> bool {
     let Some(error) = outcome.err().filter(|error| !is_race(error)) else { return true };
     let mut failures = locked(&TALLY.failures);
@@ -102,7 +102,7 @@ pub(crate) struct Pod {
     pub(crate) name: String,
     uid: String,
     ip: Ipv4Addr,
-    /// Its stage and its restarts; held while it is worked on.
+    /// The pod's stage and restart count; locked while the pod is being updated.
     life: tokio::sync::Mutex<(Stage, u32)>,
 }
 
@@ -117,12 +117,12 @@ pub(crate) struct Node {
     name: String,
     user: User,
     wire: Mutex<Option<Wire>>,
-    /// By uid, and whether each was told to end.
+    /// The pods by UID, and whether each was asked to terminate.
     pods: Mutex<HashMap<String, (Arc<Pod>, bool)>>,
-    /// How far each watch has come.
+    /// The revision that each watch has reached.
     revisions: Mutex<HashMap<String, String>>,
     addresses: AtomicU32,
-    /// Cancelled, the node says nothing more.
+    /// When cancelled, the node stops sending requests.
     pub(crate) life: CancellationToken,
 }
 
@@ -155,7 +155,7 @@ impl Node {
     async fn run(self: Arc<Self>) {
         let mut is_registered = false;
         loop {
-            // A master that is away is no failure of a request.
+            // An unavailable master does not count as a failed request.
             if let Err(error) = self.session(&mut is_registered).await
                 && !is_registered
             {
@@ -166,7 +166,7 @@ impl Node {
         }
     }
 
-    /// The life of one connection.
+    /// Runs the node for the lifetime of one connection.
     async fn session(self: &Arc<Self>, is_registered: &mut bool) -> Result<()> {
         let turn = TALLY.dials.acquire().await?;
         let wire = self.user.connect().await?;
@@ -216,7 +216,7 @@ impl Node {
         }
     }
 
-    /// An informer: goes on where it was, and begins anew where the server no longer knows that revision.
+    /// Acts as an informer: resumes from its last revision, and relists if that revision has expired.
     async fn follow(self: &Arc<Self>, wire: &Wire, path: &str, synced: &Semaphore) -> Result<()> {
         let mut from = locked(&self.revisions).get(path).cloned();
         let mut unsynced = Some(synced);
@@ -225,7 +225,7 @@ impl Node {
             let mut is_listed = from.take().is_some();
             loop {
                 let mut next = std::pin::pin!(lines.next());
-                // A refusal of the revision comes at once: silence says that it was taken.
+                // An expired revision is rejected immediately, so silence means that it was accepted.
                 let line = match unsynced.filter(|_| is_listed) {
                     None => next.await?,
                     Some(synced) => match tokio::time::timeout(TAKEN, &mut next).await {
@@ -301,7 +301,7 @@ impl Node {
         }
     }
 
-    /// Takes a pod to a stage, and tells the API what a real node would.
+    /// Moves a pod to a stage and reports it to the API like a real node.
     pub(crate) fn work(self: &Arc<Self>, pod: &Arc<Pod>, goal: Stage) {
         let (node, pod) = (self.clone(), pod.clone());
         tokio::spawn(self.life.clone().run_until_cancelled_owned(async move {
@@ -351,7 +351,7 @@ impl Node {
     }
 }
 
-/// Counts a node as connected while it lives.
+/// Counts a node as connected until this guard is dropped.
 struct Connected;
 
 impl Connected {

@@ -1,9 +1,9 @@
-//! What nodes and users write, of the size that real ones have.
+//! The objects that nodes and users write, at realistic sizes.
 
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 
-/// The addresses of simulated nodes. The master's namespace has them all as its own.
+/// The addresses of simulated nodes. All of them are local in the master's network namespace.
 pub(crate) const ADDRESSES: &str = "198.18.0.0/16";
 pub(crate) const REPLICAS: u32 = 100;
 const CONTAINERS: [&str; 2] = ["app", "sidecar"];
@@ -31,7 +31,7 @@ const CONDITIONS: [(&str, &str, &str); 4] = [
     ("Ready", "KubeletReady", "kubelet is posting ready status"),
 ];
 
-/// What a node says of itself every five minutes.
+/// The status that a node reports every five minutes.
 pub(crate) fn heartbeat() -> Value {
     let conditions = CONDITIONS.map(|(kind, reason, message)| {
         json!({
@@ -79,7 +79,8 @@ pub(crate) fn lease(name: &str) -> Value {
     })
 }
 
-/// Pods of two containers, with the token that every pod gets. They leave a node as soon as it counts as lost.
+/// A Deployment of two-container pods with the usual service account token. They are evicted as soon as their node
+/// counts as lost.
 pub(crate) fn deployment(name: &str, replicas: u32) -> Value {
     let containers = CONTAINERS.map(|container| {
         json!({
@@ -101,12 +102,12 @@ pub(crate) fn service(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": [{"port": 80}]}})
 }
 
-/// Where a pod is in its life.
+/// The lifecycle stage of a pod.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Creating,
     Running,
-    /// Its containers have died, and will be started again.
+    /// Its containers have crashed and will be restarted.
     Crashed,
     Failed,
     Stopped,

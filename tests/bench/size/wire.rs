@@ -1,4 +1,4 @@
-//! A client that costs little: one connection of HTTP/2 with a certificate of its own, bytes in and bytes out.
+//! A lightweight client: one HTTP/2 connection with its own certificate that sends and receives raw bytes.
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -20,12 +20,12 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How long the requests of each verb took, and how many failed, while somebody wants to know.
+/// Request latencies and failure counts per verb, while recording is enabled.
 pub(crate) static TIMES: Mutex<Option<Times>> = Mutex::new(None);
 
 pub(crate) type Times = BTreeMap<&'static str, (Vec<Duration>, u32)>;
 
-/// The cluster's CA, and where its API is.
+/// The cluster's CA and API address.
 pub(crate) struct Authority {
     address: SocketAddr,
     certificate: String,
@@ -80,7 +80,7 @@ pub(crate) struct Wire {
     address: SocketAddr,
 }
 
-/// An answer that is no success.
+/// An error response.
 #[derive(Debug)]
 pub(crate) struct Refused(pub(crate) u16, String);
 
@@ -92,7 +92,7 @@ impl std::fmt::Display for Refused {
 
 impl std::error::Error for Refused {}
 
-/// Whether the object is there already, or no more: that happens to those who race.
+/// Returns whether the object already exists or is already gone, which is expected in a race.
 pub(crate) fn is_race(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(|Refused(code, _)| matches!(code, 404 | 409))
 }
@@ -130,7 +130,7 @@ impl Wire {
         Ok(body)
     }
 
-    /// One request to the last byte of its answer. `Null` is no body.
+    /// Sends one request and reads the whole response. `Null` means no body.
     pub(crate) async fn call(&self, verb: &'static str, path: &str, body: &Value) -> Result<Vec<u8>> {
         let began = Instant::now();
         let answer = async { whole(self.begin(verb, path, body).await?).await }.await;
@@ -142,7 +142,7 @@ impl Wire {
         answer
     }
 
-    /// Begins a watch as an informer does: from a revision, or with all that there is. `path` ends in `?` or `&`.
+    /// Starts a watch like an informer: from a revision, or with all existing objects. `path` ends in `?` or `&`.
     pub(crate) async fn watch(&self, path: &str, from: Option<&str>) -> Result<Lines> {
         let from = from.map_or_else(
             || "sendInitialEvents=true&resourceVersionMatch=NotOlderThan".to_owned(),

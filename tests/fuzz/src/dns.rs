@@ -1,4 +1,4 @@
-//! The DNS of a node, which reads what any pod sends.
+//! Fuzzes the node's DNS server, which parses input from any pod.
 
 use anyhow::{Context, Result, ensure};
 use orlop_dns::{Config, Dns};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::OnceLock;
 
-/// A question with or without EDNS.
+/// Builds a query with or without EDNS.
 fn question(name: &str, kind: u16, edns: bool) -> Vec<u8> {
     let mut message = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, u8::from(edns)];
     for label in name.split('.') {
@@ -21,10 +21,10 @@ fn question(name: &str, kind: u16, edns: bool) -> Vec<u8> {
     message
 }
 
-/// Questions of every kind that the cluster has an answer to.
+/// Queries of every type that the cluster can answer.
 ///
 /// # Errors
-/// Never; it has the type of the others.
+/// Never; the signature matches the other seed functions.
 pub fn seeds() -> Result<Vec<Vec<u8>>> {
     let names = [
         ("web.shop.svc.cluster.local", 1),
@@ -41,7 +41,7 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
     Ok(names.iter().flat_map(|(name, kind)| [false, true].map(|edns| question(name, *kind, edns))).collect())
 }
 
-/// A DNS that remembers a small shop.
+/// A DNS server with the records of a small sample application.
 fn dns() -> Result<Dns> {
     let service =
         |name: &str, spec: Value| json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec});
@@ -76,18 +76,21 @@ fn dns() -> Result<Dns> {
     Ok(dns?)
 }
 
-/// An answer belongs to its question, is no longer than the client takes, and is none to an answer.
+/// Checks that a response matches its query and fits the client's size limit, and that responses get no reply.
 pub(crate) fn run(input: &[u8]) -> Result<()> {
     static DNS: OnceLock<Result<Dns, String>> = OnceLock::new();
     let dns = DNS.get_or_init(|| dns().map_err(|error| error.to_string()));
     let dns = dns.as_ref().map_err(|error| anyhow::anyhow!("{error}"))?;
     let web = dns.answer(&question("web.shop.svc.cluster.local", 1, false)).context("no answer")?;
-    ensure!(web.ends_with(&[10, 96, 0, 7]), "it does not know the shop");
+    ensure!(web.ends_with(&[10, 96, 0, 7]), "the sample Service does not resolve");
     let Some(answer) = dns.answer(input) else { return Ok(()) };
     let flags = |message: &[u8]| message.get(2).copied().context("a message without a header");
-    ensure!(flags(input)? & 0x80 == 0 && flags(&answer)? & 0x80 != 0, "an answer to an answer");
-    ensure!(answer.get(..2) == input.get(..2), "an answer to another question");
-    ensure!((12..=1232).contains(&answer.len()), "an answer of {} bytes", answer.len());
-    ensure!(dns.answer(&answer).is_none(), "two servers would answer each other for ever");
+    ensure!(
+        flags(input)? & 0x80 == 0 && flags(&answer)? & 0x80 != 0,
+        "replied to a response, or the reply is not marked as a response"
+    );
+    ensure!(answer.get(..2) == input.get(..2), "the response ID does not match the query");
+    ensure!((12..=1232).contains(&answer.len()), "invalid response size: {} bytes", answer.len());
+    ensure!(dns.answer(&answer).is_none(), "replied to a response, so two servers would loop forever");
     Ok(())
 }

@@ -1,16 +1,16 @@
-//! Rules in CEL, which whoever may define a type or a policy writes.
+//! Fuzzes CEL rules, which anyone who may define a CRD or a policy can write.
 
 use anyhow::{Context, Result, ensure};
 use orlop_cel::{Activation, Decl, Env, Type, Value, Variable};
 use serde_json::json;
 
-/// What a run may cost.
+/// The cost limit of one evaluation.
 const BUDGET: u64 = 100_000;
 
-/// Expressions with all that the language has.
+/// Expressions that cover all language features.
 ///
 /// # Errors
-/// Never; it has the type of the others.
+/// Never; the signature matches the other seed functions.
 pub fn seeds() -> Result<Vec<Vec<u8>>> {
     let sources = [
         "self.replicas > 1 && self.names.all(n, n.startsWith('a') || n.matches('^[a-z]+$'))",
@@ -29,7 +29,8 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
     Ok(sources.iter().map(|source| source.as_bytes().to_vec()).collect())
 }
 
-/// What is refused is refused in words that point somewhere; what is taken ends within its budget, and the same way twice.
+/// Checks that a rejected expression gets a message with a position, and that an accepted one evaluates
+/// deterministically within its cost limit.
 pub(crate) fn run(input: &[u8]) -> Result<()> {
     let Ok(source) = std::str::from_utf8(input) else { return Ok(()) };
     let schema = json!({"type": "object", "properties": {
@@ -42,7 +43,7 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
     let program = match env.compile(source) {
         Ok(program) => program,
         Err(issues) => {
-            ensure!(issues.to_string().starts_with("ERROR: <input>:"), "a refusal without words");
+            ensure!(issues.to_string().starts_with("ERROR: <input>:"), "the compile error has no position");
             return Ok(());
         }
     };
@@ -59,7 +60,7 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
         Ok((shown, cost))
     };
     let (value, cost) = run()?;
-    ensure!(cost <= BUDGET + 1, "it cost {cost}");
-    ensure!(run()? == (value, cost), "it gives something else each time");
+    ensure!(cost <= BUDGET + 1, "the cost {cost} exceeds the limit");
+    ensure!(run()? == (value, cost), "evaluation is not deterministic");
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! Feeds parsers and the plugin loader with damaged input.
+//! Fuzzes parsers and the plugin loader.
 //!
-//! A *target* ([`targets`]) takes bytes and must neither panic, nor hang, nor break the promises that it checks. Inputs
-//! are made from *seeds* ([`seeds`]), which are valid, by a mutator that knows bytes, JSON and the sections of
-//! WebAssembly ([`mutate`]). Everything follows from one number, so a failure is found again.
+//! A *target* ([`targets`]) takes bytes and must not panic, hang or violate the invariants that it checks. Inputs are
+//! derived from valid *seeds* ([`seeds`]) by a mutator that understands bytes, JSON and WebAssembly sections
+//! ([`mutate`]). One random seed determines all inputs, so failures are reproducible.
 //!
 //! The tests run a bounded number of cases of each target, and every file below `corpus/`, which holds inputs that once
-//! failed. For hours of it: `cargo run --release -p orlop-fuzz -- TARGET --seconds 3600`.
+//! failed. For a long run: `cargo run --release -p orlop-fuzz -- TARGET --seconds 3600`.
 
 pub mod dns;
 pub mod expressions;
@@ -24,29 +24,29 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use targets::Target;
 
-/// Longest time that one case may take. Far above every deadline: machines that run tests are busy.
+/// Time limit for one case. It is far above every deadline, because test hosts are busy.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// When to stop.
 #[derive(Clone, Copy, Debug)]
 pub enum Until {
-    /// After so many cases.
+    /// After this many cases.
     Cases(u64),
-    /// After so long.
+    /// After this much time.
     Elapsed(Duration),
 }
 
-/// The folder of inputs that once failed.
+/// The directory of inputs that once failed.
 #[must_use]
 pub fn corpus(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target)
 }
 
-/// Runs a target over its seeds, its corpus, and then over what becomes of them. Returns the number of cases.
-/// `journal` is a file that holds the input of the moment, for failures that end the process.
+/// Runs a target on its seeds, its corpus, and then on mutations of them. Returns the number of cases.
+/// `journal` is a file that holds the current input, for failures that abort the process.
 ///
 /// # Errors
-/// At the first failure; its input is put into the corpus.
+/// At the first failure. The failing input is added to the corpus.
 pub fn run(target: &Target, seed: u64, until: Until, journal: Option<&Path>) -> Result<u64> {
     let begun = Instant::now();
     let mut inputs = (target.seeds)().with_context(|| format!("seeds of {}", target.name))?;
@@ -79,7 +79,7 @@ fn case(target: &Target, input: &[u8]) -> Result<()> {
     let fault = match outcome {
         Err(_) => "it panicked".to_owned(),
         Ok(Err(error)) => format!("{error:#}"),
-        Ok(Ok(())) if taken > TIMEOUT => format!("it took {taken:?}"),
+        Ok(Ok(())) if taken > TIMEOUT => format!("the case took {taken:?}"),
         Ok(Ok(())) => return Ok(()),
     };
     let directory = corpus(target.name);

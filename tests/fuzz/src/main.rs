@@ -1,19 +1,19 @@
-//! Feeds one target for as long as one likes.
+//! Fuzzes one target for a given time.
 
 use anyhow::{Context, Result};
 use clap::Parser;
 use orlop_fuzz::{Until, run, targets};
 use std::time::Duration;
 
-/// Feeds a parser or the plugin loader with damaged input, until it fails or the time is over.
+/// Fuzzes a parser or the plugin loader until it fails or the time limit is reached.
 #[derive(Parser)]
 struct Options {
     /// manifest, schema, inspect, load, answer, document, yaml, patch, text, configuration, watch, members or dns
     target: String,
-    /// How long.
+    /// How long to run, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// What the inputs follow from; another number, other inputs.
+    /// Random seed that determines the inputs.
     #[arg(long, default_value_t = 0)]
     seed: u64,
 }
@@ -23,9 +23,9 @@ fn main() -> Result<()> {
     let names = targets::ALL.map(|t| t.name).join(", ");
     let target = targets::ALL.iter().find(|t| t.name == options.target);
     let target =
-        target.with_context(|| format!("there is no target {}; there are {names}", options.target))?;
+        target.with_context(|| format!("unknown target {}; valid targets: {names}", options.target))?;
     let journal = std::env::temp_dir().join(format!("orlop-fuzz-{}-{}", target.name, std::process::id()));
-    println!("the input of the moment is in {}, should the process end", journal.display());
+    println!("if the process aborts, the current input is in {}", journal.display());
     let until = Until::Elapsed(Duration::from_secs(options.seconds));
     let cases = run(target, options.seed, until, Some(&journal))?;
     std::fs::remove_file(&journal).context("the journal")?;

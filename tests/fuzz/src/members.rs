@@ -1,4 +1,4 @@
-//! What members of the replicated store say to each other.
+//! Fuzzes the messages between members of the replicated store.
 
 use anyhow::{Error, Result};
 
@@ -10,7 +10,7 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
     Ok(orlop_raft::samples())
 }
 
-/// What is read and written is read as the same again.
+/// Checks that a decoded record survives an encode and decode round trip.
 pub(crate) fn run(input: &[u8]) -> Result<()> {
     orlop_raft::probe(input).map_err(Error::msg)
 }

@@ -1,14 +1,14 @@
-//! Makes damaged inputs from valid ones: as bytes, as JSON, and as the sections of WebAssembly.
+//! Mutates valid inputs as bytes, as JSON, and as WebAssembly sections.
 
 mod json;
 mod sections;
 
 use crate::random::Random;
 
-/// Longest input.
+/// Maximum input size.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Bytes that parsers stumble over.
+/// Byte sequences that often break parsers.
 const AWKWARD: [&[u8]; 30] = [
     b"\0",
     b"\xff",
@@ -42,7 +42,7 @@ const AWKWARD: [&[u8]; 30] = [
     b"\t",
 ];
 
-/// An endless source of damaged inputs.
+/// An endless source of mutated inputs.
 #[derive(Debug)]
 pub struct Mutator {
     random: Random,
@@ -50,13 +50,13 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// From these inputs.
+    /// Creates a mutator for the given inputs.
     #[must_use]
     pub const fn new(seed: u64, inputs: Vec<Vec<u8>>) -> Self {
         Self { random: Random::new(seed), inputs }
     }
 
-    /// The next one.
+    /// Returns the next input.
     pub fn make(&mut self) -> Vec<u8> {
         let Self { random, inputs } = self;
         let mut input = random.pick(inputs).cloned().unwrap_or_default();

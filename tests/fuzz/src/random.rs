@@ -1,4 +1,4 @@
-//! A generator of numbers that gives the same ones for the same seed, everywhere.
+//! A random number generator that yields the same sequence for the same seed on every platform.
 
 /// xorshift64*.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ impl Random {
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    /// A number below `end`; 0 where `end` is 0.
+    /// Returns a number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.next() >> 11).unwrap_or(0).checked_rem(end).unwrap_or(0)
     }
@@ -30,12 +30,12 @@ impl Random {
         self.below(n) == 0
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.below(of.len()))
     }
 
-    /// A part of `0..len`: where it begins and where it ends.
+    /// Returns the start and end of a random subrange of `0..len`.
     pub fn range(&mut self, len: usize) -> (usize, usize) {
         let begin = self.below(len + 1);
         let most = if self.one_in(4) { len - begin } else { (len - begin).min(16) };

@@ -15,7 +15,7 @@ fn repository() -> PathBuf {
 /// Manifests of all built-in plugins.
 ///
 /// # Errors
-/// Where they cannot be read.
+/// If they cannot be read.
 pub fn manifests() -> Result<Vec<Vec<u8>>> {
     let mut manifests = Vec::new();
     for kind in ["scheduler", "controllers", "admission", "clouds"] {
@@ -33,7 +33,7 @@ pub fn manifests() -> Result<Vec<Vec<u8>>> {
 /// Pairs of a `configSchema` and a configuration.
 ///
 /// # Errors
-/// Where the manifests cannot be read.
+/// If the manifests cannot be read.
 pub fn schemas() -> Result<Vec<Vec<u8>>> {
     let mut pairs = vec![json!({
         "schema": {
@@ -56,10 +56,10 @@ pub fn schemas() -> Result<Vec<Vec<u8>>> {
     Ok(pairs.iter().map(|pair| pair.to_string().into_bytes()).collect())
 }
 
-/// Small plugins: core modules of admission and scheduling, one of them with WASI.
+/// Small admission and scheduler plugins as core modules, one of them with WASI.
 ///
 /// # Errors
-/// Never; it has the type of the others.
+/// Never; the signature matches the other seed functions.
 pub fn plugins() -> Result<Vec<Vec<u8>>> {
     let section = r#"{"hooks": ["filter", "score", "permit"], "columns": ["node.labels"]}"#;
     let bodies = [("plugin.filter", "(i32.const 64)"), ("plugin.score", "unreachable")];
@@ -76,10 +76,10 @@ pub fn plugins() -> Result<Vec<Vec<u8>>> {
     ])
 }
 
-/// Plugins of real toolchains, as core modules of some 200 KB.
+/// Plugins built by real toolchains, as core modules of about 200 KB.
 ///
 /// # Errors
-/// Where they cannot be read.
+/// If they cannot be read.
 pub fn frozen() -> Result<Vec<Vec<u8>>> {
     let directory = repository().join("tests/fixtures/frozen");
     let mut plugins = plugins()?;
@@ -91,7 +91,7 @@ pub fn frozen() -> Result<Vec<Vec<u8>>> {
     Ok(plugins)
 }
 
-/// Answers of controllers: every kind of write, and what a plan says beside them.
+/// Controller responses: every kind of write, and the other fields of a plan.
 ///
 /// # Errors
 /// Never.
@@ -144,10 +144,10 @@ pub fn patches() -> Result<Vec<Vec<u8>>> {
     Ok(patches.iter().map(pair).collect())
 }
 
-/// Texts with all that YAML has, and JSON.
+/// Documents that cover all YAML features, and JSON.
 ///
 /// # Errors
-/// Where the shipped policies cannot be read.
+/// If the shipped policies cannot be read.
 pub fn yaml() -> Result<Vec<Vec<u8>>> {
     let texts = [
         "%YAML 1.1\n---\nbase: &base {mode: 0400, on: yes, at: 2001-12-14, ratio: 1_0.5e+3}\n\
@@ -185,7 +185,7 @@ pub fn texts() -> Result<Vec<Vec<u8>>> {
 /// Scheduler configurations.
 ///
 /// # Errors
-/// Where the shipped one cannot be read.
+/// If the shipped configuration cannot be read.
 pub fn configurations() -> Result<Vec<Vec<u8>>> {
     let shipped = fs::read(repository().join("policies/scheduler.yaml"))?;
     let profiles = json!({

@@ -1,4 +1,4 @@
-//! What is fed, and what it promises.
+//! The fuzz targets and their invariants.
 
 use crate::{dns, expressions, members, seeds, watch};
 use anyhow::{Result, ensure};
@@ -16,18 +16,18 @@ use orlop_scheduler::framework::Descriptor;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
-/// Something that takes bytes from strangers.
+/// Code that parses untrusted bytes.
 #[derive(Clone, Copy)]
 pub struct Target {
     /// Its name.
     pub name: &'static str,
     /// Valid inputs.
     pub seeds: fn() -> Result<Vec<Vec<u8>>>,
-    /// Feeds it; an error is a broken promise. It must not panic.
+    /// Runs one input. An error is a violated invariant. It must not panic.
     pub run: fn(&[u8]) -> Result<()>,
 }
 
-/// All of them.
+/// All targets.
 pub const ALL: [Target; 15] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
@@ -50,12 +50,16 @@ pub const ALL: [Target; 15] = [
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
 ];
 
-/// What is accepted can be written down and read again, and each consumer of a section takes it or says why not.
+/// An accepted manifest survives a round trip, and each consumer of a section accepts it or reports a reason.
 fn manifest(input: &[u8]) -> Result<()> {
     let Ok(manifest) = Manifest::parse(input) else { return Ok(()) };
     let again = Manifest::parse(&serde_json::to_vec(&manifest)?)?;
-    ensure!(again == manifest, "it is another one after it was written down");
-    ensure!(!manifest.name.is_empty() && manifest.name.len() <= 63, "its name is {:?}", manifest.name);
+    ensure!(again == manifest, "the manifest changed in a round trip");
+    ensure!(
+        !manifest.name.is_empty() && manifest.name.len() <= 63,
+        "invalid manifest name {:?}",
+        manifest.name
+    );
     if let Some(section) = &manifest.scheduler {
         let _ = Descriptor::from_manifest(&manifest.name, &serde_json::to_value(section)?);
     }
@@ -68,30 +72,30 @@ fn manifest(input: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Whatever a manifest says of its configuration, a configuration is taken or refused in words, and in time.
+/// For any schema in a manifest, a configuration is accepted or rejected with a message, within the time limit.
 fn schema(input: &[u8]) -> Result<()> {
     let Ok(pair) = serde_json::from_slice::<Value>(input) else { return Ok(()) };
     let (schema, config) = (pair.get("schema"), pair.get("config").unwrap_or(&Value::Null));
     match config::check(schema, config) {
         Ok(()) => ensure!(
             schema.is_none_or(|schema| config::check_schema(schema).is_ok()),
-            "a schema that is refused let a configuration pass"
+            "an invalid schema accepted a configuration"
         ),
-        Err(error) => ensure!(!error.to_string().is_empty(), "an error without words"),
+        Err(error) => ensure!(!error.to_string().is_empty(), "the error message is empty"),
     }
     Ok(())
 }
 
-/// What is refused is refused in words.
+/// A rejected plugin gets an error message.
 fn inspect(input: &[u8]) -> Result<()> {
     match orlop_plugin::inspect(input) {
-        Ok(inspection) => ensure!(inspection.size == input.len(), "its size is {}", inspection.size),
-        Err(error) => ensure!(!error.to_string().is_empty(), "an error without words"),
+        Ok(inspection) => ensure!(inspection.size == input.len(), "wrong plugin size: {}", inspection.size),
+        Err(error) => ensure!(!error.to_string().is_empty(), "the error message is empty"),
     }
     Ok(())
 }
 
-/// Reads, compiles, links, starts and asks. Whatever comes of it comes in time.
+/// Reads, compiles, links, starts and calls a plugin. Any outcome must arrive within the time limit.
 fn load(input: &[u8]) -> Result<()> {
     static RUNTIME: OnceLock<Result<Runtime, String>> = OnceLock::new();
     let runtime = RUNTIME.get_or_init(|| Runtime::new(&RuntimeOptions::default()).map_err(|e| e.to_string()));
@@ -114,7 +118,7 @@ fn load(input: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// No more memory and no more time than this, whatever the manifest wishes.
+/// Caps memory and time, regardless of what the manifest requests.
 fn options(compiled: &Compiled) -> PluginOptions {
     let mut options = PluginOptions::from_manifest(compiled.manifest());
     options.limits.memory_bytes = options.limits.memory_bytes.min(16 << 20);
@@ -166,14 +170,14 @@ fn admit(runtime: &Runtime, compiled: &Compiled) {
     let _ = slot.validate(&[request]);
 }
 
-/// What is accepted is as much as the host can carry out and keep; what is refused is refused in words.
+/// An accepted response stays within what the host can execute and store; a rejected one gets an error message.
 fn answer(input: &[u8]) -> Result<()> {
     let plain: Value = serde_json::from_slice(input).unwrap_or_default();
     let items = plain.get("plans").and_then(Value::as_array).map_or(1, Vec::len);
     let response = match Response::parse(input, items) {
         Ok(response) => response,
         Err(error) => {
-            ensure!(!error.to_string().is_empty(), "an error without words");
+            ensure!(!error.to_string().is_empty(), "the error message is empty");
             return Ok(());
         }
     };
@@ -189,23 +193,27 @@ fn answer(input: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// The decoder of request bodies finds what a plain parser of JSON finds, or an error.
+/// The request body decoder returns the same value as a plain JSON parser, or an error.
 fn document(input: &[u8]) -> Result<()> {
     let plain: Option<Value> = serde_json::from_slice(input).ok();
     if let Ok(decoded) = orlop_apimachinery::schema::decode::parse_json(input) {
-        ensure!(plain.is_some_and(|plain| plain == decoded.value), "a plain parser reads it otherwise");
+        ensure!(
+            plain.is_some_and(|plain| plain == decoded.value),
+            "a plain JSON parser returns a different value"
+        );
     }
     Ok(())
 }
 
-/// What is read can be written and read again, and configuration is read as everything else. JSON can be written, too.
+/// A parsed document survives a round trip, and configuration parses like any other document. JSON input can be written
+/// too.
 fn yaml(input: &[u8]) -> Result<()> {
     for document in orlop_yaml::documents(input) {
         let Ok(document) = document else { break };
         let Ok((value, duplicates)) = document.to_value() else { continue };
         returns(&value)?;
         if duplicates.is_empty() {
-            ensure!(document.parse::<Value>()? == value, "as a type it is another value");
+            ensure!(document.parse::<Value>()? == value, "typed parsing returns a different value");
         }
     }
     match serde_json::from_slice::<Value>(input) {
@@ -217,14 +225,14 @@ fn yaml(input: &[u8]) -> Result<()> {
     }
 }
 
-/// A value that is written is read back.
+/// Checks that a value survives a write and read round trip.
 fn returns(value: &Value) -> Result<()> {
     let text = orlop_yaml::to_string(value);
     let read = match orlop_yaml::documents(text.as_bytes()).next() {
         Some(document) => document?.to_value()?.0,
         None => Value::Null,
     };
-    ensure!(read == *value, "{value} became {read} by way of\n{text}");
+    ensure!(read == *value, "{value} became {read} in a round trip through\n{text}");
     Ok(())
 }
 
@@ -246,7 +254,7 @@ fn whole(value: &mut Value) {
     }
 }
 
-/// A patch that does not apply changes nothing; a difference, applied, gives what was compared.
+/// A patch that fails changes nothing, and applying a diff yields the document that it was computed for.
 fn patch(input: &[u8]) -> Result<()> {
     let Ok(mut pair) = serde_json::from_slice::<Value>(input) else { return Ok(()) };
     let Some(fields) = pair.as_object_mut() else { return Ok(()) };
@@ -261,16 +269,16 @@ fn patch(input: &[u8]) -> Result<()> {
     merge_patch(&mut merged, &patch);
     let once = merged.clone();
     merge_patch(&mut merged, &patch);
-    ensure!(merged == once, "a merge patch applied twice is another");
+    ensure!(merged == once, "the merge patch is not idempotent");
     if target.is_object() && once.is_object() {
         let mut rebuilt = target.clone();
         merge_patch(&mut rebuilt, &merge_diff(&target, &once));
-        ensure!(rebuilt == once, "the difference does not lead from one to the other");
+        ensure!(rebuilt == once, "applying the diff does not yield the target");
     }
     Ok(())
 }
 
-/// A quantity that is read and written is the same.
+/// A quantity survives a parse and format round trip.
 fn text(input: &[u8]) -> Result<()> {
     let Ok(text) = std::str::from_utf8(input) else { return Ok(()) };
     let _ = Selector::parse(text);

@@ -1,4 +1,4 @@
-//! The decoder of watches, which reads what any server sends.
+//! Fuzzes the watch decoder, which parses input from any server.
 
 use anyhow::{Result, ensure};
 use orlop_client::ApiError;
@@ -6,17 +6,17 @@ use orlop_client::https::WatchDecoder;
 use serde_json::json;
 use std::collections::VecDeque;
 
-/// Watches of every kind of event.
+/// Watch streams with every kind of event.
 ///
 /// # Errors
-/// Never; it has the type of the others.
+/// Never; the signature matches the other seed functions.
 pub fn seeds() -> Result<Vec<Vec<u8>>> {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "resourceVersion": "7", "uid": "u"}});
     let bookmark =
         json!({"metadata": {"resourceVersion": "9", "annotations": {"k8s.io/initial-events-end": "true"}}});
     let status = json!({"kind": "Status", "status": "Failure", "reason": "Expired", "code": 410});
     let event = |kind: &str, object| format!("{}\n", json!({"type": kind, "object": object}));
-    // As Go writes structures.
+    // The way Go serializes structs.
     let foreign =
         r#"{"type":"MODIFIED","object":{"kind":"Pod","apiVersion":"v1","metadata":{"uid":"u","name":"a"}}}"#;
     let changes = ["ADDED", "MODIFIED", "DELETED"].map(|kind| event(kind, &pod)).concat();
@@ -26,16 +26,16 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
     ])
 }
 
-/// It does not matter where the wire cuts, and what is refused is refused in words.
+/// The result does not depend on chunk boundaries, and rejected input gets an error message.
 pub(crate) fn decode(input: &[u8]) -> Result<()> {
     let (whole, fault) = events(&[input]);
     if let Some(fault) = &fault {
-        ensure!(!fault.to_string().is_empty(), "an error without words");
+        ensure!(!fault.to_string().is_empty(), "the error message is empty");
     }
     let (begin, end) =
         input.split_at(input.iter().map(|b| usize::from(*b)).sum::<usize>() % (input.len() + 1));
     let (cut, other) = events(&[begin, end]);
-    ensure!(whole == cut && fault.is_some() == other.is_some(), "in two pieces it is another watch");
+    ensure!(whole == cut && fault.is_some() == other.is_some(), "the result depends on the chunk boundary");
     Ok(())
 }
 

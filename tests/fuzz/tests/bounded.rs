@@ -1,4 +1,4 @@
-//! Some cases of every target, the same in every run; for more see `docs/internals/contributing.md`.
+//! A fixed set of cases for every target. For longer runs, see `docs/internals/contributing.md`.
 
 use anyhow::Result;
 use orlop_fuzz::{Until, run, targets};
@@ -15,27 +15,27 @@ fn manifests() -> Result<()> {
 }
 
 #[test]
-fn schemas_of_configurations() -> Result<()> {
+fn configuration_schemas() -> Result<()> {
     bounded("schema", 4_000)
 }
 
 #[test]
-fn files_of_plugins() -> Result<()> {
+fn plugin_files() -> Result<()> {
     bounded("inspect", 1_500)
 }
 
 #[test]
-fn plugins_from_bytes_to_answers() -> Result<()> {
+fn plugin_loading_and_calls() -> Result<()> {
     bounded("load", 1_500)
 }
 
 #[test]
-fn answers_of_controllers() -> Result<()> {
+fn controller_responses() -> Result<()> {
     bounded("answer", 4_000)
 }
 
 #[test]
-fn bodies_of_requests() -> Result<()> {
+fn request_bodies() -> Result<()> {
     bounded("document", 4_000)
 }
 
@@ -65,17 +65,17 @@ fn watches() -> Result<()> {
 }
 
 #[test]
-fn transactions_of_etcds_clients() -> Result<()> {
+fn etcd_client_transactions() -> Result<()> {
     bounded("etcd", 20_000)
 }
 
 #[test]
-fn words_of_members_of_the_store() -> Result<()> {
+fn store_member_messages() -> Result<()> {
     bounded("members", 20_000)
 }
 
 #[test]
-fn questions_of_pods() -> Result<()> {
+fn dns_queries() -> Result<()> {
     bounded("dns", 20_000)
 }
 

@@ -1,8 +1,8 @@
-//! Admission plugins, good ones and bad ones.
+//! Admission plugins, both well-behaved and misbehaving.
 
 use crate::{module, world};
 
-/// Lets every request pass.
+/// Allows every request.
 pub const ALLOW: &str = "
     (local $i i32)
     (block $done (loop $next
@@ -14,7 +14,7 @@ pub const ALLOW: &str = "
     (i32.store (i32.const 68) (local.get $len))
     (i32.const 64)";
 
-/// Lets every request pass, long after its deadline.
+/// Allows every request, long after its deadline.
 pub const LATE: &str = "
     (local $i i32) (local $n i64)
     (local.set $n (i64.const 10000000000))
@@ -29,14 +29,14 @@ pub const LATE: &str = "
     (i32.store (i32.const 68) (local.get $len))
     (i32.const 64)";
 
-/// Refuses every request, without a word.
+/// Denies every request, without a message.
 pub const DENY: &str = "
     (memory.fill (i32.const 8192) (i32.const 0) (i32.const 4096))
     (i32.store (i32.const 64) (i32.const 8192))
     (i32.store (i32.const 68) (local.get $len))
     (i32.const 64)";
 
-/// Bodies of `mutate` that misbehave, each with the word that the failure must carry.
+/// Misbehaving bodies of `mutate`, each with the text that the error must contain.
 pub const BAD: &[(&str, &str, &str)] = &[
     ("trap", "unreachable", "Trap"),
     ("out of bounds", "(i32.load (i32.const -16))", "Trap"),
@@ -99,14 +99,14 @@ pub fn plugin(name: &str, body: &str) -> Vec<u8> {
     build(&manifest(name), "", "(i32.const 32)", body)
 }
 
-/// A plugin whose `init` answers with an error.
+/// A plugin whose `init` returns an error.
 pub fn refusing(name: &str) -> Vec<u8> {
     let init = "(i32.store8 (i32.const 96) (i32.const 1))
         (i32.store (i32.const 100) (i32.const 128)) (i32.store (i32.const 104) (i32.const 4)) (i32.const 96)";
     build(&manifest(name), "", init, ALLOW)
 }
 
-/// A plugin with an import of its own.
+/// A plugin with an additional import.
 pub fn importing(name: &str, import: &str) -> Vec<u8> {
     build(
         &manifest(name),
@@ -116,12 +116,12 @@ pub fn importing(name: &str, import: &str) -> Vec<u8> {
     )
 }
 
-/// A module with all parts given.
+/// Builds a module from the given parts.
 pub fn build(manifest: &str, imports: &str, init: &str, mutate: &str) -> Vec<u8> {
     with_phases(manifest, imports, init, mutate, ALLOW)
 }
 
-/// The same, with a body for `validate` too.
+/// Like `build`, with a body for `validate` too.
 pub fn with_phases(manifest: &str, imports: &str, init: &str, mutate: &str, validate: &str) -> Vec<u8> {
     let text = format!(
         r#"(module

@@ -1,4 +1,4 @@
-//! A plugin as toolchains for whole programs emit it: a core module that imports the WASI before components.
+//! A plugin as toolchains for standalone programs emit it: a core module that imports WASI preview 1.
 
 use crate::{module, world};
 

@@ -1,4 +1,4 @@
-//! Controllers of a few lines of WebAssembly text, which look at ConfigMaps one by one.
+//! Minimal controllers in WebAssembly text that reconcile ConfigMaps one at a time.
 
 use crate::{module, world};
 use serde_json::json;
@@ -7,7 +7,8 @@ use std::fmt::Write as _;
 /// A plan that does nothing, for one key.
 pub const ONE: &str = r#"{"plans": [{}]}"#;
 
-/// What `reconcile` does instead of answering, or before, with the word that the failure must carry.
+/// Misbehaving code that `reconcile` runs before or instead of returning, each with the text that the error must
+/// contain.
 pub const BAD: &[(&str, &str, &str)] = &[
     ("traps", "unreachable", "Trap"),
     ("loops", "(loop $forever (br $forever))", "Deadline"),
@@ -22,17 +23,17 @@ pub const BAD: &[(&str, &str, &str)] = &[
     ("eats memory", "(loop $more (drop (memory.grow (i32.const 16))) (br $more))", "MemoryLimit"),
 ];
 
-/// A controller `Clerk`, which does `first`, then answers with `answer`.
+/// A controller named `Clerk` that runs `first`, then returns `answer`.
 pub fn clerk(answer: &str, first: &str) -> Vec<u8> {
     build("", answer, first)
 }
 
-/// The same, with an import that no host offers.
+/// The same controller, with an import that no host provides.
 pub fn importing() -> Vec<u8> {
     build("(import \"other:sockets/tcp@0.2.0\" \"connect\" (func (result i32)))", ONE, "")
 }
 
-/// A controller made of a module in text that exports its world, and a manifest.
+/// Builds a controller from a manifest and a text module that exports the controller world.
 pub fn assemble(text: &str, manifest: &str) -> Vec<u8> {
     module(text, &world("controller", "controller"), manifest)
 }
@@ -43,7 +44,7 @@ fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
         text
     });
     let length = answer.len();
-    // Behind the answer there is room for a request.
+    // Leave space for a request after the response.
     let room = (1024 + length).next_multiple_of(1 << 16);
     let pages = room / (1 << 16) + 16;
     let text = format!(

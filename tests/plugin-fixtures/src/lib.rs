@@ -1,7 +1,7 @@
-//! Plugins of a few lines of WebAssembly text, as toolchains would emit them: canonical-ABI exports, a `component-type`
-//! section and a manifest. There are good ones, and one for each way to misbehave.
+//! Minimal plugins in WebAssembly text, as toolchains would emit them: canonical-ABI exports, a `component-type`
+//! section and a manifest. Some are well-behaved, and there is one for each way to misbehave.
 //!
-//! [`built_in`] has the real ones, which `cargo xtask plugins` builds.
+//! [`built_in`] returns the real plugins, which `cargo xtask plugins` builds.
 #![forbid(unsafe_code)]
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -21,18 +21,18 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Where `cargo xtask plugins` puts them, and everything else of the tests.
+/// The directory for the output of `cargo xtask plugins` and for other test artifacts.
 fn artifacts() -> PathBuf {
     env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from).join("orlop")
 }
 
-/// The folder of compiled plugins that the tests' clusters share.
+/// The directory of compiled plugins that test clusters share.
 #[must_use]
 pub fn compiled() -> PathBuf {
     artifacts().join("plugin-cache")
 }
 
-/// The interfaces of a kind of plugins, and its world of this name.
+/// Returns the interfaces of a plugin kind and its world called `name`.
 fn world(kind: &str, name: &str) -> (Resolve, WorldId) {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_path(repository().join("wit").join(kind)).unwrap();
@@ -40,7 +40,7 @@ fn world(kind: &str, name: &str) -> (Resolve, WorldId) {
     (resolve, world)
 }
 
-/// The module that a text makes, with the types of its world and a manifest.
+/// Assembles a text module and embeds the types of its world and a manifest.
 fn module(text: &str, (resolve, world): &(Resolve, WorldId), manifest: &str) -> Vec<u8> {
     let mut module = wat::parse_str(text).unwrap();
     embed_component_metadata(&mut module, resolve, *world, StringEncoding::UTF8).unwrap();
@@ -71,10 +71,10 @@ fn leb128(out: &mut Vec<u8>, mut value: usize) {
     }
 }
 
-/// Name and module of each plugin that the program carries.
+/// Returns the name and module of each built-in plugin.
 ///
 /// # Panics
-/// Where they are not there: run `cargo xtask plugins` first.
+/// If the plugins are missing: run `cargo xtask plugins` first.
 #[must_use]
 pub fn built_in() -> &'static [(&'static str, &'static [u8])] {
     static PLUGINS: LazyLock<Vec<(&str, &[u8])>> = LazyLock::new(|| {

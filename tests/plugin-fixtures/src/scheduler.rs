@@ -1,7 +1,6 @@
-//! Scheduler plugins of 2.0 of a few lines of WebAssembly text, as a toolchain would emit them.
+//! Minimal scheduler plugins (interface 2.0) in WebAssembly text, as a toolchain would emit them.
 //!
-//! Every function answers with nothing at all (zeros: no bits, no classes, allowed, the host binds) but those whose
-//! bodies are given.
+//! Unless a body is given, every function returns zeros: no bits, no classes, allowed, the host binds.
 
 use crate::{module, repository};
 use wit_parser::Resolve;
@@ -35,12 +34,12 @@ const FUNCTIONS: [(&str, &str, &str, bool); 22] = [
     ("lifecycle", "init", "i32 i32", true),
 ];
 
-/// A body that answers with a list of `count` items whose bytes are those of `items`.
+/// A function body that returns a list of `count` items, encoded in `items`.
 pub fn list(count: usize, items: &[u8]) -> String {
     parts(&[], &[(count, items)])
 }
 
-/// A body that answers with a record of numbers (of 32 bits) and then lists.
+/// A function body that returns a record of 32-bit numbers followed by lists.
 pub fn parts(numbers: &[u32], lists: &[(usize, &[u8])]) -> String {
     let mut body = String::new();
     let mut store = |at: usize, value: u32| {
@@ -64,12 +63,12 @@ pub fn parts(numbers: &[u32], lists: &[(usize, &[u8])]) -> String {
     body
 }
 
-/// The bytes of numbers.
+/// Encodes numbers as bytes.
 pub fn words(numbers: &[u32]) -> Vec<u8> {
     numbers.iter().flat_map(|n| n.to_le_bytes()).collect()
 }
 
-/// The manifest of a plugin of 2.0, with `section` as its `scheduler` object.
+/// The manifest of a plugin for interface 2.0, with `section` as its `scheduler` object.
 pub fn manifest(section: &str) -> String {
     format!(
         r#"{{"manifestVersion": 1, "name": "Fixture", "kind": "scheduler",
@@ -78,7 +77,8 @@ pub fn manifest(section: &str) -> String {
     )
 }
 
-/// A plugin that exports `plugin` and these optional interfaces. `bodies` are those of functions, by interface and name.
+/// A plugin that exports `plugin` and the given optional interfaces. `bodies` holds function bodies by interface and
+/// name.
 pub fn build(manifest: &str, interfaces: &[&str], bodies: &[(&str, &str)]) -> Vec<u8> {
     let mut functions = String::new();
     for (interface, name, parameters, answers) in FUNCTIONS {

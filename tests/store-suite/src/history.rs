@@ -1,7 +1,7 @@
-//! Clients that write down what they ask and what they are told, and the checkers that judge it afterwards.
+//! Clients that record their requests and responses, and checkers that verify the history afterwards.
 //!
-//! The store claims an order for all that happens: its revisions. So no order is searched for; the checkers see
-//! whether the claimed one explains every answer, and agrees with the order in time.
+//! The store's revisions define a total order. The checkers therefore do not search for an order: they verify that this
+//! one explains every response and agrees with real time.
 
 mod calls;
 mod leases;
@@ -15,19 +15,19 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// All keys begin so.
+/// The prefix of all keys.
 const PREFIX: &str = "/history/";
 const KEYS: u64 = 3;
 
-/// When something happened: after how many other things, and by a clock that is right.
+/// When something happened: a sequence number and the time on an accurate clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Moment(u64, Duration);
 
-/// A key, and its new value where it was not deleted.
+/// A key and its new value, or `None` if it was deleted.
 type Change = (Bytes, Option<Bytes>);
 /// Value and mod revision of each key.
 type State = BTreeMap<Bytes, (Bytes, u64)>;
-/// When it came, up to which revision it goes, and its events.
+/// The arrival time, the revision reached, and the events.
 type Batch = (Moment, u64, Vec<(u64, Change)>);
 /// What each revision changed.
 type Log = BTreeMap<u64, Vec<Change>>;
@@ -45,7 +45,7 @@ enum Asked {
 
 #[derive(Clone, Debug)]
 enum Told {
-    /// Nobody knows whether it happened.
+    /// The outcome is unknown.
     Nothing,
     Refused,
     State {
@@ -75,7 +75,7 @@ struct Call {
     ended: Moment,
 }
 
-/// One watch, which goes on from where it was wherever it is resumed.
+/// One watch, which continues from its last revision on whichever store it is resumed.
 #[derive(Clone, Debug)]
 struct Watch {
     span: Span,
@@ -89,28 +89,28 @@ impl Watch {
     }
 }
 
-/// All that was seen. The first watch is of all keys, from before the first call.
+/// Everything that was observed. The first watch covers all keys and starts before the first call.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     calls: Vec<Call>,
     watches: Vec<Watch>,
-    /// Until when each lease was promised to last.
+    /// The guaranteed minimum expiry time of each lease.
     promised: BTreeMap<LeaseId, Duration>,
     moments: u64,
 }
 
 impl History {
-    /// Judges it, once the first watch has come to the end. `slack` is how far a member's clock may have run ahead.
+    /// Checks the history once the first watch has caught up. `slack` is how far a member's clock may have run ahead.
     ///
     /// # Errors
-    /// The first promise that was broken.
+    /// The first violated guarantee.
     pub fn check(&self, slack: Duration) -> Result<(), String> {
         let log = watches::check(self)?;
         calls::check(self, &log)?;
         leases::check(self, slack)
     }
 
-    /// Whether the first watch has come as far as anybody else.
+    /// Returns whether the first watch has reached the newest revision that any client saw.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let answers = self.calls.iter().filter_map(|call| call.told.revision());
@@ -128,7 +128,7 @@ impl History {
     }
 }
 
-/// Acts on stores that are one cluster, and keeps the history.
+/// Sends operations to the stores of one cluster and records the history.
 pub struct Recorder {
     history: Mutex<History>,
     clock: Box<dyn Fn() -> Duration + Send + Sync>,
@@ -139,7 +139,7 @@ fn key(number: u64) -> Bytes {
 }
 
 impl Recorder {
-    /// `revision` is the store's; nobody has written the recorder's keys.
+    /// `revision` is the store's current revision. The recorder's keys must not have been written yet.
     pub fn new(revision: u64, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         let all = Watch { span: Span::below(PREFIX.into()), after: revision, batches: Vec::new() };
         Self {
@@ -148,7 +148,7 @@ impl Recorder {
         }
     }
 
-    /// So far.
+    /// Returns the history so far.
     pub fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap()
     }
@@ -159,7 +159,7 @@ impl Recorder {
         Moment(history.moments, (self.clock)())
     }
 
-    /// Written down before it is asked: whoever asks may be killed.
+    /// Records the call before sending it, because the caller may be killed.
     async fn call(&self, asked: Asked, work: impl Future<Output = Result<Told, StoreError>>) -> Told {
         let begun = self.now();
         let place = {
@@ -207,7 +207,7 @@ impl Recorder {
         .await;
     }
 
-    /// Reads, puts, deletes, or compares and swaps, as a random number says.
+    /// Performs a read, put, delete or compare-and-swap, chosen by `random`.
     pub async fn act(&self, store: &dyn Store, random: u64) {
         let (key, value) = (key(random / 8 % KEYS), Some(self.now().0.to_string().into()));
         match random % 8 {
@@ -224,13 +224,13 @@ impl Recorder {
         }
     }
 
-    /// Puts the key of a lease, which nobody else writes. The lease must not be revoked, only be left to end.
+    /// Puts the key of a lease, which no other client writes. The lease must be left to expire, not revoked.
     pub async fn hold(&self, store: &dyn Store, lease: LeaseId) {
         let value = Some(self.now().0.to_string().into());
         self.write(store, (format!("{PREFIX}lease-{lease}").into(), value), None, lease).await;
     }
 
-    /// Notes that a lease lasts for `ttl` from now on, where `renewal` ends with `true`.
+    /// Records that a lease lasts for `ttl` from now, if `renewal` returns `true`.
     pub async fn renew(&self, lease: LeaseId, ttl: Duration, renewal: impl Future<Output = bool>) -> bool {
         let until = self.now().1 + ttl;
         let renewed = renewal.await;
@@ -244,7 +244,7 @@ impl Recorder {
         renewed
     }
 
-    /// One more watch, of one key from a revision on. Returns its number.
+    /// Adds a watch on one key, starting after a revision. Returns its index.
     pub fn add_watch(&self, random: u64, after: u64) -> usize {
         let watches = &mut self.history().watches;
         let after = after.max(watches[0].after);
@@ -252,15 +252,15 @@ impl Recorder {
         watches.len() - 1
     }
 
-    /// How far a watch has come.
+    /// Returns the revision that a watch has reached.
     pub fn reached(&self, watch: usize) -> u64 {
         self.history().watches[watch].reached()
     }
 
-    /// Goes on with a watch until the store ends it, or somebody else has gone on with it.
+    /// Continues a watch until the store closes it or another task has resumed it.
     ///
     /// # Errors
-    /// Why the store ended it.
+    /// The reason why the store closed it.
     pub async fn follow(&self, store: &dyn Store, watch: usize) -> Result<(), StoreError> {
         let Span { start, end } = self.history().watches[watch].span.clone();
         let mut reached = self.reached(watch);

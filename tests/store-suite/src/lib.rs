@@ -1,5 +1,4 @@
-//! What every backend of the store must do. A test binary says by [`store_suite`] how to open an empty
-//! store.
+//! Conformance tests for store backends. A test binary uses [`store_suite`] to specify how to open an empty store.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -48,7 +47,7 @@ fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Reads events until the watch has reached `revision`, checking what holds for every watch.
+/// Reads events until the watch has reached `revision`, checking the invariants of every watch.
 async fn events_until(rx: &mut WatchReceiver, after: u64, revision: u64) -> Vec<Event> {
     let mut seen = Seen { reached: after, events: Vec::new() };
     while seen.reached < revision {
@@ -57,7 +56,7 @@ async fn events_until(rx: &mut WatchReceiver, after: u64, revision: u64) -> Vec<
     seen.events
 }
 
-/// Like [`events_until`], and watches again from where it was when it is closed for being slow.
+/// Like [`events_until`], but resumes the watch when it is closed for being slow.
 async fn follow_until(store: &dyn Store, span: (&str, &str), after: u64, revision: u64) -> Vec<Event> {
     let mut seen = Seen { reached: after, events: Vec::new() };
     let mut rx = store.watch(b(span.0), b(span.1), after).await.unwrap();
@@ -77,7 +76,7 @@ async fn next(rx: &mut WatchReceiver) -> Option<Result<WatchBatch, StoreError>> 
     tokio::time::timeout(TIMEOUT, rx.recv()).await.expect("no event")
 }
 
-/// What came of a watch so far.
+/// What a watch has delivered so far.
 struct Seen {
     reached: u64,
     events: Vec<Event>,
@@ -95,7 +94,7 @@ impl Seen {
             let revision = event.kv.mod_revision;
             let last = self.events.last().map_or(0, |e| e.kv.mod_revision);
             assert!(last <= revision, "out of order");
-            assert!(revision > self.reached || batch.revision == self.reached, "twice or too late");
+            assert!(revision > self.reached || batch.revision == self.reached, "duplicate or late event");
             assert!(revision <= batch.revision, "an event beyond the batch's revision");
             self.events.push(event.clone());
         }
@@ -151,7 +150,7 @@ pub async fn transactions(store: Opened) {
     assert!(result.succeeded);
     let [OpResult::Put(kv)] = result.results.as_slice() else { panic!("{result:?}") };
     assert_eq!((kv.create_revision, kv.mod_revision, kv.version), (2, 2, 1));
-    // All compares must hold, and all steps share one revision and see those before.
+    // All compares must hold. All steps share one revision and see the effects of earlier steps.
     let txn = Txn {
         compares: vec![
             Compare::ModRevision { key: b("a"), revision: 1 },
@@ -193,7 +192,7 @@ pub async fn transactions(store: Opened) {
     assert_eq!(list_at(s, "", "\0", 0).await, [("a".to_owned(), "2".to_owned())]);
 }
 
-/// What Kubernetes does not use: compares of each field, ranges, and transactions within each other.
+/// Features that Kubernetes does not use: compares on each field, ranges, and nested transactions.
 pub async fn transactions_in_full(store: Opened) {
     let s = store.as_ref();
     for (key, value) in [("/a", "1"), ("/b", "2"), ("/b", "3"), ("z", "4")] {
@@ -218,7 +217,7 @@ pub async fn transactions_in_full(store: Opened) {
     {
         assert_eq!(s.txn(Txn::of([put_op("new", ""), op])).await, Err(error));
     }
-    assert_eq!(get(s, "new").await, None, "what is refused changes nothing");
+    assert_eq!(get(s, "new").await, None, "a rejected transaction changes nothing");
     // The inner compare sees the keys that were deleted before it.
     let compares = vec![field(&all, Relation::Greater, Operand::Version(0))];
     let steps = [
@@ -319,7 +318,7 @@ pub async fn reads_of_the_past(store: Opened) {
     assert!(matches!(s.compact(201).await, Err(StoreError::Future { .. })));
     assert!(matches!(s.watch(b("k5"), b(""), 149).await, Err(StoreError::Compacted { .. })));
     assert!(matches!(s.watch(b("k5"), b(""), 201).await, Err(StoreError::Future { .. })));
-    // The history after the compacted revision is whole.
+    // The history after the compacted revision is complete.
     let mut rx = s.watch(b(""), b("\0"), 150).await.unwrap();
     let events = events_until(&mut rx, 150, 200).await;
     assert_eq!(events.len(), 50);
@@ -348,7 +347,7 @@ pub async fn watches(store: Opened) {
     put(s, "/a/2", "z").await;
     put(s, "/b/2", "z").await;
     let all = ["Put /a/1=x@1 was -", "Put /a/1=y@3 was x@1", "Delete /a/1=@4 was y@3", "Put /a/2=z@5 was -"];
-    // The last revision is another prefix's: it is reached by a progress notification.
+    // The last revision belongs to another prefix, so a progress notification reports it.
     assert_eq!(brief(&events_until(&mut prefix, 0, 6).await), all);
     assert_eq!(brief(&events_until(&mut single, 1, 6).await), all[1..3]);
     let expected = ["Put /a/2=z@5 was -", "Put /b/2=z@6 was -"];
@@ -358,7 +357,7 @@ pub async fn watches(store: Opened) {
     assert!(events_until(&mut prefix, 6, 7).await.is_empty());
 }
 
-/// Watches begin at every moment of a storm of writes, and each sees exactly what it should.
+/// Watches start at arbitrary moments during a burst of writes, and each sees exactly the expected events.
 pub async fn watches_that_join_late(store: Opened) {
     const WRITES: u64 = 12_000;
     let writer = {
@@ -448,7 +447,7 @@ pub async fn bad_requests(store: Opened) {
         assert!(matches!(s.txn(txn).await, Err(StoreError::Invalid { .. })));
     }
     assert_eq!(s.revision(), 0);
-    // Nearly the largest that is allowed goes through: a backend may add a prefix, and read the key, too.
+    // A request close to the size limit succeeds. The margin lets a backend add a prefix and read the key too.
     let key = Bytes::from(vec![0u8; MAX_KEY - 8]);
     let value = Bytes::from(vec![b'v'; MAX_TXN - 2 * MAX_KEY]);
     s.txn(one(Op::Put { key: key.clone(), value: value.clone() })).await.unwrap();
@@ -457,7 +456,7 @@ pub async fn bad_requests(store: Opened) {
     assert_eq!(past.kvs.first().map(|kv| kv.value.clone()), Some(value));
 }
 
-/// One test per case of the suite; `$open` opens an empty store and gives what must outlive it.
+/// Defines one test per case of the suite. `$open` opens an empty store and also returns what must outlive it.
 #[macro_export]
 macro_rules! store_suite {
     ($open:path) => {

@@ -1,8 +1,7 @@
-//! What the test suites share.
+//! Code shared by the test suites.
 //!
-//! [`MemoryApi`] is an API server without a server: enough of Kubernetes' semantics to drive
-//! informers, controllers, the scheduler and the node agent in unit tests. [`netns`] makes hosts and
-//! pods out of network namespaces.
+//! [`MemoryApi`] is an in-memory API with enough of Kubernetes' semantics to drive informers, controllers, the
+//! scheduler and the node agent in unit tests. [`netns`] simulates hosts and pods with network namespaces.
 #![forbid(unsafe_code)]
 
 pub mod memory;

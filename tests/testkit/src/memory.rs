@@ -1,12 +1,11 @@
 //! An in-memory [`ApiClient`].
 //!
-//! It has: revisions, uids, `generation`, optimistic concurrency, deletion with finalizers and
-//! with pods' grace, propagation policies, namespace finalizers, the `status`, `binding`,
-//! `eviction`, `finalize` and `scale` subresources, JSON and merge patches, selectors, and watches from
-//! any revision with bookmarks and compaction.
+//! It supports revisions, UIDs, `generation`, optimistic concurrency, deletion with finalizers and pod grace periods,
+//! propagation policies, namespace finalizers, the `status`, `binding`, `eviction`, `finalize` and `scale`
+//! subresources, JSON and merge patches, selectors, and watches from any revision with bookmarks and compaction.
 //!
-//! It leaves out on purpose: defaulting, validation, admission, strategic merge, apply and
-//! authorization; and it empties no namespace and collects no garbage, which is the controllers' work.
+//! It deliberately omits defaulting, validation, admission, strategic merge, apply and authorization. It does not empty
+//! namespaces or collect garbage, which is the controllers' job.
 
 use orlop_apimachinery::{Gvk, Gvr, Object, Status};
 use orlop_client::{ApiClient, ApiError, ApiResource, DeleteOptions, Propagation, ResourceRef, WriteOptions};
@@ -22,7 +21,7 @@ mod watcher;
 
 use rules::{check_versions, confine, grace, kind_of, metadata, namespace_is_empty, now};
 
-/// What a [`Call`] does.
+/// The verb of a [`Call`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     /// GET of one object
@@ -44,9 +43,9 @@ pub enum Verb {
 /// One call as an interceptor sees it, before it takes effect.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// What is done.
+    /// The verb.
     pub verb: Verb,
-    /// To which resource.
+    /// The target resource.
     pub gvr: Gvr,
     /// Empty for cluster-scoped objects and for collections.
     pub namespace: String,
@@ -83,11 +82,11 @@ struct State {
 
 struct Shared {
     state: Mutex<State>,
-    /// Revision and epoch: moves on every write and on every disconnect.
+    /// Revision and epoch; changes on every write and on every disconnect.
     moved: watch::Sender<(u64, u64)>,
 }
 
-/// The API in memory; clones share one state.
+/// The in-memory API. Clones share one state.
 #[derive(Clone)]
 pub struct MemoryApi(Arc<Shared>);
 
@@ -104,13 +103,13 @@ impl MemoryApi {
         Self(Arc::new(Shared { state: Mutex::new(State::default()), moved: watch::channel((0, 0)).0 }))
     }
 
-    /// As the trait object that the parts take.
+    /// Returns the API as the trait object that components take.
     #[must_use]
     pub fn client(&self) -> Arc<dyn ApiClient> {
         Arc::new(self.clone())
     }
 
-    /// What discovery says of a resource with all verbs.
+    /// Returns the discovery entry of a resource that supports all verbs.
     #[must_use]
     pub fn describe(gvr: &Gvr, kind: &str, namespaced: bool) -> ApiResource {
         let verbs = ["create", "delete", "get", "list", "patch", "update", "watch"];
@@ -124,17 +123,17 @@ impl MemoryApi {
         }
     }
 
-    /// Answers discovery with these from now on. Objects of others can be had all the same.
+    /// Sets the resources that discovery reports. Objects of other resources remain accessible.
     pub fn serve(&self, resources: Vec<ApiResource>) {
         self.0.state.lock().served = resources;
     }
 
-    /// Asks `f` before every call; its error is the call's answer.
+    /// Runs `f` before every call. If it returns an error, the call fails with that error.
     pub fn intercept(&self, f: impl FnMut(&Call) -> Result<(), ApiError> + Send + 'static) {
         self.0.state.lock().interceptor = Some(Box::new(f));
     }
 
-    /// Lets every call pass again.
+    /// Removes the interceptor.
     pub fn pass(&self) {
         self.0.state.lock().interceptor = None;
     }
@@ -149,7 +148,7 @@ impl MemoryApi {
         self.0.moved.send_replace(now);
     }
 
-    /// Forgets history up to and with `revision`; watches from before get `Expired`.
+    /// Discards history up to and including `revision`; watches from an earlier revision get `Expired`.
     pub fn compact(&self, revision: u64) {
         let mut state = self.0.state.lock();
         state.compacted = state.compacted.max(revision);
@@ -172,19 +171,19 @@ impl MemoryApi {
         self.create_value(ResourceRef::new(gvr, &namespace, &name), object, &WriteOptions::default())
     }
 
-    /// One object now, without a call that an interceptor would see.
+    /// Returns one object, bypassing the interceptor.
     #[must_use]
     pub fn peek(&self, gvr: &Gvr, namespace: &str, name: &str) -> Option<Arc<Object>> {
         self.0.state.lock().objects.get(&(gvr.clone(), namespace.into(), name.into())).cloned()
     }
 
-    /// All objects of `gvr` in key order, without a call that an interceptor would see.
+    /// Returns all objects of `gvr` in key order, bypassing the interceptor.
     #[must_use]
     pub fn peek_all(&self, gvr: &Gvr) -> Vec<Arc<Object>> {
         self.0.state.lock().objects.iter().filter(|((g, _, _), _)| g == gvr).map(|(_, o)| o.clone()).collect()
     }
 
-    /// Reads, changes and writes one object in one step, status included; `None` where it is absent.
+    /// Reads, changes and writes one object atomically, including its status. Returns `None` if it does not exist.
     pub fn modify(
         &self,
         gvr: &Gvr,
@@ -216,7 +215,7 @@ impl MemoryApi {
     }
 
     fn intercepted(&self, verb: Verb, at: ResourceRef<'_>, body: Value) -> Result<(), ApiError> {
-        // Taken out meanwhile, so that an interceptor may use the API itself.
+        // The interceptor is taken out while it runs, so that it can use the API itself.
         let Some(mut f) = self.0.state.lock().interceptor.take() else { return Ok(()) };
         let answer = f(&Call {
             verb,
@@ -246,7 +245,7 @@ impl MemoryApi {
             return done;
         }
         if !body.is_object() {
-            return Err(Status::bad_request("the body is no object").into());
+            return Err(Status::bad_request("the body is not an object").into());
         }
         state.uids += 1;
         let serial = state.uids;
@@ -388,7 +387,7 @@ impl MemoryApi {
 }
 
 impl State {
-    /// Writes a successor of `before`; removes it where nothing holds it any more.
+    /// Writes a successor of `before`, or removes the object if nothing blocks its deletion any more.
     fn replace(&mut self, key: Key, before: &Value, mut after: Value) -> Result<Arc<Object>, ApiError> {
         let generation = before.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
         let meta = metadata(&mut after);

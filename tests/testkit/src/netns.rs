@@ -1,5 +1,5 @@
-//! Hosts and pods as threads, each in a network namespace of its own, so that a test never touches
-//! the machine's own network. What is in a namespace goes with the last thread in it.
+//! Simulates hosts and pods as threads, each in its own network namespace, so that a test never touches the real host's
+//! network. A namespace and its contents are destroyed when its last thread exits.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
@@ -11,27 +11,27 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// How long a test waits for a state of the kernel.
+/// How long a test waits for the kernel to reach a state.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 type Task = Box<dyn FnOnce() + Send>;
 
-/// A thread in a network namespace of its own.
+/// A thread in its own network namespace.
 pub struct Netns {
     tasks: Option<mpsc::Sender<Task>>,
     tid: i32,
 }
 
 impl Netns {
-    /// A namespace with nothing but its loopback interface.
+    /// Creates a namespace with only a loopback interface.
     #[must_use]
-    #[expect(clippy::new_without_default, reason = "it makes something in the kernel")]
+    #[expect(clippy::new_without_default, reason = "it creates a kernel resource")]
     pub fn new() -> Self {
         let (tasks, work) = mpsc::channel::<Task>();
         let (ready, tid) = mpsc::channel();
         std::thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET)
-                .expect("this test makes network namespaces and must run as root");
+                .expect("this test creates network namespaces and must run as root");
             ready.send(nix::unistd::gettid().as_raw()).unwrap();
             while let Ok(task) = work.recv() {
                 task();
@@ -48,7 +48,7 @@ impl Netns {
         PathBuf::from(format!("/proc/{}/task/{}/ns/net", std::process::id(), self.tid))
     }
 
-    /// Runs `task` inside. Threads that it starts, and their children, are inside too.
+    /// Runs `task` in the namespace. Threads that it starts, and their children, inherit the namespace.
     pub fn run<T: Send + 'static>(&self, task: impl FnOnce() -> T + Send + 'static) -> T {
         let (reply, answer) = mpsc::channel();
         let task = Box::new(move || {
@@ -58,7 +58,7 @@ impl Netns {
         answer.recv().expect("the task panicked")
     }
 
-    /// Runs a program inside; it must succeed.
+    /// Runs a command in the namespace and asserts that it succeeds.
     pub fn command(&self, line: &str) -> String {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let line = line.to_owned();
@@ -71,26 +71,26 @@ impl Netns {
         })
     }
 
-    /// Runs `ip` inside.
+    /// Runs `ip` in the namespace.
     pub fn ip(&self, line: &str) -> String {
         self.command(&format!("ip {line}"))
     }
 
-    /// Joins this namespace to another by a cable with an address at each end.
+    /// Connects this namespace to another with a veth pair that has an address at each end.
     pub fn connect(&self, name: &str, address: &str, other: &Self, other_address: &str) {
         self.cable(name, other, "eth0");
         self.ip(&format!("addr add {address} dev {name}"));
         other.ip(&format!("addr add {other_address} dev eth0"));
     }
 
-    /// Joins this namespace to another by a cable without addresses.
+    /// Connects this namespace to another with a veth pair without addresses.
     pub fn cable(&self, name: &str, other: &Self, other_name: &str) {
         self.ip(&format!("link add {name} type veth peer name {other_name} netns {}", other.tid));
         self.ip(&format!("link set {name} up"));
         other.ip(&format!("link set {other_name} up"));
     }
 
-    /// A new namespace at `NETWORK.2`, whose way to everywhere leads through this one.
+    /// Creates a namespace at `NETWORK.2` whose default route goes through this one.
     #[must_use]
     pub fn routed(&self, name: &str, network: &str) -> Self {
         let guest = Self::new();
@@ -114,8 +114,8 @@ impl Netns {
         switch
     }
 
-    /// Serves TCP and UDP on `port` of every address: answers with `name`, the peer's address, and
-    /// then whatever it is sent, line by line.
+    /// Serves TCP and UDP on `port` of every address. Responds with `name` and the peer's address, then echoes each
+    /// line.
     pub fn serve(&self, name: &str, port: u16) {
         let (name, udp_name) = (name.to_owned(), name.to_owned());
         self.run(move || {
@@ -146,10 +146,10 @@ impl Netns {
         });
     }
 
-    /// Connects and reads the greeting: the server's name and the address that it sees.
+    /// Connects and reads the greeting: the server's name and the client address that it sees.
     ///
     /// # Errors
-    /// Where nobody answers.
+    /// If no server responds.
     pub fn dial(&self, to: SocketAddr) -> Result<Connection, std::io::Error> {
         let stream = self.open(to, Duration::from_secs(3))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -161,7 +161,7 @@ impl Netns {
         Ok(connection)
     }
 
-    /// Whether a connection comes about within `patience`.
+    /// Returns whether a connection is established within the given time.
     #[must_use]
     pub fn reaches(&self, to: SocketAddr, patience: Duration) -> bool {
         self.open(to, patience).is_ok()
@@ -170,21 +170,21 @@ impl Netns {
     fn open(&self, to: SocketAddr, patience: Duration) -> Result<TcpStream, std::io::Error> {
         loop {
             match self.run(move || TcpStream::connect_timeout(&to, patience)) {
-                // A child of this process has ended.
+                // A child of this process has exited.
                 Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
                 other => return other,
             }
         }
     }
 
-    /// One request and answer over UDP, tried again until there is an answer or `tries` are over.
+    /// Sends a UDP request until a response arrives, at most `tries` times.
     pub fn ask_udp(&self, from_port: u16, to: SocketAddr, tries: usize) -> Option<String> {
         self.run(move || {
             let started = Instant::now();
             let socket = loop {
                 match UdpSocket::bind(("0.0.0.0", from_port)) {
                     Ok(socket) => break socket,
-                    // A child between fork and exec still holds the last one.
+                    // A child between fork and exec still holds the previous socket.
                     Err(e) => assert!(started.elapsed() < TIMEOUT, "{e}"),
                 }
             };
@@ -208,7 +208,7 @@ impl Netns {
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
-    /// Name of the server that answered.
+    /// Name of the server that responded.
     pub server: String,
     /// The client's address as the server sees it.
     pub seen: String,
@@ -222,7 +222,7 @@ impl Connection {
             match self.stream.read(&mut byte) {
                 Ok(0) => return Err(std::io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) => {}
-                // A child of this process has ended.
+                // A child of this process has exited.
                 Err(e) if e.kind() == std::io::ErrorKind::Interrupted => continue,
                 Err(e) => return Err(e),
             }
@@ -233,10 +233,10 @@ impl Connection {
         }
     }
 
-    /// Whether the server still answers.
+    /// Returns whether the server still responds.
     ///
     /// # Errors
-    /// Where the connection is broken.
+    /// If the connection is broken.
     pub fn echo(&mut self, text: &str) -> Result<bool, std::io::Error> {
         self.stream.write_all(format!("{text}\n").as_bytes())?;
         Ok(self.read_line()? == text)
@@ -249,7 +249,7 @@ pub fn at(ip: &str, port: u16) -> SocketAddr {
     SocketAddr::new(ip.parse::<IpAddr>().unwrap(), port)
 }
 
-/// Waits until `done` says so.
+/// Waits until `done` returns true.
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let started = Instant::now();
     while !done() {
@@ -267,9 +267,9 @@ pub struct Host {
 }
 
 impl Host {
-    /// A host with nothing but its loopback interface.
+    /// Creates a host with only a loopback interface.
     #[must_use]
-    #[expect(clippy::new_without_default, reason = "it makes something in the kernel")]
+    #[expect(clippy::new_without_default, reason = "it creates a kernel resource")]
     pub fn new() -> Self {
         let netns = Netns::new();
         let (handle, runtime) = mpsc::channel();
@@ -288,7 +288,7 @@ impl Host {
         Self { netns, runtime: runtime.recv().unwrap(), _stop: stop }
     }
 
-    /// Runs a future on the host's threads, until it ends.
+    /// Runs a future to completion on the host's threads.
     pub fn block<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
         let (reply, answer) = mpsc::channel();
         self.runtime.spawn(async move {

@@ -1,4 +1,5 @@
-//! The in-memory API, taught what a node agent needs of it: the strategic merge of pods' and nodes' status, tokens, reviews.
+//! The in-memory API, extended with what a node agent needs: strategic merge of pod and node status, tokens and
+//! reviews.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use crate::MemoryApi;
@@ -12,7 +13,7 @@ use orlop_client::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// See the module.
+/// A [`MemoryApi`] with the extensions for node agents.
 pub struct StrategicApi(pub MemoryApi);
 
 fn merge_list(old: &Value, patch: &[Value], key: &str) -> Value {
@@ -43,8 +44,8 @@ fn merge_list(old: &Value, patch: &[Value], key: &str) -> Value {
     Value::Array(list)
 }
 
-/// What a review finds: tokens name their user, `root` may do everything, and others, called by
-/// a subresource of nodes, may read that.
+/// Returns the result of a review: a token is its user's name, `root` may do everything, and a user named after a node
+/// subresource may read that subresource.
 fn reviewed(gvr: &Gvr, body: &[u8]) -> Option<Value> {
     let spec = || serde_json::from_slice::<Value>(body).unwrap()["spec"].take();
     match &*gvr.resource {
@@ -84,7 +85,7 @@ impl ApiClient for StrategicApi {
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
         if at.subresource == "token" || at.gvr.resource.ends_with("reviews") {
-            // These are nobody's objects, but the API may be away for them, too.
+            // Reviews are not stored, but they must also fail when the API is unavailable.
             self.0.list(at.gvr, &ListOptions::default()).await?;
         }
         if at.subresource == "token" {

@@ -1,8 +1,8 @@
-//! How much the same work varies on this machine, now.
+//! Measures the current timing noise of this host.
 
 use std::time::Instant;
 
-/// Ten runs of a fixed loop, in a sentence.
+/// Times ten runs of a fixed loop and summarizes them in a sentence.
 pub fn noise() -> String {
     let mut times: Vec<f64> = (0..10)
         .map(|_| {

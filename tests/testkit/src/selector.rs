@@ -20,7 +20,7 @@ impl Selector {
     /// Parses both query parameters; empty selects everything.
     ///
     /// # Errors
-    /// BadRequest where the syntax is wrong.
+    /// BadRequest if the syntax is invalid.
     pub fn parse(labels: &str, fields: &str) -> Result<Self, Status> {
         let labels = split(labels).into_iter().map(|r| requirement(&r)).collect::<Result<_, _>>()?;
         let fields = split(fields)

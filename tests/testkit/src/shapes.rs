@@ -1,8 +1,8 @@
-//! Nodes and pods as the load generator of the project's benchmarks makes them.
+//! Nodes and pods like those that the benchmark load generator creates.
 
 use serde_json::{Value, json};
 
-/// What pods want.
+/// The scheduling requirements of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     Plain,
@@ -23,7 +23,7 @@ impl Shape {
         }
     }
 
-    /// A pod of an app; `variant` makes classes differ that are of the same app.
+    /// Returns a pod of an app. `variant` distinguishes pod classes of the same app.
     pub fn pod(self, app: u32, variant: u32) -> Value {
         let labels = json!({"app": format!("kload-{app}")});
         let selector = json!({"matchLabels": labels});

@@ -9,7 +9,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Waits until `holds` is true.
 ///
 /// # Errors
-/// Names `what` where it did not become true within [`TIMEOUT`].
+/// An error that names `what` if the condition is not met within [`TIMEOUT`].
 pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
     let began = Instant::now();
     while !holds() {
@@ -21,10 +21,10 @@ pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) -> Result<(
     Ok(())
 }
 
-/// Waits until the future that `holds` makes answers true.
+/// Waits until the future returned by `holds` yields true.
 ///
 /// # Errors
-/// Names `what` where it did not become true within [`TIMEOUT`].
+/// An error that names `what` if the condition is not met within [`TIMEOUT`].
 pub async fn eventually_async<F: Future<Output = bool>>(
     what: &str,
     mut holds: impl FnMut() -> F,

@@ -1,8 +1,8 @@
 //! Writes `plugins/sdk/src/*/bindings.rs`, one file for each part of a plugin's world.
 //!
-//! The SDK holds what this program writes rather than the macro that writes the same: the macro brings a parser of
-//! WebAssembly and of its interfaces, which every author, and every build of the plugins, would have to compile.
-//! `cargo xtask bindings` runs it, and notes what it was made of; `cargo xtask verify` finds out when that has changed.
+//! The SDK contains the generated code instead of calling the equivalent macro. The macro depends on parsers for
+//! WebAssembly and WIT, which every plugin author and every plugin build would have to compile.
+//! `cargo xtask bindings` runs this tool and records a digest of the interfaces; `cargo xtask verify` detects changes.
 
 use anyhow::{Context, Result, bail};
 use std::fs;
@@ -13,9 +13,9 @@ use wit_bindgen_core::{Files, WorldGenerator, wit_parser::Resolve};
 struct Part {
     /// The module of the SDK that holds the bindings, and their file.
     module: &'static str,
-    /// The folder under `wit/`.
+    /// The directory under `wit/`.
     package: &'static str,
-    /// What the part exports or imports. The parts are joined to the whole world when the module is made a component.
+    /// What the part exports or imports. The parts are merged into one world when the module becomes a component.
     items: &'static [&'static str],
 }
 

@@ -1,5 +1,5 @@
-//! Reads from Kubernetes' Go types how fields are encoded: their protobuf numbers, where zero is not absence, and what
-//! JSON shows of a field that is not set.
+//! Reads from Kubernetes' Go types how fields are encoded: their protobuf numbers, whether zero differs from unset, and
+//! how JSON shows an unset field.
 
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
@@ -8,14 +8,14 @@ use std::path::Path;
 /// One field of a struct.
 #[derive(Clone, Debug)]
 struct Field {
-    /// JSON name; empty where the fields inside are shown instead.
+    /// JSON name; empty if the nested fields are inlined.
     name: String,
     /// Go's type, such as `*int32`.
     kind: String,
     number: u8,
-    /// Zero is left out of JSON.
+    /// The zero value is omitted from JSON.
     omitted: bool,
-    /// Even the zero of a struct is left out.
+    /// Even a zero struct is omitted.
     omit_zero: bool,
 }
 
@@ -23,7 +23,7 @@ struct Field {
 pub struct Types(BTreeMap<String, Vec<Field>>);
 
 impl Types {
-    /// Reads checkouts of Go modules that lie side by side, each in a folder with its name.
+    /// Reads sibling checkouts of Go modules, each in a directory named after the module.
     pub fn read(sources: &Path) -> Result<Self> {
         let mut types = BTreeMap::new();
         crate::visit(sources, "go", &mut |path| {
@@ -37,16 +37,16 @@ impl Types {
         Ok(Self(types))
     }
 
-    /// The attribute `pb` of a field: numbers, outer ones first, `?` where zero is kept, and `!` for a struct that
-    /// is no pointer.
+    /// The attribute `pb` of a field: numbers, outer ones first, `?` if zero is kept, and `!` for a struct that is not
+    /// a pointer.
     pub fn attribute(&self, owner: &str, field: &str, is_struct: bool) -> Option<String> {
         let fields = self.0.get(owner)?;
         for one in fields.iter().filter(|f| f.number != 0) {
             if one.name == field {
-                // Lists and maps are absent where they are empty.
+                // Empty lists and maps are omitted.
                 let is_list = one.kind.starts_with("[]") || one.kind.starts_with("map[");
                 let kept = one.kind.starts_with('*') || !(one.omitted || is_list);
-                // A list with a name of its own is a message, whose items are its field 1.
+                // A named list type is a message whose items are field 1.
                 let inner = if one.kind == "Verbs" { "/1" } else { "" };
                 let in_place = if is_struct && !one.kind.starts_with('*') { "!" } else { "" };
                 return Some(format!("{}{inner}{}{in_place}", one.number, if kept { "?" } else { "" }));

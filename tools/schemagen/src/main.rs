@@ -29,7 +29,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Where cargo keeps the sources of a crate that the workspace of `manifest` has locked.
+/// Returns the directory in which cargo keeps the sources of a crate that the workspace of `manifest` has locked.
 fn sources_of(name: &str, manifest: &Path) -> Result<PathBuf> {
     let output = Command::new("cargo")
         .args(["metadata", "--format-version=1", "--all-features", "--manifest-path"])

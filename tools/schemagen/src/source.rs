@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use serde_json::{Map, Value};
 
-/// What a source file says of one type.
+/// One type, as declared in a source file.
 pub struct Type {
     /// Without `io.k8s.`, such as `api.apps.v1.Deployment`.
     pub name: String,
@@ -12,7 +12,7 @@ pub struct Type {
     pub kind: Option<Kind>,
 }
 
-/// What `impl Resource` says.
+/// The constants of `impl Resource`.
 pub struct Kind {
     pub kind: String,
     pub list: Option<String>,

@@ -1,4 +1,4 @@
-//! Removes from answers what two correct servers cannot have in common: times, random names, allocated numbers.
+//! Removes from responses what differs between two correct servers: times, random names, allocated numbers.
 
 use crate::objects::{items, text};
 use crate::servers::{Answer, Controllers};

@@ -129,7 +129,7 @@ fn read_file(file: &Path) -> Result<Vec<Value>> {
 }
 
 impl Project {
-    /// Its objects, with the namespaces that they need, and how many manifests have a type that nobody serves.
+    /// Returns its objects with the namespaces that they need, and the number of manifests whose type is not served.
     pub(crate) fn objects(&self, kubernetes: &Server) -> Result<(Vec<Object>, usize)> {
         let (mut objects, mut unknown) = (BTreeMap::new(), 0);
         let mut discovery = BTreeMap::new();

@@ -106,7 +106,7 @@ fn differences([kubernetes, orlop]: &Both<Value>) -> Vec<(String, String)> {
     }
     let mut found = Vec::new();
     walk(Some(kubernetes), Some(orlop), "", &mut found);
-    // The words of a refusal are not compared.
+    // The wording of a rejection is not compared.
     found.retain(|(path, _)| path != "message");
     found
 }

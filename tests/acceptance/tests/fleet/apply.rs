@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use orlop_tests::{Running, eventually};
 use std::fs;
 
-/// All that Orlop could leave on a machine.
+/// Lists every file that Orlop could leave on a host.
 const TRACES: &str = "find /etc /usr/local/bin /usr/local/lib /var/lib /var/log /run -maxdepth 4 \\( -name '*orlop*' -o -name kubelet \\) ! -path '/run/systemd/*'
     find /sys/fs/cgroup -name 'kubepods*'; grep -ls 'orlo[p]' /proc/[0-9]*/comm || true
     { ip -o link; ip -o address; iptables-save; } | grep -ie orlop -e KUBE- -e veth[0-9a-f] || true; grep /var/lib/orlop /proc/mounts || true";
@@ -32,7 +32,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     );
     fs::write(hosts.path("tokens.csv"), "it's,somebody,1\n")?;
 
-    // Nothing is begun with a mistake, or by a dry run.
+    // An invalid file or a dry run changes nothing.
     write(&hosts, "{flags: [--lisen=x]}", a, b)?;
     hosts.says("cluster apply", 1, "invalid flags for b: unexpected argument '--lisen'")?;
     write(&hosts, "{}", "{name: a, address: @0, user: guest}", b)?;
@@ -41,7 +41,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     hosts.says("cluster apply --dry-run", 0, "a: create a new cluster")?;
     ensure!(hosts.on(0, TRACES)?.is_empty(), "{}", hosts.on(0, TRACES)?);
 
-    // One command works at a time, and one that is killed holds up no other.
+    // Only one command runs at a time, and a killed one does not block the next.
     hosts.write("masters: [{name: a, address: @0, user: admin, flags: [--runtime=runc], prepare: 'touch /run/begun; while [ -e /run/begun ]; do sleep 0.1; done; exit 1'}]")?;
     let first =
         Running(hosts.command(hosts.path("orlop")).args(["cluster", "apply"]).env("USER", "ada").spawn()?);
@@ -61,7 +61,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
         "systemctl is-active orlop-server; systemctl is-enabled orlop-server; test -e /run/prepared",
     )?;
     ensure!(hosts.on(0, "cat /etc/orlop/tokens.csv")? == "it's,somebody,1\n");
-    // The token was in the node's environment only, and has ended.
+    // The token was only in the node's environment, and is no longer valid.
     let token = hosts
         .on(1, "tr '\\0' '\\n' </proc/$(cat /run/orlop-node.pid)/environ | sed -n 's/^ORLOP_TOKEN=//p'")?;
     let secret = token.split('.').nth(1).unwrap_or_default();
@@ -73,7 +73,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     ensure!(hosts.on(0, "orlop token list")?.lines().count() == 1);
     hosts.says("cluster apply", 0, "nothing was changed")?;
 
-    // Settings with which a node does not come up are taken back, before they reach a second one.
+    // Settings that keep a node from starting are rolled back before they reach a second node.
     hosts.kubectl("create deployment web --image=docker.io/library/busybox --replicas=0 -- sleep 600")?;
     let quick = r#"{"spec":{"replicas":3,"template":{"spec":{"terminationGracePeriodSeconds":0,"containers":[{"name":"busybox","imagePullPolicy":"Never"}]}}}}"#;
     hosts.kubectl(&format!("patch deployment web -p {quick}"))?;
@@ -85,7 +85,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
             && !hosts.on(2, "cat /etc/orlop/orlop.env")?.contains("/proc/none")
     );
 
-    // One worker goes, one becomes a master, a master comes, and the first gets another file.
+    // Remove one worker, promote another to master, add a master, and change a file of the first one.
     fs::write(hosts.path("tokens.csv"), "other,somebody,1\n")?;
     write(&hosts, "{}", &format!("{a}, {b}, {d}"), "")?;
     hosts.says("cluster apply", 1, "volumes of b, c would be permanently deleted")?;
@@ -93,7 +93,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     ensure!(nodes(&hosts)? == "a b d" && hosts.on(0, "orlop master list")?.lines().count() == 4);
     ensure!(hosts.on(2, TRACES)?.is_empty(), "{}", hosts.on(2, TRACES)?);
 
-    // A master that has died is named by the doctor, and replaced; one whose process was killed comes back by itself.
+    // The doctor reports a dead master, which is then replaced. A master whose process was killed restarts by itself.
     let killed = hosts.on(1, "pid=$(cat /run/orlop-node.pid); kill -9 $pid; echo $pid")?;
     eventually("another process", || {
         Ok(Some(hosts.on(1, "cat /run/orlop-node.pid")?).filter(|pid| *pid != killed))

@@ -1,5 +1,5 @@
-# The first process of a machine of the tests, in namespaces of its own. Arguments: its folder, its name, the name of its
-# cgroups, and `systemd` or `sshd`. All that it writes to lies in its folder or in memory.
+# The init process of a test host, in its own namespaces. Arguments: its directory, its name, the name of its
+# cgroups, and `systemd` or `sshd`. It writes only to its directory or to memory.
 [ $$ = 1 ]
 cd "$1"
 mount -t proc proc /proc
@@ -8,7 +8,7 @@ for top in etc usr var; do
     mkdir $top $top.work
     mount -t overlay overlay -o "lowerdir=/$top,upperdir=$PWD/$top,workdir=$PWD/$top.work" /$top
 done
-# Containers cannot lie on an overlay.
+# Container storage cannot be on overlayfs.
 mkdir -p lib/dpkg lib/apt/lists/partial dpkg dpkg.work
 mount -t overlay overlay -o "lowerdir=/var/lib/dpkg,upperdir=$PWD/dpkg,workdir=$PWD/dpkg.work" lib/dpkg
 mount --rbind lib /var/lib
@@ -33,12 +33,12 @@ PasswordAuthentication no
 END
 
 if [ "$4" = sshd ]; then
-    # With cgroup v2, no process may be where controllers are handed on.
+    # With cgroup v2, a cgroup that delegates controllers must not contain processes.
     [ ! -f /sys/fs/cgroup/cgroup.procs ] || { mkdir /sys/fs/cgroup/init && echo 0 >/sys/fs/cgroup/init/cgroup.procs; }
     exec /usr/sbin/sshd -De
 fi
 
-# A systemd that knows none of this machine's units, and cannot change its kernel.
+# A systemd that loads none of the real host's units and cannot change its kernel.
 [ -L /lib ]
 for units in /usr/lib/systemd/system /usr/lib/systemd/system-generators /etc/systemd/system; do mount -t tmpfs units $units; done
 mount --bind /proc/sys/net /proc/sys/net && mount --rbind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys

@@ -1,4 +1,4 @@
-//! Machines that are reached by SSH. Each has its own network, processes, cgroups, /etc, /usr, /var and /run.
+//! Hosts that are reached by SSH. Each has its own network, processes, cgroups, /etc, /usr, /var and /run.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Lan, Running, artifact, binary, eventually, succeed};
@@ -22,7 +22,7 @@ for hierarchy in $(awk '$3 ~ /^cgroup2?$/ {print $2}' /proc/mounts); do
 done
 "#;
 
-/// Hosts numbered from 0, and one more on their link, at which the administrator sits.
+/// Hosts numbered from 0, plus the administrator's workstation on the same link.
 pub(crate) struct Hosts {
     running: Vec<Option<Running>>,
     pub(crate) lan: Lan,
@@ -30,7 +30,7 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Each is `sshd`, or `systemd`, which starts one.
+    /// The init process of each host is `sshd`, or `systemd`, which starts sshd.
     pub(crate) fn start(inits: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("orlop-test-").tempdir()?;
         let mut this = Self { running: Vec::new(), lan: Lan::new(inits.len() as u8 + 1)?, dir };
@@ -96,12 +96,12 @@ impl Hosts {
         self.path(&format!("host-{at}/lib"))
     }
 
-    /// Ends all processes of a host.
+    /// Kills all processes of a host.
     pub(crate) fn power_off(&mut self, at: u8) {
         self.running[usize::from(at)] = None;
     }
 
-    /// A command at the desk, in the folder of `machines.yaml`.
+    /// A command on the administrator's host, in the directory of `machines.yaml`.
     pub(crate) fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = self.lan.command(self.desk(), program.as_ref());
         command
@@ -119,7 +119,7 @@ impl Hosts {
         succeed(self.command("ssh").args(["-F", "ssh", "-o", "BatchMode=yes", &host, &script]))
     }
 
-    /// Runs `orlop LINE` at the desk, which must end with `code`; all that it said.
+    /// Runs `orlop LINE` on the administrator's host, expects exit code `code`, and returns all output.
     pub(crate) fn orlop(&self, line: &str, code: i32) -> Result<String> {
         let out = self.command(self.path("orlop")).args(line.split(' ')).output()?;
         let said = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned();
@@ -128,7 +128,7 @@ impl Hosts {
         Ok(said)
     }
 
-    /// The same, and it must say `words`.
+    /// Like `orlop`, and expects the output to contain `words`.
     pub(crate) fn says(&self, line: &str, code: i32, words: &str) -> Result<String> {
         let said = self.orlop(line, code)?;
         ensure!(said.contains(words), "`orlop {line}` does not say `{words}`:\n{said}");
@@ -139,8 +139,8 @@ impl Hosts {
         succeed(self.command("kubectl").args(line.split(' ')))
     }
 
-    /// Writes `machines.yaml`, in which `@N` is the address of a host, `@CACHE` where plugins are compiled for all tests, and
-    /// `@DISK` [`orlop_tests::ANY_DISK`].
+    /// Writes `machines.yaml`, in which `@N` is the address of a host, `@CACHE` the shared cache of compiled plugins,
+    /// and `@DISK` [`orlop_tests::ANY_DISK`].
     pub(crate) fn write(&self, text: &str) -> Result<()> {
         let cache = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name("plugin-cache");
         let text = (0..10).fold(text.to_owned(), |text, at| {

@@ -1,4 +1,4 @@
-//! Clients that write through one address and never try a request again.
+//! Clients that write through one address and never retry a request.
 
 use crate::hosts::Hosts;
 use anyhow::{Context, Result, ensure};
@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(40);
-/// Each client ends by itself after so many.
-const MOST: usize = 20_000;
+/// Maximum number of turns of each client.
+const MAX_TURNS: usize = 20_000;
 
-/// What clients have seen.
+/// What the clients observed.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) written: usize,
@@ -66,10 +66,10 @@ fn create(
     Ok(())
 }
 
-/// `write` makes the objects of one turn, and says how many.
+/// `write` creates the objects of one turn and returns their number.
 fn repeat(ended: &AtomicBool, who: &str, mut write: impl FnMut(&str) -> Result<usize>) -> Tally {
     let mut tally = Tally::default();
-    for turn in (0..MOST).take_while(|_| !ended.load(Ordering::Relaxed)) {
+    for turn in (0..MAX_TURNS).take_while(|_| !ended.load(Ordering::Relaxed)) {
         let (name, begun) = (format!("{who}-{turn}"), Instant::now());
         match write(&name) {
             Ok(count) => tally.written += count,
@@ -84,8 +84,8 @@ fn repeat(ended: &AtomicBool, who: &str, mut write: impl FnMut(&str) -> Result<u
     tally
 }
 
-/// Runs `work` while clients write to `address`: kubectl, by HTTP/2; one that keeps its connection; and on the desk and on
-/// each of three masters one that makes a new connection each time.
+/// Runs `work` while clients write to `address`: kubectl over HTTP/2, a client that keeps its connection, and clients
+/// that reconnect for each request on the administrator's host and on each of three masters.
 pub(crate) fn under_load(
     hosts: &Hosts,
     address: Ipv4Addr,

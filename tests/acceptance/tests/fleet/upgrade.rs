@@ -8,7 +8,8 @@ use std::process::Command;
 
 const OWN: &str = env!("CARGO_PKG_VERSION");
 
-/// Makes a program that is so many releases ahead: this one, with other bytes where it says its version, and `more` of sed.
+/// Creates a binary that is `ahead` releases newer, by patching the version in the current one. `more` holds additional
+/// sed commands.
 pub(crate) fn release(hosts: &Hosts, name: &str, ahead: u32, more: &str) -> Result<String> {
     let parts: Vec<u32> = OWN.split('.').map(str::parse).collect::<Result<_, _>>()?;
     let version = format!("{}.{}.{}", parts[0], parts[1] + ahead, parts[2]);
@@ -24,7 +25,7 @@ fn versions(hosts: &Hosts) -> Result<String> {
     Ok(hosts.kubectl("get nodes -o jsonpath={..kubeletVersion}")?.replace("v1.36.0+orlop-", ""))
 }
 
-/// What the masters have logged of their ends and of the virtual address.
+/// Returns the masters' log lines about shutdowns and the virtual address.
 fn handovers(hosts: &Hosts) -> String {
     let script = "{ cat /var/log/orlop.log || journalctl -o cat; } 2>/dev/null | grep -E 'shutting down|virtual IP|taken over|leaving'";
     let of = |at| hosts.on(at, script).unwrap_or_else(|error| error.to_string());
@@ -32,7 +33,7 @@ fn handovers(hosts: &Hosts) -> String {
 }
 
 #[test]
-fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
+fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     let hosts = Hosts::start(&["sshd", "systemd", "sshd", "sshd", "sshd"])?;
     let archive = repository().join("tests/fixtures/data/4e9cf5e.tar.gz");
     succeed(
@@ -70,7 +71,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
     })?;
     let keeper = containers("-n kept")?;
 
-    // What cannot work is refused, or taken back.
+    // An upgrade that cannot work is rejected or rolled back.
     let (next, far) = (release(&hosts, "next", 1, "")?, release(&hosts, "far", 2, "")?);
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
     hosts.says("upgrade --to machines.yaml", 1, "neither a Linux binary")?;
@@ -81,7 +82,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
     ensure!(versions(&hosts)? == [OWN; 5].join(" "));
 
     let tally = under_load(&hosts, hosts.lan.address(9), || {
-        // A worker may be ahead of the masters, but not by two releases: also where it is started by hand.
+        // A worker may be newer than the masters, but not by two releases, even if it is started by hand.
         let before = containers("-l app=work")?;
         hosts.orlop("upgrade --to next --only worker-2", 0)?;
         hosts.says("doctor --strict", 1, "versions-mixed")?;
@@ -98,7 +99,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
         ensure!(versions(&hosts)? == [&*next; 5].join(" ") && containers("-l app=work")? == before);
         hosts.says("upgrade --to next", 0, "already")?;
 
-        // Back, but not from a format that the old version cannot read.
+        // Roll back, but not from a data format that the old version cannot read.
         hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
         hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
@@ -129,7 +130,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
     })
 }
 
-/// Packs the program `$1` as the version `$2`, with the scripts and the unit of `$0`, the folder `packaging`.
+/// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `packaging` directory.
 const PACK: &str = r#"
 mkdir -p $1.d/DEBIAN $1.d/usr/bin $1.d/usr/lib/systemd/system $1.d/etc/orlop/policies && cd $1.d
 ln ../$1 usr/bin/orlop && cp "$0"/debian/* DEBIAN/ && cp "$0/orlop.env" etc/orlop/
@@ -160,7 +161,7 @@ fn the_package_runs_a_supervisor_as_the_manual_says() -> Result<()> {
         1,
         &format!("dpkg -i {}; echo 'ORLOP_FLAGS=\"{flags}\"' >>/etc/orlop/orlop.env", package.display()),
     )?;
-    // The second start has a token that it needs no more.
+    // The second start has a token that it no longer needs.
     for start in ["enable --now", "restart"] {
         hosts.on(1, &format!("systemctl {start} orlop-supervisor"))?;
         let page = || Ok(hosts.on(1, &format!("curl -ksf https://{own}:8443/")).ok());

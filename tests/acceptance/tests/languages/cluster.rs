@@ -21,7 +21,7 @@ fn apply(c: &Cluster, name: &str, module: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A pod that is placed, but whose image is nowhere.
+/// Creates a pod that is scheduled, but whose image does not exist.
 fn pod(c: &Cluster, name: &str, annotations: &str, cpu: &str) -> Result<()> {
     pod_with(c, &format!("name: {name}, annotations: {{{annotations}}}"), cpu)
 }
@@ -35,7 +35,7 @@ fn pod_with(c: &Cluster, metadata: &str, cpu: &str) -> Result<()> {
     .map(drop)
 }
 
-/// A machine that is only on paper: pods are placed there, and never run.
+/// Creates a fake node: pods are scheduled to it but never run.
 fn paper(c: &Cluster, name: &str) -> Result<()> {
     c.apply(&format!("apiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\n"))?;
     let size = r#"{"cpu": "200", "memory": "8Gi", "pods": "50"}"#;
@@ -43,7 +43,7 @@ fn paper(c: &Cluster, name: &str) -> Result<()> {
     c.kubectl(&["patch", "node", name, "--subresource=status", "--type=merge", "-p", &status]).map(drop)
 }
 
-/// Enables a plugin in the profile of the scheduler, and waits until it is.
+/// Enables a plugin in the scheduler profile and waits until it is active.
 fn enable(c: &Cluster, plugin: &str, config: &str) -> Result<()> {
     const NAME: &str = "  - schedulerName: default-scheduler\n    pluginConfig:\n";
     let text = fs::read_to_string(repository().join("policies/scheduler.yaml"))?;
@@ -63,7 +63,7 @@ fn enable(c: &Cluster, plugin: &str, config: &str) -> Result<()> {
     .with_context(|| c.log_tail())
 }
 
-/// Waits until `kubectl describe` would say this of a pod that waits.
+/// Waits until `kubectl describe` would show this reason for a pending pod.
 fn waits_because(c: &Cluster, pod: &str, why: &str) -> Result<()> {
     let path = "{.status.conditions[?(@.type=='PodScheduled')].message}";
     let mut said = String::new();
@@ -83,7 +83,7 @@ fn a_filter_in_go_keeps_tenants_apart() -> Result<()> {
     paper(&c, "paper-2")?;
     apply(&c, "go-tenants", &module)?;
     enable(&c, "Tenants", "")?;
-    // So large that only the machines on paper have room for them.
+    // So large that they only fit on the fake nodes.
     let of = |tenant: &str, n: u32| {
         pod_with(&c, &format!("name: {tenant}-{n}, labels: {{tenant: {tenant}}}"), "50")
     };
@@ -151,11 +151,11 @@ fn a_controller_in_javascript_deletes_pods_in_time() -> Result<()> {
 }
 
 #[test]
-fn an_admission_check_in_python_wants_versions_of_images() -> Result<()> {
+fn an_admission_check_in_python_requires_image_versions() -> Result<()> {
     let tools = toolchains::python(&examples()?.join("python-image-policy"))?;
     let module = built(&examples()?, "python-image-policy", Some(&tools))?;
     let c = cluster()?;
-    // With its interpreter it is too large for an object of the API.
+    // With its interpreter, the module is too large for an API object.
     let refused = capture(c.command(binary()?).args(["plugin", "apply"]).arg(&module))?;
     ensure!(!refused.success && refused.stderr.contains("pass its path with --at"), "{refused:?}");
     let path = module.display().to_string();

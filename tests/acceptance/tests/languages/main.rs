@@ -1,5 +1,5 @@
-//! Plugins in other languages than Rust, made by these languages' own compilers: templates and examples are built,
-//! pass their golden tests and decide in a cluster.
+//! Plugins in languages other than Rust, built with their own compilers: templates and examples build, pass their
+//! golden tests and run in a cluster.
 
 mod cluster;
 mod toolchains;
@@ -14,7 +14,7 @@ use toolchains::Toolchain;
 
 const KINDS: [&str; 3] = ["scheduler", "controller", "admission"];
 
-/// `orlop plugin`, as an author in `directory` calls it.
+/// Runs `orlop plugin` in `directory`, as a plugin author would.
 fn plugin(directory: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(binary()?.canonicalize()?);
     command.arg("plugin").args(arguments).current_dir(directory);
@@ -34,7 +34,7 @@ fn works(directory: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Res
     Ok(out.stdout)
 }
 
-/// Builds the plugin of a folder and runs its golden tests; answers where its module lies.
+/// Builds the plugin in a directory and runs its golden tests. Returns the path of its module.
 fn built(directory: &Path, name: &str, tools: Option<&Toolchain>) -> Result<PathBuf> {
     works(directory, tools, &["build", name])?;
     let said = works(directory, tools, &["test", name])?;
@@ -42,12 +42,12 @@ fn built(directory: &Path, name: &str, tools: Option<&Toolchain>) -> Result<Path
     Ok(directory.join(name).join(format!("target/orlop/{name}.wasm")))
 }
 
-/// The folder of the examples.
+/// The directory of the examples.
 fn examples() -> Result<PathBuf> {
     Ok(repository().canonicalize()?.join("examples/languages"))
 }
 
-/// Makes a folder from a template and answers its name.
+/// Creates a directory from a template and returns its name.
 fn new(parent: &Path, language: &str, kind: &str) -> Result<String> {
     let name = format!("my-{language}-{kind}");
     works(parent, None, &["new", &name, "--kind", kind, "--lang", language])?;
@@ -63,12 +63,12 @@ fn templates_in_c_build_and_pass_their_tests() -> Result<()> {
         let size = fs::metadata(module)?.len();
         ensure!(size < 20_000, "{name} has {size} bytes; there is no libc in it");
     }
-    let figures = works(parent.path(), None, &["bench", "my-c-scheduler", "--nodes", "1000"])?;
-    ensure!(figures.contains("filter") && figures.contains("sync-one"), "{figures}");
+    let results = works(parent.path(), None, &["bench", "my-c-scheduler", "--nodes", "1000"])?;
+    ensure!(results.contains("filter") && results.contains("sync-one"), "{results}");
     Ok(())
 }
 
-/// A plugin exports of `scheduler-full` what it has, and says so in its manifest.
+/// A plugin exports the parts of `scheduler-full` that it implements, and declares them in its manifest.
 #[test]
 fn a_plugin_in_c_exports_more_than_the_template_does() -> Result<()> {
     let parent = tempfile::tempdir()?;
@@ -109,9 +109,9 @@ fn templates_in_go_build_and_pass_their_tests() -> Result<()> {
         let tools = toolchains::golang(&parent.path().join(&name))?;
         built(parent.path(), &name, Some(&tools))?;
         if kind == "scheduler" {
-            // So many calls that Go's collector works, also while the host asks for memory.
-            let figures = works(parent.path(), Some(&tools), &["bench", &name, "--nodes", "1000"])?;
-            ensure!(figures.contains("filter") && figures.contains("sync-one"), "{figures}");
+            // Enough calls that Go's garbage collector runs, also while the host allocates memory.
+            let results = works(parent.path(), Some(&tools), &["bench", &name, "--nodes", "1000"])?;
+            ensure!(results.contains("filter") && results.contains("sync-one"), "{results}");
         }
     }
     Ok(())
@@ -120,7 +120,7 @@ fn templates_in_go_build_and_pass_their_tests() -> Result<()> {
 #[test]
 fn templates_in_javascript_build_and_pass_their_tests() -> Result<()> {
     let parent = tempfile::tempdir()?;
-    // The scheduler's has another engine; see below.
+    // The scheduler template uses another engine; see below.
     for kind in ["controller", "admission"] {
         let name = new(parent.path(), "js", kind)?;
         let tools = toolchains::node(&parent.path().join(&name))?;
@@ -139,7 +139,7 @@ fn the_scheduler_template_in_javascript_builds_and_passes_its_tests() -> Result<
 
 #[test]
 fn a_template_in_python_builds_and_passes_its_tests() -> Result<()> {
-    // One kind in full, for each takes half a minute; of the others the plugin must at least be Python.
+    // Only one kind is tested in full, because each takes half a minute. The others must at least be valid Python.
     let parent = tempfile::tempdir()?;
     for kind in KINDS {
         let name = new(parent.path(), "python", kind)?;

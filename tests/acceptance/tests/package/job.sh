@@ -1,4 +1,4 @@
-# Starts the server as its unit says, runs pods through a plugin of our own, and stops the server. The pods run on.
+# Starts the server as its unit does, runs pods through a custom plugin, and stops the server. The pods keep running.
 soon() { timeout 600 bash -c "until $1; do sleep 1; done" >/dev/null 2>&1 || { tail -n 40 log; false; }; }
 orlop check
 test -f $prefix/share/man/man1/orlop-plugin-enable.1.gz

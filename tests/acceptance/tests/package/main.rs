@@ -1,4 +1,4 @@
-//! The packages, installed on a clean Debian by somebody who has no clone.
+//! The packages, installed on a clean Debian without a clone of the repository.
 
 mod root;
 
@@ -41,7 +41,7 @@ fn both_packages_run_a_cluster_and_ask_before_they_delete_it() -> Result<()> {
     ))?;
     ensure!(said.contains("data is kept in /var/lib/orlop") && !root.path("etc/orlop").exists(), "{said}");
 
-    // Objects and images have stayed for the other package.
+    // Objects and images were kept for the other package.
     let remove = "/usr/local/share/orlop/install.sh --remove";
     let said = run(&format!("prefix=/usr/local; orlop-*/install.sh\n{JOB}\necho n | {remove}; ! traces"))?;
     ensure!(said.contains("web unchanged") && said.contains("data is kept"), "{said}");

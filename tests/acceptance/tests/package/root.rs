@@ -1,4 +1,4 @@
-//! A Debian with nothing on it but what `cargo xtask package` made, in `/in`.
+//! A minimal Debian with only the output of `cargo xtask package`, in `/in`.
 
 use anyhow::{Context, Result};
 use orlop_tests::{artifact, binary, repository, succeed};
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
-/// The release and the mirror are this machine's, and so is the way there.
+/// Uses this host's release, mirror and settings for reaching the mirror.
 const MAKE: &str = r#"
 . /etc/os-release
 mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $VERSION_CODENAME" 'Component: main' | head -n 1)
@@ -21,7 +21,7 @@ mkdir root/in
 cp "$@" root/in/
 "#;
 
-/// runc cannot work in a chroot. Its processes and mounts end with the script.
+/// runc cannot work in a chroot. The processes and mounts are removed when the script exits.
 const ENTER: &str = r#"
 mount --bind . . && cd "$PWD"
 mount -t proc proc proc && mount --rbind /sys sys && mount --rbind /dev dev && mount -t tmpfs run run
@@ -60,7 +60,7 @@ impl Root {
         self.run(Command::new("unshare"), script)
     }
 
-    /// Runs a script by a command for `unshare`.
+    /// Runs a script with the given `unshare` command.
     pub(crate) fn run(&self, mut unshare: Command, script: &str) -> Result<String> {
         unshare.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", ENTER, "enter", script]);
         succeed(unshare.current_dir(self.path("")))

@@ -3,7 +3,7 @@
 use crate::random::Random;
 use serde_json::{Value, json};
 
-/// `None` where the input is no JSON.
+/// Returns `None` if the input is invalid JSON.
 pub(super) fn mutate(input: &[u8], other: &[u8], random: &mut Random) -> Option<Vec<u8>> {
     let mut document: Value = serde_json::from_slice(input).ok()?;
     let other: Option<Value> = serde_json::from_slice(other).ok();
@@ -34,7 +34,7 @@ fn nth<'a>(value: &'a Value, at: &mut usize) -> Option<&'a Value> {
     children(value).into_iter().find_map(|child| nth(child, at))
 }
 
-/// A value to put somewhere: an awkward one, or one from elsewhere.
+/// Returns a replacement value: an edge case, or a value copied from elsewhere.
 fn replacement(document: &Value, other: Option<&Value>, random: &mut Random) -> Value {
     let from = if random.one_in(2) { other.unwrap_or(document) } else { document };
     match random.below(16) {
@@ -56,7 +56,7 @@ fn replacement(document: &Value, other: Option<&Value>, random: &mut Random) -> 
     }
 }
 
-/// Counts down to the node that is meant and changes it. Tells whether it was found.
+/// Counts down to the chosen node and changes it. Returns whether the node was found.
 fn change(value: &mut Value, at: &mut usize, new: Value, random: &mut Random) -> bool {
     if *at == 0 {
         match (value, random.below(4)) {

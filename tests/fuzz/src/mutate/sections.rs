@@ -1,11 +1,11 @@
-//! Changes the sections of a WebAssembly module or component, and keeps their lengths right, so that what
-//! is damaged is met by the parsers of sections and not by the first check.
+//! Mutates the sections of a WebAssembly module or component. Their lengths stay correct, so that the damage passes the
+//! first check and reaches the section parsers.
 
 use crate::random::Random;
 
 const HEADER: usize = 8;
 
-/// `None` where the input is no WebAssembly.
+/// Returns `None` if the input is not WebAssembly.
 pub(super) fn mutate(input: &[u8], other: &[u8], random: &mut Random) -> Option<Vec<u8>> {
     let (header, mut sections) = split(input)?;
     let at = random.below(sections.len());

@@ -17,7 +17,7 @@ pub(super) fn check(history: &History, log: &Log) -> Result<(), String> {
     }
     let at = |revision: u64| states.range(..=revision).next_back().unwrap().1;
     let floor = floors(history);
-    // Whether a write could make this revision.
+    // Whether a write could have produced this revision.
     let makes = |call: &Call, revision: u64, made: &Change| {
         matches!(&call.asked, Asked::Write { change, if_revision, .. }
             if change == made && floor(call.begun) < revision && would_change(at(revision - 1), change, *if_revision))
@@ -45,7 +45,7 @@ pub(super) fn check(history: &History, log: &Log) -> Result<(), String> {
             return Err(format!("the revisions do not explain {call:?}"));
         }
     }
-    // All else was done by calls that got no answer, each once, or by the end of a lease.
+    // All other changes come from calls without a response, each at most once, or from lease expiry.
     let mut unanswered: Vec<&Call> =
         history.calls.iter().filter(|call| matches!(call.told, Told::Nothing)).collect();
     for (revision, changes) in log.iter().filter(|(revision, _)| !explained.contains(*revision)) {
@@ -65,7 +65,7 @@ fn would_change(state: &State, (key, value): &Change, if_revision: Option<u64>) 
     if_revision.is_none_or(|wanted| wanted == revision) && (value.is_some() || revision != 0)
 }
 
-/// The newest revision that anybody had heard of at a moment.
+/// Returns the newest revision that any client had observed at a given moment.
 fn floors(history: &History) -> impl Fn(Moment) -> u64 + use<> {
     let answers = history.calls.iter().filter_map(|call| Some((call.ended, call.told.revision()?)));
     let batches =

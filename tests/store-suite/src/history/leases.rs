@@ -1,4 +1,4 @@
-//! No lease ends before the time that it was promised.
+//! No lease expires earlier than guaranteed.
 
 use super::{Asked, History};
 use bytes::Bytes;

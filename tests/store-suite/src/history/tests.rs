@@ -1,10 +1,10 @@
-//! The checkers find each kind of broken promise.
+//! The checkers detect each kind of violation.
 
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A put, a read, a put with a lease, and the end of that lease.
+/// A put, a read, a put with a lease, and the expiry of that lease.
 fn sound() -> History {
     let at = |n| Moment(n, SECOND * n as u32);
     let (a, b): (Change, Change) = ((key(0), Some("a".into())), (key(1), Some("b".into())));
@@ -32,7 +32,7 @@ fn sound() -> History {
 }
 
 #[test]
-fn what_is_wrong_is_found() {
+fn violations_are_detected() {
     assert_eq!(sound().check(Duration::ZERO), Ok(()));
     type Fault = fn(&mut History);
     let faults: [(Fault, &str); 10] = [

@@ -1,9 +1,9 @@
-//! Watches are ordered, have no gap and no duplicate, and go on where they were. All tell the same story; that it
-//! is the true one, with nothing that was not committed, is for `calls` to see.
+//! Watches are ordered, have no gaps or duplicates, resume where they stopped, and agree with each other. `calls`
+//! checks that their events match what was committed.
 
 use super::{History, Log};
 
-/// Returns the story.
+/// Returns the log that all watches agree on.
 pub(super) fn check(history: &History) -> Result<Log, String> {
     let mut log = Log::new();
     let first = &history.watches[0];

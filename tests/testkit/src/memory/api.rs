@@ -1,4 +1,4 @@
-//! The verbs of the API in memory.
+//! The verbs of the in-memory API.
 
 use super::rules::{merge_conditions, parse};
 use super::watcher::Watcher;
@@ -135,7 +135,7 @@ impl ApiClient for MemoryApi {
                     json_patch::merge(&mut after, &body);
                 }
                 PatchType::Apply => {
-                    let why = "the in-memory API knows no server-side apply";
+                    let why = "the in-memory API does not support server-side apply";
                     return Err(Status::failure(Reason::UnsupportedMediaType, why));
                 }
             }

@@ -1,10 +1,10 @@
-//! What an API server would check and derive, as far as the API in memory does.
+//! The subset of an API server's checks and derived fields that the in-memory API implements.
 
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use serde_json::{Map, Value, json};
 
-/// `metadata` of a body, made where it is missing.
+/// Returns the `metadata` of a body, creating it if it is missing.
 pub(super) fn metadata(body: &mut Value) -> &mut Map<String, Value> {
     if !body.is_object() {
         *body = json!({});
@@ -28,7 +28,7 @@ pub(super) fn namespace_is_empty(namespace: &Value) -> bool {
     namespace.pointer("/spec/finalizers").and_then(Value::as_array).is_none_or(Vec::is_empty)
 }
 
-/// Pods that a node runs go gracefully; everything else at once.
+/// Pods that run on a node are deleted gracefully; everything else is deleted immediately.
 pub(super) fn grace(gvr: &Gvr, object: &Value, wanted: Option<i64>) -> i64 {
     if gvr.resource != "pods" {
         return 0;
@@ -62,7 +62,7 @@ pub(super) fn check_versions(at: ResourceRef<'_>, before: &Value, after: &Value)
     Ok(())
 }
 
-/// Lets a subresource change only its part, and the object everything but its status.
+/// Restricts a subresource write to its own part, and an object write to everything except the status.
 pub(super) fn confine(subresource: &str, before: &Value, after: &mut Value) -> Result<(), Status> {
     let keep = |after: &mut Value, field: &str| match before.get(field) {
         Some(v) => after[field] = v.clone(),
@@ -122,8 +122,8 @@ pub(super) fn parse(body: &[u8]) -> Result<Value, Status> {
     serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("the body is not JSON: {e}")))
 }
 
-/// A strategic merge patch of this API is a merge patch, but for `status.conditions`, which are
-/// merged by `type`: makes the patch's list the whole list.
+/// This API treats a strategic merge patch as a merge patch, except that `status.conditions` is merged by `type`.
+/// Expands the list in the patch to the full merged list.
 pub(super) fn merge_conditions(before: &Value, patch: &mut Value) {
     let Some(changed) = patch.pointer_mut("/status/conditions").and_then(Value::as_array_mut) else { return };
     let known = before.pointer("/status/conditions").and_then(Value::as_array).cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A watch of the API in memory: what changed after a revision, as one selector sees it.
+//! A watch on the in-memory API: the changes after a revision, filtered by a selector.
 
 use super::Shared;
 use super::rules::metadata;
