@@ -231,8 +231,13 @@ pub(crate) async fn run_pods(api: MemoryApi) {
         let (WatchEvent::Added(pod) | WatchEvent::Modified(pod)) = event else { continue };
         if pod.is_being_deleted() {
             let options = orlop_client::DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
-            let at = orlop_client::ResourceRef::new(&PODS, pod.namespace(), pod.name());
-            let _ = api.delete(at, &options).await;
+            // Like a kubelet, retry a delete that hits an injected fault. No test injects this many.
+            for _ in 0..32 {
+                let at = orlop_client::ResourceRef::new(&PODS, pod.namespace(), pod.name());
+                if !api.delete(at, &options).await.is_err_and(|error| !error.is_not_found()) {
+                    break;
+                }
+            }
             continue;
         }
         let known = pod.to_value();
