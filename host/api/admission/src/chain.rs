@@ -1,11 +1,12 @@
-//! The one gate of all writes: ownership, defaults, plugins and webhooks that change the object, what follows from it,
-//! checks, and plugins and webhooks that check.
+//! The admission chain that every write passes: field ownership, defaults, mutating plugins and webhooks, derived fields,
+//! validation, and validating plugins and webhooks.
 //!
-//! An object that is to be stored passes by [`AdmissionChain::admit`], whatever writes it: create, update, patch, apply, a
-//! subresource or a binding. What stores no object of its own (a delete, an eviction, a token, a connection) passes by
-//! [`AdmissionChain::admit_request`]. Webhooks are asked after the plugins, in both phases. A plugin that has to see each of many equal
-//! objects gives no [`grounds`](Admission::grounds), and then none passes by as a copy (`templates`); nor does any that a
-//! webhook wants to see.
+//! Every object to be stored goes through [`AdmissionChain::admit`], whether it comes from a create, update, patch, apply,
+//! subresource or binding. Requests that store no object of their own (delete, eviction, token, connect) go through
+//! [`AdmissionChain::admit_request`]. In both phases, webhooks run after plugins.
+//!
+//! The template cache lets identical objects skip the chain. It is not used if a webhook matches, or if a plugin must see
+//! every object and therefore returns no [`grounds`](Admission::grounds).
 
 mod phases;
 
@@ -174,7 +175,7 @@ impl AdmissionChain {
             Change::Create | Change::Update(..) => self.webhooks.hooks(cx, target, operation),
         };
         if hooks.is_empty() && !self.admits(target, operation) {
-            offload_limited(size, || change.settle(&context, target, &mut object)).await?;
+            offload_limited(size, || change.finalize(&context, target, &mut object)).await?;
         } else {
             let options = options(operation, query);
             let mut request = AdmissionRequest {
@@ -197,7 +198,7 @@ impl AdmissionChain {
                 self.builtin.guard(cx, target, &object, change.old()).await?;
             }
             // The spec is final only here, so derive and validate now.
-            offload_limited(size, || change.settle(&context, target, &mut object)).await?;
+            offload_limited(size, || change.finalize(&context, target, &mut object)).await?;
             request.object = Some(object);
             self.validate(cx, target, &hooks, &request).await?;
             object = request.object.take().unwrap_or_default();

@@ -85,12 +85,12 @@ impl<'a> Change<'a> {
         match self {
             Self::Bind => Ok(0),
             Self::Create | Self::Update(..) => orlop_registry::limits::check(row, new, self.old())
-                .or_else(|exceeded| refuse(row, new, exceeded).map(|()| 0)),
+                .or_else(|exceeded| reject_if_invalid(row, new, exceeded).map(|()| 0)),
         }
     }
 
     /// Derives the remaining fields of the final object, and validates it.
-    pub fn settle(self, cx: &Context<'_>, target: &Target<'_>, new: &mut Value) -> Result<(), Status> {
+    pub fn finalize(self, cx: &Context<'_>, target: &Target<'_>, new: &mut Value) -> Result<(), Status> {
         let (row, strategy) = (target.row, &target.row.strategy);
         if matches!(self, Self::Create) {
             strategy.prepare_for_create(cx, new);
@@ -136,12 +136,12 @@ impl<'a> Change<'a> {
         {
             orlop_registry::constraints::check(id, new, self.old(), &mut errors);
         }
-        refuse(row, new, errors)
+        reject_if_invalid(row, new, errors)
     }
 }
 
 /// Returns a 422 with all errors, if there are any.
-fn refuse(row: &Resource, object: &Value, errors: Vec<Cause>) -> Result<(), Status> {
+fn reject_if_invalid(row: &Resource, object: &Value, errors: Vec<Cause>) -> Result<(), Status> {
     if errors.is_empty() {
         return Ok(());
     }

@@ -6,11 +6,12 @@
 //!
 //! Source: `apiextensions-apiserver/pkg/apiserver/conversion`.
 
+mod error;
 mod review;
 
 use crate::context::new_uid;
 use crate::target::set_type;
-use crate::webhook_client::{Dialer, HookClient};
+use crate::webhook_client::{ClientConfigError, Dialer, HookClient};
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -44,7 +45,7 @@ struct Webhooks(Mutex<Vec<(Weak<Conversion>, Arc<Webhook>)>>);
 /// One conversion webhook.
 struct Webhook {
     /// The client, or why it could not be created.
-    client: Result<HookClient, String>,
+    client: Result<HookClient, ClientConfigError>,
     /// Held while one object is converted, so that many watchers cause only one call.
     locks: [tokio::sync::Mutex<()>; LOCK_SHARDS],
 }
@@ -65,15 +66,15 @@ impl Webhooks {
 }
 
 /// Applies the current schema to an object that already has the version of `row`.
-fn shown(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
+fn to_view(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
     row.strategy.from_storage(&mut value);
     set_type(&mut value, row);
     Object::from_value(&value).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
 }
 
 fn has_version(object: &Object, api_version: &str) -> bool {
-    let said = object.part("apiVersion");
-    said.is_some_and(|said| said.get(1..said.len() - 1) == Some(api_version.as_bytes()))
+    let found = object.part("apiVersion");
+    found.is_some_and(|found| found.get(1..found.len() - 1) == Some(api_version.as_bytes()))
 }
 
 /// Converts objects between their stored version and the version of a request.
@@ -92,9 +93,11 @@ impl Converter {
         if !row.converts {
             return Ok(entry.object().clone());
         }
-        let Some(conversion) = conversion_webhook(row) else { return shown(row, entry.object().to_value()) };
+        let Some(conversion) = conversion_webhook(row) else {
+            return to_view(row, entry.object().to_value());
+        };
         if has_version(entry.object(), &row.gvr.api_version()) {
-            return shown(row, entry.object().to_value());
+            return to_view(row, entry.object().to_value());
         }
         if let Some(known) = entry.converted(row) {
             return Ok(known);
@@ -105,7 +108,7 @@ impl Converter {
         let lock = OptionFuture::from(lock).await;
         let views = self.views(row, std::slice::from_ref(entry)).await?;
         drop(lock);
-        views.into_iter().next().ok_or_else(|| Status::internal("the conversion brought nothing"))
+        views.into_iter().next().ok_or_else(|| Status::internal("the conversion returned no object"))
     }
 
     /// Returns the objects in the version of `row`.
@@ -114,19 +117,19 @@ impl Converter {
             return Ok(entries.iter().map(|entry| entry.object().clone()).collect());
         }
         let Some(conversion) = conversion_webhook(row) else {
-            return entries.iter().map(|entry| shown(row, entry.object().to_value())).collect();
+            return entries.iter().map(|entry| to_view(row, entry.object().to_value())).collect();
         };
         let wanted = row.gvr.api_version();
-        let mut needy = entries.to_vec();
-        needy.retain(|entry| !has_version(entry.object(), &wanted) && entry.converted(row).is_none());
-        let mut questions: Vec<BoxFuture<'_, Result<(), Status>>> = Vec::new();
-        for batch in batches(needy) {
-            questions.push(Box::pin(self.convert_batch(row, conversion, batch)));
+        let mut unconverted = entries.to_vec();
+        unconverted.retain(|entry| !has_version(entry.object(), &wanted) && entry.converted(row).is_none());
+        let mut requests: Vec<BoxFuture<'_, Result<(), Status>>> = Vec::new();
+        for batch in batches(unconverted) {
+            requests.push(Box::pin(self.convert_batch(row, conversion, batch)));
         }
-        stream::iter(questions).buffer_unordered(MAX_CONCURRENT).try_collect::<Vec<()>>().await?;
+        stream::iter(requests).buffer_unordered(MAX_CONCURRENT).try_collect::<Vec<()>>().await?;
         let view = |entry: &Arc<Entry>| match entry.converted(row) {
             Some(object) => Ok(object),
-            None => shown(row, entry.object().to_value()),
+            None => to_view(row, entry.object().to_value()),
         };
         entries.iter().map(view).collect()
     }
@@ -140,7 +143,7 @@ impl Converter {
         let texts: Vec<Bytes> = batch.iter().map(|entry| entry.object().bytes()).collect();
         let values = self.convert(conversion, &row.gvr.api_version(), &texts).await?;
         for (entry, value) in batch.iter().zip(values) {
-            entry.keep_converted(row, shown(row, value)?);
+            entry.keep_converted(row, to_view(row, value)?);
         }
         Ok(())
     }
@@ -193,12 +196,12 @@ impl Converter {
         let version = version.ok_or_else(|| review::failure("no supported conversion review versions"))?;
         let client = webhook.client.as_ref().map_err(|why| fails(format!("failed: {why}")))?;
         let uid = new_uid();
-        let question = review::question(version, &uid, api_version, objects);
-        let answer = client.post(&self.dialer, question, TIMEOUT).await;
-        let answer = answer.map_err(|why| fails(format!("failed: {why}")))?;
+        let request = review::request(version, &uid, api_version, objects);
+        let response = client.post(&self.dialer, request, TIMEOUT).await;
+        let response = response.map_err(|why| fails(format!("failed: {why}")))?;
         let converted =
-            review::read(version, &uid, &answer).map_err(|why| fails(format!("failed: {why}")))?;
-        review::settle(objects, converted, api_version).map_err(fails)
+            review::read(version, &uid, &response).map_err(|why| fails(format!("failed: {why}")))?;
+        review::check_objects(objects, converted, api_version).map_err(|error| fails(error.to_string()))
     }
 }
 

@@ -21,6 +21,7 @@ pub mod target;
 pub mod tasks;
 pub mod webhook_client;
 
+mod aggregate;
 mod form;
 mod matching;
 mod reinvocation;

@@ -32,7 +32,7 @@ pub fn of(object: &mut Value) -> Result<&mut Map<String, Value>, Status> {
 
 /// Returns a string field of `metadata`, or an empty string if it is missing.
 pub fn text<'a>(object: &'a Value, key: &str) -> &'a str {
-    object.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str).unwrap_or_default()
+    orlop_apimachinery::json::path::text(object, &["metadata", key])
 }
 
 /// The strings of `metadata.finalizers`.
@@ -45,7 +45,7 @@ pub fn finalizers(object: &Value) -> Vec<String> {
 ///
 /// # Errors
 /// 400 if they differ.
-pub fn settle_namespace(row: &Resource, object: &mut Value, namespace: &str) -> Result<(), Status> {
+pub fn resolve_namespace(row: &Resource, object: &mut Value, namespace: &str) -> Result<(), Status> {
     let meta = of(object)?;
     let given = meta.get("namespace").and_then(Value::as_str).unwrap_or_default();
     if !row.namespaced {
@@ -83,7 +83,7 @@ pub fn fill_for_create(cx: &RequestCx, object: &mut Value, generation: bool) -> 
 ///
 /// # Errors
 /// 400 if they differ.
-pub fn settle_name(object: &mut Value, url_name: &str) -> Result<(), Status> {
+pub fn resolve_name(object: &mut Value, url_name: &str) -> Result<(), Status> {
     let meta = of(object)?;
     let given = meta.get("name").and_then(Value::as_str).unwrap_or_default();
     if url_name.is_empty() {
@@ -109,7 +109,7 @@ pub fn settle_name(object: &mut Value, url_name: &str) -> Result<(), Status> {
 ///
 /// # Errors
 /// 400
-pub fn must_be_named(object: &Value, url_name: &str) -> Result<(), Status> {
+pub fn check_name_matches_url(object: &Value, url_name: &str) -> Result<(), Status> {
     if text(object, "name").is_empty() {
         return Err(Status::bad_request(format!(
             "the name of the object ({url_name} based on URL) was undeterminable: name must be provided"

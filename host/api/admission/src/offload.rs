@@ -21,7 +21,7 @@ pub async fn offload<T: Send + 'static>(
     if size <= SMALL {
         return work();
     }
-    let failed = |why: String| Status::internal(format!("the body could not be read: {why}"));
+    let failed = |why: String| Status::internal(format!("cannot process the request body: {why}"));
     let _permit = READERS.acquire().await.map_err(|e| failed(e.to_string()))?;
     tokio::task::spawn_blocking(work).await.map_err(|e| failed(e.to_string()))?
 }

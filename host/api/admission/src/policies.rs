@@ -6,6 +6,7 @@
 mod binding;
 mod compiled;
 mod conditions;
+mod error;
 mod evaluation;
 mod matched;
 mod mutating;

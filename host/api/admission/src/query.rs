@@ -1,10 +1,28 @@
-//! Query parameters, checked as upstream checks them.
+//! Query parameters, validated in the same way as upstream.
 
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Status, field};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// The parameters of a URL; of repeated ones the first counts, as with upstream's scalar options.
+/// The characters that Go escapes in a URL path.
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+
+/// The query parameters of a URL. If a scalar option is repeated, the first value is used, as in upstream.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
     values: HashMap<String, Vec<String>>,
@@ -20,12 +38,12 @@ impl Query {
         Self { values }
     }
 
-    /// The first value; empty where missing.
-    /// Every parameter with its first value.
+    /// Returns every parameter with its first value.
     pub fn firsts(&self) -> std::collections::BTreeMap<String, String> {
         self.values.iter().filter_map(|(k, v)| Some((k.clone(), v.first()?.clone()))).collect()
     }
 
+    /// Returns the first value, or an empty string if the parameter is missing.
     pub fn get(&self, key: &str) -> &str {
         self.values.get(key).and_then(|v| v.first()).map_or("", String::as_str)
     }
@@ -38,7 +56,7 @@ impl Query {
         self.values.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Go's reading of a boolean option: present without value is true.
+    /// Parses a boolean option as upstream does: a parameter without a value is true.
     pub fn flag(&self, key: &str) -> bool {
         match self.values.get(key).and_then(|v| v.first()) {
             None => false,
@@ -50,8 +68,10 @@ impl Query {
         self.has(key).then(|| self.flag(key))
     }
 
+    /// Parses an integer option.
+    ///
     /// # Errors
-    /// 400 where the value is no number.
+    /// 400 if the value is not a number.
     pub fn number(&self, key: &str) -> Result<Option<i64>, Status> {
         let text = self.get(key);
         if text.is_empty() {
@@ -63,31 +83,17 @@ impl Query {
     }
 }
 
-/// Undoes `%xx`, and `+` where `plus`.
+/// Decodes `%xx` escapes. If `plus` is set, `+` is decoded as a space.
 pub fn percent_decode(text: &str, plus: bool) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while let Some(&b) = bytes.get(at) {
-        let hex = bytes.get(at + 1..at + 3).and_then(|h| std::str::from_utf8(h).ok());
-        match (b, hex.and_then(|h| u8::from_str_radix(h, 16).ok())) {
-            (b'%', Some(decoded)) => {
-                out.push(decoded);
-                at += 3;
-                continue;
-            }
-            (b'+', _) if plus => out.push(b' '),
-            _ => out.push(b),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    let text =
+        if plus && text.contains('+') { Cow::Owned(text.replace('+', " ")) } else { Cow::Borrowed(text) };
+    percent_decode_str(&text).decode_utf8_lossy().into_owned()
 }
 
-/// `None` for empty.
+/// Parses a `resourceVersion`. Returns `None` if it is empty.
 ///
 /// # Errors
-/// 400 where it is no number.
+/// 400 if it is not a number.
 pub fn resource_version(text: &str) -> Result<Option<u64>, Status> {
     if text.is_empty() {
         return Ok(None);
@@ -108,7 +114,7 @@ pub enum FieldValidation {
     Strict,
 }
 
-/// Options of a write that come in the URL.
+/// The query options of a write request.
 #[derive(Clone, Debug, Default)]
 pub struct WriteQuery {
     pub dry_run: bool,
@@ -123,7 +129,7 @@ impl WriteQuery {
     /// `kind` is `CreateOptions`, `UpdateOptions` or `PatchOptions`.
     ///
     /// # Errors
-    /// 422 with upstream's words.
+    /// 422 with upstream's message.
     pub fn from_query(query: &Query, kind: &str) -> Result<Self, Status> {
         let mut errors = Vec::new();
         let dry_run = dry_run(query.all("dryRun"), &mut errors);
@@ -158,7 +164,7 @@ impl WriteQuery {
     }
 }
 
-/// `dryRun=All`
+/// Returns whether `dryRun=All` is set, and appends an error for any other value.
 pub fn dry_run(values: &[String], errors: &mut Vec<Cause>) -> bool {
     for value in values.iter().filter(|v| v.as_str() != "All") {
         errors.push(field::not_supported(&field::Path::new("dryRun"), value.as_str(), &["All"]));
@@ -166,17 +172,9 @@ pub fn dry_run(values: &[String], errors: &mut Vec<Cause>) -> bool {
     values.iter().any(|v| v == "All")
 }
 
-/// A decoded path as it stands in a request.
+/// Percent-encodes a path for a request line.
 pub fn encode_path(path: &str) -> String {
-    let mut out = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-._~$&+,:;=@".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    utf8_percent_encode(path, PATH_ESCAPES).to_string()
 }
 
 #[cfg(test)]
@@ -184,10 +182,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_are_undone() {
+    fn percent_escapes_are_decoded_and_encoded() {
         let query = Query::parse("labelSelector=a%3Db%2Cc+in&watch");
         assert_eq!(query.get("labelSelector"), "a=b,c in");
         assert!(query.flag("watch"));
         assert!(!Query::parse("watch=0").flag("watch"));
+        assert_eq!(percent_decode("a+%2B%zz%", false), "a++%zz%");
+        assert_eq!(encode_path("/a b/é?:@~"), "/a%20b/%C3%A9%3F:@~");
     }
 }

@@ -22,14 +22,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 
-/// Namespaces whose turns are remembered before those are forgotten that nobody waits for.
+/// The number of namespace locks at which unused ones are dropped.
 const MAX_LOCKS: usize = 1024;
 
-/// Who writes in which namespace with quotas, and the revision of the last such write.
+/// One write lock for each namespace with quotas. It holds the revision of the last write under that lock.
 #[derive(Default)]
 struct NamespaceLocks(Mutex<HashMap<Box<str>, Arc<tokio::sync::Mutex<u64>>>>);
 
-/// The right to change what is used of the quotas of a namespace, as far as this master is concerned.
+/// Exclusive permission, within this master, to change a namespace's quota usage.
 pub type NamespaceLock = OwnedMutexGuard<u64>;
 
 impl NamespaceLocks {
@@ -55,7 +55,7 @@ fn of_namespace(namespace: &str) -> Filter {
     Filter { scope, labels: Selector::everything(), fields: FieldFilter::default() }
 }
 
-/// A quota as it is to be stored, in place of the one of `revision`.
+/// An updated quota, which replaces the one stored at `revision`.
 pub struct Charge {
     pub key: bytes::Bytes,
     pub revision: u64,
@@ -73,7 +73,7 @@ impl Quotas {
         Self { cache, locks: NamespaceLocks::default() }
     }
 
-    /// The quotas of a namespace, as the cache has them.
+    /// Returns the cached quotas of a namespace.
     fn quotas(&self, namespace: &str) -> Result<Vec<Arc<Entry>>, Status> {
         let cacher = self.cache.require(row()?)?;
         if namespace.is_empty() || cacher.is_empty() {
@@ -84,11 +84,12 @@ impl Quotas {
 
     /// Whether there is any quota in a namespace.
     pub fn has_quotas(&self, namespace: &str) -> bool {
-        // Where that cannot be said, the write itself will tell.
+        // If the quotas cannot be read, the write itself reports the error.
         self.quotas(namespace).map_or(true, |quotas| !quotas.is_empty())
     }
 
-    /// What a write means for the quotas of its namespace; `None` for nothing. `may_grow` is whether an update is checked against the limits.
+    /// Returns a write's effect on the quotas of its namespace, or `None` if it has none. `may_grow` specifies whether
+    /// an update is checked against the limits.
     pub fn consumption(
         &self,
         target: &Target<'_>,
@@ -97,8 +98,8 @@ impl Quotas {
         new: Option<&Value>,
     ) -> Option<Consumption> {
         let gvr = &target.row.gvr;
-        let changes = old.is_none() || new.is_none() || Footprint::varies(gvr);
-        if !target.row.namespaced || !changes || !self.has_quotas(target.namespace) {
+        let affects_usage = old.is_none() || new.is_none() || Footprint::varies(gvr);
+        if !target.row.namespaced || !affects_usage || !self.has_quotas(target.namespace) {
             return None;
         }
         let now = jiff::Timestamp::now();
@@ -108,10 +109,10 @@ impl Quotas {
         (old != new).then_some(Consumption { old, new, is_limited })
     }
 
-    /// Refuses what exceeds a quota, and changes nothing.
+    /// Rejects a write that exceeds a quota, without charging it.
     ///
     /// # Errors
-    /// 403 in upstream's words.
+    /// 403 with upstream's message.
     pub fn check_quotas(&self, target: &Target<'_>, consumption: Option<&Consumption>) -> Result<(), Status> {
         match consumption {
             Some(consumption) => self.charge(target, consumption).map(|_| ()),
@@ -119,12 +120,12 @@ impl Quotas {
         }
     }
 
-    /// Conditions and writes for the quotas that a write concerns.
+    /// Returns the conditional updates of the quotas that a write affects.
     pub fn charge(&self, target: &Target<'_>, consumption: &Consumption) -> Result<Vec<Charge>, Status> {
         let row = row()?;
         let prefix = row.storage().ok_or_else(status::no_such_path)?;
         let quotas = self.quotas(target.namespace)?;
-        // A quota that goes has no say in it.
+        // A quota does not apply to its own deletion.
         let others =
             quotas.iter().filter(|quota| !(target.row.is(row) && quota.object().name() == target.name));
         let others: Vec<(&Arc<Entry>, Value)> =
@@ -138,7 +139,7 @@ impl Quotas {
         for (entry, mut quota) in others {
             match quota::charge(&quota, consumption).map_err(refused)? {
                 Some(used) => quota["status"]["used"] = used,
-                // It may be counted at this moment: the count is to see that something has changed.
+                // A recount may be in progress. Writing the quota makes it notice the change.
                 None if !quota::is_settled(&quota) => {}
                 None => continue,
             }
@@ -151,7 +152,7 @@ impl Quotas {
         Ok(writes)
     }
 
-    /// Waits for the turn of a namespace, and for the cache to know what the last one did.
+    /// Locks a namespace, and waits until the cache has the previous holder's write.
     pub async fn lock_namespace(&self, namespace: &str) -> Result<NamespaceLock, Status> {
         let lock = self.locks.take(namespace).await;
         if !self.cache.wait_for(*lock).await {
@@ -160,8 +161,8 @@ impl Quotas {
         Ok(lock)
     }
 
-    /// Counts what a new status of a quota says is used. Nobody of this master writes what is
-    /// counted until the answer is dropped, and whoever else does changes the quota.
+    /// Computes `status.used` for a quota's new status. This master writes no counted object until the returned lock is
+    /// dropped. Such a write on another master changes the quota, which causes a conflict.
     pub async fn count_quota(
         &self,
         target: &Target<'_>,
@@ -187,7 +188,7 @@ impl Quotas {
         let size = objects.iter().map(|(_, entry)| entry.object().size()).sum();
         let used = offload_in_place(size, || {
             let footprint = |(gvr, entry): (_, Arc<Entry>)| {
-                // Most types are only counted.
+                // For most types only the number of objects matters.
                 let object = if Footprint::varies(gvr) { entry.object().to_value() } else { Value::Null };
                 Footprint::of(gvr, &object, now)
             };

@@ -4,48 +4,48 @@ use orlop_apimachinery::Status;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Makes an object of its type of what somebody left behind.
+/// Normalizes a mutated object according to its type's schema.
 pub(crate) type Normalize<'m> = dyn Fn(&mut Value) -> Result<(), Status> + Send + Sync + 'm;
 
-/// What the first round leaves for the second.
+/// The state that the first round passes to the second.
 #[derive(Default)]
 pub(crate) struct Reinvocation {
     pub(crate) is_second: bool,
-    /// Those asked since the last change that may be asked again.
+    /// The reinvocable hooks that were called since the last change.
     asked: BTreeSet<usize>,
-    /// Those to ask again.
+    /// The hooks to call again.
     again: BTreeSet<usize>,
-    /// The object as the first round left it.
+    /// The object at the end of the first round.
     last: Option<Value>,
 }
 
 impl Reinvocation {
-    /// The object is another one than those saw who were asked until now.
+    /// Records that the object changed after the hooks that have been called so far.
     pub(crate) fn changed(&mut self) {
         self.again.append(&mut self.asked);
     }
 
-    /// Whether whoever has this number has a turn in this round.
+    /// Whether the hook with this index runs in the current round.
     pub(crate) fn wants(&self, index: usize) -> bool {
         !self.is_second || self.again.contains(&index)
     }
 
-    /// It had its turn, and wants to have another one where the object changes after it.
+    /// Records that a hook was called. With `is_reinvoked`, it runs again if the object changes later.
     pub(crate) fn asked(&mut self, index: usize, is_reinvoked: bool) {
         if is_reinvoked {
             self.asked.insert(index);
         }
     }
 
-    /// Ends a round: whoever is asked again is so only where somebody else changes the object meanwhile.
+    /// Ends a round. After the first, it saves the object so that changes before the second round can be detected.
     pub(crate) fn end(&mut self, object: Option<&Value>) {
-        let somebody_returns = !self.asked.is_empty() || !self.again.is_empty();
-        if somebody_returns && !self.is_second {
+        let may_reinvoke = !self.asked.is_empty() || !self.again.is_empty();
+        if may_reinvoke && !self.is_second {
             self.last = object.cloned();
         }
     }
 
-    /// Begins the second round, with the object as the plugins left it now.
+    /// Begins the second round, with the object as returned by the plugins.
     pub(crate) fn next(&mut self, object: Option<&Value>) {
         self.is_second = true;
         if self.last.as_ref() != object {

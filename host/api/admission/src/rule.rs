@@ -1,4 +1,4 @@
-//! Which requests a rule matches.
+//! Matches requests against admission rules.
 //!
 //! Source: `apiserver/pkg/admission/plugin/webhook/predicates/rules`.
 
@@ -13,7 +13,7 @@ pub(crate) struct Rule {
     operations: Strings,
     groups: Strings,
     versions: Strings,
-    /// Resources and subresources; empty for the object itself.
+    /// Pairs of resource and subresource. The subresource is empty for the object itself.
     resources: Vec<(Box<str>, Box<str>)>,
     scope: Scope,
 }
@@ -60,7 +60,7 @@ impl Rule {
         }
     }
 
-    /// `namespaced` says whether the object lives in a namespace.
+    /// `namespaced` specifies whether the object is namespaced.
     pub(crate) fn matches(
         &self,
         operation: Operation,
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_are_for_resources_or_for_subresources() {
+    fn wildcards_match_resources_or_subresources() {
         check(&["pods"], &["pods"]);
         check(&["*"], &["pods", "services"]);
         check(&["pods/*"], &["pods", "pods/status", "pods/exec"]);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_of_a_rule_must_fit() {
+    fn all_fields_of_a_rule_must_match() {
         let rule = json!({"operations": ["CREATE", "DELETE"], "apiGroups": ["apps"], "apiVersions": ["v1"],
             "resources": ["*"], "scope": "Cluster"});
         let rule = Rule::read(&rule);

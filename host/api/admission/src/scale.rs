@@ -22,7 +22,7 @@ pub fn scale_value(object: &Value, paths: &ScalePaths) -> Value {
     let found = at_dotted(object, &paths.selector).filter(|_| !paths.selector.is_empty());
     let selector = found.map(|selector| {
         if let Some(text) = selector.as_str() {
-            // Custom types keep it as text.
+            // Custom resources store the selector as a string.
             text.to_owned()
         } else if paths.selector_is_map {
             Selector::from_map(selector).to_string()

@@ -1,4 +1,4 @@
-//! What the pipeline asks of schemas: those of the built-in types, and those of custom ones.
+//! Decoding, normalization and defaulting with the schemas of built-in types and CRDs.
 
 use bytes::Bytes;
 use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
@@ -11,11 +11,11 @@ use orlop_registry::{Resource, schemas};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What the object in a body must be.
+/// The expected type of a request body.
 #[derive(Clone, Debug)]
 pub struct Kind {
     pub gvk: Gvk,
-    /// Of a kind that is defined at run time.
+    /// The CRD's definition, for a custom resource.
     custom: Option<Arc<Custom>>,
 }
 
@@ -31,7 +31,7 @@ impl From<Gvk> for Kind {
     }
 }
 
-/// The type of a kind; `None` for kinds without a schema, whose fields are all taken.
+/// Returns the type of a kind, or `None` for a kind without a schema, which accepts all fields.
 pub fn of_kind(gvk: &Gvk) -> Option<TypeId> {
     schemas().by_kind(gvk)
 }
@@ -41,17 +41,17 @@ pub fn has_protobuf(gvk: &Gvk) -> bool {
     go_type(gvk).is_some()
 }
 
-/// The type of a kind that kube-apiserver has a Go type for.
+/// Returns the type of a kind for which kube-apiserver has a Go type.
 pub fn go_type(gvk: &Gvk) -> Option<TypeId> {
     of_kind(gvk).filter(|id| schemas().has_protobuf(*id))
 }
 
-/// A stored object with its unset fields, as kube-apiserver encodes it.
+/// Encodes a stored object with its unset fields, as kube-apiserver does.
 pub fn encode_json(id: TypeId, stored: Bytes, is_list_item: bool) -> Bytes {
     schemas().encode_json(id, &stored, is_list_item).map_or(stored, Bytes::from)
 }
 
-/// The types of a row's objects, for merging.
+/// Returns the schema that is used to merge objects of a resource.
 pub fn merged(row: &Resource) -> Option<(&SchemaSet, TypeId)> {
     match &row.custom {
         Some(custom) => Some((&custom.types, custom.root)),
@@ -59,7 +59,7 @@ pub fn merged(row: &Resource) -> Option<(&SchemaSet, TypeId)> {
     }
 }
 
-/// Parses and checks JSON of a kind, without defaults.
+/// Parses and validates JSON of a kind, without applying defaults.
 pub fn decode(kind: &Kind, json: &[u8]) -> Result<Decoded, DecodeError> {
     match of_kind(&kind.gvk) {
         Some(id) => schemas().decode(id, json),
@@ -74,7 +74,7 @@ pub fn decode(kind: &Kind, json: &[u8]) -> Result<Decoded, DecodeError> {
 /// Reads the protobuf message of a kind, without its envelope.
 pub fn decode_protobuf(gvk: &Gvk, raw: &[u8]) -> Result<Decoded, DecodeError> {
     let broken = |message: String| DecodeError::Type { message };
-    let id = of_kind(gvk).ok_or_else(|| broken(format!("{gvk} has no protobuf form")))?;
+    let id = of_kind(gvk).ok_or_else(|| broken(format!("{gvk} has no protobuf encoding")))?;
     let mut value = schemas().decode_protobuf(id, raw).map_err(|e| broken(e.to_string()))?;
     let errors = schemas().normalize(id, &mut value)?;
     Ok(Decoded { value, faults: errors })
@@ -90,12 +90,12 @@ pub fn delete_options(raw: &[u8]) -> Result<Value, ProtobufError> {
     }
 }
 
-/// Checks and cleans `DeleteOptions`; returns the unknown fields.
+/// Validates and prunes `DeleteOptions`, and returns the unknown fields.
 pub fn normalize_delete_options(value: &mut Value) -> Result<Vec<String>, DecodeError> {
     schemas().by_name(DELETE_OPTIONS).map_or_else(|| Ok(Vec::new()), |id| schemas().normalize(id, value))
 }
 
-/// Checks and cleans a value of a kind; returns the unknown fields.
+/// Validates and prunes a value of a kind, and returns the unknown fields.
 pub fn normalize(kind: &Kind, value: &mut Value) -> Result<Vec<String>, DecodeError> {
     if Extent::of(value).path_bytes > MAX_PATH_BYTES {
         return Err(DecodeError::Type { message: paths_too_long() });
@@ -136,17 +136,17 @@ pub fn defaults(row: &Resource, value: &mut Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Spells a stored object as it would be stored today, so that only what differs in meaning counts as a change.
-pub fn respell(row: &Resource, value: &mut Value) {
+/// Rewrites a stored object in its current canonical form, so that only semantic differences count as changes.
+pub fn canonicalize(row: &Resource, value: &mut Value) {
     if row.custom.is_none() && defaults(row, value).is_ok() {
         row.strategy.default(value);
     }
 }
 
-/// Cleans and defaults what an admission plugin left behind.
+/// Prunes and defaults an object that an admission plugin has mutated.
 ///
 /// # Errors
-/// 500 where a plugin made something that is no object of the type.
+/// 500 if the plugin returned an object that is invalid for the type.
 pub(crate) fn after_admission(row: &Resource, value: &mut Value) -> Result<(), Status> {
     let unknown = normalize(&row.into(), value)
         .map_err(|e| Status::internal(format!("an admission plugin returned an invalid object: {e}")))?;

@@ -4,7 +4,7 @@ use orlop_apimachinery::Status;
 use orlop_registry::{Resource, Row, Strategy, Subresource, SubresourceKind};
 use serde_json::Value;
 
-/// What a request addresses.
+/// The target of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     pub row: &'a Row,
@@ -23,7 +23,7 @@ impl<'a> Target<'a> {
         self.subresource.map_or("", |s| s.name)
     }
 
-    /// The strategy whose `*_status_update` count here.
+    /// Returns the strategy whose `*_status_update` methods apply to this target.
     pub(crate) fn part_strategy(&self) -> &'a dyn Strategy {
         match self.kind() {
             Some(SubresourceKind::Part(strategy)) => *strategy,
@@ -31,7 +31,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// How the subresource behaves, where there is one.
+    /// Returns the kind of the subresource, if there is one.
     pub fn kind(&self) -> Option<&'a SubresourceKind> {
         self.subresource.map(|s| &s.kind)
     }

@@ -1,11 +1,13 @@
-//! Admission webhooks: servers of users that are asked about writes; and their policies, which need none.
+//! Admission webhooks, which are external servers that review writes, and admission policies, which run in this
+//! process.
 //!
-//! Configurations are read once for each change of them, as the watch cache tells of it; a request is compared with what
-//! came of them. Where no rule matches, that is all that it costs.
+//! A configuration is parsed once each time the watch cache reports a change, and requests are matched against the
+//! result. If no rule matches, a request has no further cost.
 //!
-//! Invariants: a webhook is never asked about webhook configurations, so that one that refuses everything can be removed;
-//! nor about what a starting server makes, so that it starts.
+//! Invariants: a webhook is never called for webhook configurations, so that one that denies everything can be removed.
+//! It is also not called for the objects that a server creates at startup, so that the server can start.
 
+mod error;
 mod hook;
 mod matching;
 mod mutating;
@@ -30,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The webhooks in force.
+/// The active webhooks and policies.
 pub(crate) struct Webhooks {
     cache: Arc<WatchCache>,
     converter: Arc<Converter>,
@@ -42,16 +44,16 @@ pub(crate) struct Webhooks {
     is_open: AtomicBool,
 }
 
-/// Webhooks of one kind, by the name of their configuration: in the order in which they are asked.
+/// The webhooks of one kind, by configuration name, which is the order in which they are called.
 type Configured = BTreeMap<Box<str>, Vec<Arc<Hook>>>;
 
-/// All that users configured.
+/// All configured webhooks and policies.
 #[derive(Default)]
 struct All {
     mutating: Configured,
     validating: Configured,
-    changes: policies::Configured,
-    checks: policies::Configured,
+    mutating_policies: policies::Configured,
+    validating_policies: policies::Configured,
 }
 
 #[derive(Default)]
@@ -60,18 +62,18 @@ struct Known {
     now: ArcSwap<Set>,
 }
 
-/// All webhooks at one moment.
+/// A snapshot of all webhooks and policies.
 #[derive(Default)]
 pub(crate) struct Set {
     mutating: Vec<Arc<Hook>>,
     validating: Vec<Arc<Hook>>,
-    /// Policies that change objects, and those that check them.
-    changes: Vec<Arc<policies::Bound>>,
-    checks: Vec<Arc<policies::Bound>>,
+    /// The mutating policies.
+    mutating_policies: Vec<Arc<policies::Bound>>,
+    validating_policies: Vec<Arc<policies::Bound>>,
 }
 
 impl Webhooks {
-    /// Those of the configurations in `cache`; call it before the cache is loaded.
+    /// Tracks the configurations in `cache`. Must be called before the cache is loaded.
     pub(crate) fn follow(
         dialer: Dialer,
         converter: Arc<Converter>,
@@ -108,8 +110,11 @@ impl Webhooks {
             cacher.observe(Box::new(move |name, _, new| {
                 let object = new.map(|entry| entry.object().to_value());
                 let mut all = known.configured.lock();
-                let configured =
-                    if kind == policies::Kind::Mutating { &mut all.changes } else { &mut all.checks };
+                let configured = if kind == policies::Kind::Mutating {
+                    &mut all.mutating_policies
+                } else {
+                    &mut all.validating_policies
+                };
                 configured.set(name, object.as_ref(), is_binding);
                 known.publish(&all);
             }));
@@ -117,12 +122,12 @@ impl Webhooks {
         webhooks
     }
 
-    /// From now on webhooks are asked.
+    /// Enables webhook calls.
     pub(crate) fn open(&self) {
         self.is_open.store(true, Ordering::Release);
     }
 
-    /// Another one after each change.
+    /// Returns the current snapshot, which is replaced after each change.
     pub(crate) fn now(&self) -> Arc<Set> {
         self.known.now.load_full()
     }
@@ -142,7 +147,8 @@ impl Known {
     fn publish(&self, all: &All) {
         let hooks = |kind: &Configured| kind.values().flatten().cloned().collect();
         let (mutating, validating) = (hooks(&all.mutating), hooks(&all.validating));
-        let (changes, checks) = (all.changes.bound(), all.checks.bound());
-        self.now.store(Arc::new(Set { mutating, validating, changes, checks }));
+        let (mutating_policies, validating_policies) =
+            (all.mutating_policies.bound(), all.validating_policies.bound());
+        self.now.store(Arc::new(Set { mutating, validating, mutating_policies, validating_policies }));
     }
 }

@@ -16,8 +16,7 @@ pub use configuration::{
 pub use remote::{Remote, follow_issuers};
 pub use request_header::{FrontProxies, RequestHeader};
 pub use secrets::{LAST_USED, date};
-pub use token_file::StaticTokens;
-pub use token_file::TokenFileError;
+pub use token_file::{LineProblem, StaticTokens, TokenFileError};
 
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::{Object, UserInfo};
@@ -90,7 +89,7 @@ impl Authenticator {
 
     /// Verifies the certificate chain that a client presented in its handshake.
     pub fn certificate(&self, shown: &[CertificateDer<'_>]) -> Certificate {
-        let proxy_until = self.proxies.knows(shown);
+        let proxy_until = self.proxies.verify(shown);
         Certificate { shown: self.clients.identify(shown, UnixTime::now()), proxy_until }
     }
 

@@ -76,10 +76,10 @@ pub fn read<T: DeserializeOwned + Serialize>(
 }
 
 /// Formats validation errors as one string.
-pub fn told(errors: &[Cause]) -> String {
-    let told: Vec<String> =
+pub fn join_errors(errors: &[Cause]) -> String {
+    let messages: Vec<String> =
         errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
-    told.join(", ")
+    messages.join(", ")
 }
 
 /// A null field is treated as absent.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::ErrorChain;
+use orlop_client::ApiError;
 use orlop_client::https::{HttpsClient, HttpsConfig, KubeconfigError};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -18,10 +18,21 @@ use tokio_util::task::TaskTracker;
 /// The maximum number of cached responses.
 const MAX_CACHED: usize = 32 << 10;
 
+/// A review that produced no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReviewError {
+    #[error(transparent)]
+    Request(#[from] ApiError),
+    #[error("invalid response")]
+    InvalidResponse(#[source] serde_json::Error),
+    #[error("the response has no user")]
+    NoUser,
+}
+
 /// A webhook's address and its cached responses.
 pub(crate) struct Reviewer<T> {
     client: HttpsClient,
-    answers: Mutex<HashMap<[u8; 32], (Instant, T)>>,
+    responses: Mutex<HashMap<[u8; 32], (Instant, T)>>,
 }
 
 /// A serialized review request.
@@ -51,37 +62,36 @@ impl<T: Clone> Reviewer<T> {
         let settings = HttpsConfig::from_kubeconfig(kubeconfig, None, agent)?;
         let (tracker, cancel) = (tracker.clone(), cancel.clone());
         let client = HttpsClient::new(HttpsConfig { tracker, cancel, ..settings })?;
-        Ok(Self { client, answers: Mutex::default() })
+        Ok(Self { client, responses: Mutex::default() })
     }
 
     /// Returns the cached response to the same request, if it has not expired.
-    pub(crate) fn known(&self, question: &ReviewRequest) -> Option<T> {
-        let answers = self.answers.lock();
-        answers
-            .get(&question.key)
+    pub(crate) fn cached(&self, review_request: &ReviewRequest) -> Option<T> {
+        let responses = self.responses.lock();
+        responses
+            .get(&review_request.key)
             .filter(|(until, _)| *until > Instant::now())
-            .map(|(_, answer)| answer.clone())
+            .map(|(_, response)| response.clone())
     }
 
     /// Caches a response.
-    pub(crate) fn keep(&self, question: &ReviewRequest, answer: T, ttl: Duration) {
+    pub(crate) fn cache(&self, review_request: &ReviewRequest, response: T, ttl: Duration) {
         let now = Instant::now();
-        let mut answers = self.answers.lock();
-        if answers.len() >= MAX_CACHED {
-            answers.retain(|_, (until, _)| *until > now);
+        let mut responses = self.responses.lock();
+        if responses.len() >= MAX_CACHED {
+            responses.retain(|_, (until, _)| *until > now);
         }
-        if answers.len() < MAX_CACHED {
-            answers.insert(question.key, (now + ttl, answer));
+        if responses.len() < MAX_CACHED {
+            responses.insert(review_request.key, (now + ttl, response));
         }
     }
 
-    /// Asks the server itself.
+    /// Calls the webhook, bypassing the cache.
     ///
     /// # Errors
-    /// Why there is no answer.
-    pub(crate) async fn ask<A: DeserializeOwned>(&self, question: &ReviewRequest) -> Result<A, String> {
-        let answer = self.client.raw(Method::POST, "", question.text.clone()).await;
-        let answer = answer.map_err(|e| ErrorChain(&e).to_string())?;
-        serde_json::from_slice(&answer).map_err(|e| format!("the answer cannot be read: {e}"))
+    /// The request failed, or the response is invalid.
+    pub(crate) async fn send<A: DeserializeOwned>(&self, request: &ReviewRequest) -> Result<A, ReviewError> {
+        let response = self.client.raw(Method::POST, "", request.text.clone()).await?;
+        serde_json::from_slice(&response).map_err(ReviewError::InvalidResponse)
     }
 }

@@ -5,40 +5,50 @@ use rustls::client::ResolvesClientCert;
 use rustls::{CertificateError, ClientConfig, Error};
 use std::sync::{Arc, OnceLock};
 
+/// TLS settings that cannot be used.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TrustError {
+    /// The CA bundle has no valid certificate. The message is upstream's.
+    #[error("unable to load root certificates: unable to parse bytes as PEM block")]
+    InvalidBundle,
+    /// The TLS library rejected the settings.
+    #[error(transparent)]
+    Tls(#[from] Error),
+}
+
 /// The trusted CAs, and an optional client certificate.
 pub struct Trust {
     servers: ServerTrust,
     /// The client certificate to present, if any.
     own: Option<Arc<dyn ResolvesClientCert>>,
-    config: OnceLock<Result<Arc<ClientConfig>, String>>,
+    config: OnceLock<Result<Arc<ClientConfig>, TrustError>>,
 }
 
 impl Trust {
-    /// From PEM; empty for the CAs of the system.
+    /// Parses a PEM bundle. An empty bundle selects the system's CAs.
     ///
     /// # Errors
-    /// Where it has no certificate.
-    pub fn read(bundle: &[u8]) -> Result<Self, String> {
+    /// The bundle has no valid certificate.
+    pub fn read(bundle: &[u8]) -> Result<Self, TrustError> {
         let servers = match bundle {
             [] => ServerTrust::system(),
-            _ => ServerTrust::from_pem(bundle)
-                .map_err(|_| "unable to load root certificates: unable to parse bytes as PEM block")?,
+            _ => ServerTrust::from_pem(bundle).map_err(|_| TrustError::InvalidBundle)?,
         };
         Ok(Self { servers, own: None, config: OnceLock::new() })
     }
 
     /// Adds a client certificate.
-    pub fn showing(self, own: Arc<dyn ResolvesClientCert>) -> Self {
+    pub fn with_client_certificate(self, own: Arc<dyn ResolvesClientCert>) -> Self {
         Self { own: Some(own), ..self }
     }
 
     /// Returns the TLS configuration, which is built on first use.
-    pub fn config(&self) -> Result<Arc<ClientConfig>, String> {
+    pub fn config(&self) -> Result<Arc<ClientConfig>, TrustError> {
         self.config.get_or_init(|| self.build()).clone()
     }
 
-    fn build(&self) -> Result<Arc<ClientConfig>, String> {
-        let config = self.servers.builder().map_err(|e| e.to_string())?;
+    fn build(&self) -> Result<Arc<ClientConfig>, TrustError> {
+        let config = self.servers.builder()?;
         let mut config = match &self.own {
             Some(own) => config.with_client_cert_resolver(own.clone()),
             None => config.with_no_client_auth(),

@@ -119,13 +119,13 @@ impl FieldFilter {
 
 /// Selectors that can be applied only after a webhook has converted the object, because labels and fields can differ
 /// between versions.
-pub struct Late {
+pub struct PostConversionFilter {
     row: Row,
     labels: Selector,
     fields: FieldFilter,
 }
 
-impl Late {
+impl PostConversionFilter {
     /// Returns `None` if the stored objects are sufficient for selection. Otherwise `filter` keeps only the
     /// requirements that apply to them.
     ///

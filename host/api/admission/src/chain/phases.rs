@@ -46,7 +46,10 @@ impl AdmissionChain {
         if self.mutate_by_users(cx, target, &hooks, &mut request, &mut reinvocations, &normalize).await? {
             self.mutate_by_users(cx, target, &hooks, &mut request, &mut reinvocations, &normalize).await?;
         }
-        self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.checks, &request).await?;
+        self.webhooks
+            .evaluator
+            .validate_by_policies(cx, target, &hooks.validating_policies, &request)
+            .await?;
         self.webhooks.validate_by_webhooks(cx, target, &hooks, &request).await?;
         Ok(request.object)
     }
@@ -67,7 +70,14 @@ impl AdmissionChain {
         let by_policies = self
             .webhooks
             .evaluator
-            .mutate_by_policies(cx, target, &hooks.changes, request, &mut reinvocations.policies, normalize)
+            .mutate_by_policies(
+                cx,
+                target,
+                &hooks.mutating_policies,
+                request,
+                &mut reinvocations.policies,
+                normalize,
+            )
             .await?;
         if reinvocations.is_second {
             reinvocations.webhooks.next(request.object.as_ref());
@@ -112,7 +122,7 @@ impl AdmissionChain {
         }
         let _span = Span::child("Mutating admission plugins");
         let verdicts = self.plugins().mutate(std::slice::from_mut(request)).await;
-        let changed = judge(cx, verdicts)?.changed;
+        let changed = combine_verdicts(cx, verdicts)?.changed;
         if let Some(object) = request.object.as_mut().filter(|_| changed) {
             normalize(object)?;
         }
@@ -130,9 +140,9 @@ impl AdmissionChain {
         if self.admits(target, request.operation) {
             let _span = Span::child("Validating admission plugins");
             let verdicts = self.plugins().validate(std::slice::from_ref(request)).await;
-            judge(cx, verdicts)?;
+            combine_verdicts(cx, verdicts)?;
         }
-        self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.checks, request).await?;
+        self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.validating_policies, request).await?;
         self.webhooks.validate_by_webhooks(cx, target, hooks, request).await
     }
 
@@ -142,9 +152,9 @@ impl AdmissionChain {
     }
 }
 
-fn judge(cx: &RequestCx, verdicts: Vec<Verdict>) -> Result<Verdict, Status> {
+fn combine_verdicts(cx: &RequestCx, verdicts: Vec<Verdict>) -> Result<Verdict, Status> {
     let Some(mut verdict) = verdicts.into_iter().next() else {
-        return Err(Status::internal("admission gave no verdict"));
+        return Err(Status::internal("the admission plugins returned no verdict"));
     };
     for warning in &verdict.warnings {
         cx.warn(warning.clone());

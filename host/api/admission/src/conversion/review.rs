@@ -2,9 +2,9 @@
 //!
 //! This module does no I/O. Source: `conversion/webhook_converter.go`.
 
+use super::error::{MetadataError, ObjectError, ResponseError};
 use bytes::{BufMut, Bytes, BytesMut};
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Gvk, Status, field, names, raw};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -52,13 +52,13 @@ pub(super) fn kind_of(objects: &[Bytes]) -> Gvk {
 }
 
 /// Builds a request to convert `objects`, which are JSON texts, to `api_version`.
-pub(super) fn question(version: Version, uid: &str, api_version: &str, objects: &[Bytes]) -> Bytes {
+pub(super) fn request(version: Version, uid: &str, api_version: &str, objects: &[Bytes]) -> Bytes {
     let head = format!(
         "{{\"apiVersion\":\"{GROUP}/{}\",\"kind\":\"ConversionReview\",\"request\":{{\"desiredAPIVersion\":\"{api_version}\",\"uid\":\"{uid}\",\"objects\":[",
         version.name()
     );
-    let room = head.len() + objects.iter().map(|object| object.len() + 1).sum::<usize>() + 3;
-    let mut out = BytesMut::with_capacity(room);
+    let capacity = head.len() + objects.iter().map(|object| object.len() + 1).sum::<usize>() + 3;
+    let mut out = BytesMut::with_capacity(capacity);
     out.put_slice(head.as_bytes());
     for (at, object) in objects.iter().enumerate() {
         if at > 0 {
@@ -97,29 +97,26 @@ struct Outcome {
 ///
 /// # Errors
 /// An invalid response, with upstream's message.
-pub(super) fn read(version: Version, uid: &str, json: &[u8]) -> Result<Vec<Value>, String> {
-    let reply: Reply = serde_json::from_slice(json)
-        .map_err(|e| format!("couldn't get version/kind; json parse error: {e}"))?;
+pub(super) fn read(version: Version, uid: &str, json: &[u8]) -> Result<Vec<Value>, ResponseError> {
+    let reply: Reply = serde_json::from_slice(json).map_err(ResponseError::InvalidJson)?;
     if version == Version::V1 {
         let (api_version, kind) = (reply.api_version.unwrap_or_default(), reply.kind.unwrap_or_default());
         if api_version != format!("{GROUP}/v1") || kind != "ConversionReview" {
             let api_version = if api_version.contains('/') { api_version } else { format!("/{api_version}") };
-            return Err(format!(
-                "expected webhook response of {GROUP}/v1, Kind=ConversionReview, got {api_version}, Kind={kind}"
-            ));
+            return Err(ResponseError::WrongKind { api_version, kind });
         }
     }
-    let response = reply.response.ok_or("no response provided")?;
-    let said = response.uid.unwrap_or_default();
-    if version == Version::V1 && said != uid {
-        return Err(format!("expected response.uid={uid:?}, got {said:?}"));
+    let response = reply.response.ok_or(ResponseError::Absent)?;
+    let found = response.uid.unwrap_or_default();
+    if version == Version::V1 && found != uid {
+        return Err(ResponseError::WrongUid { expected: uid.to_owned(), found });
     }
     let Outcome { status, message } = response.result.unwrap_or_default();
     let status = status.unwrap_or_default();
     if status != "Success" {
         let message = message.filter(|message| !message.is_empty());
         return Err(
-            message.unwrap_or_else(|| format!("response.result.status was '{status}', not 'Success'"))
+            message.map_or(ResponseError::NotSuccess { status }, |message| ResponseError::Failed { message })
         );
     }
     Ok(response.converted_objects.unwrap_or_default())
@@ -129,57 +126,58 @@ pub(super) fn read(version: Version, uid: &str, json: &[u8]) -> Result<Vec<Value
 ///
 /// # Errors
 /// An invalid object, with upstream's message.
-pub(super) fn settle(
+pub(super) fn check_objects(
     objects: &[Bytes],
     mut converted: Vec<Value>,
     api_version: &str,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ObjectError> {
     if converted.len() != objects.len() {
-        return Err(format!("returned {} objects, expected {}", converted.len(), objects.len()));
+        return Err(ObjectError::WrongCount { expected: objects.len(), found: converted.len() });
     }
     let is_list = objects.len() > 1;
     for (at, (original, object)) in objects.iter().zip(&mut converted).enumerate() {
-        let (invalid, metadata) = if is_list {
-            let place = format!("object at index {at}");
-            (format!("returned invalid converted {place}"), format!("returned invalid metadata in {place}"))
-        } else {
-            ("returned invalid object".to_owned(), "returned invalid metadata".to_owned())
-        };
-        let place = if is_list { "" } else { " at index 0" };
-        let text = |key: &str| object.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let (version, kind) = (text("apiVersion"), text("kind"));
-        if version != api_version {
-            return Err(format!(
-                "{invalid}{place}: invalid groupVersion (expected {api_version}, received {version})"
-            ));
-        }
-        let expected = kind_of(std::slice::from_ref(original)).kind;
-        if kind != expected {
-            return Err(format!("{invalid}{place}: invalid kind (expected {expected}, received {kind})"));
+        let index = is_list.then_some(at);
+        let kind = kind_of(std::slice::from_ref(original)).kind;
+        for (key, field, expected) in [("apiVersion", "groupVersion", api_version), ("kind", "kind", &*kind)]
+        {
+            let found = orlop_apimachinery::json::key::text(object, key);
+            if found != expected {
+                let (expected, found) = (expected.to_owned(), found.to_owned());
+                return Err(ObjectError::WrongType { index, field, expected, found });
+            }
         }
         let before = raw::member(original, "metadata").and_then(|text| serde_json::from_slice(text).ok());
         let before: Map<String, Value> = before.unwrap_or_default();
-        same_identity(&before, object).map_err(|why| format!("{invalid}: {why}"))?;
-        restore_metadata(before, object).map_err(|why| format!("{metadata}: {why}"))?;
+        same_identity(&before, object, index)?;
+        restore_metadata(before, object).map_err(|error| ObjectError::Metadata { index, error })?;
     }
     Ok(converted)
 }
 
-fn same_identity(before: &Map<String, Value>, object: &Value) -> Result<(), String> {
-    for (key, word) in [("name", "name"), ("namespace", "namespace"), ("uid", "UID")] {
+fn same_identity(
+    before: &Map<String, Value>,
+    object: &Value,
+    index: Option<usize>,
+) -> Result<(), ObjectError> {
+    for (key, field) in [("name", "name"), ("namespace", "namespace"), ("uid", "UID")] {
         let old = before.get(key).and_then(Value::as_str).unwrap_or_default();
         let new = object.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str).unwrap_or_default();
         if old != new {
-            return Err(format!("must have the same {word}: {old} != {new}"));
+            return Err(ObjectError::IdentityChanged {
+                index,
+                field,
+                old: old.to_owned(),
+                new: new.to_owned(),
+            });
         }
     }
     Ok(())
 }
 
-fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<(), String> {
-    let said = object.get_mut("metadata").ok_or("missing metadata in converted object")?;
-    let Value::Object(new) = std::mem::take(said) else {
-        return Err("invalid metadata of type in converted object: it is no object".to_owned());
+fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<(), MetadataError> {
+    let metadata = object.get_mut("metadata").ok_or(MetadataError::Missing)?;
+    let Value::Object(new) = std::mem::take(metadata) else {
+        return Err(MetadataError::NotObject);
     };
     let mut restored = before;
     for key in ["labels", "annotations"] {
@@ -191,10 +189,10 @@ fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<()
             Some(value) => value,
         };
         let Value::Object(map) = value else {
-            return Err(format!("invalid metadata.{key} in converted object: it is no object"));
+            return Err(MetadataError::NotMap { field: key });
         };
         if let Some((name, _)) = map.iter().find(|(_, value)| !value.is_string()) {
-            return Err(format!("metadata.{key}[{name}] must be a string in converted object"));
+            return Err(MetadataError::NotString { field: key, key: name.clone() });
         }
         if restored.get(key) != Some(value) {
             let mut errors = Vec::new();
@@ -203,22 +201,14 @@ fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<()
                 "labels" => names::check_labels(map, &path.child(key), &mut errors),
                 _ => names::check_annotations(map.iter(), &path.child(key), &mut errors),
             }
-            aggregate(&errors)?;
+            if !errors.is_empty() {
+                return Err(MetadataError::Invalid { errors });
+            }
         }
         restored.insert(key.to_owned(), value.clone());
     }
-    *said = Value::Object(restored);
+    *metadata = Value::Object(restored);
     Ok(())
-}
-
-/// Formats errors like a Go aggregate.
-fn aggregate(errors: &[Cause]) -> Result<(), String> {
-    let texts: Vec<String> = errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
-    match texts.as_slice() {
-        [] => Ok(()),
-        [one] => Err(one.clone()),
-        several => Err(format!("[{}]", several.join(", "))),
-    }
 }
 
 #[cfg(test)]
@@ -233,9 +223,9 @@ mod tests {
         object
     }
 
-    fn settled(new: Value) -> Result<Value, String> {
+    fn checked(new: Value) -> Result<Value, ObjectError> {
         let old = Bytes::from(object("v1", |_| ()).to_string());
-        settle(&[old], vec![new], "a.b/v2").map(|mut all| all.remove(0))
+        check_objects(&[old], vec![new], "a.b/v2").map(|mut all| all.remove(0))
     }
 
     #[test]
@@ -244,7 +234,7 @@ mod tests {
             o["metadata"] = json!({"name": "n", "namespace": "d", "uid": "u", "labels": {"b": "2"},
                 "annotations": {"c": "3"}, "generation": 9, "finalizers": ["x/y"]});
         });
-        let metadata = &settled(new).unwrap()["metadata"];
+        let metadata = &checked(new).unwrap()["metadata"];
         let expected = json!({"name": "n", "namespace": "d", "uid": "u", "labels": {"b": "2"},
             "annotations": {"c": "3"}, "generation": 3});
         assert_eq!(*metadata, expected);
@@ -277,10 +267,13 @@ mod tests {
             (|o| o["metadata"]["labels"] = json!({"a": "?"}), "returned invalid metadata: metadata.labels"),
         ];
         for (change, words) in cases {
-            let why = settled(object("v2", change)).unwrap_err();
+            let why = checked(object("v2", change)).unwrap_err().to_string();
             assert!(why.starts_with(words), "{why}");
         }
-        assert_eq!(settle(&[], vec![json!({})], "a.b/v2").unwrap_err(), "returned 1 objects, expected 0");
+        assert_eq!(
+            check_objects(&[], vec![json!({})], "a.b/v2").unwrap_err().to_string(),
+            "returned 1 objects, expected 0"
+        );
     }
 
     #[test]
@@ -293,27 +286,28 @@ mod tests {
         let good = json!({"status": "Success"});
         let v1 = |text: String| read(Version::V1, "u", text.as_bytes());
         assert_eq!(v1(answer("v1", "u", good.clone())).unwrap(), [json!({"a": 1})]);
-        let why = v1(answer("v1", "w", good.clone())).unwrap_err();
+        let why = v1(answer("v1", "w", good.clone())).unwrap_err().to_string();
         assert_eq!(why, "expected response.uid=\"u\", got \"w\"");
-        let why = v1(answer("v1beta1", "u", good.clone())).unwrap_err();
+        let why = v1(answer("v1beta1", "u", good.clone())).unwrap_err().to_string();
         assert!(why.starts_with("expected webhook response of apiextensions.k8s.io/v1, Kind"), "{why}");
-        let why = v1(answer("v1", "u", json!({"status": "Failure", "message": "no"}))).unwrap_err();
+        let why =
+            v1(answer("v1", "u", json!({"status": "Failure", "message": "no"}))).unwrap_err().to_string();
         assert_eq!(why, "no");
-        let why = v1(answer("v1", "u", json!({}))).unwrap_err();
+        let why = v1(answer("v1", "u", json!({}))).unwrap_err().to_string();
         assert_eq!(why, "response.result.status was '', not 'Success'");
         assert_eq!(read(Version::V1beta1, "u", answer("v1", "", good).as_bytes()).unwrap().len(), 1);
         let why =
             v1(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview"}).to_string());
-        assert_eq!(why.unwrap_err(), "no response provided");
+        assert_eq!(why.unwrap_err().to_string(), "no response provided");
     }
 
     #[test]
     fn the_request_is_a_conversion_review() {
         let objects = [Bytes::from_static(b"{\"a\":1}"), Bytes::from_static(b"{\"b\":2}")];
-        let question: Value =
-            serde_json::from_slice(&question(Version::V1beta1, "u", "a.b/v2", &objects)).unwrap();
+        let review: Value =
+            serde_json::from_slice(&request(Version::V1beta1, "u", "a.b/v2", &objects)).unwrap();
         let request = json!({"uid": "u", "desiredAPIVersion": "a.b/v2", "objects": [{"a": 1}, {"b": 2}]});
         let expected = json!({"apiVersion": "apiextensions.k8s.io/v1beta1", "kind": "ConversionReview", "request": request});
-        assert_eq!(question, expected);
+        assert_eq!(review, expected);
     }
 }

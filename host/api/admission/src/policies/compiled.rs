@@ -4,10 +4,11 @@ use super::conditions::Conditions;
 use super::matched::Matched;
 use orlop_apimachinery::Gvk;
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::json::key::items;
+use orlop_apimachinery::json::path::text;
 use orlop_cel::{Env, Program, Type};
-use orlop_registry::admissionregistration::expressions::{Given, compile, env};
+use orlop_registry::admissionregistration::expressions::{CompileError, Given, compile, env};
 use orlop_registry::admissionregistration::wanted_of_mutation;
-use orlop_registry::at;
 use serde_json::Value;
 
 /// A compiled policy.
@@ -20,7 +21,7 @@ pub(super) struct Policy {
     pub(super) is_reinvoked: bool,
     pub(super) env: Env,
     /// The expressions, or the error if one does not compile.
-    pub(super) expressions: Result<Expressions, String>,
+    pub(super) expressions: Result<Expressions, CompileError>,
 }
 
 /// All expressions of a policy.
@@ -57,14 +58,6 @@ pub(super) struct Mutation {
     pub(super) is_patch: bool,
 }
 
-fn text<'v>(value: &'v Value, path: &[&str]) -> &'v str {
-    at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn list<'v>(value: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> {
-    value.get(key).and_then(Value::as_array).into_iter().flatten()
-}
-
 impl Policy {
     pub(super) fn read(name: &str, object: &Value) -> Self {
         let spec = object.get("spec").unwrap_or(&Value::Null);
@@ -90,26 +83,22 @@ impl Policy {
 
 impl Expressions {
     /// Compiles all expressions. Message expressions cannot use the authorizer.
-    fn read(spec: &Value, env: &mut Env, plain: &mut Env) -> Result<Self, String> {
+    fn read(spec: &Value, env: &mut Env, plain: &mut Env) -> Result<Self, CompileError> {
         let mut variables = Vec::new();
-        for variable in list(spec, "variables") {
+        for variable in items(spec, "variables") {
             let program = env.compile(text(variable, &["expression"]));
-            let program =
-                program.map_err(|issues| format!("compilation error: compilation failed: {issues}"))?;
+            let program = program.map_err(CompileError::Invalid)?;
             for env in [&mut *env, &mut *plain] {
                 env.compose(text(variable, &["name"]), program.output().clone());
             }
             variables.push(program);
         }
-        let program = |env: &Env, source: &str, wanted: &[Type]| {
-            compile(env, source, wanted).map_err(|why| format!("compilation error: {why}"))
-        };
         let validation = |rule: &Value| {
             let (source, of_message) = (text(rule, &["expression"]), text(rule, &["messageExpression"]));
             let message_program = Some(of_message).filter(|source| !source.is_empty());
             Ok(Validation {
                 source: source.trim().to_owned(),
-                program: program(env, source, &[Type::Bool])?,
+                program: compile(env, source, &[Type::Bool])?,
                 message: text(rule, &["message"]).trim().to_owned(),
                 // If the message expression does not compile, the static message is used.
                 message_program: message_program
@@ -122,7 +111,7 @@ impl Expressions {
             Ok(Annotation {
                 key: text(annotation, &["key"]).to_owned(),
                 source: source.to_owned(),
-                program: program(env, source, &[Type::String, Type::Null])?,
+                program: compile(env, source, &[Type::String, Type::Null])?,
             })
         };
         let makes = env.clone().making_objects();
@@ -131,14 +120,16 @@ impl Expressions {
             let is_patch = kind == "JSONPatch";
             let own = if is_patch { "jsonPatch" } else { "applyConfiguration" };
             let source = text(mutation, &[own, "expression"]);
-            let program = program(&makes, source, &[wanted_of_mutation(kind)])?;
+            let program = compile(&makes, source, &[wanted_of_mutation(kind)])?;
             Ok(Mutation { source: source.to_owned(), program, is_patch })
         };
         Ok(Self {
             conditions: Conditions::read(spec, env),
-            validations: list(spec, "validations").map(validation).collect::<Result<_, String>>()?,
-            annotations: list(spec, "auditAnnotations").map(annotation).collect::<Result<_, String>>()?,
-            mutations: list(spec, "mutations").map(mutation).collect::<Result<_, String>>()?,
+            validations: items(spec, "validations").map(validation).collect::<Result<_, CompileError>>()?,
+            annotations: items(spec, "auditAnnotations")
+                .map(annotation)
+                .collect::<Result<_, CompileError>>()?,
+            mutations: items(spec, "mutations").map(mutation).collect::<Result<_, CompileError>>()?,
             variables,
         })
     }

@@ -2,6 +2,7 @@
 //!
 //! Source: `apiserver/pkg/admission/plugin/webhook/matchconditions`.
 
+use super::error::EvaluationError;
 use super::evaluation::Budget;
 use orlop_cel::{Activation, Env, Program, Type, Value};
 use orlop_registry::admissionregistration::expressions::{CompileError, Given, compile, env};
@@ -40,13 +41,13 @@ impl Conditions {
     ///
     /// # Errors
     /// A condition failed, and none is false.
-    pub(crate) fn hold<'a>(&'a self, activation: &mut Activation<'a>) -> Result<bool, String> {
+    pub(crate) fn evaluate<'a>(&'a self, activation: &mut Activation<'a>) -> Result<bool, EvaluationError> {
         let mut budget = Budget(BUDGET);
         let mut failures = Vec::new();
         for condition in &self.0 {
             let value = match &condition.program {
                 Ok(program) => budget.run(activation, program, &condition.source)?,
-                Err(why) => Err(format!("compilation error: {why}")),
+                Err(why) => Err(EvaluationError::Compilation(why.clone())),
             };
             match value {
                 Ok(Value::Bool(true)) => {}
@@ -54,10 +55,6 @@ impl Conditions {
                 Err(why) => failures.push(why),
             }
         }
-        match failures.as_slice() {
-            [] => Ok(true),
-            [one] => Err(one.clone()),
-            many => Err(format!("[{}]", many.join(", "))),
-        }
+        if failures.is_empty() { Ok(true) } else { Err(EvaluationError::Conditions { errors: failures }) }
     }
 }

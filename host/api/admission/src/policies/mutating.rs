@@ -1,9 +1,10 @@
-//! MutatingAdmissionPolicies at work: one after the other, and some of them again where somebody changed the object later.
+//! Applies MutatingAdmissionPolicies in order, and reinvokes those that ask for it if a later step changed the object.
 //!
 //! Source: `apiserver/pkg/admission/plugin/policy/mutating`.
 
 use super::compiled::{Expressions, Mutation, Policy};
-use super::evaluation::{ALL, Budget};
+use super::error::{EvaluationError, MutationError};
+use super::evaluation::{Budget, POLICY_BUDGET};
 use super::subject::Variables;
 use super::{Evaluator, Match};
 use crate::context::RequestCx;
@@ -22,14 +23,14 @@ use orlop_client::admission::AdmissionRequest;
 use orlop_registry::Row;
 use serde_json::Value;
 
-/// What names the object. No policy may change it.
+/// The fields that identify the object. A policy must not change them.
 const IDENTITY: [&str; 4] = ["/apiVersion", "/kind", "/metadata/name", "/metadata/namespace"];
 
 impl Evaluator {
-    /// Has the policies change an object. `true` where one did.
+    /// Applies the mutating policies. Returns whether any of them changed the object.
     ///
     /// # Errors
-    /// A policy that could not be followed, where its failure policy says so.
+    /// A policy failed, and its `failurePolicy` is `Fail`.
     pub(crate) async fn mutate_by_policies(
         &self,
         cx: &RequestCx,
@@ -39,7 +40,7 @@ impl Evaluator {
         reinvocation: &mut Reinvocation,
         normalize: &Normalize<'_>,
     ) -> Result<bool, Status> {
-        let (mut changed, mut refusals, mut index) = (false, Vec::new(), 0);
+        let (mut changed, mut denials, mut index) = (false, Vec::new(), 0);
         for one in matches {
             let policy = &one.bound.policy;
             let (object, old) = (request.object.as_ref(), request.old_object.as_ref());
@@ -53,7 +54,7 @@ impl Evaluator {
                 if !self.binds(binding, target, request).await? {
                     continue;
                 }
-                let refusal = |why: &str| {
+                let denial = |why: &str| {
                     format!("policy '{}' with binding '{}' denied request: {why}", policy.name, binding.name)
                 };
                 let params =
@@ -61,8 +62,8 @@ impl Evaluator {
                 let params = match params {
                     Ok(params) => params,
                     Err(why) => {
-                        let why = refusal(&format!("failed to configure binding: {why}"));
-                        refusals.extend((!policy.ignores_failure).then_some((why, Reason::Forbidden)));
+                        let why = denial(&format!("failed to configure binding: {why}"));
+                        denials.extend((!policy.ignores_failure).then_some((why, Reason::Forbidden)));
                         continue;
                     }
                 };
@@ -83,25 +84,25 @@ impl Evaluator {
                         Ok(None) => {}
                         Err(why) if policy.ignores_failure => {
                             tracing::warn!(
-                                policy = &*policy.name,
-                                why,
-                                "policy cannot be followed, failing open"
-                            );
+                                                            policy = &*policy.name,
+                            %why,
+                                                            "failed to apply policy, failing open"
+                                                        );
                         }
-                        Err(why) => refusals.push((refusal(&why), Reason::Invalid)),
+                        Err(why) => denials.push((denial(&why.to_string()), Reason::Invalid)),
                     }
                     reinvocation.asked(index, policy.is_reinvoked);
                 }
             }
         }
-        if let Some((message, reason)) = refusals.first() {
+        if let Some((message, reason)) = denials.first() {
             let mut status = Status::forbidden(&target.row.gvr, target.name, "");
             message.clone_into(&mut status.message);
             reason.as_str().clone_into(&mut status.reason);
             if let Some(details) = &mut status.details {
                 let cause =
                     |(message, _): &(String, _)| Cause { message: message.clone(), ..Cause::default() };
-                details.causes = refusals.iter().map(cause).collect();
+                details.causes = denials.iter().map(cause).collect();
             }
             return Err(status);
         }
@@ -109,10 +110,10 @@ impl Evaluator {
         Ok(changed)
     }
 
-    /// The object as one policy wants it, `None` where it leaves it alone; or why the policy cannot be followed.
+    /// Returns the object as mutated by one policy, `None` if it is unchanged, or the policy's error.
     ///
     /// # Errors
-    /// What keeps the server from showing the object.
+    /// The server cannot prepare the expression variables, or convert or normalize the result.
     async fn changed_by_policy(
         &self,
         cx: &RequestCx,
@@ -121,30 +122,30 @@ impl Evaluator {
         request: &AdmissionRequest,
         params: &Value,
         normalize: &Normalize<'_>,
-    ) -> Result<Result<Option<Value>, String>, Status> {
+    ) -> Result<Result<Option<Value>, MutationError>, Status> {
         let expressions = match &policy.expressions {
             Ok(expressions) => expressions,
-            Err(why) => return Ok(Err(why.clone())),
+            Err(why) => return Ok(Err(EvaluationError::Compilation(why.clone()).into())),
         };
         let mut now = request.clone();
         let mut changed = false;
         for (at, mutation) in expressions.mutations.iter().enumerate() {
-            let shown = self.variables(cx, target, &now, row).await?;
+            let inputs = self.variables(cx, target, &now, row).await?;
             let form = Form::new(target, row);
-            let made = match evaluate(policy, expressions, mutation, &shown, params, at == 0) {
-                Ok(Some(made)) => made,
+            let output = match evaluate(policy, expressions, mutation, &inputs, params, at == 0) {
+                Ok(Some(output)) => output,
                 Ok(None) => return Ok(Ok(None)),
                 Err(why) => return Ok(Err(why)),
             };
             let kind = if form.kind() == row.gvk() { Kind::from(&**row) } else { Kind::from(form.kind()) };
-            let patched = match patched(&kind, row, shown.object(), &made, mutation.is_patch) {
+            let patched = match patched(&kind, row, inputs.object(), &output, mutation.is_patch) {
                 Ok(patched) => patched,
                 Err(why) => return Ok(Err(why)),
             };
-            if patched == *shown.object() {
+            if patched == *inputs.object() {
                 continue;
             }
-            drop(shown);
+            drop(inputs);
             let mut object = now.object.take().unwrap_or_default();
             form.take(&self.converter, &mut object, patched).await?;
             normalize(&mut object)?;
@@ -155,75 +156,80 @@ impl Evaluator {
     }
 }
 
-/// What an expression wants; `None` where the conditions of its policy, which are looked at first, leave the request out.
+/// Evaluates a mutation. Returns `None` if the policy's match conditions, which are evaluated first, exclude the
+/// request.
 fn evaluate(
     policy: &Policy,
     expressions: &Expressions,
     mutation: &Mutation,
-    shown: &Variables<'_>,
+    inputs: &Variables<'_>,
     params: &Value,
     is_first: bool,
-) -> Result<Option<Value>, String> {
-    let mut activation = shown.activation(&policy.env, params);
+) -> Result<Option<Value>, MutationError> {
+    let mut activation = inputs.activation(&policy.env, params);
     expressions.variables.iter().for_each(|program| activation.compose(program));
-    if is_first && !expressions.conditions.hold(&mut activation)? {
+    if is_first && !expressions.conditions.evaluate(&mut activation)? {
         return Ok(None);
     }
-    let made = Budget(ALL).run(&mut activation, &mutation.program, &mutation.source)??;
-    if let Cel::Built(object) = &made
+    let output = Budget(POLICY_BUDGET)
+        .run(&mut activation, &mutation.program, &mutation.source)
+        .map_err(EvaluationError::Budget)??;
+    if let Cel::Built(object) = &output
         && let Some(why) = object.misnamed()
     {
-        return Err(format!("type mismatch: {why}"));
+        return Err(MutationError::TypeMismatch(why));
     }
-    made.to_json().map(Some).map_err(|failure| failure.to_string())
+    output.to_json().map(Some).map_err(MutationError::NotJson)
 }
 
-/// The object with what an expression wants.
-fn patched(kind: &Kind, row: &Row, object: &Value, made: &Value, is_patch: bool) -> Result<Value, String> {
+/// Returns the object with a mutation's output applied.
+fn patched(
+    kind: &Kind,
+    row: &Row,
+    object: &Value,
+    output: &Value,
+    is_patch: bool,
+) -> Result<Value, MutationError> {
     let mut patched = object.clone();
     if is_patch {
-        match json_patch(&mut patched, made) {
-            // A test that fails says that there is nothing to do.
+        match json_patch(&mut patched, output) {
+            // A failed `test` operation means that there is nothing to change.
             Err(PatchError::DoesNotApply(why)) if why.ends_with("test failed") => return Ok(patched),
-            other => other.map_err(|why| format!("JSON Patch: {why}"))?,
+            other => other.map_err(MutationError::Patch)?,
         }
     } else {
-        patched = merged(kind, row, object, made)?;
+        patched = merged(kind, row, object, output)?;
     }
     if IDENTITY.iter().any(|path| patched.pointer(path) != object.pointer(path)) {
-        return Err("may not change the object's kind, name or namespace".to_owned());
+        return Err(MutationError::IdentityChanged);
     }
-    schema::normalize(kind, &mut patched)
-        .map_err(|why| format!("the object is invalid afterwards: {why}"))?;
+    schema::normalize(kind, &mut patched).map_err(MutationError::InvalidResult)?;
     Ok(patched)
 }
 
-/// Merges as server-side apply does, without owners.
-fn merged(kind: &Kind, row: &Row, object: &Value, made: &Value) -> Result<Value, String> {
+/// Merges like server-side apply, but leaves `managedFields` unchanged.
+fn merged(kind: &Kind, row: &Row, object: &Value, output: &Value) -> Result<Value, MutationError> {
     let of_kind = schema::of_kind(&kind.gvk).map(|id| (orlop_registry::schemas(), id));
-    let (set, id) = of_kind.or_else(|| schema::merged(row)).ok_or("the kind has no schema")?;
-    let mut wanted = made.clone();
+    let (set, id) = of_kind.or_else(|| schema::merged(row)).ok_or(MutationError::NoSchema)?;
+    let mut wanted = output.clone();
     for key in ["apiVersion", "kind"] {
         wanted[key] = object.get(key).cloned().unwrap_or_default();
     }
-    let unknown = schema::normalize(kind, &mut wanted).map_err(|why| why.to_string())?;
+    let unknown = schema::normalize(kind, &mut wanted).map_err(MutationError::InvalidConfiguration)?;
     if let Some(unknown) = unknown.first() {
-        return Err(format!("failed to convert patch object to typed object: {unknown}"));
+        return Err(MutationError::UnknownField(unknown.clone()));
     }
     let mut units = Vec::new();
     atomics(set, &Shape::Struct(id), &wanted, "", &mut units);
     if !units.is_empty() {
-        let units = units.join(", ");
-        return Err(format!(
-            "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {units}"
-        ));
+        return Err(MutationError::Atomic { paths: units });
     }
     let mut live = object.clone();
     let owners =
         live.get_mut("metadata").and_then(Value::as_object_mut).and_then(|m| m.remove("managedFields"));
     let writer = Writer { manager: "policy", api_version: "", subresource: "", now: "" };
     let mut merged =
-        apply::apply(set, id, Some(&live), &wanted, &writer, true, None).map_err(|why| why.to_string())?;
+        apply::apply(set, id, Some(&live), &wanted, &writer, true, None).map_err(MutationError::Apply)?;
     if let Some(metadata) = merged.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
         metadata.extend(owners.map(|owners| ("managedFields".to_owned(), owners)));
@@ -231,7 +237,7 @@ fn merged(kind: &Kind, row: &Row, object: &Value, made: &Value) -> Result<Value,
     Ok(merged)
 }
 
-/// The places of what can only be replaced as a whole.
+/// Collects the paths of atomic lists, maps and structs, which can only be replaced as a whole.
 fn atomics(set: &SchemaSet, shape: &Shape, value: &Value, path: &str, out: &mut Vec<String>) {
     let inner = |node: &Node, value: &Value, path: &str, out: &mut Vec<String>| {
         let merge = node.merge();

@@ -4,6 +4,7 @@
 
 use super::Evaluator;
 use super::binding::ParamRef;
+use super::error::ParamsError;
 use crate::target::Target;
 use orlop_apimachinery::Gvk;
 use orlop_cacher::cache::{Filter, Scope};
@@ -17,59 +18,54 @@ impl Evaluator {
         built_in().find(|row| is(row)).cloned().or_else(|| self.cache.resources.served().into_iter().find(is))
     }
 
-    /// The objects; one null where the policy or the binding wants none.
+    /// Returns the parameter objects, or a single null if the policy or the binding has no parameters.
     ///
     /// # Errors
-    /// Why there is none where there must be one.
+    /// The reference is invalid, the objects cannot be read, or a required parameter does not exist.
     pub(super) async fn policy_params(
         &self,
         target: &Target<'_>,
         kind: Option<&Gvk>,
         reference: Option<&ParamRef>,
-    ) -> Result<Vec<Value>, String> {
+    ) -> Result<Vec<Value>, ParamsError> {
         let (Some(kind), Some(reference)) = (kind, reference) else { return Ok(vec![Value::Null]) };
         let row = self.row_of(kind);
-        let row = row.ok_or_else(|| format!("paramKind kind `{kind}` not known"))?;
+        let row = row.ok_or_else(|| ParamsError::UnknownKind(kind.clone()))?;
         let namespace = match (row.namespaced, &*reference.namespace, target.namespace) {
             (true, "", "") => {
-                return Err(
-                    "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
-                        .to_owned(),
-                );
+                return Err(ParamsError::MissingNamespace);
             }
             (true, "", namespace) | (true, namespace, _) => namespace,
             (false, "", _) => "",
             (false, ..) => {
-                return Err(
-                    "paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned()
-                );
+                return Err(ParamsError::UnexpectedNamespace);
             }
         };
-        let cacher = self.cache.require(&row).map_err(|status| status.message)?;
+        let cacher = self.cache.require(&row)?;
         let entries = match &reference.selector {
             Some(selector) => {
                 let scope = if row.namespaced { Scope::Namespace(namespace.into()) } else { Scope::All };
                 let filter = Filter { scope, labels: selector.clone(), fields: FieldFilter::default() };
                 let found = cacher.list(&filter, "", 0).entries;
-                cacher.ensure_readable(&filter.scope).map_err(|status| status.message)?;
+                cacher.ensure_readable(&filter.scope)?;
                 found
             }
             None => {
                 let named = Target { row: &row, namespace, name: &reference.name, subresource: None };
                 match cacher.get(&named.key()) {
                     Some(entry) => vec![entry],
-                    // It may be too new for the cache.
+                    // The object may not have reached the cache yet.
                     None => {
                         let fresh = self.cache.read_from_store(&row, namespace, &reference.name).await;
-                        fresh.map_err(|status| status.message)?.into_iter().collect()
+                        fresh?.into_iter().collect()
                     }
                 }
             }
         };
         if entries.is_empty() && reference.must_exist {
-            return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
+            return Err(ParamsError::NotFound);
         }
-        let objects = self.converter.views(&row, &entries).await.map_err(|status| status.message)?;
+        let objects = self.converter.views(&row, &entries).await?;
         Ok(objects.iter().map(|object| object.to_value()).collect())
     }
 }

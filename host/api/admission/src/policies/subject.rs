@@ -1,4 +1,4 @@
-//! A request as expressions see it.
+//! Exposes a request to CEL expressions.
 
 use super::Evaluator;
 use crate::context::RequestCx;
@@ -15,7 +15,7 @@ use orlop_registry::{Row, find};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// What the expressions of one policy or webhook speak of.
+/// The variables of one policy's or webhook's expressions.
 pub(crate) struct Variables<'a> {
     authorizer: &'a dyn orlop_client::authorization::Authorizer,
     user: &'a UserInfo,
@@ -54,10 +54,10 @@ fn request_of(request: &AdmissionRequest, form: Form<'_>, row: &Row, namespace: 
 }
 
 impl Evaluator {
-    /// Prepares a request for expressions that want to see it in the form of `row`.
+    /// Builds the variables of a request, with its objects converted to the version of `row`.
     ///
     /// # Errors
-    /// 404 where its namespace does not exist; what a conversion ended with.
+    /// 404 if the request's namespace does not exist, or the error of a failed conversion.
     pub(crate) async fn variables<'a>(
         &'a self,
         cx: &'a RequestCx,
@@ -109,12 +109,12 @@ impl Evaluator {
 }
 
 impl Variables<'_> {
-    /// The object as it is shown.
+    /// Returns the object as expressions see it.
     pub(super) fn object(&self) -> &Value {
         &self.object
     }
 
-    /// The values of the variables.
+    /// Binds the variables for an evaluation.
     pub(crate) fn activation<'s>(&'s self, env: &'s Env, params: &'s Value) -> Activation<'s> {
         let subject = Subject {
             object: &self.object,
@@ -144,12 +144,12 @@ impl Authorizer for Variables<'_> {
             path: check.path.as_deref().unwrap_or_default(),
         };
         let user = account.as_ref().unwrap_or(self.user);
-        // All that authorizers ask is in memory.
+        // The authorizers' data is in memory, so the future is expected to be ready.
         let decision = self.authorizer.authorize(user, &attributes).now_or_never();
         let (allowed, reason, error) = match decision {
             Some(Decision::Allow(reason)) => (true, reason, None),
             Some(Decision::Deny(reason) | Decision::NoOpinion(reason)) => (false, reason, None),
-            None => (false, String::new(), Some("the authorizer cannot decide at once".to_owned())),
+            None => (false, String::new(), Some("the authorizer cannot decide without blocking".to_owned())),
         };
         orlop_cel::Decision { allowed, reason, error }
     }

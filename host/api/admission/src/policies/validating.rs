@@ -1,10 +1,11 @@
-//! ValidatingAdmissionPolicies at work.
+//! Evaluates ValidatingAdmissionPolicies.
 //!
 //! Source: `apiserver/pkg/admission/plugin/policy/validating`.
 
 use super::binding::{Action, Binding};
 use super::compiled::{Expressions, Policy, Validation};
-use super::evaluation::{ALL, Budget};
+use super::error::EvaluationError;
+use super::evaluation::{Budget, POLICY_BUDGET};
 use super::subject::Variables;
 use super::{Evaluator, Match};
 use crate::context::RequestCx;
@@ -21,9 +22,9 @@ const MAX_MESSAGE: usize = 5 * 1024;
 const MAX_ANNOTATION: usize = 10 * 1024;
 const MAX_FAILURES: usize = 50;
 
-/// A check that failed, or that could not be made.
+/// A validation that failed or could not be evaluated.
 struct Failure {
-    /// Of the expression.
+    /// The index of the expression.
     index: usize,
     message: String,
     reason: String,
@@ -35,20 +36,20 @@ impl Failure {
     }
 }
 
-/// What policies say of one request.
+/// The results of all policies for one request.
 #[derive(Default)]
 struct Findings {
-    /// The first refusal.
+    /// The first denial.
     denied: Option<Status>,
-    /// For the audit log.
+    /// The failures to record in the audit log.
     failures: Vec<Value>,
 }
 
 impl Evaluator {
-    /// Has the policies check a request.
+    /// Validates a request against the policies.
     ///
     /// # Errors
-    /// The refusal of the first that refuses, once all have been asked.
+    /// The first denial, after all policies have been evaluated.
     pub(crate) async fn validate_by_policies(
         &self,
         cx: &RequestCx,
@@ -64,7 +65,7 @@ impl Evaluator {
             if !selected(&self.cache, selectors, target, request.operation, object, old).await? {
                 continue;
             }
-            let shown = self.variables(cx, target, request, &one.row).await?;
+            let inputs = self.variables(cx, target, request, &one.row).await?;
             let mut notes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for binding in &one.bound.bindings {
                 if !self.binds(binding, target, request).await? {
@@ -82,7 +83,7 @@ impl Evaluator {
                     }
                 };
                 for params in &params {
-                    for failure in judge(policy, &shown, params, &mut notes) {
+                    for failure in evaluate_policy(policy, &inputs, params, &mut notes) {
                         findings.follow(cx, target, (policy, binding), &failure);
                     }
                 }
@@ -101,7 +102,7 @@ impl Evaluator {
         findings.denied.map_or(Ok(()), Err)
     }
 
-    /// Whether a binding has its policy hold for a request.
+    /// Whether a binding applies its policy to a request.
     pub(super) async fn binds(
         &self,
         binding: &Binding,
@@ -141,7 +142,7 @@ impl Findings {
         self.denied = Some(status);
     }
 
-    /// Does what the binding says follows from a failed check.
+    /// Applies the binding's `validationActions` to a failed validation.
     fn follow(
         &mut self,
         cx: &RequestCx,
@@ -166,30 +167,32 @@ impl Findings {
     }
 }
 
-/// The failures of one policy for one parameter; nothing where it does not mean the request.
-fn judge<'p>(
+/// Returns the failures of one policy for one parameter. There are none if its match conditions exclude the request.
+fn evaluate_policy<'p>(
     policy: &'p Policy,
-    shown: &Variables<'_>,
+    inputs: &Variables<'_>,
     params: &Value,
     notes: &mut BTreeMap<&'p str, Vec<String>>,
 ) -> Vec<Failure> {
-    let failed = |why: &str| if policy.ignores_failure { Vec::new() } else { vec![Failure::new(0, why)] };
+    let failed = |error: EvaluationError| {
+        if policy.ignores_failure { Vec::new() } else { vec![Failure::new(0, error.to_string())] }
+    };
     let expressions = match &policy.expressions {
         Ok(expressions) => expressions,
-        Err(why) => return failed(why),
+        Err(why) => return failed(EvaluationError::Compilation(why.clone())),
     };
-    let mut activation = shown.activation(&policy.env, params);
+    let mut activation = inputs.activation(&policy.env, params);
     expressions.variables.iter().for_each(|program| activation.compose(program));
-    match expressions.conditions.hold(&mut activation) {
+    match expressions.conditions.evaluate(&mut activation) {
         Ok(true) => {}
         Ok(false) => return Vec::new(),
-        Err(why) => return failed(&why),
+        Err(why) => return failed(why),
     }
     let mut failures = match check(policy, expressions, &mut activation) {
         Ok(failures) => failures,
-        Err(why) => return failed(&why),
+        Err(why) => return failed(why),
     };
-    let mut budget = Budget(ALL);
+    let mut budget = Budget(POLICY_BUDGET);
     for annotation in &expressions.annotations {
         match budget.run(&mut activation, &annotation.program, &annotation.source) {
             Ok(Ok(Cel::String(text))) if !text.trim().is_empty() => {
@@ -200,22 +203,24 @@ fn judge<'p>(
                 }
             }
             Ok(Ok(_)) => {}
-            Ok(Err(why)) if !policy.ignores_failure => failures.push(Failure::new(0, why)),
+            Ok(Err(why)) if !policy.ignores_failure => failures.push(Failure::new(0, why.to_string())),
             Ok(Err(_)) => {}
-            Err(why) => return failed(&why),
+            Err(why) => return failed(why.into()),
         }
     }
     failures
 }
 
+/// Runs the validations, and returns those that failed.
+///
 /// # Errors
-/// The budget is spent.
+/// The cost budget is exhausted.
 fn check<'a>(
     policy: &Policy,
     expressions: &'a Expressions,
     activation: &mut Activation<'a>,
-) -> Result<Vec<Failure>, String> {
-    let mut budget = Budget(ALL);
+) -> Result<Vec<Failure>, EvaluationError> {
+    let mut budget = Budget(POLICY_BUDGET);
     let mut failures = Vec::new();
     for (index, validation) in expressions.validations.iter().enumerate() {
         match budget.run(activation, &validation.program, &validation.source)? {
@@ -224,7 +229,7 @@ fn check<'a>(
                 let message = message(validation, activation, &mut budget)?;
                 failures.push(Failure { index, message, reason: validation.reason.clone() });
             }
-            Err(why) if !policy.ignores_failure => failures.push(Failure::new(index, why)),
+            Err(why) if !policy.ignores_failure => failures.push(Failure::new(index, why.to_string())),
             Err(_) => {}
         }
     }
@@ -235,10 +240,10 @@ fn message<'a>(
     validation: &'a Validation,
     activation: &mut Activation<'a>,
     budget: &mut Budget,
-) -> Result<String, String> {
+) -> Result<String, EvaluationError> {
     if let Some(program) = &validation.message_program
         && let Ok(Cel::String(text)) =
-            budget.run(activation, program, "").map_err(|why| format!("failed messageExpression: {why}"))?
+            budget.run(activation, program, "").map_err(EvaluationError::Message)?
     {
         let text = text.trim();
         if !text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n') {

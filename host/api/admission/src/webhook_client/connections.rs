@@ -1,18 +1,18 @@
-//! The connections to one webhook: HTTP/1.1 over TLS, kept for the next question, and never more than so many.
+//! A bounded pool of HTTP/1.1 connections over TLS to one webhook.
 //!
-//! One connection carries one question at a time, as upstream's: over HTTP/2 all of them would meet the same backend.
+//! A connection carries one request at a time, as in upstream. With HTTP/2, all requests would reach the same backend.
 
+use super::ExchangeError;
 use crate::tasks::Tasks;
 use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use orlop_auth::trust::{self, Trust};
+use orlop_auth::trust::Trust;
 use orlop_serving::prepare;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,16 +20,16 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
-/// Questions to one webhook at a time; others wait, within their own time.
+/// The maximum number of concurrent requests to one webhook. Further requests wait, within their own timeout.
 const MAX_CONCURRENT: usize = 64;
-/// How long a connection rests before it is closed.
+/// How long an idle connection stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long an address is tried while others are left.
+/// The connect timeout for an address while other addresses remain to be tried.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of an answer. A patch may hold a whole object, in base64.
-const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// The maximum size of a response. A patch can contain a whole object in base64.
+pub(super) const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
-/// See the module.
+/// The connection pool of one webhook.
 pub(super) struct Connections {
     server: ServerName<'static>,
     trust: Trust,
@@ -43,7 +43,7 @@ struct Connection {
     since: Instant,
 }
 
-/// An answer, read to its end.
+/// A response with its complete body.
 pub struct Exchange {
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -55,48 +55,45 @@ impl Connections {
         Self { server, trust, permits: Semaphore::new(MAX_CONCURRENT), idle: Mutex::default() }
     }
 
-    /// Sends a request to one of `places`. Dropping the future closes the connection.
+    /// Sends a request to one of `addresses`. Dropping the future closes the connection.
     pub(super) async fn send(
         self: &Arc<Self>,
         tasks: &Tasks,
-        places: &[SocketAddr],
-        request: impl Fn() -> Result<Request<Full<Bytes>>, String>,
-    ) -> Result<Exchange, String> {
-        let _permit = self.permits.acquire().await.map_err(|e| e.to_string())?;
-        let mut rested = self.take(places);
+        addresses: &[SocketAddr],
+        request: impl Fn() -> Result<Request<Full<Bytes>>, http::Error>,
+    ) -> Result<Exchange, ExchangeError> {
+        let _permit = self.permits.acquire().await?;
+        let mut reused = self.take(addresses);
         loop {
-            let has_rested = rested.is_some();
-            let mut connection = match rested.take() {
+            let is_reused = reused.is_some();
+            let mut connection = match reused.take() {
                 Some(connection) => connection,
-                None => self.dial(tasks, places).await?,
+                None => self.dial(tasks, addresses).await?,
             };
             let sent = async {
                 connection.sender.ready().await?;
-                Ok::<_, Fault>(connection.sender.send_request(request()?).await?)
+                Ok::<_, ExchangeError>(connection.sender.send_request(request()?).await?)
             };
-            let answer = match sent.await {
-                // The other side had closed it: what was sent has reached nobody.
-                Err(Fault::Connection(error))
-                    if has_rested
+            let response = match sent.await {
+                // The webhook had closed the idle connection, so it did not receive the request.
+                Err(ExchangeError::Connection(error))
+                    if is_reused
                         && (error.is_closed() || error.is_canceled() || error.is_incomplete_message()) =>
                 {
                     continue;
                 }
-                Err(Fault::Connection(error)) if error.is_incomplete_message() => {
-                    return Err("EOF".to_owned());
+                Err(ExchangeError::Connection(error)) if error.is_incomplete_message() => {
+                    return Err(ExchangeError::Eof);
                 }
-                Err(Fault::Connection(error)) => return Err(error.to_string()),
-                Err(Fault::Request(why)) => return Err(why),
-                Ok(answer) => answer,
+                Err(error) => return Err(error),
+                Ok(response) => response,
             };
-            let (parts, body) = answer.into_parts();
+            let (parts, body) = response.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| {
                 if error.is::<LengthLimitError>() {
-                    format!("the answer is larger than {MAX_RESPONSE_BYTES} bytes")
+                    ExchangeError::TooLarge
                 } else {
-                    format!(
-                        "unexpected error when reading response body. Please retry. Original error: {error}"
-                    )
+                    ExchangeError::Body(error)
                 }
             })?;
             self.keep(tasks, connection);
@@ -104,12 +101,12 @@ impl Connections {
         }
     }
 
-    /// A connection that rests, to one of `places`.
-    fn take(&self, places: &[SocketAddr]) -> Option<Connection> {
+    /// Takes an idle connection to one of `addresses`.
+    fn take(&self, addresses: &[SocketAddr]) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        // Whoever is no place any more is not asked again.
+        // Drop connections that are closed, expired, or lead to a former endpoint.
         idle.retain(|c| {
-            !c.sender.is_closed() && c.since.elapsed() < IDLE_TIMEOUT && places.contains(&c.address)
+            !c.sender.is_closed() && c.since.elapsed() < IDLE_TIMEOUT && addresses.contains(&c.address)
         });
         idle.pop()
     }
@@ -124,7 +121,7 @@ impl Connections {
         if idle.len() > 1 {
             return;
         }
-        // The first one brings somebody who closes all that nobody needs.
+        // The first idle connection starts a task that closes expired ones.
         let (connections, cancel) = (Arc::downgrade(self), tasks.cancel.clone());
         tasks.tracker.spawn(async move {
             loop {
@@ -142,26 +139,28 @@ impl Connections {
         });
     }
 
-    /// Connects to the first of `places` that answers, from a random one on.
-    async fn dial(&self, tasks: &Tasks, places: &[SocketAddr]) -> Result<Connection, String> {
+    /// Connects to the first reachable address, starting at a random one.
+    async fn dial(&self, tasks: &Tasks, addresses: &[SocketAddr]) -> Result<Connection, ExchangeError> {
         let tls = self.trust.config()?;
-        let first = if places.is_empty() { 0 } else { rand::random_range(0..places.len()) };
-        let (head, tail) = places.split_at(first);
-        let mut why = "dial tcp: no address".to_owned();
+        let first = if addresses.is_empty() { 0 } else { rand::random_range(0..addresses.len()) };
+        let (head, tail) = addresses.split_at(first);
+        let mut why = ExchangeError::NoAddress;
         for (tried, address) in tail.iter().chain(head).enumerate() {
-            // A busy webhook is slow to shake hands. Only the timeout of the call limits the last endpoint.
-            let limit = if tried + 1 < places.len() { DIAL_TIMEOUT } else { Duration::MAX };
+            // A busy webhook has slow handshakes. Only the timeout of the call limits the last endpoint.
+            let limit = if tried + 1 < addresses.len() { DIAL_TIMEOUT } else { Duration::MAX };
             let dialled = async {
-                let stream = TcpStream::connect(address).await.map_err(|e| refused(*address, &e))?;
+                let stream = TcpStream::connect(address)
+                    .await
+                    .map_err(|error| ExchangeError::Connect { address: *address, error })?;
                 prepare(&stream);
                 let connector = TlsConnector::from(tls.clone());
                 let stream = connector.connect(self.server.clone(), stream).await;
-                http1::handshake(TokioIo::new(stream.map_err(|e| trust::describe(&e))?))
+                http1::handshake(TokioIo::new(stream.map_err(|error| ExchangeError::Handshake { error })?))
                     .await
-                    .map_err(|e| e.to_string())
+                    .map_err(ExchangeError::Connection)
             };
             match tokio::time::timeout(limit, dialled).await {
-                Err(_) => why = format!("dial tcp {address}: i/o timeout"),
+                Err(_) => why = ExchangeError::ConnectTimeout { address: *address },
                 Ok(Err(error)) => why = error,
                 Ok(Ok((sender, connection))) => {
                     let cancel = tasks.cancel.clone();
@@ -169,7 +168,7 @@ impl Connections {
                         tokio::select! {
                             () = cancel.cancelled() => {}
                             ended = connection => if let Err(error) = ended {
-                                tracing::debug!(%error, "a connection to a webhook ended early");
+                                tracing::debug!(%error, "a webhook connection failed");
                             }
                         }
                     });
@@ -179,32 +178,4 @@ impl Connections {
         }
         Err(why)
     }
-}
-
-enum Fault {
-    Connection(hyper::Error),
-    Request(String),
-}
-
-impl From<hyper::Error> for Fault {
-    fn from(error: hyper::Error) -> Self {
-        Self::Connection(error)
-    }
-}
-
-impl From<String> for Fault {
-    fn from(why: String) -> Self {
-        Self::Request(why)
-    }
-}
-
-/// In the words of Go's network library.
-fn refused(address: SocketAddr, error: &std::io::Error) -> String {
-    let why = match error.kind() {
-        ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),
-        ErrorKind::HostUnreachable => "connect: no route to host".to_owned(),
-        ErrorKind::NetworkUnreachable => "connect: network is unreachable".to_owned(),
-        _ => error.to_string(),
-    };
-    format!("dial tcp {address}: {why}")
 }

@@ -1,31 +1,33 @@
-//! Where the endpoints of a Service are: the ready ones, at their own addresses, since a master may have no way to cluster
-//! addresses.
+//! Resolves a Service to the addresses of its ready endpoints, because a master may have no route to cluster IPs.
 //!
-//! Whoever may write EndpointSlices of a namespace says where its webhooks are. So the rules of the API for endpoints hold
-//! here, whatever is stored: no way leads to this machine itself or to what only its own link reaches.
+//! Anyone who can write a namespace's EndpointSlices controls the addresses of its webhooks. The API's rules for
+//! endpoint addresses are therefore enforced here too, regardless of what is stored: loopback and link-local addresses
+//! are never used.
 
+use super::EndpointsError;
 use orlop_apimachinery::Selector;
+use orlop_apimachinery::json::path::{at, items, text};
 use orlop_cacher::cache::{Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
-use orlop_registry::{at, find};
+use orlop_registry::find;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// The ready endpoints behind a port of a Service.
+/// Returns the ready endpoints of a Service port.
 ///
 /// # Errors
-/// Why there is none, in upstream's words.
+/// The Service or the port does not exist, the Service is of type `ExternalName`, or no endpoint is ready.
 pub fn endpoints(
     cache: &WatchCache,
     namespace: &str,
     name: &str,
     port: i64,
-) -> Result<Vec<SocketAddr>, String> {
+) -> Result<Vec<SocketAddr>, EndpointsError> {
     let cacher = |group, resource| find(group, "v1", resource).and_then(|row| cache.cacher(row));
     let service = cacher("", "services").and_then(|services| services.get(&format!("{namespace}/{name}")));
-    let service = service.ok_or_else(|| format!("service {name:?} not found"))?;
+    let service = service.ok_or_else(|| EndpointsError::NotFound { name: name.to_owned() })?;
     let labels = Selector::from_map(&json!({SERVICE_NAME: name}));
     let filter = Filter { scope: Scope::Namespace(namespace.into()), labels, fields: FieldFilter::default() };
     let slices =
@@ -34,24 +36,21 @@ pub fn endpoints(
     choose(&service.object().to_value(), &slices, name, port)
 }
 
-fn items<'v>(value: &'v Value, path: &[&str]) -> impl Iterator<Item = &'v Value> + use<'v> {
-    at(value, path).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn text<'v>(value: &'v Value, path: &[&str]) -> &'v str {
-    at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn choose(service: &Value, slices: &[Value], name: &str, port: i64) -> Result<Vec<SocketAddr>, String> {
+fn choose(
+    service: &Value,
+    slices: &[Value],
+    name: &str,
+    port: i64,
+) -> Result<Vec<SocketAddr>, EndpointsError> {
     let found =
         items(service, &["spec", "ports"]).find(|p| p.get("port").and_then(Value::as_i64) == Some(port));
     let kind = text(service, &["spec", "type"]);
     if kind == "ExternalName" {
-        return Err(format!("unsupported service type {kind:?}"));
+        return Err(EndpointsError::ExternalName);
     }
-    let wanted = found.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+    let wanted = found.ok_or_else(|| EndpointsError::NoPort { name: name.to_owned(), port })?;
     let wanted = text(wanted, &["name"]);
-    let mut places = Vec::new();
+    let mut addresses = Vec::new();
     for slice in slices.iter().filter(|slice| text(slice, &["addressType"]) != "FQDN") {
         let port = items(slice, &["ports"]).find(|port| text(port, &["name"]) == wanted);
         let port = port.and_then(|port| port.get("port")).and_then(Value::as_u64);
@@ -61,16 +60,16 @@ fn choose(service: &Value, slices: &[Value], name: &str, port: i64) -> Result<Ve
         let is_ready =
             |endpoint: &&Value| at(endpoint, &["conditions", "ready"]) != Some(&Value::Bool(false));
         for endpoint in items(slice, &["endpoints"]).filter(is_ready) {
-            // Further addresses of an endpoint mean the same one.
+            // Additional addresses of an endpoint refer to the same backend.
             let address = items(endpoint, &["addresses"]).next().and_then(Value::as_str);
             let address = address.and_then(|address| address.parse().ok()).filter(may_be_endpoint);
-            places.extend(address.map(|ip| SocketAddr::new(ip, port)));
+            addresses.extend(address.map(|ip| SocketAddr::new(ip, port)));
         }
     }
-    if places.is_empty() {
-        return Err(format!("no endpoints available for service {name:?}"));
+    if addresses.is_empty() {
+        return Err(EndpointsError::NoEndpoints { name: name.to_owned() });
     }
-    Ok(places)
+    Ok(addresses)
 }
 
 /// Source: `ValidateEndpointIP`.
@@ -93,7 +92,7 @@ mod tests {
         json!({"addressType": "IPv4", "endpoints": endpoints, "ports": [{"name": port, "port": 8443}]})
     }
 
-    fn found(kind: &str, slices: &[Value], port: i64) -> Result<Vec<String>, String> {
+    fn found(kind: &str, slices: &[Value], port: i64) -> Result<Vec<String>, EndpointsError> {
         let service = json!({"spec": {"type": kind, "ports": [{"port": 80}, {"name": "hook", "port": 443}]}});
         Ok(choose(&service, slices, "s", port)?.iter().map(ToString::to_string).collect())
     }
@@ -106,16 +105,22 @@ mod tests {
         ];
         assert_eq!(found("ClusterIP", &slices, 443).unwrap(), ["10.0.0.1:8443", "10.0.0.2:8443"]);
         assert_eq!(found("ClusterIP", &slices, 80).unwrap(), ["10.0.0.4:8443"]);
-        assert_eq!(found("ClusterIP", &slices, 1).unwrap_err(), "no service port 1 found for service \"s\"");
         assert_eq!(
-            found("ExternalName", &slices, 443).unwrap_err(),
+            found("ClusterIP", &slices, 1).unwrap_err().to_string(),
+            "no service port 1 found for service \"s\""
+        );
+        assert_eq!(
+            found("ExternalName", &slices, 443).unwrap_err().to_string(),
             "unsupported service type \"ExternalName\""
         );
-        assert_eq!(found("NodePort", &[], 443).unwrap_err(), "no endpoints available for service \"s\"");
+        assert_eq!(
+            found("NodePort", &[], 443).unwrap_err().to_string(),
+            "no endpoints available for service \"s\""
+        );
     }
 
     #[test]
-    fn what_the_api_allows_no_endpoint_is_none() {
+    fn addresses_that_the_api_forbids_are_not_endpoints() {
         for address in
             ["127.0.0.1", "0.0.0.0", "169.254.1.1", "224.0.0.1", "::1", "::", "fe80::1", "::ffff:127.0.0.1"]
         {

@@ -3,7 +3,7 @@
 use super::review::Version;
 use crate::policies::Conditions;
 use crate::rule::Rule;
-use crate::webhook_client::HookClient;
+use crate::webhook_client::{ClientConfigError, HookClient};
 use orlop_apimachinery::Selector;
 use orlop_cel::Env;
 use orlop_registry::at;
@@ -11,32 +11,32 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where a stored configuration says nothing.
+/// The default of `timeoutSeconds`.
 const TIMEOUT: u64 = 10;
 
-/// See the module.
+/// A parsed webhook.
 pub(crate) struct Hook {
     pub(super) configuration: Box<str>,
     pub(super) name: Box<str>,
     pub(super) rules: Vec<Rule>,
-    /// Whether requests for the same objects in other versions count.
+    /// Whether it also matches requests for other versions of the same resource.
     pub(super) is_equivalent: bool,
     pub(super) namespaces: Selector,
     pub(super) objects: Selector,
     pub(super) ignores_failure: bool,
     pub(super) has_side_effects: bool,
-    /// Whether it is asked again where somebody changed the object after it.
+    /// Whether it is reinvoked if a later step changes the object.
     pub(super) is_reinvoked: bool,
     pub(super) timeout: Duration,
     pub(super) version: Option<Version>,
-    /// `matchConditions`, and what they may name.
+    /// The compiled `matchConditions`, and their CEL environment.
     pub(super) conditions: Option<(Conditions, Env)>,
-    /// The other side, or why there is none.
-    pub(super) client: Result<HookClient, String>,
+    /// The client, or why it could not be created.
+    pub(super) client: Result<HookClient, ClientConfigError>,
 }
 
 impl Hook {
-    /// The webhooks of a configuration, in its order.
+    /// Parses the webhooks of a configuration, in order.
     pub(super) fn all(configuration: &str, object: &Value) -> Vec<Arc<Self>> {
         let hooks = at(object, &["webhooks"]).and_then(Value::as_array).into_iter().flatten();
         hooks.map(|hook| Arc::new(Self::read(configuration, hook))).collect()
@@ -46,7 +46,7 @@ impl Hook {
         let text = |key: &str| hook.get(key).and_then(Value::as_str).unwrap_or_default();
         let list = |key: &str| hook.get(key).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let selector = |key: &str| match hook.get(key).filter(|s| !s.is_null()) {
-            // One that cannot be read is refused before it is stored.
+            // Validation rejects an invalid selector before it is stored.
             Some(selector) => Selector::from_label_selector(selector).unwrap_or_default(),
             None => Selector::everything(),
         };

@@ -1,4 +1,4 @@
-//! Which webhooks a request is for.
+//! Selects the webhooks that apply to a request.
 
 use super::Webhooks;
 use super::hook::Hook;
@@ -14,17 +14,17 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Those whose rules match a request, in their order. Their selectors have not been looked at.
+/// The webhooks and policies whose rules match a request, in order. Their selectors have not been evaluated yet.
 #[derive(Default)]
 pub(crate) struct Hooks {
     pub(super) mutating: Vec<Match>,
     pub(super) validating: Vec<Match>,
-    /// Policies that change objects, and those that check them.
-    pub(crate) changes: Vec<policies::Match>,
-    pub(crate) checks: Vec<policies::Match>,
+    /// The mutating policies.
+    pub(crate) mutating_policies: Vec<policies::Match>,
+    pub(crate) validating_policies: Vec<policies::Match>,
 }
 
-/// A webhook, and the resource in whose form it wants the object.
+/// A webhook, and the resource version in which it receives the object.
 pub(super) struct Match {
     pub(super) hook: Arc<Hook>,
     pub(super) row: Row,
@@ -34,8 +34,8 @@ impl Hooks {
     pub(crate) fn is_empty(&self) -> bool {
         self.mutating.is_empty()
             && self.validating.is_empty()
-            && self.changes.is_empty()
-            && self.checks.is_empty()
+            && self.mutating_policies.is_empty()
+            && self.validating_policies.is_empty()
     }
 }
 
@@ -46,10 +46,10 @@ impl Webhooks {
         if !self.is_open.load(Ordering::Acquire) {
             return Hooks::default();
         }
-        let changes = matching(&set.changes, resources, target, operation);
-        let checks = matching(&set.checks, resources, target, operation);
+        let mutating_policies = matching(&set.mutating_policies, resources, target, operation);
+        let validating_policies = matching(&set.validating_policies, resources, target, operation);
         if (set.mutating.is_empty() && set.validating.is_empty()) || gvr.group == GROUP {
-            return Hooks { changes, checks, ..Hooks::default() };
+            return Hooks { mutating_policies, validating_policies, ..Hooks::default() };
         }
         let (sub, namespaced) = (target.subresource_name(), target.row.namespaced);
         let mut others = None;
@@ -60,7 +60,7 @@ impl Webhooks {
                 target.row.clone()
             } else if hook.is_equivalent {
                 let others = others.get_or_insert_with(|| equivalents(resources, target));
-                // The first rule that matches one of them says which.
+                // The first rule that matches an equivalent resource determines the version.
                 let of_rule = |rule: &crate::rule::Rule| {
                     others.iter().find(|row| rule.matches(operation, &row.gvr, sub, namespaced))
                 };
@@ -73,12 +73,12 @@ impl Webhooks {
         Hooks {
             mutating: set.mutating.iter().filter_map(&mut matching).collect(),
             validating: set.validating.iter().filter_map(&mut matching).collect(),
-            changes,
-            checks,
+            mutating_policies,
+            validating_policies,
         }
     }
 
-    /// The webhooks whose rules match a request.
+    /// Returns the webhooks whose rules match a request.
     pub(crate) fn hooks(&self, cx: &RequestCx, target: &Target<'_>, operation: Operation) -> Hooks {
         if cx.skips_webhooks {
             return Hooks::default();
@@ -86,13 +86,14 @@ impl Webhooks {
         self.of(&self.cache.resources, target, operation)
     }
 
-    /// Whether some webhook may have to see new objects of `target`, whatever they are.
+    /// Whether any webhook could apply to the creation of an object of `target`, regardless of its content.
     pub(crate) async fn has_hooks(&self, cx: &RequestCx, target: &Target<'_>) -> bool {
         let hooks = self.hooks(cx, target, Operation::Create);
         let webhooks = hooks.mutating.iter().chain(&hooks.validating).map(|one| &one.hook.namespaces);
-        let policies = hooks.changes.iter().chain(&hooks.checks).map(policies::Match::namespaces);
+        let policies =
+            hooks.mutating_policies.iter().chain(&hooks.validating_policies).map(policies::Match::namespaces);
         for namespaces in webhooks.chain(policies) {
-            // Where that cannot be said, the request itself will tell.
+            // If the selector cannot be evaluated, the request itself reports the error.
             if in_selected_namespace(&self.cache, namespaces, target, Operation::Create, None)
                 .await
                 .unwrap_or(true)
@@ -103,10 +104,10 @@ impl Webhooks {
         false
     }
 
-    /// Whether the selectors of a webhook select a request.
+    /// Whether a webhook's selectors match a request.
     ///
     /// # Errors
-    /// 404 where its namespace does not exist.
+    /// 404 if the request's namespace does not exist.
     pub(super) async fn selects(
         &self,
         hook: &Hook,
@@ -118,10 +119,10 @@ impl Webhooks {
         selected(&self.cache, (&hook.namespaces, &hook.objects), target, operation, object, old).await
     }
 
-    /// Whether the conditions of a webhook hold for a request.
+    /// Whether a webhook's `matchConditions` are true for a request.
     ///
     /// # Errors
-    /// 403 where that cannot be said, and the webhook lets nothing pass that it has not seen.
+    /// 403 if they cannot be evaluated and the webhook's `failurePolicy` is `Fail`.
     pub(super) async fn matches_conditions(
         &self,
         cx: &RequestCx,
@@ -131,13 +132,13 @@ impl Webhooks {
     ) -> Result<bool, Status> {
         let Some((conditions, env)) = &one.hook.conditions else { return Ok(true) };
         let shown = self.evaluator.variables(cx, target, request, &one.row).await?;
-        match conditions.hold(&mut shown.activation(env, &Value::Null)) {
+        match conditions.evaluate(&mut shown.activation(env, &Value::Null)) {
             Ok(holds) => Ok(holds),
             Err(why) if one.hook.ignores_failure => {
-                tracing::warn!(webhook = &*one.hook.name, why, "match conditions failed, failing open");
+                tracing::warn!(webhook = &*one.hook.name, %why, "match conditions failed, failing open");
                 Ok(false)
             }
-            Err(why) => Err(Status::forbidden(&target.row.gvr, target.name, &why)),
+            Err(why) => Err(Status::forbidden(&target.row.gvr, target.name, &why.to_string())),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The webhooks that may change an object: one after the other, and some of them again where a later one changed it.
+//! Calls mutating webhooks in order, and reinvokes those that ask for it if a later step changed the object.
 //!
 //! Source: `apiserver/pkg/admission/plugin/webhook/mutating`.
 
@@ -16,7 +16,7 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_client::admission::AdmissionRequest;
 use serde_json::{Value, json};
 
-/// What names the object. No patch may change it.
+/// The fields that identify the object. A patch must not change them.
 const IDENTITY: [&str; 6] = [
     "/apiVersion",
     "/kind",
@@ -27,10 +27,10 @@ const IDENTITY: [&str; 6] = [
 ];
 
 impl Webhooks {
-    /// Asks the mutating webhooks. `true` where one of them changed the object.
+    /// Calls the mutating webhooks. Returns whether any of them changed the object.
     ///
     /// # Errors
-    /// Who refuses it, and why.
+    /// A webhook denied the request, or failed and does not fail open.
     pub(crate) async fn mutate_by_webhooks(
         &self,
         cx: &RequestCx,
@@ -57,7 +57,7 @@ impl Webhooks {
             let new = match self.call_mutating_webhook(cx, target, request, one).await {
                 Ok(new) => new,
                 Err(Failure::Calling(why)) if hook.ignores_failure => {
-                    self.fail_open(cx, hook, &format!("failed-open.mutation.{key}"), &why)?;
+                    self.fail_open(cx, hook, &format!("failed-open.mutation.{key}"), &why.to_string())?;
                     None
                 }
                 Err(failure) => return Err(failure.into_status(hook)),
@@ -77,10 +77,10 @@ impl Webhooks {
         Ok(changed)
     }
 
-    /// Notes that a request passes although a webhook could not be asked.
+    /// Records that a request is admitted although a webhook call failed.
     ///
     /// # Errors
-    /// 504 where the request has no time left.
+    /// 504 if the request has timed out.
     pub(super) fn fail_open(&self, cx: &RequestCx, hook: &Hook, key: &str, why: &str) -> Result<(), Status> {
         tracing::warn!(webhook = &*hook.name, why, "failed calling webhook, failing open");
         cx.annotate(key, &hook.name);
@@ -90,7 +90,7 @@ impl Webhooks {
         Ok(())
     }
 
-    /// The object as the webhook wants it; `None` where it leaves it alone.
+    /// Returns the object as patched by the webhook, or `None` if it is unchanged.
     async fn call_mutating_webhook(
         &self,
         cx: &RequestCx,

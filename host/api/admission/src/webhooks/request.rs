@@ -1,6 +1,7 @@
-//! A request as one webhook is asked about it, and what comes back.
+//! Calls one webhook, and processes its response.
 
 use super::Webhooks;
+use super::error::WebhookError;
 use super::hook::Hook;
 use super::matching::Match;
 use super::review::{self, ReviewRequest, ReviewResponse};
@@ -16,21 +17,21 @@ use orlop_telemetry::traces::{self, Span};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Bytes of warnings that a webhook may add to an answer, as upstream's.
+/// The maximum total size of a webhook's warnings in bytes, as in upstream.
 const MAX_WARNINGS: usize = 4096;
-/// Characters of each of them, where they are more.
+/// The number of characters to which each warning is truncated if the total is exceeded.
 const MAX_WARNING: usize = 256;
 
-/// Why a webhook lets a request not pass.
+/// The reason why a webhook did not admit a request.
 pub(super) enum Failure {
-    /// It could not be asked, and its failure policy says what follows.
-    Calling(String),
-    /// It refuses, or did something that no policy forgives.
+    /// The call failed. The webhook's `failurePolicy` decides the outcome.
+    Calling(WebhookError),
+    /// The webhook denied the request, or caused an error that `failurePolicy` cannot ignore.
     Refused(Status),
 }
 
 impl Failure {
-    /// What the client is told.
+    /// Converts the failure to the status for the client.
     pub(super) fn into_status(self, hook: &Hook) -> Status {
         match self {
             Self::Refused(status) => status,
@@ -44,7 +45,7 @@ impl Failure {
     }
 }
 
-/// What accompanies all questions about one request.
+/// The context that all webhook calls for one request share.
 pub(super) struct WebhookCall<'a> {
     pub(super) cx: &'a RequestCx,
     pub(super) target: &'a Target<'a>,
@@ -53,12 +54,12 @@ pub(super) struct WebhookCall<'a> {
 }
 
 impl Webhooks {
-    /// How long a request may still take.
+    /// Returns the time until the request times out.
     pub(super) fn time_left(&self, cx: &RequestCx) -> Duration {
         self.request_timeout.saturating_sub(cx.began.elapsed())
     }
 
-    /// Asks one webhook; both objects are in its form.
+    /// Calls one webhook. Both objects must already have the version that it expects.
     pub(super) async fn call_webhook(
         &self,
         asked: &WebhookCall<'_>,
@@ -72,10 +73,9 @@ impl Webhooks {
             let message = format!("admission webhook {:?} does not support dry run", hook.name);
             return Err(Failure::Refused(Status::bad_request(message)));
         }
-        let unknown = "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
-        let version = hook.version.ok_or_else(|| Failure::Calling(unknown.to_owned()))?;
+        let version = hook.version.ok_or(Failure::Calling(WebhookError::NoKnownVersion))?;
         let client = hook.client.as_ref();
-        let client = client.map_err(|why| Failure::Calling(format!("could not get REST client: {why}")))?;
+        let client = client.map_err(|why| Failure::Calling(WebhookError::Client(why.clone())))?;
         let uid = new_uid();
         let question = ReviewRequest {
             uid: &uid,
@@ -86,13 +86,13 @@ impl Webhooks {
             object,
             old,
         };
-        let body = question.to_json(version).map_err(|e| Failure::Calling(e.to_string()))?;
+        let body = question.to_json(version).map_err(|e| Failure::Calling(WebhookError::Encoding(e)))?;
         let limit = hook.timeout.min(self.time_left(cx));
         let (began, mut span) = (std::time::Instant::now(), Span::child("Webhook"));
         span.set("webhook.name", &hook.name);
         let answer =
             traces::within(span.context(), client.post(&self.dialer, Bytes::from(body), limit)).await;
-        let answer = answer.map_err(|why| format!("failed to call webhook: {why}"));
+        let answer = answer.map_err(WebhookError::Call);
         let answer = answer.and_then(|answer| review::read(version, &uid, is_mutating, &answer));
         let is_rejected = !answer.as_ref().is_ok_and(|answer| answer.is_allowed);
         crate::metrics::webhook(&hook.name, request.operation.as_str(), is_mutating, is_rejected, began);
@@ -108,7 +108,7 @@ impl Webhooks {
     }
 }
 
-/// Warnings become headers, of which clients take so many.
+/// Limits the size of warnings, because they become headers and clients limit the header size.
 fn bounded(warnings: &[String]) -> Vec<String> {
     if warnings.iter().map(String::len).sum::<usize>() <= MAX_WARNINGS {
         return warnings.to_vec();
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_cut_only_where_they_are_too_much() {
+    fn warnings_are_truncated_only_above_the_total_limit() {
         let long = "é".repeat(1000);
         let mut many = vec![long];
         assert_eq!(bounded(&many), many);

@@ -1,7 +1,8 @@
-//! `AdmissionReview`: what a webhook is asked, and what it says.
+//! `AdmissionReview`: the request to a webhook, and the validation of its response.
 //!
-//! Pure. Source: `apiserver/pkg/admission/plugin/webhook/{request,errors}`.
+//! This module does no I/O. Source: `apiserver/pkg/admission/plugin/webhook/{request,errors}`.
 
+use super::error::{ResponseError, WebhookError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::status::Details;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 
 const GROUP: &str = "admission.k8s.io";
 
-/// Of the review.
+/// The API version of the review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     V1,
@@ -35,12 +36,12 @@ impl Version {
     }
 }
 
-/// What is asked about a request.
+/// The request of an `AdmissionReview`.
 pub(super) struct ReviewRequest<'a> {
     pub(super) uid: &'a str,
     pub(super) request: &'a AdmissionRequest,
     pub(super) namespace: &'a str,
-    /// Kind and resource in the version that the webhook wants; the request may name others.
+    /// The kind and the resource in the version that the webhook expects, which can differ from the request's.
     pub(super) kind: Gvk,
     pub(super) resource: &'a Gvr,
     pub(super) object: Option<&'a Value>,
@@ -145,18 +146,18 @@ impl ReviewRequest<'_> {
     }
 }
 
-/// What a webhook says.
+/// A webhook's validated response.
 #[derive(Debug, Default)]
 pub(super) struct ReviewResponse {
     pub(super) is_allowed: bool,
     pub(super) status: Option<Value>,
-    /// A JSON patch, still as text; empty for no change.
+    /// An unparsed JSON patch. It is empty if there is no change.
     pub(super) patch: Vec<u8>,
     pub(super) warnings: Vec<String>,
     pub(super) annotations: BTreeMap<String, String>,
 }
 
-// Go writes null for what is empty.
+// Go encodes empty values as null.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Reply {
@@ -177,38 +178,31 @@ struct Response {
     warnings: Option<Vec<String>>,
 }
 
-/// Reads the answer to the question with that uid.
+/// Parses the response to the request with this UID.
 ///
 /// # Errors
-/// Why it is none, in upstream's words.
+/// An invalid response, with upstream's message.
 pub(super) fn read(
     version: Version,
     uid: &str,
     is_mutating: bool,
     json: &[u8],
-) -> Result<ReviewResponse, String> {
-    let invalid = |why: String| Err(format!("received invalid webhook response: {why}"));
-    let reply: Reply = serde_json::from_slice(json)
-        .map_err(|e| format!("failed to call webhook: couldn't get version/kind; json parse error: {e}"))?;
-    let Some(response) = reply.response else { return invalid("webhook response was absent".to_owned()) };
-    let patch = match STANDARD.decode(response.patch.unwrap_or_default()) {
-        Ok(patch) => patch,
-        Err(e) => return Err(format!("failed to call webhook: illegal base64 data in response.patch: {e}")),
-    };
+) -> Result<ReviewResponse, WebhookError> {
+    let invalid = |error| Err(WebhookError::InvalidResponse(error));
+    let reply: Reply = serde_json::from_slice(json).map_err(WebhookError::InvalidJson)?;
+    let Some(response) = reply.response else { return invalid(ResponseError::Absent) };
+    let patch = STANDARD.decode(response.patch.unwrap_or_default()).map_err(WebhookError::InvalidBase64)?;
     if version == Version::V1 {
-        let said = response.uid.unwrap_or_default();
-        if said != uid {
-            return invalid(format!("expected response.uid={uid:?}, got {said:?}"));
+        let found = response.uid.unwrap_or_default();
+        if found != uid {
+            return invalid(ResponseError::WrongUid { expected: uid.to_owned(), found });
         }
         let (api_version, kind) = (reply.api_version.unwrap_or_default(), reply.kind.unwrap_or_default());
         if api_version != version.api_version() || kind != "AdmissionReview" {
             let api_version = if api_version.contains('/') { api_version } else { format!("/{api_version}") };
-            return invalid(format!(
-                "expected webhook response of {}, Kind=AdmissionReview, got {api_version}, Kind={kind}",
-                version.api_version()
-            ));
+            return invalid(ResponseError::WrongKind { api_version, kind });
         }
-        if let Some(why) = misplaced(is_mutating, !patch.is_empty(), response.patch_type.as_deref()) {
+        if let Err(why) = check_patch(is_mutating, !patch.is_empty(), response.patch_type.as_deref()) {
             return invalid(why);
         }
     }
@@ -221,21 +215,20 @@ pub(super) fn read(
     })
 }
 
-/// What is wrong with there being a patch, or none.
-fn misplaced(is_mutating: bool, has_patch: bool, patch_type: Option<&str>) -> Option<String> {
-    let why = match (is_mutating, has_patch, patch_type) {
-        (true, false, None) | (false, false, None) | (true, true, Some("JSONPatch")) => return None,
-        (true, true, None) => "webhook returned response.patch but not response.patchType",
-        (true, false, Some(_)) => "webhook returned response.patchType but not response.patch",
-        (true, true, Some("")) => "webhook returned invalid response.patchType of \"\"",
-        (true, true, Some(other)) => return Some(format!("unsupported patch type {other:?}")),
-        (false, true, _) => "validating webhook may not return response.patch",
-        (false, false, Some(_)) => "validating webhook may not return response.patchType",
-    };
-    Some(why.to_owned())
+/// Checks that `patch` and `patchType` are consistent with each other and with the kind of webhook.
+fn check_patch(is_mutating: bool, has_patch: bool, patch_type: Option<&str>) -> Result<(), ResponseError> {
+    match (is_mutating, has_patch, patch_type) {
+        (true, false, None) | (false, false, None) | (true, true, Some("JSONPatch")) => Ok(()),
+        (true, true, None) => Err(ResponseError::MissingPatchType),
+        (true, false, Some(_)) => Err(ResponseError::MissingPatch),
+        (true, true, Some("")) => Err(ResponseError::EmptyPatchType),
+        (true, true, Some(other)) => Err(ResponseError::UnsupportedPatchType(other.to_owned())),
+        (false, true, _) => Err(ResponseError::UnexpectedPatch),
+        (false, false, Some(_)) => Err(ResponseError::UnexpectedPatchType),
+    }
 }
 
-/// The refusal of a webhook, as the client gets it.
+/// Converts a webhook's denial to the status for the client.
 pub(super) fn denial(webhook: &str, status: Option<&Value>) -> Status {
     let text = |key: &str| status.and_then(|s| s.get(key)).and_then(Value::as_str).unwrap_or_default();
     let by = format!("admission webhook {webhook:?} denied the request");

@@ -1,4 +1,4 @@
-//! The webhooks that check an object: all at the same time.
+//! Calls validating webhooks concurrently.
 //!
 //! Source: `apiserver/pkg/admission/plugin/webhook/validating`.
 
@@ -14,10 +14,10 @@ use orlop_apimachinery::Status;
 use orlop_client::admission::AdmissionRequest;
 
 impl Webhooks {
-    /// Asks the validating webhooks.
+    /// Calls the validating webhooks.
     ///
     /// # Errors
-    /// The refusal of the first in their order, once all have answered.
+    /// The first denial in webhook order, after all have responded.
     pub(crate) async fn validate_by_webhooks(
         &self,
         cx: &RequestCx,
@@ -59,7 +59,7 @@ impl Webhooks {
                     Err(Failure::Calling(why)) if one.hook.ignores_failure => {
                         let key =
                             format!("failed-open.validating.webhook.admission.k8s.io/round_0_index_{index}");
-                        self.fail_open(cx, &one.hook, &key, &why)
+                        self.fail_open(cx, &one.hook, &key, &why.to_string())
                     }
                     Err(failure) => Err(failure.into_status(&one.hook)),
                 }

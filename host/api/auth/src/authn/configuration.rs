@@ -104,6 +104,15 @@ pub enum AuthenticationError {
     Webhook(#[source] KubeconfigError),
 }
 
+/// Invalid issuer settings, from the flags or from the file.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum IssuersError {
+    #[error("unsupported signing alg: {name:?}, supported are {}", ALGORITHMS.map(|known| known.0).join(", "))]
+    UnsupportedAlgorithm { name: String },
+    #[error("{}", configuration::join_errors(errors))]
+    Invalid { errors: Vec<Cause> },
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Body {
@@ -208,7 +217,7 @@ impl TokenIssuers {
         match self {
             Self::None => Ok(Issuers::default()),
             Self::Oidc(oidc) => {
-                let fault = |errors| AuthenticationError::Oidc { errors };
+                let fault = |error: IssuersError| AuthenticationError::Oidc { errors: error.to_string() };
                 let algorithms = algorithms(&oidc.signing_algs).map_err(fault)?;
                 let jwt = vec![oidc.to_jwt()];
                 Issuers::new(Body { jwt, ..Body::default() }, &algorithms, own).map_err(fault)
@@ -222,20 +231,18 @@ impl TokenIssuers {
                 if !unknown.is_empty() {
                     return Err(invalid(format!("unknown field {}", unknown.join(", "))));
                 }
-                Issuers::new(object, &ALGORITHMS.map(|(_, algorithm)| algorithm), own).map_err(invalid)
+                Issuers::new(object, &ALGORITHMS.map(|(_, algorithm)| algorithm), own)
+                    .map_err(|error| invalid(error.to_string()))
             }
         }
     }
 }
 
-fn algorithms(names: &[String]) -> Result<Vec<Algorithm>, String> {
+fn algorithms(names: &[String]) -> Result<Vec<Algorithm>, IssuersError> {
     let found = names.iter().map(|name| {
         let known = ALGORITHMS.iter().find(|(known, _)| known == name);
         let known = known.map(|(_, algorithm)| *algorithm);
-        known.ok_or_else(|| {
-            let known = ALGORITHMS.map(|(name, _)| name);
-            format!("unsupported signing alg: {name:?}, supported are {}", known.join(", "))
-        })
+        known.ok_or_else(|| IssuersError::UnsupportedAlgorithm { name: name.clone() })
     });
     found.collect()
 }
@@ -276,10 +283,10 @@ impl OidcConfig {
 }
 
 impl Issuers {
-    fn new(body: Body, algorithms: &[Algorithm], own: &str) -> Result<Self, String> {
+    fn new(body: Body, algorithms: &[Algorithm], own: &str) -> Result<Self, IssuersError> {
         let (root, mut errors, mut all) = (Path::new("jwt"), Vec::new(), Vec::new());
         if body.jwt.len() > MAX_ISSUERS {
-            return Err(configuration::told(&[too_many(&root, body.jwt.len(), MAX_ISSUERS)]));
+            return Err(IssuersError::Invalid { errors: vec![too_many(&root, body.jwt.len(), MAX_ISSUERS)] });
         }
         let mut seen = BTreeSet::new();
         for (index, one) in body.jwt.iter().enumerate() {
@@ -299,7 +306,7 @@ impl Issuers {
             errors.push(forbidden(&path, "enabled should be set to true when conditions are defined"));
         }
         let anonymous = body.anonymous;
-        if errors.is_empty() { Ok(Self { all, anonymous }) } else { Err(configuration::told(&errors)) }
+        if errors.is_empty() { Ok(Self { all, anonymous }) } else { Err(IssuersError::Invalid { errors }) }
     }
 
     /// Whether requests for this path need no credentials.

@@ -1,46 +1,64 @@
 //! Fetches the documents of token issuers over HTTPS, through the proxy of `HTTPS_PROXY` unless `NO_PROXY` excludes them.
 
-use crate::trust::Trust;
+use crate::trust::{Trust, TrustError};
 use reqwest::header::ACCEPT;
 use reqwest::{Client, StatusCode, Url};
 use serde::de::DeserializeOwned;
-use std::error::Error;
 use std::net::IpAddr;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads a JSON document.
-///
-/// # Errors
-/// Why there is none, with the URL.
-pub(super) async fn get<T: DeserializeOwned>(url: &str, trust: &Trust) -> Result<T, String> {
-    let body = download(url, trust).await.map_err(|error| {
-        let causes = std::iter::successors(error.source(), |&cause| cause.source());
-        causes.fold(format!("{url}: {error}"), |message, cause| format!("{message}: {cause}"))
-    })?;
-    serde_json::from_slice(&body).map_err(|e| format!("{url}: the answer cannot be read: {e}"))
+/// A document that could not be fetched.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot fetch {url}")]
+pub(super) struct FetchError {
+    url: String,
+    source: DownloadError,
 }
 
-async fn download(url: &str, trust: &Trust) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
-    let url = Url::parse(url)?;
+#[derive(Debug, thiserror::Error)]
+enum DownloadError {
+    #[error(transparent)]
+    Trust(#[from] TrustError),
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+    #[error("the server responded with {0}")]
+    Status(StatusCode),
+    #[error("the response exceeds {} bytes", MAX_BYTES)]
+    TooLarge,
+    #[error("invalid response")]
+    Json(#[from] serde_json::Error),
+}
+
+/// Fetches a JSON document.
+///
+/// # Errors
+/// The request failed, or the response is too large or invalid.
+pub(super) async fn get<T: DeserializeOwned>(url: &str, trust: &Trust) -> Result<T, FetchError> {
+    let document = download(url, trust).await.and_then(|body| Ok(serde_json::from_slice(&body)?));
+    document.map_err(|source| FetchError { url: url.to_owned(), source })
+}
+
+async fn download(url: &str, trust: &Trust) -> Result<Vec<u8>, DownloadError> {
     let client = Client::builder()
         .tls_backend_preconfigured(rustls::ClientConfig::clone(&*trust.config()?))
         .https_only(true)
         .timeout(TIMEOUT)
         .user_agent(concat!("orlop/", env!("CARGO_PKG_VERSION")));
-    let client = if is_loopback(&url) { client.no_proxy() } else { client }.build()?;
+    let client = if Url::parse(url).is_ok_and(|url| is_loopback(&url)) { client.no_proxy() } else { client }
+        .build()?;
     let request = client.get(url).header(ACCEPT, "application/json");
     let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
     if response.status() != StatusCode::OK {
-        return Err(format!("the server answered {}", response.status()).into());
+        return Err(DownloadError::Status(response.status()));
     }
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         body.extend_from_slice(&chunk);
         if body.len() > MAX_BYTES {
-            return Err(format!("the response exceeds {MAX_BYTES} bytes").into());
+            return Err(DownloadError::TooLarge);
         }
     }
     Ok(body)

@@ -1,5 +1,6 @@
 //! External token issuers: OpenID Connect.
 
+mod error;
 mod expression;
 mod keys;
 mod mapping;
@@ -8,6 +9,7 @@ use super::configuration::JwtBody;
 use crate::trust::Trust;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use error::TokenError;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use keys::Keys;
 use mapping::Mappings;
@@ -41,11 +43,11 @@ pub(super) fn claimed_issuer(token: &str) -> Option<String> {
         return None;
     };
     let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
-    Some(whole(&claims.iss).to_owned())
+    Some(with_scheme(&claims.iss).to_owned())
 }
 
 /// Adds the scheme, which Google omits.
-fn whole(issuer: &str) -> &str {
+fn with_scheme(issuer: &str) -> &str {
     if issuer == "accounts.google.com" { "https://accounts.google.com" } else { issuer }
 }
 
@@ -63,7 +65,7 @@ impl Issuer {
             Ok(trust) => trust,
             Err(why) => {
                 let path = path.child("issuer").child("certificateAuthority");
-                errors.push(invalid(&path, "<omitted>", &why));
+                errors.push(invalid(&path, "<omitted>", &why.to_string()));
                 return None;
             }
         };
@@ -90,14 +92,14 @@ impl Issuer {
         self.keys.keep().await;
     }
 
-    /// The user of a token.
+    /// Verifies a token, and returns its user.
     ///
     /// # Errors
-    /// Why it stands for nobody.
-    pub(super) async fn user(&self, token: &str) -> Result<UserInfo, String> {
-        let header = jsonwebtoken::decode_header(token).map_err(|e| format!("malformed jwt: {e}"))?;
+    /// The signature or the claims are invalid.
+    pub(super) async fn user(&self, token: &str) -> Result<UserInfo, TokenError> {
+        let header = jsonwebtoken::decode_header(token).map_err(TokenError::Malformed)?;
         if !self.algorithms.contains(&header.alg) {
-            return Err(format!("id token signed with unsupported algorithm {:?}", header.alg));
+            return Err(TokenError::UnsupportedAlgorithm(header.alg));
         }
         // The claims are validated below, in the same way as upstream.
         let mut validation = Validation::new(header.alg);
@@ -114,17 +116,14 @@ impl Issuer {
     }
 
     /// Validates the claims, and maps them to a user.
-    pub(super) fn map(&self, claims: Map<String, Value>) -> Result<UserInfo, String> {
+    pub(super) fn map(&self, claims: Map<String, Value>) -> Result<UserInfo, TokenError> {
         self.mappings.user(claims)
     }
 
-    fn check(&self, claims: &Map<String, Value>, now: f64) -> Result<(), String> {
+    fn check(&self, claims: &Map<String, Value>, now: f64) -> Result<(), TokenError> {
         let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
-        if whole(issuer) != self.url {
-            return Err(format!(
-                "id token issued by a different provider, expected {:?} got {issuer:?}",
-                self.url
-            ));
+        if with_scheme(issuer) != self.url {
+            return Err(TokenError::WrongIssuer { expected: self.url.clone(), found: issuer.to_owned() });
         }
         let audiences: Vec<&str> = match claims.get("aud") {
             Some(Value::String(one)) => vec![one],
@@ -132,14 +131,15 @@ impl Issuer {
             _ => Vec::new(),
         };
         if !self.audiences.iter().any(|audience| audiences.contains(&audience.as_str())) {
-            return Err(format!("expected audience in {:?} got {audiences:?}", self.audiences));
+            let found = audiences.into_iter().map(str::to_owned).collect();
+            return Err(TokenError::WrongAudience { expected: self.audiences.clone(), found });
         }
         let time = |name: &str| claims.get(name).and_then(Value::as_f64);
         if time("exp").is_none_or(|end| end < now) {
-            return Err("token is expired".to_owned());
+            return Err(TokenError::Expired);
         }
         if time("nbf").is_some_and(|begin| begin > now + LEEWAY) {
-            return Err("token is not valid yet".to_owned());
+            return Err(TokenError::NotYetValid);
         }
         Ok(())
     }

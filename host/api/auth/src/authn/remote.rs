@@ -61,7 +61,7 @@ impl Remote {
         {
             match issuer.user(token).await {
                 Ok(user) => return Authenticated::new(Arc::new(user), audiences, &self.audiences),
-                Err(why) => tracing::info!(issuer = claimed, why, "rejected a token"),
+                Err(error) => tracing::info!(issuer = claimed, why = %ErrorChain(&error), "rejected a token"),
             }
         }
         match &self.webhook {

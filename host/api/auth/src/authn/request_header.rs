@@ -40,7 +40,7 @@ impl FrontProxies {
     }
 
     /// Until when the client that presented `chain` can act as a proxy, in seconds since the Unix epoch.
-    pub(super) fn knows(&self, chain: &[CertificateDer<'_>]) -> Option<u64> {
+    pub(super) fn verify(&self, chain: &[CertificateDer<'_>]) -> Option<u64> {
         self.trusted.iter().find_map(|trusted| match trusted.clients.identify(chain, UnixTime::now()) {
             ClientIdentity::User { user, until, .. }
                 if trusted.names.is_empty() || trusted.names.contains(&user.name) =>

@@ -31,8 +31,34 @@ pub enum TokenFileError {
         /// The line number, starting at 1.
         line: usize,
         /// What is wrong with it.
-        problem: &'static str,
+        problem: LineProblem,
     },
+}
+
+/// The problem with one line of the token file.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum LineProblem {
+    /// The file has another encoding.
+    #[error("is not UTF-8 (save the file as \"CSV UTF-8\")")]
+    NotUtf8,
+    /// The line uses another separator.
+    #[error("is not separated by commas")]
+    WrongSeparator,
+    /// The token, user or UID column is missing.
+    #[error("has fewer than three columns")]
+    TooFewColumns,
+    /// The user column is empty.
+    #[error("has no user name")]
+    NoUser,
+    /// A quoted column spans lines.
+    #[error("has a line break in one of its first four columns")]
+    LineBreak,
+    /// A quotation mark is inside an unquoted column, or text follows a quoted one.
+    #[error("has a misplaced quotation mark")]
+    MisplacedQuote,
+    /// The file ends inside a quoted column.
+    #[error("has a quotation mark that is never closed")]
+    UnclosedQuote,
 }
 
 /// Static tokens, by the digest of the token.
@@ -54,10 +80,7 @@ impl StaticTokens {
         let unreadable = std::str::from_utf8(bytes).err().map(|error| error.valid_up_to());
         if let Some(at) = unreadable.or_else(|| bytes.iter().position(|byte| *byte == 0)) {
             let line = 1 + bytes.iter().take(at).filter(|byte| **byte == b'\n').count();
-            return Err(TokenFileError::Line {
-                line,
-                problem: "is not UTF-8 (save the file as \"CSV UTF-8\")",
-            });
+            return Err(TokenFileError::Line { line, problem: LineProblem::NotUtf8 });
         }
         let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n").replace('\r', "\n");
         let mut reader = Reader { rest: text.trim_start_matches('\u{feff}').chars().peekable(), line: 1 };
@@ -70,24 +93,24 @@ impl StaticTokens {
         Ok(tokens)
     }
 
-    fn add(&mut self, fields: &[String], line: usize) -> Result<(), &'static str> {
+    fn add(&mut self, fields: &[String], line: usize) -> Result<(), LineProblem> {
         let (token, name, uid, rest) = match fields {
             _ if fields.iter().all(String::is_empty) => return Ok(()),
             [first, ..] if first.matches([';', '\t', '|']).count() > 1 => {
-                return Err("is not separated by commas");
+                return Err(LineProblem::WrongSeparator);
             }
             [token, name, uid, rest @ ..] => (token, name, uid, rest),
-            _ => return Err("has fewer than three columns"),
+            _ => return Err(LineProblem::TooFewColumns),
         };
         if token.is_empty() || token.eq_ignore_ascii_case("token") {
             tracing::warn!(line, "ignoring a line of the token file that is a header or has no token");
             return Ok(());
         }
         if name.is_empty() {
-            return Err("has no user name");
+            return Err(LineProblem::NoUser);
         }
         if fields.iter().take(4).any(|field| field.contains('\n')) {
-            return Err("has a line break in one of its first four columns");
+            return Err(LineProblem::LineBreak);
         }
         if rest.iter().skip(1).any(|extra| !extra.is_empty()) {
             tracing::warn!(
@@ -116,7 +139,7 @@ impl Reader<'_> {
         while self.rest.next_if(|c| c.is_whitespace() && *c != '\n').is_some() {}
     }
 
-    fn record(&mut self) -> Result<Vec<String>, &'static str> {
+    fn record(&mut self) -> Result<Vec<String>, LineProblem> {
         self.skip_spaces();
         if self.rest.peek() == Some(&'#') {
             while self.rest.next_if(|c| *c != '\n').is_some() {}
@@ -127,8 +150,8 @@ impl Reader<'_> {
             match self.rest.next() {
                 Some(',') => {}
                 None | Some('\n') => break,
-                Some(';' | '|') => return Err("is not separated by commas"),
-                Some(_) => return Err("has a misplaced quotation mark"),
+                Some(';' | '|') => return Err(LineProblem::WrongSeparator),
+                Some(_) => return Err(LineProblem::MisplacedQuote),
             }
         }
         self.line += 1;
@@ -136,14 +159,14 @@ impl Reader<'_> {
         Ok(if fields.first().is_some_and(|first| first.starts_with('#')) { Vec::new() } else { fields })
     }
 
-    fn field(&mut self) -> Result<String, &'static str> {
+    fn field(&mut self) -> Result<String, LineProblem> {
         self.skip_spaces();
         if self.rest.next_if_eq(&'"').is_none() {
             return Ok(std::iter::from_fn(|| self.rest.next_if(|c| !matches!(c, ',' | '\n' | '"'))).collect());
         }
         let mut field = String::new();
         loop {
-            let c = self.rest.next().ok_or("has a quotation mark that is never closed")?;
+            let c = self.rest.next().ok_or(LineProblem::UnclosedQuote)?;
             if c == '"' && self.rest.next_if_eq(&'"').is_none() {
                 self.skip_spaces();
                 return Ok(field);

@@ -4,7 +4,7 @@
 
 use super::Authenticated;
 use super::configuration::{AuthenticationError, TokenWebhookConfig};
-use crate::reviewer::{ReviewRequest, Reviewer};
+use crate::reviewer::{ReviewError, ReviewRequest, Reviewer};
 use orlop_apimachinery::UserInfo;
 use serde::Deserialize;
 use serde_json::json;
@@ -64,24 +64,24 @@ impl TokenWebhook {
         audiences: &[String],
         own: &[String],
     ) -> Option<Authenticated> {
-        let question = ReviewRequest::from(&json!({
+        let review_request = ReviewRequest::from(&json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
             "metadata": {"creationTimestamp": null},
             "spec": {"token": token, "audiences": audiences},
             "status": {"user": {}},
         }));
-        if let Some(user) = self.reviewer.known(&question) {
+        if let Some(user) = self.reviewer.cached(&review_request) {
             return user;
         }
-        let answer = self.reviewer.ask::<Review>(&question).await;
-        match answer.and_then(|review| review.status.user(audiences, own)) {
+        let response = self.reviewer.send::<Review>(&review_request).await;
+        match response.and_then(|review| review.status.user(audiences, own)) {
             Ok(user) => {
-                self.reviewer.keep(&question, user.clone(), self.ttl);
+                self.reviewer.cache(&review_request, user.clone(), self.ttl);
                 user
             }
-            Err(why) => {
-                tracing::warn!(why, "the token webhook did not respond");
+            Err(error) => {
+                tracing::warn!(why = %orlop_apimachinery::ErrorChain(&error), "the call to the token webhook failed");
                 None
             }
         }
@@ -89,7 +89,7 @@ impl TokenWebhook {
 }
 
 impl Status {
-    fn user(self, audiences: &[String], own: &[String]) -> Result<Option<Authenticated>, String> {
+    fn user(self, audiences: &[String], own: &[String]) -> Result<Option<Authenticated>, ReviewError> {
         if !self.authenticated {
             if let Some(why) = self.error.filter(|why| !why.is_empty()) {
                 tracing::debug!(why, "the token webhook rejected a token");
@@ -101,7 +101,7 @@ impl Status {
         let good_for = good_for.as_deref().unwrap_or(own);
         let User { username, uid, groups, extra } = self.user;
         if username.is_empty() {
-            return Err("the response has no user".to_owned());
+            return Err(ReviewError::NoUser);
         }
         let user = UserInfo::new(username, groups.unwrap_or_default());
         let user = UserInfo { uid, extra: extra.unwrap_or_default(), ..user };

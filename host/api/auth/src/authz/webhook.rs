@@ -65,7 +65,7 @@ impl AuthorizationWebhook {
     }
 }
 
-fn question(user: &UserInfo, a: &Attributes<'_>) -> Value {
+fn review_request(user: &UserInfo, a: &Attributes<'_>) -> Value {
     let mut spec = json!({"user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
     if a.resource.is_empty() {
         spec["nonResourceAttributes"] = json!({"path": a.path, "verb": a.verb});
@@ -91,14 +91,14 @@ impl Authorizer for AuthorizationWebhook {
         if user.in_group(GROUP_PLUGINS) {
             return Decision::NoOpinion(String::new());
         }
-        let question = ReviewRequest::from(&question(user, a));
-        if let Some(decision) = self.reviewer.known(&question) {
+        let review_request = ReviewRequest::from(&review_request(user, a));
+        if let Some(decision) = self.reviewer.cached(&review_request) {
             return decision;
         }
-        let Status { allowed, denied, reason } = match self.reviewer.ask::<Review>(&question).await {
+        let Status { allowed, denied, reason } = match self.reviewer.send::<Review>(&review_request).await {
             Ok(review) => review.status,
-            Err(why) => {
-                tracing::warn!(why, "the authorization webhook did not respond");
+            Err(error) => {
+                tracing::warn!(why = %orlop_apimachinery::ErrorChain(&error), "the call to the authorization webhook failed");
                 return Decision::NoOpinion(String::new());
             }
         };
@@ -109,7 +109,7 @@ impl Authorizer for AuthorizationWebhook {
         };
         let named = [a.namespace, a.verb, a.group, a.version, a.resource, a.subresource, a.name, a.path];
         if named.iter().map(|text| text.len()).sum::<usize>() < MAX_NAMED {
-            self.reviewer.keep(&question, decision.clone(), ttl);
+            self.reviewer.cache(&review_request, decision.clone(), ttl);
         }
         decision
     }

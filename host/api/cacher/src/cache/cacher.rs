@@ -3,7 +3,7 @@
 use super::entry::{Change, Entry};
 use super::objects::{Earlier, Objects, rewound};
 use super::packer::Packer;
-use super::recall::Past;
+use super::recall::RecoveredHistory;
 use super::unreadable::{Unreadable, UnreadableByKey};
 use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
 use orlop_apimachinery::Status;
@@ -188,14 +188,14 @@ impl Cacher {
 
     /// Returns the load revision if the ring starts there and `since` is earlier. Returns `None` for a type with
     /// [`COMPRESSION_THRESHOLD`] objects, whose history is long, and for a type whose definition may have changed.
-    pub(super) fn lacks(&self, since: u64) -> Option<u64> {
+    pub(super) fn missing_history_until(&self, since: u64) -> Option<u64> {
         let state = self.state.read();
         let is_wanted = self.row.custom.is_none() && state.objects.all().len() < COMPRESSION_THRESHOLD;
         (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
     }
 
     /// Prepends the history from before a load to the ring, if the ring still starts at that load.
-    pub(super) fn remember(&self, past: Past, loaded: u64) {
+    pub(super) fn prepend_history(&self, past: RecoveredHistory, loaded: u64) {
         let (mut state, now) = (self.state.write(), Instant::now());
         if state.floor == loaded && state.loaded == loaded {
             state.floor = past.floor;

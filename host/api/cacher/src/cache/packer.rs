@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const SIZES: RangeInclusive<usize> = 512..=48 << 10;
 /// A base is used until the compressed output is this multiple of its size. Bases therefore take at most a fifth of the
 /// memory, and one that compresses badly is soon replaced.
-const WORTH: usize = 4;
+const BASE_REUSE_FACTOR: usize = 4;
 
 thread_local! {
     /// The last decompressed text and its number. A caller that reads one field of an object usually reads a dozen.
@@ -77,7 +77,7 @@ impl Packer {
         }
         let text = object.bytes();
         if self.left == 0 {
-            (self.left, self.base) = (text.len() * WORTH, text);
+            (self.left, self.base) = (text.len() * BASE_REUSE_FACTOR, text);
             return self.base.len();
         }
         let difference = Difference::of(&text, &self.base);

@@ -17,13 +17,13 @@ const MAX_REVISIONS: u64 = 1 << 18;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// All changes of a type after `floor`, up to the revision at which it was loaded.
-pub(super) struct Past {
+pub(super) struct RecoveredHistory {
     pub(super) floor: u64,
     pub(super) changes: VecDeque<Change>,
     bytes: usize,
 }
 
-impl Past {
+impl RecoveredHistory {
     /// `root` is the length of the prefix before the object's key.
     fn add(&mut self, root: usize, event: &Event) {
         let Some(change) = change(root, event) else {
@@ -54,7 +54,7 @@ impl WatchCache {
     /// Loads the changes after `since` into a cacher, if `since` is shortly before its load revision. The store is read
     /// once for all watches. Cancel-safe.
     pub async fn recall(&self, cacher: &Cacher, since: u64) {
-        let lacking = || cacher.lacks(since).filter(|loaded| loaded - since <= MAX_REVISIONS);
+        let lacking = || cacher.missing_history_until(since).filter(|loaded| loaded - since <= MAX_REVISIONS);
         if lacking().is_none() {
             return;
         }
@@ -63,14 +63,14 @@ impl WatchCache {
         let past = tokio::time::timeout(TIMEOUT, self.past(cacher, loaded)).await;
         *tried = loaded;
         match past.unwrap_or(Err(StoreError::Unavailable)) {
-            Ok(past) => cacher.remember(past, loaded),
+            Ok(past) => cacher.prepend_history(past, loaded),
             Err(error) => {
                 tracing::debug!(resource = %cacher.row().gvr, %error, "cannot read the store's history")
             }
         }
     }
 
-    async fn past(&self, cacher: &Cacher, loaded: u64) -> Result<Past, StoreError> {
+    async fn past(&self, cacher: &Cacher, loaded: u64) -> Result<RecoveredHistory, StoreError> {
         match self.between(cacher, loaded.saturating_sub(MAX_REVISIONS).max(1), loaded).await {
             Err(StoreError::Compacted { compacted, .. }) if compacted < loaded => {
                 self.between(cacher, compacted, loaded).await
@@ -79,10 +79,10 @@ impl WatchCache {
         }
     }
 
-    async fn between(&self, cacher: &Cacher, floor: u64, until: u64) -> Result<Past, StoreError> {
+    async fn between(&self, cacher: &Cacher, floor: u64, until: u64) -> Result<RecoveredHistory, StoreError> {
         let root = storage::key(cacher.row().storage().ok_or(StoreError::Unavailable)?, "", "");
         let mut batches = self.store.watch(root.clone(), storage::prefix_end(&root), floor).await?;
-        let mut past = Past { floor, changes: VecDeque::new(), bytes: 0 };
+        let mut past = RecoveredHistory { floor, changes: VecDeque::new(), bytes: 0 };
         loop {
             // A watch that has caught up reports its progress only on request.
             self.store.request_progress();

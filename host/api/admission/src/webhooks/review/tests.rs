@@ -9,11 +9,11 @@ fn reply(response: Value) -> Vec<u8> {
 
 #[track_caller]
 fn check(is_mutating: bool, json: &[u8], why: &str) {
-    assert_eq!(read(Version::V1, "u", is_mutating, json).unwrap_err(), why);
+    assert_eq!(read(Version::V1, "u", is_mutating, json).unwrap_err().to_string(), why);
 }
 
 #[test]
-fn answers_that_are_none_are_named_in_upstreams_words() {
+fn invalid_responses_are_rejected_with_upstreams_messages() {
     let invalid = |why: &str| format!("received invalid webhook response: {why}");
     check(true, b"{}", &invalid("webhook response was absent"));
     check(
@@ -41,28 +41,33 @@ fn answers_that_are_none_are_named_in_upstreams_words() {
         &reply(json!({"uid": "u", "allowed": true, "patchType": "JSONPatch"})),
         &invalid("webhook returned response.patchType but not response.patch"),
     );
-    assert!(read(Version::V1, "u", true, b"<html>").unwrap_err().starts_with("failed to call webhook: "));
+    assert!(
+        read(Version::V1, "u", true, b"<html>")
+            .unwrap_err()
+            .to_string()
+            .starts_with("failed to call webhook: ")
+    );
     assert!(read(Version::V1, "u", true, &reply(json!({"uid": "u", "allowed": "yes"}))).is_err());
 }
 
 #[test]
-fn go_writes_null_for_what_is_empty() {
+fn null_fields_are_treated_as_empty() {
     let answer = json!({"uid": "u", "allowed": true, "patch": null, "patchType": null, "warnings": null,
         "auditAnnotations": null, "status": {"metadata": {}, "code": 200}});
     assert!(read(Version::V1, "u", false, &reply(answer)).unwrap().is_allowed);
-    // An answer that says nothing allows nothing.
+    // A response without `allowed` is a denial.
     assert!(!read(Version::V1, "u", false, &reply(json!({"uid": "u"}))).unwrap().is_allowed);
 }
 
 #[test]
-fn the_old_version_asks_for_less() {
+fn v1beta1_responses_need_fewer_fields() {
     let answer = br#"{"response":{"allowed":true,"patch":"W10="}}"#;
     let answer = read(Version::V1beta1, "u", true, answer).unwrap();
     assert_eq!((answer.is_allowed, answer.patch.as_slice()), (true, b"[]".as_slice()));
 }
 
 #[test]
-fn a_denial_is_a_failure_whatever_its_status_says() {
+fn a_denial_is_a_failure_regardless_of_its_status() {
     let denied = |status: Value| {
         let status = denial("a.b.c", Some(&status));
         (status.code, status.reason, status.message)

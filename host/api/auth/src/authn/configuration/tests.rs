@@ -1,7 +1,7 @@
 use super::*;
 use serde_json::{Map, Value, json};
 
-fn of_file(jwt: &Value) -> Result<Issuers, String> {
+fn of_file(jwt: &Value) -> Result<Issuers, IssuersError> {
     let body = serde_json::from_value(json!({"jwt": [jwt]})).unwrap();
     Issuers::new(body, &[Algorithm::RS256], "https://own")
 }
@@ -16,7 +16,7 @@ fn invalid_configurations_are_reported_with_their_path() {
         let (parent, field) = path.rsplit_once('/').unwrap();
         let parent = if parent.is_empty() { &mut changed } else { changed.pointer_mut(parent).unwrap() };
         parent[field] = value;
-        of_file(&changed).err().unwrap()
+        of_file(&changed).err().unwrap().to_string()
     };
     assert_eq!(
         with("/issuer/url", json!("http://a")),
@@ -67,7 +67,7 @@ fn claims_are_mapped_to_a_user_if_all_rules_hold() {
     assert_eq!(jane.groups, ["oidc:dev", "system:authenticated"]);
     let extra = json!({"authentication.kubernetes.io/credential-id": ["JTI=7"], "example.org/team": ["t"]});
     assert_eq!(json!(jane.extra), extra);
-    let refused = |changes: Value| user(changes).unwrap_err();
+    let refused = |changes: Value| orlop_apimachinery::ErrorChain(&user(changes).unwrap_err()).to_string();
     assert!(refused(json!({"hd": "b"})).contains("value does not match"));
     assert!(refused(json!({"email_verified": false})).ends_with("failed: verify it"));
     assert!(refused(json!({"email": "system:admin@b"})).ends_with("failed: reserved"));

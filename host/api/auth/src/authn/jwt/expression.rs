@@ -3,7 +3,7 @@
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::field::{Path, invalid};
 use orlop_apimachinery::status::Cause;
-use orlop_cel::{Activation, Decl, Env, Program, Type, Value as Cel, Variable};
+use orlop_cel::{Activation, Decl, Env, Failure, Program, Type, Value as Cel, Variable};
 use serde_json::{Value, json};
 
 /// The cost limit of one evaluation.
@@ -11,7 +11,7 @@ const MAX_COST: u64 = 1_000_000;
 
 /// The variable of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum About {
+pub(super) enum Input {
     /// `claims`
     Claims,
     /// `user`
@@ -25,7 +25,7 @@ pub(super) struct Expression {
     decl: Decl,
 }
 
-impl About {
+impl Input {
     fn variable(self) -> Variable {
         let text = || Decl::plain(Type::String);
         match self {
@@ -50,12 +50,12 @@ impl Expression {
     /// Compiles an expression. With `is_rule`, it must return a boolean.
     pub(super) fn compile(
         source: &str,
-        about: About,
+        input: Input,
         is_rule: bool,
         path: &Path,
         errors: &mut Vec<Cause>,
     ) -> Option<Self> {
-        let variable = about.variable();
+        let variable = input.variable();
         let decl = variable.decl.clone();
         let why = match Env::new(vec![variable]).compile(source) {
             Err(issues) => format!("compilation failed: {issues}"),
@@ -66,14 +66,14 @@ impl Expression {
         None
     }
 
-    /// The value for these claims, or this user.
+    /// Evaluates the expression for a token's claims, or for a user.
     ///
     /// # Errors
-    /// Why there is none.
-    pub(super) fn run(&self, of: &Value) -> Result<Value, String> {
-        let value = Cel::of_json(of, Some(&self.decl)).map_err(|e| e.to_string())?;
+    /// The evaluation failed, or exceeded the cost limit.
+    pub(super) fn run(&self, of: &Value) -> Result<Value, Failure> {
+        let value = Cel::of_json(of, Some(&self.decl))?;
         let (value, _) = Activation::new(vec![Some(value)]).run(&self.program, MAX_COST);
-        value.and_then(|value| value.to_json()).map_err(|e| e.to_string())
+        value.and_then(|value| value.to_json())
     }
 
     /// Whether the expression reads `claims.FIELD` anywhere outside a string literal.

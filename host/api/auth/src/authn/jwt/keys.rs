@@ -1,10 +1,12 @@
 //! An issuer's signing keys. They are found through its discovery document, refreshed in the background, and fetched
 //! again when a token has an unknown key.
 
-use crate::authn::fetch;
+use super::error::TokenError;
+use crate::authn::fetch::{self, FetchError};
 use crate::trust::Trust;
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
+use orlop_apimachinery::ErrorChain;
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -13,9 +15,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// The refresh interval, so that keys that the issuer has withdrawn stop being accepted.
-const RENEWAL: Duration = Duration::from_secs(600);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 /// The minimum interval between fetches.
-const PAUSE: Duration = Duration::from_secs(10);
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request waits for new keys.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,6 +29,17 @@ pub(super) struct Keys {
     trust: Trust,
     known: watch::Sender<Option<Arc<Known>>>,
     wanted: Notify,
+}
+
+/// A failure to fetch an issuer's keys.
+#[derive(Debug, thiserror::Error)]
+enum DiscoveryError {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("issuer did not match the issuer returned by provider, expected {expected:?} got {found:?}")]
+    WrongIssuer { expected: String, found: String },
+    #[error("jwks_uri {url:?} is not an https URL")]
+    InsecureKeySet { url: String },
 }
 
 struct Known {
@@ -64,31 +77,30 @@ impl Keys {
         Self { issuer: issuer.to_owned(), url, trust, known, wanted: Notify::new() }
     }
 
-    /// What `check` makes of the key that it accepts, among those with that id.
+    /// Returns the result of `check` for the first key with this ID that it accepts.
     ///
     /// # Errors
-    /// There is none, or no key is known yet.
+    /// No key is accepted, or the keys have not been fetched yet.
     pub(super) async fn find<T>(
         &self,
         id: Option<&str>,
         check: impl Fn(&DecodingKey) -> Option<T>,
-    ) -> Result<T, String> {
+    ) -> Result<T, TokenError> {
         let mut renewed = self.known.subscribe();
         let known = renewed.borrow_and_update().clone();
-        let known = known.ok_or("authenticator not initialized")?;
-        let unknown = || "failed to verify id token signature".to_owned();
+        let known = known.ok_or(TokenError::KeysNotLoaded)?;
         if let Some(found) = known.find(id, &check) {
             return Ok(found);
         }
-        if known.since.elapsed() < PAUSE {
-            return Err(unknown());
+        if known.since.elapsed() < MIN_FETCH_INTERVAL {
+            return Err(TokenError::InvalidSignature);
         }
         self.wanted.notify_one();
         if !matches!(tokio::time::timeout(TIMEOUT, renewed.changed()).await, Ok(Ok(()))) {
-            return Err(unknown());
+            return Err(TokenError::InvalidSignature);
         }
         let known = renewed.borrow().clone();
-        known.and_then(|known| known.find(id, &check)).ok_or_else(unknown)
+        known.and_then(|known| known.find(id, &check)).ok_or(TokenError::InvalidSignature)
     }
 
     /// Fetches the keys, and returns whether that succeeded.
@@ -98,11 +110,11 @@ impl Keys {
                 self.known.send_replace(Some(Arc::new(Known { keys, since: Instant::now() })));
                 true
             }
-            Err(why) => {
+            Err(error) => {
                 let issuer = &self.issuer;
                 tracing::warn!(
                     issuer,
-                    why,
+                    why = %ErrorChain(&error),
                     "cannot fetch the keys of a token issuer; retrying later"
                 );
                 false
@@ -113,24 +125,22 @@ impl Keys {
     /// Refreshes the keys forever.
     pub(super) async fn keep(&self) {
         loop {
-            let is_fresh = self.known.borrow().as_ref().is_some_and(|known| known.since.elapsed() < PAUSE);
-            let rest = if is_fresh || self.renew().await { RENEWAL } else { PAUSE };
-            tokio::time::sleep(PAUSE).await;
+            let is_fresh =
+                self.known.borrow().as_ref().is_some_and(|known| known.since.elapsed() < MIN_FETCH_INTERVAL);
+            let rest = if is_fresh || self.renew().await { REFRESH_INTERVAL } else { MIN_FETCH_INTERVAL };
+            tokio::time::sleep(MIN_FETCH_INTERVAL).await;
             // A refresh that was requested in the meantime starts immediately.
-            let _ = tokio::time::timeout(rest - PAUSE, self.wanted.notified()).await;
+            let _ = tokio::time::timeout(rest - MIN_FETCH_INTERVAL, self.wanted.notified()).await;
         }
     }
 
-    async fn fetch(&self) -> Result<Vec<(Option<String>, DecodingKey)>, String> {
+    async fn fetch(&self) -> Result<Vec<(Option<String>, DecodingKey)>, DiscoveryError> {
         let found: Discovery = fetch::get(&self.url, &self.trust).await?;
         if found.issuer != self.issuer {
-            return Err(format!(
-                "issuer did not match the issuer returned by provider, expected {:?} got {:?}",
-                self.issuer, found.issuer
-            ));
+            return Err(DiscoveryError::WrongIssuer { expected: self.issuer.clone(), found: found.issuer });
         }
         if !found.jwks_uri.starts_with("https://") {
-            return Err(format!("jwks_uri {:?} is no address of https", found.jwks_uri));
+            return Err(DiscoveryError::InsecureKeySet { url: found.jwks_uri });
         }
         let set: KeySet = fetch::get(&found.jwks_uri, &self.trust).await?;
         // Skip keys that are not for signatures of a supported type.

@@ -2,7 +2,8 @@
 //!
 //! Source: `apiserver/plugin/pkg/authenticator/token/oidc`.
 
-use super::expression::{self, About, Expression};
+use super::error::{ClaimError, ExpressionError, TokenError};
+use super::expression::{self, Expression, Input};
 use crate::authn::configuration::{ClaimMappings, JwtBody, Mapping};
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::field::{Path, duplicate, invalid, required};
@@ -17,7 +18,7 @@ const UNVERIFIED: &str = "claims.email_verified must be used in claimMappings.us
 
 /// The source of one attribute of the user.
 enum Source {
-    Nowhere,
+    Unset,
     Claim { name: String, prefix: String },
     Expression(Box<Expression>),
 }
@@ -40,16 +41,16 @@ pub(super) struct Mappings {
     user_rules: Vec<Rule>,
 }
 
-fn text(claims: &Map<String, Value>, name: &str) -> Result<String, String> {
+fn string_claim(claims: &Map<String, Value>, name: &str) -> Result<String, ClaimError> {
     match claims.get(name) {
         Some(Value::String(text)) => Ok(text.clone()),
-        Some(_) => Err("it is no string".to_owned()),
-        None => Err("claim not present".to_owned()),
+        Some(_) => Err(ClaimError::NotString),
+        None => Err(ClaimError::Missing),
     }
 }
 
 /// A string or a list of strings; empty ones count as absent.
-fn texts(value: Value) -> Result<Vec<String>, String> {
+fn texts(value: Value) -> Result<Vec<String>, ExpressionError> {
     let items = match value {
         Value::Null => Vec::new(),
         Value::Array(items) => items,
@@ -57,87 +58,98 @@ fn texts(value: Value) -> Result<Vec<String>, String> {
     };
     let texts = items.into_iter().map(|item| match item {
         Value::String(text) => Ok(text),
-        _ => Err("expression must return a string or a list of strings".to_owned()),
+        _ => Err(ExpressionError::NotStrings),
     });
     Ok(texts.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|text| !text.is_empty()).collect())
 }
 
-fn hold(rules: &[Rule], of: &Value) -> Result<(), String> {
+fn check_rules(rules: &[Rule], of: &Value) -> Result<(), TokenError> {
     for Rule { expression, message } in rules {
-        if expression.run(of)? != Value::Bool(true) {
-            return Err(format!("validation expression '{}' failed: {message}", expression.source));
+        if expression.run(of).map_err(TokenError::RuleEvaluation)? != Value::Bool(true) {
+            return Err(TokenError::RuleFailed {
+                expression: expression.source.clone(),
+                message: message.clone(),
+            });
         }
     }
     Ok(())
 }
 
 impl Mappings {
-    /// The user whom the claims name.
+    /// Maps the claims to a user, and applies the validation rules.
     ///
     /// # Errors
-    /// Why they name none.
-    pub(super) fn user(&self, claims: Map<String, Value>) -> Result<UserInfo, String> {
+    /// A claim is missing or invalid, or a rule rejects the token.
+    pub(super) fn user(&self, claims: Map<String, Value>) -> Result<UserInfo, TokenError> {
         let whole = Value::Object(claims);
-        let Value::Object(claims) = &whole else { return Err("there are no claims".to_owned()) };
-        let failed = |what: &str, why: String| format!("error evaluating {what} claim expression: {why}");
-        let single = |source: &Source, what: &str| match source {
-            Source::Nowhere => Ok(String::new()),
-            Source::Claim { name, prefix } => match text(claims, name) {
+        let Value::Object(claims) = &whole else { return Err(TokenError::NoClaims) };
+        let failed = |attribute, source| TokenError::Expression { attribute, source };
+        let single = |source: &Source, attribute: &'static str| match source {
+            Source::Unset => Ok(String::new()),
+            Source::Claim { name, prefix } => match string_claim(claims, name) {
                 Ok(value) => Ok(format!("{prefix}{value}")),
-                Err(why) => Err(format!("parse {what} claims {name:?}: {why}")),
+                Err(source) => Err(TokenError::Claim { attribute, name: name.clone(), source }),
             },
             Source::Expression(expression) => match expression.run(&whole) {
                 Ok(Value::String(value)) => Ok(value),
-                Ok(_) => Err(failed(what, format!("{what} claim expression must return a string"))),
-                Err(why) => Err(failed(what, why)),
+                Ok(_) => Err(failed(attribute, ExpressionError::NotString { attribute })),
+                Err(why) => Err(failed(attribute, why.into())),
             },
         };
         let name = single(&self.username, "username")?;
         if name.is_empty() {
-            return Err("empty username is not allowed".to_owned());
+            return Err(TokenError::EmptyUsername);
         }
         let is_email = matches!(&self.username, Source::Claim { name, .. } if name == "email");
         if is_email && claims.get("email_verified").is_some_and(|verified| *verified != true) {
-            return Err("email not verified".to_owned());
+            return Err(TokenError::EmailNotVerified);
         }
         let groups = match &self.groups {
-            Source::Nowhere => Vec::new(),
+            Source::Unset => Vec::new(),
             Source::Claim { name, prefix } => {
                 if !claims.contains_key(name)
                     && claims.get("_claim_names").is_some_and(|of| of.get(name).is_some())
                 {
-                    return Err(format!("claim {name:?} is a distributed one, which is not supported"));
+                    return Err(TokenError::DistributedClaim { name: name.clone() });
                 }
                 let groups = texts(claims.get(name).cloned().unwrap_or_default());
-                let groups =
-                    groups.map_err(|_| format!("parse groups claim {name:?}: it is no list of strings"))?;
+                let groups = groups.map_err(|_| TokenError::InvalidGroups { name: name.clone() })?;
                 groups.into_iter().map(|group| format!("{prefix}{group}")).collect()
             }
-            Source::Expression(expression) => {
-                expression.run(&whole).and_then(texts).map_err(|why| failed("group", why))?
-            }
+            Source::Expression(expression) => expression
+                .run(&whole)
+                .map_err(ExpressionError::from)
+                .and_then(texts)
+                .map_err(|why| failed("group", why))?,
         };
         let mut user = UserInfo { name, uid: single(&self.uid, "uid")?, groups, ..UserInfo::default() };
-        if let Ok(id) = text(claims, "jti") {
+        if let Ok(id) = string_claim(claims, "jti") {
             user.extra
                 .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![format!("JTI={id}")]);
         }
         for (key, expression) in &self.extra {
-            let values = expression.run(&whole).and_then(texts).map_err(|why| failed("extra", why))?;
+            let values = expression
+                .run(&whole)
+                .map_err(ExpressionError::from)
+                .and_then(texts)
+                .map_err(|why| failed("extra", why))?;
             if !values.is_empty() {
                 user.extra.insert(key.clone(), values);
             }
         }
         for (name, wanted) in &self.required {
-            let found = text(claims, name).map_err(|why| format!("required claim {name}: {why}"))?;
+            let found = string_claim(claims, name)
+                .map_err(|source| TokenError::RequiredClaim { name: name.clone(), source })?;
             if found != *wanted {
-                return Err(format!(
-                    "required claim {name} value does not match. Got = {found}, want = {wanted}"
-                ));
+                return Err(TokenError::RequiredClaimMismatch {
+                    name: name.clone(),
+                    found,
+                    expected: wanted.clone(),
+                });
             }
         }
-        hold(&self.claim_rules, &whole)?;
-        hold(&self.user_rules, &expression::user(&user))?;
+        check_rules(&self.claim_rules, &whole)?;
+        check_rules(&self.user_rules, &expression::user(&user))?;
         let known = UserInfo::new(user.name, user.groups);
         Ok(UserInfo { uid: user.uid, extra: user.extra, ..known })
     }
@@ -149,15 +161,15 @@ impl Mappings {
         let ClaimMappings { username, groups, uid, extra } = &body.claim_mappings;
         let of_username = source(username, true, &mappings.child("username"), errors);
         let uid = match (uid.claim.as_str(), uid.expression.as_str()) {
-            ("", "") => Source::Nowhere,
+            ("", "") => Source::Unset,
             (claim, "") => Source::Claim { name: claim.to_owned(), prefix: String::new() },
             ("", expression) => {
                 let path = mappings.child("uid").child("expression");
-                expressed(Expression::compile(expression, About::Claims, false, &path, errors))
+                expression_source(Expression::compile(expression, Input::Claims, false, &path, errors))
             }
             _ => {
                 errors.push(invalid(&mappings.child("uid"), "", BOTH));
-                Source::Nowhere
+                Source::Unset
             }
         };
         let groups = source(groups, false, &mappings.child("groups"), errors);
@@ -172,7 +184,7 @@ impl Mappings {
                 errors.push(required(&path.child("valueExpression"), ""));
             } else {
                 let (source, path) = (&one.value_expression, path.child("valueExpression"));
-                let value = Expression::compile(source, About::Claims, false, &path, errors);
+                let value = Expression::compile(source, Input::Claims, false, &path, errors);
                 found.extend(value.map(|value| (one.key.clone(), value)));
             }
         }
@@ -191,8 +203,8 @@ impl Mappings {
     }
 }
 
-fn expressed(expression: Option<Expression>) -> Source {
-    expression.map_or(Source::Nowhere, |expression| Source::Expression(Box::new(expression)))
+fn expression_source(expression: Option<Expression>) -> Source {
+    expression.map_or(Source::Unset, |expression| Source::Expression(Box::new(expression)))
 }
 
 fn source(mapping: &Mapping, is_required: bool, path: &Path, errors: &mut Vec<Cause>) -> Source {
@@ -201,7 +213,7 @@ fn source(mapping: &Mapping, is_required: bool, path: &Path, errors: &mut Vec<Ca
             if is_required {
                 errors.push(required(path, EITHER));
             }
-            Source::Nowhere
+            Source::Unset
         }
         (claim, "") => {
             if mapping.prefix.is_none() {
@@ -216,11 +228,11 @@ fn source(mapping: &Mapping, is_required: bool, path: &Path, errors: &mut Vec<Ca
                 errors.push(invalid(&path.child("prefix"), prefix.clone(), why));
             }
             let path = path.child("expression");
-            expressed(Expression::compile(expression, About::Claims, false, &path, errors))
+            expression_source(Expression::compile(expression, Input::Claims, false, &path, errors))
         }
         _ => {
             errors.push(invalid(path, "", BOTH));
-            Source::Nowhere
+            Source::Unset
         }
     }
 }
@@ -274,7 +286,7 @@ fn claim_rules(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> (Vec<(St
             ("", expression) => {
                 errors.extend(unused("requiredValue", &rule.required_value, "expression"));
                 let at = path.child("expression");
-                let compiled = Expression::compile(expression, About::Claims, true, &at, errors);
+                let compiled = Expression::compile(expression, Input::Claims, true, &at, errors);
                 rules.extend(compiled.map(|expression| Rule { expression, message: rule.message.clone() }));
                 ("expression", expression)
             }
@@ -299,7 +311,7 @@ fn user_rules(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> Vec<Rule>
         } else if !seen.insert(&rule.expression) {
             errors.push(duplicate(&path, rule.expression.clone()));
         } else {
-            let compiled = Expression::compile(&rule.expression, About::User, true, &path, errors);
+            let compiled = Expression::compile(&rule.expression, Input::User, true, &path, errors);
             rules.extend(compiled.map(|expression| Rule { expression, message: rule.message.clone() }));
         }
     }
