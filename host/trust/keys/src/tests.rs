@@ -68,7 +68,7 @@ async fn rotation_waits_for_each_master_and_the_store_holds_no_plaintext_key() {
     }
     turns(&[&a]).await;
     assert!(
-        ask(&a, Change::Rotate { kind: Kind::Ca, key: None }).await.unwrap_err().message.contains("waits")
+        ask(&a, Change::Rotate { kind: Kind::Ca, key: None }).await.unwrap_err().message.contains("waiting")
     );
     let waiting = a.current().await.unwrap();
     assert!(Kind::ALL.iter().all(|kind| waiting.slot(*kind).signing == first.slot(*kind).signing));
