@@ -138,9 +138,9 @@ fn dashboard_and_alert_queries_return_data_and_the_history_survives_a_restart() 
         eventually(name, || Ok(history(&c, name)?.into_iter().find(|(_, value)| *value > 0.0)))?;
     }
     for (query, said) in [
-        ("range=soon", "no time such as"),
-        ("range=0s", "no time such as"),
-        ("name=podz", "there are nodes,"),
+        ("range=soon", "expected a duration such as"),
+        ("range=0s", "expected a duration such as"),
+        ("name=podz", "available metrics: nodes,"),
     ] {
         let out = c.try_kubectl(&["get", "--raw", &format!("/metrics/history?{query}")])?;
         ensure!(!out.success && out.stderr.contains(said), "{query}: {out:?}");

@@ -1,7 +1,7 @@
-//! What is special about single built-in types.
+//! Behavior that is specific to individual built-in types.
 //!
-//! The generic code reaches these modules only through `TypeHooks`, `BuiltinAdmission`, `ComputedResource` and the subresource
-//! dispatch in `dispatch`.
+//! The generic code reaches these modules only through `TypeHooks`, `BuiltinAdmission`, `ComputedResource` and the
+//! subresource dispatch in `dispatch`.
 
 pub mod admission;
 pub mod census;

@@ -1,4 +1,4 @@
-//! What the API server's own controllers work with.
+//! The dependencies of the API server's own controllers.
 
 use crate::write::Writer;
 use orlop_cacher::cache::WatchCache;

@@ -1,6 +1,7 @@
-//! Request bodies: media types, YAML, kinds, unknown and duplicate fields.
+//! Decodes request bodies: media types, YAML, kinds, and unknown and duplicate fields.
 //!
-//! Whoever sends a body is not trusted with the time of others: large ones are read aside ([`offload`]), a few at a time.
+//! Large bodies are parsed off the request threads ([`offload`]), a few at a time, so that one client cannot delay
+//! others.
 
 use bytes::Bytes;
 use orlop_admission::context::RequestCx;
@@ -9,24 +10,24 @@ use orlop_admission::query::FieldValidation;
 use orlop_admission::schema::{self, Kind};
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::schema::{DecodeError, Decoded, decode, protobuf};
-use orlop_apimachinery::{Gvk, Reason, Status, apply};
+use orlop_apimachinery::{ErrorChain, Gvk, Reason, Status, apply};
 use orlop_client::PatchType;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Formats of a body that is an object.
+/// The formats in which a body can contain an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Json,
     Yaml,
-    /// Kubernetes' own protobuf, which typed Go clients send.
+    /// Kubernetes protobuf, which typed Go clients send.
     Protobuf,
 }
 
-/// The format that a `Content-Type` names; JSON where there is none.
+/// Returns the format for a `Content-Type`. The default is JSON.
 ///
 /// # Errors
-/// 415
+/// 415 for an unsupported media type.
 pub fn format(content_type: Option<&str>) -> Result<Format, Status> {
     let media =
         content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -38,7 +39,7 @@ pub fn format(content_type: Option<&str>) -> Result<Format, Status> {
     }
 }
 
-/// 415 in upstream's words.
+/// Returns 415 with upstream's message.
 pub(crate) fn unsupported(got: &str, accepted: &[&str]) -> Status {
     if got == "application/vnd.kubernetes.protobuf" {
         return Status::failure(
@@ -58,28 +59,41 @@ pub(crate) fn unsupported(got: &str, accepted: &[&str]) -> Status {
     )
 }
 
-/// `DeleteOptions` as JSON, whose fields have the types that they must have. Unknown fields become warnings.
+/// Decodes `DeleteOptions` to JSON and checks the types of its fields. Unknown fields become warnings.
 ///
 /// # Errors
-/// 400
+/// 400 if the body is invalid.
 pub async fn delete_options(cx: &RequestCx, format: Format, body: &Bytes) -> Result<Value, Status> {
     let text = body.clone();
     let Decoded { value, faults: errors } = offload(body.len(), move || {
-        read_delete_options(format, &text)
-            .map_err(|e| Status::bad_request(format!("the body is not usable as DeleteOptions: {e}")))
+        read_delete_options(format, &text).map_err(|e| {
+            Status::bad_request(format!("invalid DeleteOptions in the request body: {}", ErrorChain(&e)))
+        })
     })
     .await?;
-    errors.into_iter().for_each(|fault| cx.warn(fault));
+    errors.into_iter().for_each(|error| cx.warn(error));
     Ok(value)
 }
 
-fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, String> {
+#[derive(Debug, thiserror::Error)]
+enum DeleteOptionsError {
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Yaml(#[from] orlop_yaml::Error),
+    #[error(transparent)]
+    Protobuf(#[from] protobuf::ProtobufError),
+    #[error("unexpected kind {kind}")]
+    WrongKind { kind: String },
+}
+
+fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, DeleteOptionsError> {
     let mut decoded = match format {
-        Format::Json => decode::parse_json(body).map_err(|e| e.to_string())?,
-        Format::Yaml => yaml(body).map_err(|e| e.to_string())?,
+        Format::Json => decode::parse_json(body)?,
+        Format::Yaml => yaml(body)?,
         Format::Protobuf => {
-            let envelope = protobuf::envelope(body).map_err(|e| e.to_string())?;
-            let value = schema::delete_options(envelope.raw).map_err(|e| e.to_string())?;
+            let envelope = protobuf::envelope(body)?;
+            let value = schema::delete_options(envelope.raw)?;
             Decoded { value, faults: Vec::new() }
         }
     };
@@ -88,14 +102,14 @@ fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, String> {
     }
     match decoded.value.get("kind").and_then(Value::as_str) {
         None | Some("" | "DeleteOptions") => {}
-        Some(other) => return Err(format!("it is a {other}")),
+        Some(other) => return Err(DeleteOptionsError::WrongKind { kind: other.to_owned() }),
     }
-    let unknown = schema::normalize_delete_options(&mut decoded.value).map_err(|e| e.to_string())?;
+    let unknown = schema::normalize_delete_options(&mut decoded.value)?;
     decoded.faults.extend(unknown);
     Ok(decoded)
 }
 
-/// A YAML body as JSON, with the keys that stand twice. A body without a document is null.
+/// Converts a YAML body to JSON and reports duplicate keys. A body without a document is null.
 fn yaml(body: &[u8]) -> Result<Decoded, orlop_yaml::Error> {
     let Some(document) = orlop_yaml::first(body)? else {
         return Ok(Decoded { value: Value::Null, faults: Vec::new() });
@@ -104,11 +118,11 @@ fn yaml(body: &[u8]) -> Result<Decoded, orlop_yaml::Error> {
     Ok(Decoded { value, faults: duplicates.iter().map(ToString::to_string).collect() })
 }
 
-/// The configuration of a server-side apply: YAML, of which JSON is a part. It is checked, but returned as it was written:
-/// its nulls and empty lists have a meaning.
+/// Decodes the configuration of a server-side apply, which is YAML or JSON. It is validated but returned as written,
+/// because its nulls and empty lists are significant.
 ///
 /// # Errors
-/// 400 in upstream's words.
+/// 400 with upstream's message.
 pub async fn applied(
     cx: &RequestCx,
     kind: &Kind,
@@ -118,7 +132,8 @@ pub async fn applied(
     let gvk = &kind.gvk;
     let (kind, text) = (kind.clone(), body.clone());
     let read = move || {
-        // Nearly all send JSON, which is read many times faster than YAML. Where it has a fault, YAML has the words.
+        // Most clients send JSON, which parses many times faster than YAML. If that fails, the YAML parser produces
+        // the error message.
         let json = decode::parse_json(&text).ok().filter(|decoded| decoded.faults.is_empty());
         if let Some(decoded) = json
             && let Ok(read) = configuration(&kind, decoded, &text)
@@ -133,7 +148,7 @@ pub async fn applied(
     let (value, duplicates, unknown) = offload(body.len(), read).await?;
     let value = typed(gvk, value, body)?;
     if !unknown.is_empty() {
-        let path = |fault: &String| fault.trim_start_matches("unknown field ").trim_matches('"').to_owned();
+        let path = |error: &String| error.trim_start_matches("unknown field ").trim_matches('"').to_owned();
         let undeclared = unknown.iter().map(|f| format!(".{}: field not declared in schema", path(f)));
         let refusal = apply::untypable(&value, &undeclared.collect::<Vec<_>>());
         return Err(Status::bad_request(refusal.to_string()));
@@ -144,7 +159,7 @@ pub async fn applied(
             unmarshal_errors(&duplicates)
         )));
     }
-    judge_fields(cx, gvk, &duplicates, validation)?;
+    apply_field_validation(cx, gvk, &duplicates, validation)?;
     Ok(value)
 }
 
@@ -160,10 +175,10 @@ fn configuration(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Sta
     from_yaml(kind, decoded, body).map(|(_, duplicates, unknown)| (written, duplicates, unknown))
 }
 
-/// The body of a patch as JSON, with the fields that stand twice.
+/// Parses a patch as JSON and reports duplicate fields.
 ///
 /// # Errors
-/// 400
+/// 400 if the body is invalid.
 pub async fn patch(body: &Bytes) -> Result<Decoded, Status> {
     let text = body.clone();
     let read = move || {
@@ -172,10 +187,10 @@ pub async fn patch(body: &Bytes) -> Result<Decoded, Status> {
     offload(body.len(), read).await
 }
 
-/// The body of a patch of a Scale, of whatever kind it is.
+/// Parses a patch of a Scale, for any patch type.
 ///
 /// # Errors
-/// 400
+/// 400 if the body is invalid.
 pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Value, Status> {
     if kind != PatchType::Apply {
         return patch(body).await.map(|decoded| decoded.value);
@@ -185,11 +200,11 @@ pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Value, 
     offload(body.len(), read).await.map(|decoded| decoded.value)
 }
 
-/// Parses a body that is an object of `kind`: checks its kind, types and fields. Defaults are not
-/// applied. Unknown and duplicate fields become warnings or a refusal.
+/// Parses a body as an object of `kind` and checks its kind, types and fields. Defaults are not applied. Unknown and
+/// duplicate fields cause warnings or an error.
 ///
 /// # Errors
-/// 400 in upstream's words.
+/// 400 with upstream's message.
 pub async fn object(
     cx: &RequestCx,
     kind: impl Into<Kind>,
@@ -205,11 +220,11 @@ pub async fn object(
         errors = vec![unmarshal_errors(&errors)];
     }
     errors.extend(unknown);
-    judge_fields(cx, gvk, &errors, validation)?;
+    apply_field_validation(cx, gvk, &errors, validation)?;
     typed(gvk, value, body)
 }
 
-/// An object with the keys that stand twice in YAML, and the other faults of its fields.
+/// An object, its duplicate YAML keys, and its other field errors.
 type Read = (Value, Vec<String>, Vec<String>);
 
 fn read(kind: &Kind, format: Format, body: &[u8]) -> Result<Read, Status> {
@@ -223,7 +238,7 @@ fn read(kind: &Kind, format: Format, body: &[u8]) -> Result<Read, Status> {
             let decoded = yaml(body).map_err(|e| unrecognized(gvk, &e.to_string(), body))?;
             return from_yaml(kind, decoded, body);
         }
-        // As upstream: custom types have no protobuf form.
+        // As upstream, custom resources have no protobuf encoding.
         Format::Protobuf if schema::of_kind(gvk).is_none() => {
             let accepted = ["application/json", "application/yaml"];
             return Err(unsupported("application/vnd.kubernetes.protobuf", &accepted));
@@ -245,7 +260,8 @@ fn from_yaml(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status>
         None | Some(Value::Null) => Ok(""),
         Some(Value::String(text)) => Ok(text.as_str()),
         Some(other) => {
-            let why = format!("couldn't get version/kind; json parse error: {key} is {other} and no string");
+            let why =
+                format!("couldn't get version/kind; json parse error: {key} must be a string, got {other}");
             Err(unrecognized(gvk, &why, body))
         }
     };
@@ -254,23 +270,23 @@ fn from_yaml(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status>
     Ok((value, duplicates, unknown))
 }
 
-/// Several faults of a YAML text as upstream's one.
+/// Joins several YAML errors into one message, as upstream does.
 fn unmarshal_errors(errors: &[String]) -> String {
     format!("yaml: unmarshal errors:\n  {}", errors.join("\n  "))
 }
 
-/// Says in an object what it is.
+/// Checks and sets the `apiVersion` and `kind` of an object.
 fn typed(gvk: &Gvk, mut value: Value, body: &[u8]) -> Result<Value, Status> {
     let Value::Object(map) = &mut value else {
-        return Err(unrecognized(gvk, "it is not a JSON object", body));
+        return Err(unrecognized(gvk, "the body is not a JSON object", body));
     };
     map.insert("apiVersion".to_owned(), gvk.api_version().into());
     map.insert("kind".to_owned(), gvk.kind.to_string().into());
     Ok(value)
 }
 
-/// Unknown and duplicate fields: warn, refuse or ignore.
-pub(crate) fn judge_fields(
+/// Warns about, rejects or ignores unknown and duplicate fields.
+pub(crate) fn apply_field_validation(
     cx: &RequestCx,
     gvk: &Gvk,
     errors: &[String],
@@ -307,7 +323,7 @@ fn check_kind(gvk: &Gvk, json: &[u8]) -> Result<(), Status> {
     match_kind(gvk, &head.api_version.unwrap_or_default(), &head.kind.unwrap_or_default())
 }
 
-/// The kind that a body names must be the one that the URL names; it may name none.
+/// Checks that the kind in the body, if there is one, matches the URL.
 fn match_kind(gvk: &Gvk, api_version: &str, kind: &str) -> Result<(), Status> {
     if !api_version.is_empty() && api_version != gvk.api_version() {
         return Err(Status::bad_request(format!(

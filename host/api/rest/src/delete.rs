@@ -1,4 +1,4 @@
-//! Deletion: preconditions, grace, finalizers, propagation, collections.
+//! Deletion: preconditions, grace periods, finalizers, propagation and collections.
 //!
 //! Source: `apiserver/pkg/registry/rest/delete.go`, `registry/generic/registry/store.go`.
 
@@ -25,23 +25,23 @@ use serde_json::Value;
 use std::sync::Arc;
 
 const ATTEMPTS: usize = 16;
-/// Objects of a collection that are deleted at the same time.
+/// How many objects of a collection are deleted concurrently.
 const WORKERS: usize = 16;
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
-/// What a delete did.
+/// The result of a delete.
 #[derive(Debug)]
 pub enum Deleted {
-    /// Gone; its last state.
+    /// The object was removed. This is its last state.
     Gone(Arc<Object>),
-    /// Marked, or being stopped; its new state.
+    /// The object is marked for deletion or is terminating. This is its new state.
     Pending(Arc<Object>),
 }
 
 impl Writer {
-    /// DELETE of one object.
+    /// Deletes one object.
     pub async fn delete(
         &self,
         cx: &RequestCx,
@@ -83,7 +83,7 @@ impl Writer {
         Err(crate::write::modified(target))
     }
 
-    /// `None` where the object changed meanwhile, or may have.
+    /// Returns `None` if the object has changed, or may have changed, in the meantime.
     async fn delete_once(
         &self,
         cx: &RequestCx,
@@ -122,7 +122,7 @@ impl Writer {
         }
     }
 
-    /// DELETE of a collection: deletes what matches, object by object, and returns it.
+    /// Deletes the matching objects one by one and returns them.
     pub async fn delete_collection(
         &self,
         cx: &RequestCx,
@@ -186,8 +186,8 @@ fn preconditions(target: &Target<'_>, entry: &Entry, request: &DeleteRequest) ->
     Ok(())
 }
 
-/// What becomes of an object that is to be deleted: `None` means that it goes at once, else its
-/// new state (equal to the old one where nothing is left to do but wait).
+/// Decides how to delete an object. Returns `None` to remove it immediately. Otherwise returns its new state, which
+/// equals the old one if there is nothing to do but wait.
 fn plan(
     cx: &RequestCx,
     target: &Target<'_>,
@@ -213,7 +213,7 @@ fn plan(
         let left = old.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0);
         let shorter = request.grace.is_some() && seconds < left;
         if shorter {
-            // The new end counts from the first request, as upstream has it, but never lies before it.
+            // As upstream, the new deadline counts from the first request, but is never earlier than that request.
             let first = metadata::text(old, "deletionTimestamp").parse::<jiff::Timestamp>().unwrap_or(cx.now);
             let end = first.as_second() - left + seconds;
             mark(&mut new, end, seconds)?;
@@ -247,7 +247,7 @@ fn mark(object: &mut Value, end: i64, seconds: i64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Adds or removes the finalizers that make the garbage collector orphan or go first.
+/// Adds or removes the finalizers for orphaning and foreground deletion.
 fn set_propagation(
     object: &mut Value,
     request: &DeleteRequest,
@@ -260,7 +260,7 @@ fn set_propagation(
         Some(Propagation::Orphan) => Some(ORPHAN),
         Some(Propagation::Foreground) => Some(FOREGROUND),
         Some(Propagation::Background) => None,
-        // What the object says itself counts before what its type does by default.
+        // The object's own finalizers take precedence over the default of its type.
         None if has(ORPHAN) => Some(ORPHAN),
         None if has(FOREGROUND) => Some(FOREGROUND),
         None => (default == GarbageCollectionPolicy::OrphanDependents).then_some(ORPHAN),
@@ -279,7 +279,7 @@ fn set_propagation(
     Ok(())
 }
 
-/// The `Status` of a delete that is done.
+/// Returns the `Status` of a completed delete.
 pub fn gone_status(target: &Target<'_>, object: &Object) -> Status {
     status::success(Some(Details {
         name: object.name().to_owned(),
@@ -291,7 +291,7 @@ pub fn gone_status(target: &Target<'_>, object: &Object) -> Status {
 }
 
 impl Writer {
-    /// Writes a state that needs no pipeline; `None` where the key moved on.
+    /// Stores a state directly, without admission. Returns `None` if the key has changed.
     async fn put(
         &self,
         target: &Target<'_>,

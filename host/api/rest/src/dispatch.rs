@@ -1,4 +1,4 @@
-//! From what a client sends to what the machine does: the one way to write, for HTTP and the loopback.
+//! The single entry point for writes, shared by HTTP and the loopback client.
 
 use crate::builtin::components::Components;
 use crate::builtin::namespaces::finalize;
@@ -39,7 +39,7 @@ use orlop_store::Store;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What is asked of a target, with the body as it was sent.
+/// A write request, with its body as it was sent.
 #[derive(Clone, Copy)]
 pub enum Write<'a> {
     /// POST
@@ -50,19 +50,19 @@ pub enum Write<'a> {
     Patch(PatchType, &'a Bytes),
 }
 
-/// What became of it.
+/// The result of a write.
 pub enum Outcome {
-    /// The object, or a part of it, is stored.
+    /// The object or one of its subresources was stored.
     Stored(Written),
-    /// The scale of the object is.
+    /// The object's scale was stored.
     Scaled(Arc<Object>),
-    /// Nothing is; this is the answer: a review, a token.
+    /// Nothing was stored. This is the response, such as a review or a token.
     Answered(Arc<Object>),
-    /// It is done: a binding, an eviction.
+    /// An action such as a binding or an eviction was completed.
     Done(Status),
 }
 
-/// What [`Rest`] is built from.
+/// The dependencies of [`Rest`].
 pub struct RestParts {
     pub store: Arc<dyn Store>,
     pub cache: Arc<WatchCache>,
@@ -137,10 +137,10 @@ impl Rest {
         }
     }
 
-    /// Writes what a body says.
+    /// Performs a write request.
     ///
     /// # Errors
-    /// 400, 403, 404, 405, 409, 413, 415, 422, 429, 503 in upstream's words.
+    /// 400, 403, 404, 405, 409, 413, 415, 422, 429 or 503 with upstream's message.
     pub async fn write(
         &self,
         cx: &RequestCx,
@@ -192,7 +192,7 @@ impl Rest {
         }
     }
 
-    /// The object in a body: of this kind, or of the row's own.
+    /// Decodes a body as the given kind, or by default as the resource's kind.
     async fn read(
         &self,
         cx: &RequestCx,
@@ -207,8 +207,8 @@ impl Rest {
         decode::object(cx, kind, format, body, query.field_validation).await
     }
 
-    /// The same of what replaces an object. The parts of this process address it, and may leave out its name; a body without
-    /// metadata is a mistake even so.
+    /// Decodes the body of an update. In-process clients may omit the name, because the target has it. A body without
+    /// metadata is still an error.
     async fn read_named(
         &self,
         cx: &RequestCx,
@@ -225,7 +225,7 @@ impl Rest {
         Ok(object)
     }
 
-    /// POST of something else than an unnamed object.
+    /// Handles a POST that does not create an object in a collection.
     async fn create_other(
         &self,
         cx: &RequestCx,
@@ -246,11 +246,11 @@ impl Rest {
                 self.bindings.create(cx, target, &body, query).await.map(Outcome::Done)
             }
             (Some(SubresourceKind::Binding), _) => {
-                metadata::must_be_named(&body, target.name)?;
+                metadata::check_name_matches_url(&body, target.name)?;
                 self.bindings.bind(cx, target, &Binding::read(target, &body)?, query).await.map(Outcome::Done)
             }
             (Some(SubresourceKind::Eviction), _) => {
-                metadata::must_be_named(&body, target.name)?;
+                metadata::check_name_matches_url(&body, target.name)?;
                 let body = self.admit_body(cx, target, body, query).await?;
                 self.evictions.evict(cx, target, &body, query.dry_run).await.map(Outcome::Done)
             }
@@ -279,7 +279,7 @@ impl Rest {
     }
 }
 
-/// Gives an object the name that its URL has, where it has none.
+/// Sets an object's name from the URL if it has none.
 fn name(object: &mut Value, name: &str) -> Result<(), Status> {
     if !name.is_empty() {
         metadata::of(object)?.entry("name").or_insert_with(|| name.into());

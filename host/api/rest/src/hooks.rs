@@ -38,7 +38,7 @@ pub(crate) trait Reserved: Send + Sync {
     fn keep(self: Box<Self>);
 }
 
-/// What is special about writing one type. The defaults do nothing.
+/// Type-specific behavior of writes. The defaults do nothing.
 pub(crate) trait TypeHooks: Send + Sync {
     /// Runs after admission and before [`Self::reserve`]. Resolves to `true` if the new object displaces another one and takes
     /// over its allocations. A dry run leaves the other object in place.

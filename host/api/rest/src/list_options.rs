@@ -24,7 +24,7 @@ pub struct ListQuery {
     pub bookmarks: bool,
     pub send_initial_events: Option<bool>,
     pub timeout_seconds: Option<u64>,
-    /// `orlop.dev/changed`: the paths that a watcher minds.
+    /// `orlop.dev/changed`: the field paths whose changes a watcher wants.
     pub changed: Option<std::sync::Arc<str>>,
     /// Not a parameter: set if the request is authorized only for this view of the objects.
     pub peer_view: Option<orlop_auth::authz::PeerView>,
@@ -32,7 +32,7 @@ pub struct ListQuery {
 
 impl ListQuery {
     /// # Errors
-    /// 400 or 422 with upstream's words.
+    /// 400 or 422 with upstream's message.
     pub fn from_query(query: &Query) -> Result<Self, Status> {
         let limit = query.number("limit")?.unwrap_or(0);
         let out = Self {
@@ -120,12 +120,12 @@ impl ListQuery {
 mod tests {
     use super::*;
 
-    fn list(text: &str) -> Result<ListQuery, String> {
-        ListQuery::from_query(&Query::parse(text)).map_err(|s| s.message)
+    fn list(text: &str) -> Result<ListQuery, Status> {
+        ListQuery::from_query(&Query::parse(text))
     }
 
     #[test]
-    fn list_options_are_refused_in_upstreams_words() {
+    fn invalid_list_options_are_rejected_with_upstream_messages() {
         assert!(list("resourceVersion=7&resourceVersionMatch=Exact").is_ok());
         assert!(
             list("watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1")
@@ -140,7 +140,7 @@ mod tests {
             ("resourceVersion=a", "invalid syntax"),
             ("limit=a", "invalid syntax"),
         ] {
-            let message = list(query).unwrap_err();
+            let message = list(query).unwrap_err().message;
             assert!(message.contains(words), "{query}: {message}");
         }
     }

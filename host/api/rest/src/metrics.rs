@@ -7,7 +7,7 @@ use orlop_telemetry::traces::Span;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// Upstream's, on which its rules of recording rely.
+/// Upstream's buckets, which its recording rules rely on.
 pub const BUCKETS: [f64; 23] = [
     0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
     20.0, 30.0, 45.0, 60.0,
@@ -26,7 +26,7 @@ static DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
 static ERRORS: LazyLock<IntCounterVec> =
     LazyLock::new(|| counters("etcd_request_errors_total", "Number of failed writes to the store.", &LABELS));
 
-/// A write begins. What is returned is told whether the store failed.
+/// Starts measuring a write. Call the returned function with whether the store failed.
 pub fn stored<'t>(target: &Target<'t>, txn: &Txn) -> impl FnOnce(bool) + use<'t> {
     let operation = match (txn.compares.first(), txn.success.first()) {
         (_, Some(Op::Delete { .. })) => "delete",
@@ -40,7 +40,7 @@ pub fn stored<'t>(target: &Target<'t>, txn: &Txn) -> impl FnOnce(bool) + use<'t>
         span.set("db.operation.name", operation);
         if has_failed {
             ERRORS.with_label_values(&labels).inc();
-            span.fail("the store did not take it");
+            span.fail("the store transaction failed");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! PATCH: from a patch and the stored object to the wished one.
+//! PATCH: computes the desired object from a patch and the stored object.
 
 use crate::decode;
 use crate::write::{Writer, Written, part_of};
@@ -25,10 +25,10 @@ const MEDIA: [&str; 5] = [
     "application/apply-patch+cbor",
 ];
 
-/// The patch type of a `Content-Type`.
+/// Returns the patch type for a `Content-Type`.
 ///
 /// # Errors
-/// 415
+/// 415 for an unsupported media type.
 pub fn patch_type(content_type: Option<&str>) -> Result<PatchType, Status> {
     match content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim() {
         "application/json-patch+json" => Ok(PatchType::Json),
@@ -40,7 +40,7 @@ pub fn patch_type(content_type: Option<&str>) -> Result<PatchType, Status> {
 }
 
 impl Writer {
-    /// PATCH of an object or of a subresource of its own kind.
+    /// Patches an object, or a subresource that has the same kind.
     pub async fn patch(
         &self,
         cx: &RequestCx,
@@ -51,7 +51,8 @@ impl Writer {
     ) -> Result<Written, Status> {
         check_options(kind, query)?;
         let (part, query) = (part_of(target), &WriteQuery { patch_bytes: body.len(), ..query.clone() });
-        // A patch that is merged by keys is held to the limits of an object, since merging costs more than parsing.
+        // A patch that is merged by keys must stay within the limits of an object, because merging costs more than
+        // parsing.
         let check_limits = |patch: &Value| {
             let checked = orlop_registry::limits::check(target.row, patch, None);
             checked.map_err(|exceeded| {
@@ -92,8 +93,8 @@ fn check_options(kind: PatchType, query: &WriteQuery) -> Result<(), Status> {
     if errors.is_empty() { Ok(()) } else { Err(Status::invalid("meta.k8s.io", "PatchOptions", "", errors)) }
 }
 
-/// The object after a JSON, merge or strategic merge patch, checked against the schema. `duplicates` are the fields that
-/// the patch has twice.
+/// Applies a JSON, merge or strategic merge patch and checks the result against the schema. `duplicates` are the
+/// duplicate fields of the patch.
 fn patched(
     cx: &RequestCx,
     target: &Target<'_>,
@@ -139,10 +140,10 @@ fn patched(
             gvk.kind, gvk.version, gvk.kind
         ))
     })?;
-    // Of a JSON patch, these are fields of its operations.
+    // In a JSON patch, these are fields of the operations.
     let prefix = if kind == PatchType::Json { "json patch " } else { "" };
     let errors: Vec<String> = duplicates.iter().map(|d| format!("{prefix}{d}")).chain(unknown).collect();
-    decode::judge_fields(cx, &gvk, &errors, validation)?;
+    decode::apply_field_validation(cx, &gvk, &errors, validation)?;
     for (key, expected) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_string())] {
         if new.get(key).and_then(Value::as_str) != Some(expected.as_str()) {
             return Err(Status::bad_request(format!("the patch may not change {key}")));
@@ -162,7 +163,7 @@ fn refused(error: &PatchError) -> Status {
     }
 }
 
-/// The object after a server-side apply of `config`.
+/// Returns the object after a server-side apply of `config`.
 pub fn applied(
     admission: &AdmissionChain,
     cx: &RequestCx,
@@ -204,8 +205,8 @@ pub fn applied(
     Ok(DesiredObject { object, kind: WriteKind::Applied })
 }
 
-/// A patch that leaves the revision alone does not insist on it; one that names another is then
-/// refused by comparison with the state that it meets.
+/// Removes an unchanged resourceVersion, so that it does not act as a precondition. A different one is kept and later
+/// compared with the stored object's.
 fn forget_revision(new: &mut Value, old: &Value) {
     if metadata::text(new, "resourceVersion") == metadata::text(old, "resourceVersion")
         && let Ok(meta) = metadata::of(new)

@@ -1,8 +1,7 @@
-//! Get, list and watch: which state a reader is shown.
+//! Get, list and watch, and their consistency guarantees.
 //!
-//! Reads come from the watch cache. A reader that named no resourceVersion waits until the cache
-//! has everything that was acknowledged before he asked; one that asked for a state that the cache has
-//! forgotten is served by the store.
+//! Reads are served from the watch cache. A request without a resourceVersion waits until the cache contains every
+//! write that was acknowledged before the request. A revision that the cache no longer has is read from the store.
 
 use crate::list_options::{ListQuery, Match};
 use async_trait::async_trait;
@@ -15,20 +14,20 @@ use orlop_apimachinery::{Object, Status};
 use orlop_auth::authz::PeerView;
 use orlop_cacher::cache::{Delivery, Entry, Filter, Scope, Subscription, WatchCache};
 use orlop_cacher::resources::conversion_webhook;
-use orlop_cacher::selectors::{self, FieldFilter, Late};
+use orlop_cacher::selectors::{self, FieldFilter, PostConversionFilter};
 use orlop_cacher::status;
 use orlop_registry::{Backing, Resource, measured};
 use orlop_store::{Range, Store, StoreError};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A list with so many objects beyond the next two pages is not read to its end for each page.
+/// If a list has this many objects beyond the next two pages, it is not read to the end for each page.
 const LONG_LIST: u64 = 200;
 
 /// A page of objects.
 #[derive(Debug)]
 pub struct Page {
-    /// In key order, as the row shows them.
+    /// In key order, converted to the requested version.
     pub items: Vec<Arc<Object>>,
     pub revision: u64,
     /// Empty on the last page.
@@ -36,48 +35,48 @@ pub struct Page {
     pub remaining: Option<u64>,
 }
 
-/// A watch that has begun.
+/// A watch that has started.
 pub struct Watching {
-    /// The current state, shown as ADDED.
+    /// The current state, sent as ADDED events.
     pub initial: Vec<Arc<Object>>,
-    /// Changes that were missed.
+    /// The changes since the requested revision.
     pub missed: Vec<Delivery>,
-    /// Changes to come.
+    /// Future changes.
     pub subscription: Subscription,
-    /// Which of the changes the watcher wants, where only their converted objects tell.
-    pub late: Option<Late>,
-    /// Revision of the current state; a bookmark with it ends the initial events of a watch-list.
+    /// The selector to apply after conversion, if it cannot be evaluated on the stored objects.
+    pub late: Option<PostConversionFilter>,
+    /// The revision of the current state. A bookmark with this revision ends the initial events of a watch-list.
     pub revision: u64,
-    /// Whether that bookmark is due.
+    /// Whether that bookmark must be sent.
     pub bookmark_initial: bool,
-    /// What every object is reduced to before it is sent.
+    /// The view that each object is reduced to before it is sent.
     pub peer_view: Option<PeerView>,
 }
 
-/// What a list looks at.
+/// The scope and options of a list.
 struct ListRequest<'a> {
     target: &'a Target<'a>,
     query: &'a ListQuery,
     filter: &'a Filter,
-    late: Option<&'a Late>,
+    late: Option<&'a PostConversionFilter>,
 }
 
 impl ListRequest<'_> {
-    /// How many objects are enough; 0 for all.
+    /// Returns how many objects to read, or 0 for all.
     const fn limit(&self) -> usize {
         if self.late.is_some() { 0 } else { self.query.limit }
     }
 }
 
-/// Where a page ends.
+/// A continue token, which marks the end of a page.
 struct Token {
-    /// `None` goes on in the state of the moment.
+    /// `None` continues at the latest revision.
     revision: Option<u64>,
     after: String,
 }
 
-/// A token that goes on where an expired one would have, in the state of the moment: with it a client may still read the
-/// rest, if not of the same list.
+/// Returns a token that continues from the same key as an expired one, but at the latest revision. A client can use it
+/// to read the rest, although the list is then inconsistent.
 pub fn renewed(token: &str) -> Option<String> {
     Some(Token { revision: None, ..Token::parse(token).ok()? }.to_text())
 }
@@ -103,7 +102,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// GET of one object.
+    /// Gets one object.
     pub async fn get(
         &self,
         target: &Target<'_>,
@@ -123,7 +122,8 @@ impl Reader {
         self.converter.view(target.row, &entry).await
     }
 
-    /// Waits until the cache may answer: unset is linearizable, 0 is anything, else at least so new.
+    /// Waits until the cache is recent enough. An unset version is linearizable, 0 accepts any state, and any other
+    /// value is a minimum.
     async fn wait_for_read(&self, resource_version: Option<u64>) -> Result<(), Status> {
         let _span = orlop_telemetry::traces::Span::child("Wait for the cache");
         match resource_version {
@@ -139,7 +139,7 @@ impl Reader {
         }
     }
 
-    /// What a list or watch of `target` looks at.
+    /// Returns the filter for a list or watch of `target`.
     pub fn filter(&self, target: &Target<'_>, query: &ListQuery) -> Result<Filter, Status> {
         let row = match target.row.backing {
             Backing::Usage => measured(target.row).ok_or_else(status::no_such_path)?,
@@ -164,18 +164,19 @@ impl Reader {
         Ok(Filter { scope, labels, fields })
     }
 
-    /// The same as what the stored objects tell, and what only their form in the version of `target` does.
+    /// Splits the filter into the part that is evaluated on stored objects and the part that needs conversion to the
+    /// version of `target`.
     pub fn selection(
         &self,
         target: &Target<'_>,
         query: &ListQuery,
-    ) -> Result<(Filter, Option<Late>), Status> {
+    ) -> Result<(Filter, Option<PostConversionFilter>), Status> {
         let mut filter = self.filter(target, query)?;
-        let late = Late::split(&mut filter, target.row, &query.field_selector)?;
+        let late = PostConversionFilter::split(&mut filter, target.row, &query.field_selector)?;
         Ok((filter, late))
     }
 
-    /// GET of a collection.
+    /// Lists a collection.
     pub async fn list(&self, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
         let row = target.row;
         match row.backing {
@@ -214,14 +215,14 @@ impl Reader {
         self.page(&request, snapshot.entries, snapshot.remaining, revision).await
     }
 
-    /// The state at one revision: from the cache where it remembers what changed since, else from the store.
+    /// Lists at a given revision: from the cache if it still has the changes since then, and otherwise from the store.
     async fn list_at(&self, request: &ListRequest<'_>, revision: u64, after: &str) -> Result<Page, Status> {
         let (target, filter, limit) = (request.target, request.filter, request.limit());
         if !self.cache.wait_for(revision).await {
             return Err(status::too_large_revision(revision, self.cache.revision()));
         }
         let cacher = self.cache.require(target.row)?;
-        // The cache may remember more than the store; a revision ends for all when it is compacted.
+        // The cache may have more history than the store, but a compacted revision must expire on all servers.
         let probe = Range { start: orlop_cacher::storage::ROOT.into(), revision, ..Range::default() };
         if let Some(snapshot) = cacher.list_at(filter, after, limit, revision)
             && (snapshot.changed <= revision || self.store.range(probe).await.is_ok())
@@ -229,7 +230,8 @@ impl Reader {
             cacher.ensure_readable(&filter.scope)?;
             return self.page(request, snapshot.entries, snapshot.remaining, revision).await;
         }
-        // Of a long list, as much is read as two pages take now. That mostly fills one, and what lies beyond is estimated.
+        // For a long list, read only the key range that two pages currently span. That usually fills one page, and the
+        // remainder is estimated.
         if limit > 0
             && let ahead = cacher.list(filter, after, limit.saturating_mul(2))
             && let (Some(beyond @ LONG_LIST..), Some(last)) =
@@ -243,7 +245,7 @@ impl Reader {
         self.page(request, entries, (left > 0).then_some(left), revision).await
     }
 
-    /// A page from the store, and how many keys follow it up to `until`.
+    /// Returns a page from the store and the number of keys that follow it, up to `until`.
     async fn stored_page(
         &self,
         request: &ListRequest<'_>,
@@ -332,17 +334,17 @@ impl Reader {
             }
             _ => String::new(),
         };
-        // Upstream leaves the count out where a selector filters, since it would have to be guessed.
+        // Upstream omits the count if there is a selector, because it would be a guess.
         let countable = request.late.is_none()
             && request.filter.fields.is_everything()
             && request.query.label_selector.is_empty();
         Ok(Page { items, revision, continue_token, remaining: remaining.filter(|_| countable) })
     }
 
-    /// GET with `watch`.
+    /// Starts a watch.
     pub async fn watch(&self, target: &Target<'_>, query: &ListQuery) -> Result<Watching, Status> {
         let (mut filter, late) = self.selection(target, query)?;
-        // Paths are compared in the objects as they are stored.
+        // The paths are compared in the stored form of the objects.
         filter.fields.changed = query.changed.clone().filter(|_| late.is_none() && !target.row.converts);
         let cacher = self.cache.require(target.row)?;
         let scope = filter.scope.clone();
@@ -352,7 +354,7 @@ impl Reader {
         };
         if !from_state {
             let since = match query.resource_version {
-                // Without initial events an unset or zero revision means: from now on.
+                // Without initial events, an unset or zero revision means the current revision.
                 None => self.cache.wait_current().await.map_err(|e| status::from_store(&e))?,
                 Some(0) => self.cache.revision(),
                 Some(revision) => revision,
@@ -426,7 +428,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn continue_tokens_round_trip_and_foreign_ones_are_refused() {
+    fn continue_tokens_round_trip_and_invalid_ones_are_rejected() {
         let text = Token { revision: Some(7), after: "ns/pod".to_owned() }.to_text();
         let token = Token::parse(&text).unwrap();
         assert_eq!((token.revision, token.after.as_str()), (Some(7), "ns/pod"));

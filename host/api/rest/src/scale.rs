@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 impl Reader {
-    /// GET of a readable subresource of another kind (scale).
+    /// Gets the `scale` subresource.
     pub async fn get_scale(
         &self,
         target: &Target<'_>,
@@ -31,7 +31,7 @@ impl Reader {
 }
 
 impl Writer {
-    /// PUT and PATCH of `scale`.
+    /// Handles PUT and PATCH of `scale`.
     pub(crate) async fn write_scale(
         &self,
         cx: &RequestCx,
@@ -42,7 +42,7 @@ impl Writer {
     ) -> Result<Arc<Object>, Status> {
         let patch = match input {
             ScaleInput::Whole(scale) => {
-                metadata::must_be_named(scale, target.name)?;
+                metadata::check_name_matches_url(scale, target.name)?;
                 None
             }
             ScaleInput::Patch(kind, body) => Some((kind, decode::scale_patch(kind, body).await?)),
@@ -52,7 +52,7 @@ impl Writer {
             let scale = match (&patch, input) {
                 (Some((kind, patch)), _) => patch_scale(old, paths, *kind, patch)?,
                 (None, ScaleInput::Whole(scale)) => scale.clone(),
-                (None, ScaleInput::Patch(..)) => return Err(Status::internal("the patch was not read")),
+                (None, ScaleInput::Patch(..)) => return Err(Status::internal("the patch was not decoded")),
             };
             let replicas = replicas(&scale)?;
             let mut object = old.clone();
@@ -74,7 +74,7 @@ impl Writer {
                 }
                 let mut desired =
                     crate::patch::applied(&self.admission, cx, target, query, &config, Some(old))?;
-                // A manager that gives up the replicas does not reset them.
+                // The replicas are not reset when a manager gives up ownership of them.
                 set_dotted(&mut desired.object, &paths.spec_replicas, replicas.into());
                 orlop_registry::copy_field(
                     &mut desired.object["metadata"],
@@ -91,7 +91,7 @@ impl Writer {
     }
 }
 
-/// What a client sends to `scale`.
+/// The body of a write to `scale`.
 #[derive(Clone, Copy)]
 pub(crate) enum ScaleInput<'a> {
     Whole(&'a Value),
@@ -105,14 +105,14 @@ fn scale_object(object: &Value, paths: &ScalePaths) -> Result<Arc<Object>, Statu
 fn patch_scale(object: &Value, paths: &ScalePaths, kind: PatchType, patch: &Value) -> Result<Value, Status> {
     let mut scale = scale_value(object, paths);
     if let Ok(meta) = metadata::of(&mut scale) {
-        // A patch that names no revision does not insist on one.
+        // A patch without a resourceVersion has no precondition.
         meta.remove("resourceVersion");
     }
     match kind {
         PatchType::Json => {
             patch::json_patch(&mut scale, patch).map_err(|e| Status::bad_request(e.to_string()))?;
         }
-        // A Scale has no lists: all three merge alike.
+        // A Scale has no lists, so all three patch types merge the same way.
         PatchType::Merge | PatchType::StrategicMerge | PatchType::Apply => {
             patch::merge_patch(&mut scale, patch)
         }
@@ -125,7 +125,7 @@ fn patch_scale(object: &Value, paths: &ScalePaths, kind: PatchType, patch: &Valu
     Ok(scale)
 }
 
-/// Whether a subresource is one that a GET answers with an object.
+/// Whether a GET of the subresource returns an object.
 pub const fn is_readable(kind: &SubresourceKind) -> bool {
     matches!(kind, SubresourceKind::Status | SubresourceKind::Part(_) | SubresourceKind::Scale(_))
 }

@@ -19,26 +19,26 @@ use std::sync::Arc;
 pub enum Commit {
     Done(Arc<Entry>),
     Lost(Option<Arc<Entry>>),
-    /// The object could be written, but somebody has taken what it claims.
+    /// The object could be written, but one of the values that it claims is already allocated.
     Taken,
 }
 
-/// Outcome of removing a key at a revision.
+/// The outcome of deleting a key at a revision.
 pub enum Removal {
     Done,
     Lost,
 }
 
-/// Conditions and writes beside those of the Service itself.
+/// The conditions and writes that accompany the write of a Service.
 #[derive(Debug, Default)]
 pub struct Claims {
     pub compares: Vec<Compare>,
     pub ops: Vec<Op>,
-    /// What the write takes of quotas.
+    /// The quota usage that the write adds.
     pub(crate) consumption: Option<Consumption>,
 }
 
-/// How often a write is measured again.
+/// How many times a write is charged against quotas before giving up.
 const QUOTA_ATTEMPTS: usize = 64;
 
 /// Writes objects to the store. It runs no admission.
@@ -51,7 +51,7 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Writes the object where its key is still at `revision` (0: does not exist).
+    /// Writes the object if its key is still at `revision`. Revision 0 means that the key must not exist.
     pub async fn commit(
         &self,
         target: &Target<'_>,
@@ -60,7 +60,7 @@ impl Transactions {
         claims: Claims,
     ) -> Result<Commit, Status> {
         let row = target.row;
-        // The fields of a type that is defined at run time may be others in a moment.
+        // The selectable fields of a custom resource can change at any time, so only built-in ones are used here.
         let cacher = self.cache.require(row)?;
         let declared = row.custom.is_none().then(|| cacher.fields());
         let draft = if row.converts {
@@ -74,7 +74,7 @@ impl Transactions {
         self.commit_draft(target, draft.map_err(|e| status::from_storage(&e))?, revision, claims).await
     }
 
-    /// [`Self::commit`] of an object in its stored form.
+    /// Like [`Self::commit`], for an object that is already in its stored form.
     pub(crate) async fn commit_draft(
         &self,
         target: &Target<'_>,
@@ -115,7 +115,7 @@ impl Transactions {
         Ok(if claiming && now == revision { Commit::Taken } else { Commit::Lost(found) })
     }
 
-    /// [`Self::commit`] for callers outside the pipeline.
+    /// Like [`Self::commit`], for callers that bypass admission.
     pub async fn put_raw(
         &self,
         target: &Target<'_>,
@@ -128,7 +128,7 @@ impl Transactions {
         }
     }
 
-    /// Removes the key of `object` where it is still at `revision`, and what the object has beside it.
+    /// Deletes the key of `object` and its allocations, if the key is still at `revision`.
     pub async fn remove(
         &self,
         target: &Target<'_>,
@@ -154,10 +154,10 @@ impl Transactions {
         done.map_err(|e| status::from_store(&e))
     }
 
-    /// Runs the transaction of a write, with what it takes of quotas or gives back.
+    /// Runs the transaction of a write, including the changes to quota usage.
     ///
     /// # Errors
-    /// 403 where it exceeds one, and what the store refuses.
+    /// 403 if a quota is exceeded, or the store's error.
     async fn transact(
         &self,
         target: &Target<'_>,
@@ -188,7 +188,7 @@ impl Transactions {
             if quotas.iter().zip(&writes).all(is_current) {
                 return Ok(result);
             }
-            // Somebody else changed a quota; the cache has to know of it.
+            // Another writer changed a quota, so the cache must catch up.
             self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
         }
         let why =

@@ -1,7 +1,7 @@
-//! Create and update: from a wished object through the gate ([`AdmissionChain`]) into the store.
+//! Create and update: passes the desired object through the [`AdmissionChain`] and stores it.
 //!
-//! An update is a pure function from the stored object to the wished one, repeated where somebody
-//! else was faster and the client did not insist on a revision.
+//! An update is a pure function from the stored object to the desired one. It is retried after a conflict, unless the
+//! client specified a resourceVersion.
 
 mod ownership;
 mod templates;
@@ -30,19 +30,19 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How often an update is tried against a moving object.
+/// How many times to attempt an update while the object keeps changing.
 pub const ATTEMPTS: usize = 16;
-/// How often a generated name may be taken.
+/// How many times to retry if a generated name or an allocated value is already taken.
 const NAME_ATTEMPTS: usize = 8;
 
-/// What a write left behind.
+/// The result of a write.
 #[derive(Debug)]
 pub struct Written {
     pub object: Arc<Object>,
     pub created: bool,
 }
 
-/// Makes the wished object of the stored one (`None` where there is none).
+/// Computes the desired object from the stored one, which is `None` if it does not exist.
 pub type Transform<'t> = dyn Fn(Option<&Value>) -> Result<DesiredObject, Status> + Send + Sync + 't;
 
 /// Creates, updates, patches and deletes objects, with admission.
@@ -58,7 +58,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// POST: stores a new object.
+    /// Creates an object.
     pub async fn create(
         &self,
         cx: &RequestCx,
@@ -81,9 +81,9 @@ impl Writer {
             return Err(status::definition_terminating(&row.gvr));
         }
         let DesiredObject { mut object, kind } = desired;
-        metadata::settle_namespace(row, &mut object, target.namespace)?;
+        metadata::resolve_namespace(row, &mut object, target.namespace)?;
         let generated = target.name.is_empty() && metadata::text(&object, "name").is_empty();
-        metadata::settle_name(&mut object, target.name)?;
+        metadata::resolve_name(&mut object, target.name)?;
         let has_version = !matches!(metadata::text(&object, "resourceVersion"), "" | "0");
         metadata::fill_for_create(cx, &mut object, row.strategy.generation_rule() == GenerationRule::Spec)?;
         let name = metadata::text(&object, "name").to_owned();
@@ -121,7 +121,7 @@ impl Writer {
             let mut claims = claims_of(reservation.as_deref(), &object)?;
             claims.consumption = consumption.clone();
             match self.transactions.commit(&named, &object, 0, claims).await? {
-                // Another master was quicker; its Service is here in a moment.
+                // Another master allocated the value first. Its Service will reach the cache shortly.
                 Commit::Taken if attempt < NAME_ATTEMPTS => {
                     self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
                     drop(reservation);
@@ -130,7 +130,11 @@ impl Writer {
                     }
                     reservation = hooks.reserve(row, &mut object, None)?;
                 }
-                Commit::Taken => return Err(Status::internal("the addresses of Services are in disorder")),
+                Commit::Taken => {
+                    return Err(Status::internal(
+                        "could not allocate a cluster IP or node port after several attempts; retry the request",
+                    ));
+                }
                 Commit::Done(entry) => {
                     keep(reservation);
                     self.keep_defined(&named, entry.object()).await?;
@@ -138,7 +142,7 @@ impl Writer {
                 }
                 Commit::Lost(_) if generated && attempt < NAME_ATTEMPTS => {
                     metadata::of(&mut object)?.remove("name");
-                    metadata::settle_name(&mut object, "")?;
+                    metadata::resolve_name(&mut object, "")?;
                 }
                 Commit::Lost(found) => {
                     let mut taken = Status::already_exists(&row.gvr, &name);
@@ -149,16 +153,17 @@ impl Writer {
                 }
             }
         }
-        Err(Status::internal("no name could be generated"))
+        Err(Status::internal("could not generate a unique name; retry the request"))
     }
 
-    /// Takes back an instance that was stored while its type went: nobody else would find it.
+    /// Deletes a custom resource that was stored while its CRD was being deleted, because nothing else would clean it
+    /// up.
     async fn keep_defined(&self, target: &Target<'_>, stored: &Object) -> Result<(), Status> {
         let row = target.row;
         if row.custom.is_none() {
             return Ok(());
         }
-        // Another server may have ended the definition: the cache has to know of all that came before the write.
+        // Another server may have deleted the CRD, so the cache must contain everything before this write.
         self.cache.wait_for(stored.meta().resource_version).await;
         let now = self.cache.resources.find(&row.gvr.group, &row.gvr.version, &row.gvr.resource);
         if now.and_then(|now| now.custom.clone()).is_some_and(|custom| !custom.terminating) {
@@ -168,7 +173,7 @@ impl Writer {
         Err(status::definition_terminating(&row.gvr))
     }
 
-    /// PUT of an object or its status.
+    /// Handles a PUT of an object or its status.
     pub async fn replace(
         &self,
         cx: &RequestCx,
@@ -182,14 +187,14 @@ impl Writer {
             && !target.row.strategy.allow_unconditional_update();
         let transform = |old: Option<&Value>| {
             if blind && old.is_some() {
-                return Err(must_name_revision(target));
+                return Err(resource_version_required(target));
             }
             Ok(DesiredObject { object: body.clone(), kind: WriteKind::Update })
         };
         self.update(cx, target, part, creates, query, &transform).await
     }
 
-    /// PUT, PATCH and the writing subresources.
+    /// Updates an object. PUT, PATCH and writable subresources all use this.
     pub async fn update(
         &self,
         cx: &RequestCx,
@@ -212,7 +217,7 @@ impl Writer {
                     return Err(target.not_found());
                 }
                 let desired = offload_limited(query.patch_bytes, || transform(None)).await?;
-                metadata::must_be_named(&desired.object, target.name)?;
+                metadata::check_name_matches_url(&desired.object, target.name)?;
                 let requested_uid = metadata::text(&desired.object, "uid");
                 if !requested_uid.is_empty() {
                     return Err(Status::conflict(
@@ -240,7 +245,10 @@ impl Writer {
         Err(modified(target))
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one attempt of the loop above, split off for its length")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one attempt of the retry loop above, extracted because of its length"
+    )]
     async fn update_once(
         &self,
         cx: &RequestCx,
@@ -255,19 +263,19 @@ impl Writer {
         let old_object = self.converter.view(row, entry).await?;
         let mut old = old_object.to_value();
         if part == Part::Main {
-            orlop_admission::schema::respell(row, &mut old);
+            orlop_admission::schema::canonicalize(row, &mut old);
         }
         let desired =
             match offload_limited(query.patch_bytes + old_object.size(), || transform(Some(&old))).await {
                 Ok(desired) => desired,
-                // What the cache has may be old: judge a refusal by the store's state.
+                // The cached object may be stale, so retry with the store's state before rejecting.
                 Err(_) if !fresh => return Ok(Attempt::Refresh),
                 Err(refusal) => return Err(refusal),
             };
         let DesiredObject { object: mut new, kind } = desired;
-        metadata::must_be_named(&new, target.name)?;
-        metadata::settle_namespace(row, &mut new, target.namespace)?;
-        metadata::settle_name(&mut new, target.name)?;
+        metadata::check_name_matches_url(&new, target.name)?;
+        metadata::resolve_namespace(row, &mut new, target.namespace)?;
+        metadata::resolve_name(&mut new, target.name)?;
         let wanted = orlop_admission::query::resource_version(metadata::text(&new, "resourceVersion"))?
             .filter(|v| *v != 0);
         let revision = entry.object().meta().resource_version;
@@ -290,8 +298,8 @@ impl Writer {
         metadata::carry_over(&mut new, &old)?;
         let write = WriteRequest { change: Change::Update(part, &old), before: Some(&old_object), query };
         let mut new = self.admission.admit(cx, target, &write, DesiredObject { object: new, kind }).await?;
-        match self.settle_owners(cx, target, query, kind, &old, &mut new).await {
-            // What the cache has may be old.
+        match self.update_owners(cx, target, query, kind, &old, &mut new).await {
+            // The cached object may be stale.
             Err(_) if !fresh => return Ok(Attempt::Refresh),
             settled => settled?,
         }
@@ -303,8 +311,8 @@ impl Writer {
         };
         let reservation = hooks.reserve(row, &mut new, Some(&old))?;
         let changes_nothing = same(&new, &old);
-        // What the cache has may be old, and only a commit finds that out: a change that was acknowledged a moment
-        // ago may be the one that this write takes back.
+        // The cached object may be stale, and only a commit would detect that. This write may be reverting a change
+        // that was acknowledged a moment ago.
         if (query.dry_run || changes_nothing) && !fresh {
             return Ok(Attempt::Refresh);
         }
@@ -319,7 +327,7 @@ impl Writer {
             return Ok(Attempt::Done(Written { object: old_object, created: false }));
         }
         if self.is_released(row, &new) {
-            // To remove a quota takes a turn, too.
+            // Deleting a quota needs the lock too.
             drop(lock);
             return match self.transactions.remove(target, revision, &old).await? {
                 Removal::Done => {
@@ -348,7 +356,7 @@ impl Writer {
         }
     }
 
-    /// Whether an object that is being deleted is held by nothing any more.
+    /// Whether nothing blocks the removal of an object that is being deleted.
     fn is_released(&self, row: &Resource, object: &Value) -> bool {
         let meta = object.get("metadata");
         let grace =
@@ -369,13 +377,13 @@ impl Writer {
 
 enum Attempt {
     Done(Written),
-    /// Try against this state.
+    /// Retry with this state.
     Again(Option<Arc<Entry>>),
-    /// Read the store and try again.
+    /// Read the object from the store and retry.
     Refresh,
 }
 
-/// 409 in the words that every client looks for.
+/// Returns 409 with the message that clients look for.
 pub(crate) fn modified(target: &Target<'_>) -> Status {
     Status::conflict(
         &target.row.gvr,
@@ -384,8 +392,8 @@ pub(crate) fn modified(target: &Target<'_>) -> Status {
     )
 }
 
-/// Whether nothing was changed but the resourceVersion, and the times at which managers wrote: an apply that differs from the
-/// object only until it has its defaults is no change.
+/// Whether only the resourceVersion and the field managers' timestamps changed. An apply that equals the object after
+/// defaulting is not a change.
 fn same(new: &Value, old: &Value) -> bool {
     let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
     if new.len() != old.len() {
@@ -412,7 +420,7 @@ fn untimed(managers: &Value) -> BTreeSet<String> {
             .map(|key| entry[key].to_string())
             .concat()
     });
-    // They stand in the order of their times.
+    // The entries are ordered by their timestamps.
     untimed.collect()
 }
 
@@ -423,7 +431,7 @@ fn with_revision(mut object: Value, revision: u64) -> Value {
     object
 }
 
-/// The part that a subresource of the object's own kind writes.
+/// Returns the part of the object that the target's subresource writes.
 pub(crate) fn part_of(target: &Target<'_>) -> Part {
     match target.kind() {
         None => Part::Main,
@@ -432,8 +440,8 @@ pub(crate) fn part_of(target: &Target<'_>) -> Part {
     }
 }
 
-/// For types of which no write may be blind: a PUT that does not say what it replaces.
-fn must_name_revision(target: &Target<'_>) -> Status {
+/// Returns the error for a PUT without a resourceVersion to a type that does not allow unconditional updates.
+fn resource_version_required(target: &Target<'_>) -> Status {
     let cause = Cause {
         reason: "FieldValueInvalid".to_owned(),
         message: "Invalid value: 0: must be specified for an update".to_owned(),

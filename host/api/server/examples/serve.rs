@@ -1,6 +1,6 @@
-//! An API server over a store in memory, for trying clients against it.
+//! Runs an API server on an in-memory store, for testing clients.
 //!
-//! `serve FOLDER PORT`: certificates and `admin.kubeconfig` go to the folder.
+//! `serve DIRECTORY PORT` writes the certificates and `admin.kubeconfig` to the directory.
 
 use orlop_apiserver::{ApiServer, Config, Parts};
 use orlop_pki::{Names, Pki};

@@ -1,12 +1,13 @@
-//! APIServices: groups and versions for which other servers answer.
+//! API aggregation: groups and versions that other servers serve.
 //!
-//! Each master knows the APIServices from its watch cache and passes requests on itself. What it does not pass on, it serves:
-//! an APIService without a Service only says so, and nothing depends on it.
+//! Each master reads the APIServices from its watch cache and proxies requests itself. It serves everything else
+//! locally. An APIService without a Service is purely informational.
 //!
 //! Source: `kube-aggregator/pkg/apiserver`.
 
 mod availability;
 mod documents;
+mod error;
 mod identity;
 pub(crate) mod local_client;
 mod priorities;
@@ -31,36 +32,36 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// The APIServices for which others answer.
+/// The APIServices of aggregated API servers.
 pub(crate) struct Aggregation {
-    known: Arc<Known>,
+    known: Arc<Registered>,
     /// Resolves the Services of aggregated API servers.
     cache: Arc<WatchCache>,
     /// The headers in which the front proxy names the user.
     request_header: RequestHeader,
     tasks: Tasks,
-    /// Where this server itself listens.
+    /// The address that this server listens on.
     pub(crate) listening: OnceLock<std::net::SocketAddr>,
-    /// Where tests have their servers: Services have no endpoints on this machine itself.
+    /// The addresses of mock servers in tests, because Services cannot have loopback endpoints.
     #[cfg(test)]
     pub(crate) places: Mutex<Vec<std::net::SocketAddr>>,
 }
 
-struct Known {
+struct Registered {
     front_proxy: FrontProxy,
     remotes: Mutex<BTreeMap<Box<str>, Arc<Remote>>>,
     now: ArcSwap<Vec<Arc<Remote>>>,
 }
 
 impl Aggregation {
-    /// Those in `cache`; call it before the cache is loaded.
+    /// Follows the APIServices in `cache`. Call this before the cache is loaded.
     pub(crate) fn follow(
         cache: &Arc<WatchCache>,
         front_proxy: FrontProxy,
         request_header: RequestHeader,
         tasks: Tasks,
     ) -> Self {
-        let known = Known { front_proxy, remotes: Mutex::default(), now: ArcSwap::default() };
+        let known = Registered { front_proxy, remotes: Mutex::default(), now: ArcSwap::default() };
         let known = Arc::new(known);
         if let Some(cacher) = find(GROUP, "v1", RESOURCE).and_then(|row| cache.cacher(row)) {
             let known = known.clone();
@@ -86,18 +87,18 @@ impl Aggregation {
         }
     }
 
-    /// All of them, in the order of their names.
+    /// Returns all aggregated API servers, sorted by name.
     pub(crate) fn remotes(&self) -> Arc<Vec<Arc<Remote>>> {
         self.known.now.load_full()
     }
 
-    /// Who answers for a group and version, where it is not this server.
+    /// Returns the aggregated API server for a group and version, if there is one.
     pub(crate) fn remote(&self, group: &str, version: &str) -> Option<Arc<Remote>> {
         let now = self.known.now.load();
         now.iter().find(|remote| &*remote.group == group && &*remote.version == version).cloned()
     }
 
-    /// The same for a path that is no resource's: discovery and OpenAPI of one version.
+    /// Returns the aggregated API server for a non-resource path: the discovery or OpenAPI document of one version.
     pub(crate) fn of_path(&self, path: &str) -> Option<Arc<Remote>> {
         if self.known.now.load().is_empty() {
             return None;
@@ -109,7 +110,7 @@ impl Aggregation {
     }
 }
 
-/// Keeps APIServices up until the server is cancelled.
+/// Runs the APIService controllers until the server is cancelled.
 pub(crate) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
     tokio::join!(registration::run(ctx.clone()), availability::run(ctx, aggregation));
 }

@@ -1,7 +1,7 @@
-//! The audit log: who asked for what, when, and what became of it.
+//! Audit logging.
 //!
-//! A [`Record`] accompanies each request, over HTTPS and of the parts of this process, and writes its events. A server without
-//! a policy makes none.
+//! A [`Record`] accompanies each HTTPS or in-process request and writes its events. A server without an audit policy
+//! creates no records.
 
 mod event;
 mod log;
@@ -24,29 +24,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// What is audited, and where it is told.
+/// The audit policy and the location of the log.
 #[derive(Clone, Debug)]
 pub struct AuditConfig {
     /// `audit.k8s.io/v1 Policy`
     pub policy_file: PathBuf,
-    /// `-` for the standard output.
+    /// `-` for standard output.
     pub log_path: PathBuf,
-    /// What becomes of the log's files.
+    /// The limits for log rotation.
     pub limits: AuditLogLimits,
 }
 
-/// Why nothing can be audited. The operator must act.
+/// Why audit logging cannot start. The operator must fix the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// The policy cannot be used.
-    #[error("the audit policy cannot be used")]
+    /// The policy is invalid or unreadable.
+    #[error("failed to load the audit policy")]
     Policy(#[source] ConfigurationError),
     /// The log cannot be opened.
-    #[error("the audit log {} cannot be opened", path.display())]
+    #[error("failed to open the audit log {}", path.display())]
     Log {
-        /// Which file.
+        /// The path of the log.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -71,7 +71,7 @@ impl Auditor {
         Ok(Self { policy, log: Arc::new(Log::new(out)), max_wait })
     }
 
-    /// Writes the log until `cancel`.
+    /// Writes the log until `cancel` fires.
     pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
         self.log.clone().run(cancel).await;
     }
@@ -90,7 +90,7 @@ impl Auditor {
                 line.push(b'\n');
                 self.log.push(&line);
             }
-            Err(error) => tracing::error!(%error, "an audit event could not be written"),
+            Err(error) => tracing::error!(%error, "failed to encode an audit event"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Bodies of responses: chains of shared buffers, never joined.
+//! Response bodies: chains of shared buffers that are sent without being concatenated.
 
 use bytes::{Buf, Bytes};
 use futures::Stream;
@@ -16,23 +16,23 @@ use std::task::{Context, Poll};
 /// Several buffers that are sent as if they were one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
-    /// Empty only where nothing is left.
+    /// Empty only if nothing remains.
     parts: VecDeque<Bytes>,
-    /// What comes behind them.
-    later: VecDeque<Later>,
+    /// The content that follows `parts`.
+    later: VecDeque<Deferred>,
     left: usize,
 }
 
-/// Packed objects are unpacked as their turn comes, so that a list of all pods takes no room.
+/// Compressed objects are decompressed only when they are sent, so that listing all pods needs no extra memory.
 #[derive(Clone, Debug)]
-enum Later {
+enum Deferred {
     Bytes(Bytes),
     Object(Arc<Object>),
     /// An item of a list of a built-in type.
     Item(Arc<Object>, TypeId),
 }
 
-impl Later {
+impl Deferred {
     fn into_bytes(self) -> Bytes {
         match self {
             Self::Bytes(bytes) => bytes,
@@ -42,8 +42,8 @@ impl Later {
     }
 }
 
-/// Parts that are made ready at once.
-const AHEAD: usize = 32;
+/// How many parts are prepared at a time.
+const PREPARED_PARTS: usize = 32;
 /// Encoded items of a list that are held in memory. Further ones are encoded again when they are sent.
 const MAX_ENCODED_BYTES: usize = 4 << 20;
 
@@ -58,17 +58,17 @@ impl Chain {
         if self.later.is_empty() {
             self.parts.push_back(part);
         } else {
-            self.later.push_back(Later::Bytes(part));
+            self.later.push_back(Deferred::Bytes(part));
         }
     }
 
-    /// Appends the text of an object.
+    /// Appends the JSON of an object.
     pub(crate) fn push_object(&mut self, object: &Arc<Object>) {
         if self.parts.is_empty() || !object.is_packed() {
             return self.push(object.bytes());
         }
         self.left += object.size();
-        self.later.push_back(Later::Object(object.clone()));
+        self.later.push_back(Deferred::Object(object.clone()));
     }
 
     /// Appends an object of a built-in type as an item of a list.
@@ -78,7 +78,7 @@ impl Chain {
             return self.push(text);
         }
         self.left += text.len();
-        self.later.push_back(Later::Item(object.clone(), id));
+        self.later.push_back(Deferred::Item(object.clone(), id));
     }
 
     /// Whether nothing is left.
@@ -87,10 +87,10 @@ impl Chain {
         self.left == 0
     }
 
-    /// Joins what is left.
+    /// Concatenates the remaining buffers.
     #[must_use]
     pub(crate) fn into_bytes(mut self) -> Bytes {
-        // Where it is one buffer, that is not copied.
+        // A single buffer is not copied.
         if self.chunk().len() == self.left {
             return self.parts.pop_front().unwrap_or_default();
         }
@@ -126,7 +126,9 @@ impl Buf for Chain {
             count -= front.len();
             self.parts.pop_front();
             if self.parts.is_empty() {
-                self.parts.extend(self.later.drain(..AHEAD.min(self.later.len())).map(Later::into_bytes));
+                self.parts.extend(
+                    self.later.drain(..PREPARED_PARTS.min(self.later.len())).map(Deferred::into_bytes),
+                );
             }
         }
     }
@@ -141,10 +143,11 @@ impl Buf for Chain {
     }
 }
 
-/// What every handler answers with. An error cuts the answer off, so that nobody takes it for whole.
+/// The body type of all responses. An error aborts the response, so that the client does not mistake it for a complete
+/// one.
 pub(crate) type ResponseBody = UnsyncBoxBody<Chain, io::Error>;
 
-/// A body that is there at once.
+/// A body that is complete from the start.
 struct Whole(Option<Chain>);
 
 impl Body for Whole {
@@ -164,37 +167,37 @@ impl Body for Whole {
     }
 }
 
-/// A body that is there at once.
+/// Creates a body from a complete chain.
 #[must_use]
 pub(crate) fn whole(chain: Chain) -> ResponseBody {
     Whole(Some(chain)).boxed_unsync()
 }
 
-/// A body of one buffer.
+/// Creates a body from one buffer.
 #[must_use]
 pub(crate) fn full(bytes: impl Into<Bytes>) -> ResponseBody {
     whole(Chain::from(bytes.into()))
 }
 
-/// Gives a response another body, and removes the headers that described the former one.
+/// Replaces the body of a response and removes the headers that described the old one.
 pub(crate) fn replace(response: &mut http::Response<ResponseBody>, body: ResponseBody) {
     *response.body_mut() = body;
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
     response.headers_mut().remove(http::header::CONTENT_ENCODING);
 }
 
-/// A body that comes piece by piece.
+/// Creates a streaming body.
 pub(crate) fn stream(pieces: impl Stream<Item = Chain> + Send + 'static) -> ResponseBody {
     use futures::StreamExt;
     frames(pieces.map(|c| Ok(Frame::data(c))))
 }
 
-/// The body of an answer of `axum`.
-pub(crate) fn of_axum(body: axum::body::Body) -> ResponseBody {
+/// Converts an `axum` response body.
+pub(crate) fn from_axum(body: axum::body::Body) -> ResponseBody {
     body.map_frame(|frame| frame.map_data(Chain::from)).map_err(io::Error::other).boxed_unsync()
 }
 
-/// A body of somebody else, who may fail.
+/// Creates a body from a stream of frames that may fail.
 pub(crate) fn frames(frames: impl Stream<Item = io::Result<Frame<Chain>>> + Send + 'static) -> ResponseBody {
     StreamBody::new(frames).boxed_unsync()
 }

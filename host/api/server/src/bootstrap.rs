@@ -1,5 +1,5 @@
-//! What a fresh cluster has: the system namespaces, roles and priority classes, `default/kubernetes`,
-//! `kube-system/kube-dns`, and what machines that join must know.
+//! Creates the objects of a new cluster: the system namespaces, roles and priority classes, `default/kubernetes`,
+//! `kube-system/kube-dns`, and the information that joining nodes need.
 
 mod dns;
 mod rbac;
@@ -23,10 +23,10 @@ use tokio_util::task::TaskTracker;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
-/// Creates what is missing, and corrects the CAs.
+/// Creates the missing objects and updates the published CAs.
 ///
 /// # Errors
-/// What the pipeline refused with; mostly that the store is not there.
+/// The error of a failed write, usually because the store is unavailable.
 pub(crate) async fn run(
     ctx: &ControllerContext,
     config: &Arc<Config>,
@@ -75,12 +75,12 @@ pub(crate) async fn run(
     tracker.spawn(trust::follow(ctx.clone(), config.clone(), authenticator.clone()));
     trust::publish(ctx, config, authenticator, &cx).await?;
     tracker.spawn(dns::run(client, config.cluster_dns, ctx.cancel.clone()));
-    respell_templates(ctx).await
+    normalize_templates(ctx).await
 }
 
-/// Release 0.1.0 stored zeros as they were written. A Deployment finds its ReplicaSet by their equal templates, so all of both
-/// get today's spelling before any controller looks.
-async fn respell_templates(ctx: &ControllerContext) -> Result<(), Status> {
+/// Release 0.1.0 stored zero values as they were written. A Deployment finds its ReplicaSet by comparing templates, so
+/// the templates of both are normalized before any controller starts.
+async fn normalize_templates(ctx: &ControllerContext) -> Result<(), Status> {
     for resource in ["replicasets", "deployments"] {
         let row = row("apps", "v1", resource)?;
         for entry in ctx.cache.require(row)?.all() {
@@ -88,10 +88,10 @@ async fn respell_templates(ctx: &ControllerContext) -> Result<(), Status> {
             let mut value = object.to_value();
             let stored = value["spec"]["template"].clone();
             orlop_admission::metadata::of(&mut value)?.remove("resourceVersion");
-            orlop_admission::schema::respell(row, &mut value);
+            orlop_admission::schema::canonicalize(row, &mut value);
             let target =
                 Target { row, namespace: object.namespace(), name: object.name(), subresource: None };
-            // A server whose disk is full must start all the same.
+            // A server whose disk is full must still start.
             if value["spec"]["template"] != stored
                 && let Err(status) =
                     ctx.writer.transactions.put_raw(&target, &value, object.meta().resource_version).await
@@ -100,7 +100,7 @@ async fn respell_templates(ctx: &ControllerContext) -> Result<(), Status> {
                     resource,
                     name = object.name(),
                     error = status.message,
-                    "a template keeps its old spelling until the next start"
+                    "failed to normalize a pod template, retrying at the next start"
                 );
             }
         }
@@ -145,7 +145,7 @@ async fn ensure(
     }
 }
 
-/// Whether everything but the metadata is as wished.
+/// Whether everything except the metadata matches `desired`.
 fn covers(object: &Value, desired: &Value) -> bool {
     let parts = desired.as_object().into_iter().flatten().filter(|(k, _)| *k != "metadata");
     parts.into_iter().all(|(k, v)| object.get(k) == Some(v))

@@ -1,4 +1,4 @@
-//! What the server is told at start.
+//! The configuration of the API server.
 
 pub use orlop_auth::authn::RequestHeader;
 
@@ -11,69 +11,70 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where a binary comes from, as `/version` says it; empty where nobody knows.
+/// The build information in `/version`. Unknown fields are empty.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// Hash of the commit.
+    /// The commit hash.
     pub commit: String,
     /// `clean` or `dirty`.
     pub tree_state: String,
-    /// RFC 3339.
+    /// In RFC 3339 format.
     pub date: String,
 }
 
 /// Settings of an [`crate::ApiServer`].
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Address under which this server is reached: the endpoint of `default/kubernetes`.
+    /// The address that clients reach this server at. It is the endpoint of `default/kubernetes`.
     pub advertise_address: IpAddr,
-    /// Port of the HTTPS listener, in the same endpoint.
+    /// The port of the HTTPS listener, which is published in the same endpoint.
     pub secure_port: u16,
-    /// Network of the cluster addresses of Services.
+    /// The CIDR for the cluster IPs of Services.
     pub service_network: ServiceNetwork,
-    /// A second one, of IPv6.
+    /// An additional IPv6 CIDR for Services.
     pub service_network_ipv6: Option<ServiceNetwork>,
-    /// Where every node answers for the Service `kube-system/kube-dns`: its cluster address, and the port behind 53. `None`
-    /// where they do not; then there is no such Service unless somebody makes it.
+    /// The cluster IP of the Service `kube-system/kube-dns`, and the port on each node that port 53 maps to. `None` if
+    /// the nodes do not serve DNS, in which case the Service is not created.
     pub cluster_dns: Option<SocketAddr>,
-    /// `iss` of service-account tokens.
+    /// The `iss` claim of service account tokens.
     pub service_account_issuer: String,
-    /// `aud` of tokens that name none, and what this server accepts.
+    /// The audiences that this server accepts, and the default `aud` claim of tokens.
     pub api_audiences: Vec<String>,
-    /// ABAC policies as YAML, read again when the file changes. `None` uses the built-in ones.
+    /// ABAC policies in YAML, reloaded when the file changes. `None` uses the built-in ones.
     pub policy_file: Option<PathBuf>,
-    /// `token,user,uid,"group1,group2"` per line.
+    /// Static tokens, with one `token,user,uid,"group1,group2"` per line.
     pub token_file: Option<PathBuf>,
-    /// Who else knows users.
+    /// The external authenticators.
     pub authentication: AuthenticationConfig,
-    /// Who is asked what users may do, where nothing here says that they may.
+    /// The webhook that is consulted if no local authorizer allows a request.
     pub authorization_webhook: Option<AuthorizationWebhookConfig>,
-    /// What is audited; `None` for nothing.
+    /// `None` disables audit logging.
     pub audit: Option<AuditConfig>,
-    /// Whose word counts for whom, beside the masters' own.
+    /// The front proxies that may assert user identities, in addition to the masters' own.
     pub request_header: Option<RequestHeader>,
-    /// After which time Events vanish.
+    /// How long Events are kept.
     pub event_ttl: Duration,
-    /// How many Events stay, at most; more go before their time.
+    /// The maximum number of Events. Any excess is deleted early.
     pub max_events: usize,
-    /// Whether a watch from before the server's start is served from the store's history. Not for an etcd, which would send
-    /// all of it for each type.
+    /// Whether a watch from before the server's start is served from the store's history. Disable this for etcd, which
+    /// would send the whole history for each type.
     pub recall_history: bool,
-    /// How often superseded states are forgotten.
+    /// How often old revisions are compacted.
     pub compaction_interval: Duration,
-    /// Together with the next one the seats that the levels of priority and fairness share.
+    /// Added to [`Self::max_mutating_requests_inflight`], this is the number of seats that all priority levels share.
     pub max_requests_inflight: usize,
     /// See [`Self::max_requests_inflight`].
     pub max_mutating_requests_inflight: usize,
-    /// Deadline of requests that are no streams.
+    /// The timeout of non-streaming requests.
     pub request_timeout: Duration,
-    /// Longest life of a watch that names none; each gets between this and twice as much.
+    /// A watch without its own timeout lasts between one and two times this long.
     pub min_request_timeout: Duration,
-    /// Largest body.
+    /// The size limit of request bodies, in bytes.
     pub max_body: usize,
-    /// Where this binary comes from.
+    /// The build information of this binary.
     pub origin: Origin,
-    /// What machines that join must know, beside the CA: data of `kube-public/cluster-info`, readable by everybody.
+    /// The information that joining nodes need besides the CA. It is published in `kube-public/cluster-info`, which
+    /// anyone can read.
     pub cluster_info: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,4 @@
-//! Discovery: which groups, versions and resources there are; classic and aggregated.
+//! Classic and aggregated discovery of groups, versions and resources.
 
 use crate::aggregation::{Aggregation, Remote, priority};
 use crate::negotiate::clauses;
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// Media type of the aggregated form.
+/// The media type of aggregated discovery.
 pub(crate) const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// The sources of the served types: the cache has the built-in ones and the CRDs, and aggregation has those of other servers.
@@ -20,7 +20,7 @@ pub(crate) struct Catalog {
     pub(crate) aggregation: Arc<Aggregation>,
 }
 
-/// All that is served, by this server or others.
+/// All served types, local and aggregated.
 pub(crate) struct Served {
     pub(crate) rows: Vec<Row>,
     pub(crate) remotes: Arc<Vec<Arc<Remote>>>,
@@ -35,9 +35,9 @@ impl Served {
 /// Versions of a group with their priorities.
 type Versions<'a> = Vec<(&'a str, i64)>;
 
-/// Groups in discovery order, each with its versions; the core group is the empty one.
+/// Returns the groups in discovery order, each with its versions. The core group has an empty name.
 pub(crate) fn groups(served: &Served) -> Vec<(&str, Vec<&str>)> {
-    // Of a group the highest priority counts that a version gives it.
+    // A group's priority is the highest one among its versions.
     let mut all: Vec<(&str, i64, Versions<'_>)> = Vec::new();
     let remotes = served.remotes.iter().map(|remote| (&*remote.group, &*remote.version, remote.priority));
     let rows = served.rows.iter().map(|row| {
@@ -55,7 +55,7 @@ pub(crate) fn groups(served: &Served) -> Vec<(&str, Vec<&str>)> {
             }
         }
     }
-    // Equals stay as they are: the versions of custom types have their order.
+    // The sort is stable, because the versions of CRDs are already in order.
     all.sort_by_key(|(_, priority, _)| Reverse(*priority));
     let mut out = Vec::with_capacity(all.len());
     for (group, _, mut versions) in all {
@@ -174,7 +174,7 @@ pub(crate) fn api_group_list(served: &Served) -> Value {
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 
-/// `/apis/<group>`; `None` for a group that is not served.
+/// Returns `/apis/<group>`, or `None` if the group is not served.
 pub(crate) fn api_group(served: &Served, name: &str) -> Option<Value> {
     let (group, versions) = groups(served).into_iter().find(|(g, _)| *g == name && !g.is_empty())?;
     let mut value = group_value(group, &versions);
@@ -200,7 +200,7 @@ fn storage_version_hash(served: &[Row], row: &Row) -> Option<String> {
     Some(STANDARD.encode(digest.get(..8)?))
 }
 
-/// `/api/v1` and `/apis/<group>/<version>`; `None` where it is not served.
+/// Returns `/api/v1` or `/apis/<group>/<version>`, or `None` if it is not served.
 pub(crate) fn api_resource_list(served: &[Row], group: &str, version: &str) -> Option<Value> {
     let mut resources = Vec::new();
     for row in rows(served, group, version) {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_is_discovered_in_both_forms() {
+    fn every_resource_is_discovered_in_both_forms() {
         let served = Served { rows: built_in().cloned().collect(), remotes: Arc::default() };
         for row in &served.rows {
             let (group, version) = (row.gvr.group.as_ref(), row.gvr.version.as_ref());

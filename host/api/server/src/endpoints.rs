@@ -1,8 +1,9 @@
-//! The endpoints of `default/kubernetes`: all masters that live.
+//! Keeps all live masters in the endpoints of `default/kubernetes`.
 //!
-//! Each master keeps a Lease with its address and renews it while there are others, so that a lone one writes nothing. A master
-//! adds itself to the endpoints and removes those whose Lease has not changed for a while; nobody adds others, so that two
-//! views never fight. Clocks are not compared. One that stops takes itself out, and says so in its Lease.
+//! Each master has a Lease with its address. It renews the Lease only while there are other masters, so a single master
+//! writes nothing. A master adds itself to the endpoints and removes masters whose Lease has not changed for a while.
+//! It never adds others, so masters with different views do not fight. Clocks are not compared. A stopping master
+//! removes itself and records that in its Lease.
 //!
 //! Source: `pkg/controlplane/reconcilers/lease.go`.
 
@@ -26,29 +27,29 @@ const NAMESPACE: &str = "kube-system";
 const LABEL: &str = "apiserver.kubernetes.io/identity";
 const ADDRESS: &str = "orlop.dev/address";
 const LEAVING: &str = "orlop.dev/leaving";
-/// How often a master looks after its Lease and the others'.
+/// How often a master renews its Lease and checks the others.
 const PERIOD: Duration = Duration::from_secs(5);
-/// A Lease that has not changed for so long is that of a dead master.
+/// A master is considered dead if its Lease has not changed for this long.
 const DEAD_AFTER: Duration = Duration::from_secs(17);
-/// After so long it is removed.
+/// A Lease is deleted if it has not changed for this long.
 const REMOVED_AFTER: Duration = Duration::from_secs(120);
 
-/// A Lease of a master.
-struct Known {
+/// The Lease of a master.
+struct MasterLease {
     name: String,
     address: Option<IpAddr>,
     silent: Duration,
     is_leaving: bool,
 }
 
-/// Keeps one master among the endpoints.
+/// Keeps this master in the endpoints.
 pub(crate) struct Masters {
     client: Arc<dyn ApiClient>,
     own: IpAddr,
     port: u16,
-    /// When each Lease was last seen to change, by name, with its version of then.
+    /// For each Lease by name: its last seen version, and when that changed.
     seen: HashMap<String, (String, Instant)>,
-    /// Whether what an earlier process said in this master's Lease was taken back.
+    /// Whether the mark that a previous process left in this master's Lease has been cleared.
     has_arrived: bool,
 }
 
@@ -62,7 +63,7 @@ impl Masters {
         format!("apiserver-{}", digest.get(..26).unwrap_or_default())
     }
 
-    async fn look(&mut self) -> Result<Vec<Known>, ApiError> {
+    async fn look(&mut self) -> Result<Vec<MasterLease>, ApiError> {
         let options = ListOptions {
             namespace: NAMESPACE.to_owned(),
             label_selector: format!("{LABEL}=kube-apiserver"),
@@ -80,13 +81,13 @@ impl Masters {
             }
             let address = object["metadata"]["annotations"][ADDRESS].as_str().and_then(|a| a.parse().ok());
             let is_leaving = object["metadata"]["annotations"][LEAVING].is_string();
-            known.push(Known { name, address, silent: seen.1.elapsed(), is_leaving });
+            known.push(MasterLease { name, address, silent: seen.1.elapsed(), is_leaving });
         }
         self.seen.retain(|name, _| known.iter().any(|k| k.name == *name));
         Ok(known)
     }
 
-    /// Changes what is there, or creates it.
+    /// Updates an object, or creates it if it does not exist.
     async fn put(&self, gvr: &Gvr, namespace: &str, object: &Value) -> Result<(), ApiError> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let (at, body) = (ResourceRef::new(gvr, namespace, name), Bytes::from(object.to_string()));
@@ -99,7 +100,7 @@ impl Masters {
         }
     }
 
-    /// Renews this master's Lease where somebody looks at it, and corrects the endpoints.
+    /// Renews this master's Lease if other masters are watching it, and corrects the endpoints.
     pub(crate) async fn reconcile(&mut self) -> Result<(), ApiError> {
         let name = self.lease();
         let known = self.look().await?;
@@ -152,7 +153,7 @@ impl Masters {
         }
     }
 
-    /// Writes the endpoints where they are wrong: those that are there and live, and this master.
+    /// Updates the endpoints, if necessary, to this master and the listed masters that are alive.
     async fn endpoints(&self, alive: &BTreeSet<IpAddr>) -> Result<(), ApiError> {
         let slice = self.slice().await?;
         let listed: BTreeSet<IpAddr> = addresses(&slice).collect();
@@ -191,7 +192,7 @@ impl Masters {
         self.put(&SLICES, "default", &slice).await
     }
 
-    /// Keeps the endpoints right until `cancel`.
+    /// Reconciles the endpoints until `cancel` fires.
     pub(crate) async fn keep(mut self, cancel: CancellationToken) {
         let mut said = false;
         loop {
@@ -202,7 +203,7 @@ impl Masters {
             match self.reconcile().await {
                 Ok(()) => said = false,
                 Err(error) if !said => {
-                    tracing::warn!(%error, "the endpoints of the masters cannot be written, trying again");
+                    tracing::warn!(%error, "failed to update the endpoints of default/kubernetes, retrying");
                     said = true;
                 }
                 Err(_) => {}
@@ -216,7 +217,7 @@ fn addresses(slice: &Value) -> impl Iterator<Item = IpAddr> {
     endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok())
 }
 
-/// As a refusal of the start.
+/// Converts the error for reporting at startup.
 pub(crate) fn status(error: ApiError) -> Status {
     match error {
         ApiError::Status(status) => status,

@@ -1,4 +1,4 @@
-//! Which Events go: those past their time, and the oldest where there are too many.
+//! Deletes expired Events, and the oldest ones if there are too many.
 
 use crate::config::Config;
 use orlop_apimachinery::Object;
@@ -10,10 +10,10 @@ use serde_json::Value;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// Deletions in one transaction.
+/// The number of deletions in one transaction.
 const BATCH: usize = 100;
 
-/// Deletes the Events that are to go.
+/// Deletes expired and surplus Events.
 pub(crate) async fn expire(cache: &WatchCache, store: &dyn Store, config: &Config) {
     let (now, most) = (jiff::Timestamp::now().as_second(), config.max_events);
     for cacher in cache.cachers() {
@@ -28,21 +28,21 @@ pub(crate) async fn expire(cache: &WatchCache, store: &dyn Store, config: &Confi
             doomed.iter().map(|entry| key(entry.object())).collect::<Vec<_>>()
         });
         for keys in doomed.await.unwrap_or_default().chunks(BATCH) {
-            // Other servers expire events, too, and write them: what is no longer as it was waits for the next round.
+            // Other servers also expire and update Events. Any that have changed are left for the next round.
             let compares = keys
                 .iter()
                 .map(|(key, revision)| Compare::ModRevision { key: key.clone(), revision: *revision });
             let success = keys.iter().map(|(key, _)| Op::Delete { key: key.clone() }).collect();
             let txn = Txn { compares: compares.collect(), success, ..Txn::default() };
             if let Err(error) = store.txn(txn).await {
-                tracing::warn!(%error, "expired events cannot be deleted, trying again later");
+                tracing::warn!(%error, "failed to delete expired events, retrying later");
                 return;
             }
         }
     }
 }
 
-/// Whether an Event was made, and last seen, at the second `oldest` or before.
+/// Whether an Event was created and last seen at or before `oldest`, in Unix seconds.
 fn is_older(event: &Object, oldest: i64) -> bool {
     let seconds = |text: &str| text.parse::<jiff::Timestamp>().ok().map(|t| t.as_second());
     if seconds(&event.meta().creation_timestamp).is_none_or(|t| t > oldest) {
@@ -55,8 +55,8 @@ fn is_older(event: &Object, oldest: i64) -> bool {
         .all(|t| t <= oldest)
 }
 
-/// Those of `all`, which come namespace by namespace, that are more than `most`: the ones written longest ago, of the
-/// namespaces that have the most. So a flood in one namespace takes no Events from a quiet one.
+/// Returns the Events beyond the limit `most`. `all` must be grouped by namespace. The least recently written Events of
+/// the largest namespaces are chosen, so a flood in one namespace does not evict Events from a quiet one.
 fn surplus(mut all: Vec<Arc<Entry>>, most: usize) -> Vec<Arc<Entry>> {
     if all.len() <= most {
         return Vec::new();

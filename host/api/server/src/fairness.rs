@@ -1,7 +1,8 @@
-//! Priority and fairness: a request is of a flow, a flow of a level, and a level has so many seats.
+//! API Priority and Fairness: each request belongs to a flow, each flow to a priority level, and each level has a
+//! number of seats.
 //!
-//! Who finds a seat sits down at once, which is all that an idle server does. Where a level is full, its flows wait in queues
-//! and take turns, so that one that floods the server waits behind itself alone.
+//! A request runs immediately if a seat is free, which is always the case on an idle server. If a level is full, its
+//! flows wait in queues and take turns, so a client that floods the server only delays itself.
 //!
 //! Source: `apiserver/pkg/util/flowcontrol`.
 
@@ -10,7 +11,7 @@ mod objects;
 mod schema;
 mod shares;
 
-pub(crate) use level::{Refused, Seat};
+pub(crate) use level::{Rejection, Seat};
 pub(crate) use objects::run;
 
 use crate::path::Route;
@@ -31,36 +32,36 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Objects that a list reads for each of its seats, and the most that it takes.
-const OBJECTS: usize = 100;
+/// A list takes one seat for this many objects, up to [`MAX_SEATS`].
+const OBJECTS_PER_SEAT: usize = 100;
 const MAX_SEATS: usize = 10;
 
-/// All levels and schemas.
+/// All priority levels and FlowSchemas.
 pub(crate) struct Fairness {
-    /// Seats of the whole server.
+    /// The total number of seats.
     seats: usize,
-    /// How long somebody waits for his.
+    /// How long a request may wait for a seat.
     max_wait: Duration,
-    known: Mutex<Known>,
+    known: Mutex<Configuration>,
     now: ArcSwap<Plan>,
 }
 
-/// The objects, by name.
+/// The API objects, by name.
 #[derive(Default)]
-struct Known {
+struct Configuration {
     schemas: BTreeMap<String, Value>,
     levels: BTreeMap<String, Value>,
 }
 
-/// What follows from them.
+/// The configuration derived from the API objects.
 #[derive(Default)]
 struct Plan {
-    /// In the order in which they are tried.
+    /// In matching order.
     schemas: Vec<Schema>,
     levels: BTreeMap<String, Arc<Level>>,
 }
 
-/// How a request was judged, for the headers of its answer.
+/// The FlowSchema and priority level of a request, for the response headers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Classification {
     pub(crate) schema: Option<HeaderValue>,
@@ -68,7 +69,7 @@ pub(crate) struct Classification {
 }
 
 impl Classification {
-    /// The answer with the headers that say it.
+    /// Adds the classification headers to a response.
     pub(crate) fn add_headers<B>(self, mut answer: Response<B>) -> Response<B> {
         for (name, uid) in [
             ("x-kubernetes-pf-flowschema-uid", self.schema),
@@ -83,8 +84,8 @@ impl Classification {
 }
 
 impl Fairness {
-    /// Follows the objects in `cache`; call it before the cache is loaded. Until there are any, those count that every
-    /// cluster has.
+    /// Follows the objects in `cache`. Call this before the cache is loaded. The defaults apply until objects are
+    /// stored.
     pub(crate) fn follow(cache: &WatchCache, seats: usize, max_wait: Duration) -> Arc<Self> {
         let fairness = Self { seats, max_wait, known: Mutex::default(), now: ArcSwap::default() };
         let fairness = Arc::new(fairness);
@@ -110,14 +111,14 @@ impl Fairness {
             None => objects.remove(name),
         };
         drop(known);
-        // Most changes are of the status.
+        // Most changes affect only the status.
         let spec = |object: &Option<Value>| object.as_ref().and_then(|object| object.get("spec").cloned());
         if spec(&before) != spec(&object) || before.is_none() {
             self.plan();
         }
     }
 
-    /// Makes the plan anew. A level keeps its seats and queues as long as it has its name.
+    /// Rebuilds the plan. A level keeps its seats and queues as long as its name exists.
     fn plan(&self) {
         let known = self.known.lock();
         let before = self.now.load();
@@ -126,7 +127,8 @@ impl Fairness {
         };
         let complete = |stored: &BTreeMap<String, Value>, defaults: Vec<Value>| {
             let mut all = stored.clone();
-            // Two of each are always there; the others until somebody could have removed them.
+            // The two mandatory objects of each kind always apply. The other defaults apply only until objects are
+            // stored, because users may delete them.
             let count = if stored.is_empty() { defaults.len() } else { 2 };
             for object in defaults.into_iter().take(count) {
                 all.entry(name(&object)).or_insert(object);
@@ -148,16 +150,16 @@ impl Fairness {
         self.now.store(Arc::new(Plan { schemas, levels }));
     }
 
-    /// Finds a seat for a request, or waits for one.
+    /// Acquires a seat for a request, waiting if necessary.
     pub(crate) async fn enter(
         &self,
         user: &UserInfo,
         asked: &Attributes<'_>,
         width: impl FnOnce() -> usize,
-    ) -> (Classification, Result<Option<Seat>, Refused>) {
+    ) -> (Classification, Result<Option<Seat>, Rejection>) {
         let plan = self.now.load_full();
         let Some(schema) = plan.schemas.iter().find(|schema| schema.matches(user, asked)) else {
-            // The last one matches everybody who has a group.
+            // The catch-all schema matches every user that has a group.
             return (Classification::default(), Ok(None));
         };
         let classification = Classification { schema: schema.uid.clone(), level: schema.level_uid.clone() };
@@ -174,21 +176,21 @@ impl Fairness {
         (classification, seat.map(Some))
     }
 
-    /// The seats of each level: its own, those that it has, that are taken, and that are waited for.
+    /// Returns the seats of each level: nominal, current limit, executing and queued.
     pub(crate) fn seats(&self) -> Vec<(String, [usize; 4])> {
         let seats =
             |level: &Level| level.with(|state| [state.nominal, state.limit, state.taken, state.waiting]);
         self.now.load().levels.iter().map(|(name, level)| (name.clone(), seats(level))).collect()
     }
 
-    /// Lends seats that nobody wants to levels that need them.
+    /// Lends unused seats to the levels that need them.
     pub(crate) fn share(&self) {
         let levels: Vec<Arc<Level>> = self.now.load().levels.values().cloned().collect();
         shares::share(&levels, self.seats);
     }
 }
 
-/// Seats that a list or the beginning of a watch takes: it reads many objects.
+/// Returns the seats that a list or the start of a watch takes, which depends on how many objects it reads.
 pub(crate) fn width(cache: &WatchCache, route: &Route, verb: &str, query: &Query) -> usize {
     let Route::Resource(path) = route else { return 1 };
     if !matches!(verb, "list" | "watch")
@@ -200,5 +202,5 @@ pub(crate) fn width(cache: &WatchCache, route: &Route, verb: &str, query: &Query
     let count = row.and_then(|row| cache.cacher(&row)).map_or(0, |cacher| cacher.len());
     let limit = query.number("limit").ok().flatten().and_then(|limit| usize::try_from(limit).ok());
     let read = limit.filter(|limit| *limit > 0).map_or(count, |limit| count.min(limit));
-    read.div_ceil(OBJECTS).clamp(1, MAX_SEATS)
+    read.div_ceil(OBJECTS_PER_SEAT).clamp(1, MAX_SEATS)
 }

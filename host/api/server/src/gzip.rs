@@ -1,4 +1,4 @@
-//! Large answers are compressed for clients that ask for it, piece by piece as these read.
+//! Compresses large responses for clients that accept gzip, incrementally as the client reads.
 
 use crate::body::{self, Chain, ResponseBody};
 use bytes::{Buf, Bytes};
@@ -9,12 +9,12 @@ use http::{HeaderMap, header};
 use hyper::body::Frame;
 use std::io::{self, Write};
 
-/// As upstream: smaller answers are not worth it.
+/// Smaller responses are not worth compressing. This matches upstream.
 pub(crate) const MIN_BYTES: usize = 128 << 10;
-/// Bytes that are compressed before other requests have their turn.
-const PIECE: usize = 256 << 10;
+/// How many bytes are compressed before yielding to other requests.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Whether a request takes gzip.
+/// Whether a request accepts gzip.
 pub(crate) fn is_accepted(asked: &HeaderMap) -> bool {
     let said = asked.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     said.flat_map(|value| value.split(',')).any(|one| {
@@ -24,11 +24,11 @@ pub(crate) fn is_accepted(asked: &HeaderMap) -> bool {
     })
 }
 
-/// The body of `plain`, compressed.
+/// Returns `plain` as a compressed body.
 pub(crate) fn body(mut plain: Chain) -> ResponseBody {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let pieces = (0..plain.remaining().div_ceil(PIECE)).map(move |_| {
-        encoder.write_all(&plain.copy_to_bytes(PIECE.min(plain.remaining())))?;
+    let pieces = (0..plain.remaining().div_ceil(CHUNK_BYTES)).map(move |_| {
+        encoder.write_all(&plain.copy_to_bytes(CHUNK_BYTES.min(plain.remaining())))?;
         if plain.is_empty() {
             encoder.try_finish()?;
         }
@@ -46,7 +46,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     #[test]
-    fn a_weight_of_zero_refuses() {
+    fn a_quality_of_zero_rejects_gzip() {
         for (said, takes) in
             [("gzip", true), ("br, GZIP;q=0.5", true), ("gzip; q=0", false), ("identity", false)]
         {
@@ -59,11 +59,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_make_one_stream() {
+    async fn chunks_form_one_gzip_stream() {
         let mut plain = Chain::default();
         (0..50_000).for_each(|i| plain.push(format!("{{\"name\":{i}}},")));
         let packed = body(plain.clone()).collect().await.unwrap().to_bytes();
-        assert!(plain.remaining() > 2 * PIECE && packed.len() < plain.remaining() / 2);
+        assert!(plain.remaining() > 2 * CHUNK_BYTES && packed.len() < plain.remaining() / 2);
         assert!(io::read_to_string(flate2::read::GzDecoder::new(&*packed)).unwrap() == plain.into_bytes());
     }
 }

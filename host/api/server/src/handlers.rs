@@ -1,4 +1,4 @@
-//! Requests for resources: from path and method to the machine, and back to a response.
+//! Handles requests for resources: calls the verb for the path and method, and renders the response.
 
 use crate::audit::Record;
 use crate::body::{self, Chain, ResponseBody};
@@ -33,7 +33,7 @@ use orlop_rest::{decode, patch};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A list of more objects is written on a thread that serves no requests: a Table of all pods takes seconds.
+/// Longer lists are rendered on a blocking thread, because a Table of all pods takes seconds.
 const LONG_LIST: usize = 256;
 
 /// Handles requests for the resources that this server serves itself.
@@ -55,7 +55,7 @@ struct Call<'a> {
     accepted: Accepted,
 }
 
-/// Answers a request for a resource; it is authorized already.
+/// Handles an authorized request for a resource.
 pub(crate) fn resource<'a>(
     handler: &'a ResourceHandler,
     cx: &'a RequestCx,
@@ -101,7 +101,7 @@ async fn dispatch(
         return node_proxy::stream(&handler.proxy, cx, request, &target, *stream).await;
     }
     if let Some(SubresourceKind::Proxy) = target.kind() {
-        // Whatever the method: the server behind it knows what it offers.
+        // All methods are proxied, because only the backend knows which ones it supports.
         return proxy::answer(&handler.proxy, cx, request, &target, &path.rest).await;
     }
     if let Some(SubresourceKind::PluginStream(stream)) = target.kind() {
@@ -150,7 +150,7 @@ impl Call<'_> {
         Ok(View { row, accepted: self.accepted, include, context: self.cx.context() })
     }
 
-    /// Has the audit log tell the answer, as JSON whatever the client likes.
+    /// Records the response in the audit log, as JSON regardless of the requested encoding.
     fn audit_response(&self, mut view: View<'_>, render: impl FnOnce(&View<'_>) -> Result<Chain, Status>) {
         if let Some(record) = &self.audit {
             view.accepted.encoding = Encoding::Json;
@@ -168,7 +168,7 @@ impl Call<'_> {
         response
     }
 
-    /// An object of the row's own kind.
+    /// Renders an object of the resource's own kind.
     fn show(
         &self,
         request: &HttpRequest,
@@ -181,7 +181,7 @@ impl Call<'_> {
         Ok(self.answer(request, code, chain))
     }
 
-    /// An object that only answers, such as a review: it has no Table.
+    /// Renders an object that is not stored, such as a review. It has no Table form.
     fn show_plain(
         &self,
         request: &HttpRequest,
@@ -324,7 +324,7 @@ impl Call<'_> {
     }
 }
 
-/// A refusal whose metadata has a token for the rest of the list.
+/// Builds an error response whose metadata has a continue token for the rest of the list.
 fn continue_expired(status: &Status, token: &str) -> Response<ResponseBody> {
     let mut response = status_response(status);
     let value = serde_json::from_slice::<Value>(&status.to_json()).ok().zip(read::renewed(token));

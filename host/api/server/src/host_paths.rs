@@ -1,4 +1,5 @@
-//! Paths below `/orlop/` that whoever runs this server answers: the masters of the cluster, which are no objects.
+//! The paths below `/orlop/`, which the embedding program serves. They describe the cluster's masters, which are not
+//! API objects.
 
 use crate::body::{self, ResponseBody};
 use crate::request::HttpRequest;
@@ -11,13 +12,13 @@ use orlop_cacher::status;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Answers what this server does not know itself.
+/// Handles the requests below `/orlop/`.
 #[async_trait]
 pub trait HostPaths: Send + Sync + 'static {
-    /// Answers a request, which is authorized. `path` begins with `/orlop/`.
+    /// Handles an authorized request. `path` starts with `/orlop/`.
     ///
     /// # Errors
-    /// What the client gets; `NotFound` for a path that is not known.
+    /// The status for the client. An unknown path is `NotFound`.
     async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status>;
 }
 

@@ -1,6 +1,6 @@
-//! Paths that are no resources: discovery, OpenAPI, version, health, metrics, token keys.
+//! Non-resource paths: discovery, OpenAPI, version, health, metrics and token keys.
 //!
-//! Who comes here is authorized already, for just this path.
+//! Requests have already been authorized for their exact path.
 
 mod health;
 
@@ -47,16 +47,16 @@ pub(crate) struct MetricSources {
     pub(crate) fairness: Arc<Fairness>,
 }
 
-/// A `Status` that is the answer.
-pub(crate) struct Refusal(Status);
+/// An error response with a `Status` body.
+pub(crate) struct StatusError(Status);
 
-impl From<Status> for Refusal {
+impl From<Status> for StatusError {
     fn from(status: Status) -> Self {
         Self(status)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for StatusError {
     fn into_response(self) -> Response {
         of_status(&self.0).map(Body::from)
     }
@@ -73,9 +73,9 @@ impl<S: Sync> FromRequestParts<S> for UrlQuery {
     }
 }
 
-type Answer = Result<Response, Refusal>;
+type HandlerResult = Result<Response, StatusError>;
 
-/// Answers requests that are for no resource.
+/// Builds the router for non-resource requests.
 pub(crate) fn router(metadata: Metadata, health: Health, sources: MetricSources) -> Router {
     let health = Arc::new(health);
     let mut router = Router::new()
@@ -103,19 +103,19 @@ pub(crate) fn router(metadata: Metadata, health: Health, sources: MetricSources)
             .route(&format!("/{which}/{{check}}"), get(one).with_state(health.clone()));
     }
     router
-        .fallback(|| async { Refusal(status::no_such_path()) })
-        .method_not_allowed_fallback(|| async { Refusal(status::method_not_allowed()) })
+        .fallback(|| async { StatusError(status::no_such_path()) })
+        .method_not_allowed_fallback(|| async { StatusError(status::method_not_allowed()) })
         .with_state(Arc::new(metadata))
 }
 
-/// An object as JSON, or as YAML where the client likes that better.
-fn show(headers: &HeaderMap, value: &Value) -> Answer {
+/// Renders an object as JSON, or as YAML if the client prefers that.
+fn show(headers: &HeaderMap, value: &Value) -> HandlerResult {
     let accepted =
         negotiate::accept(text(headers, header::ACCEPT), false, true).map_or(Encoding::Json, |a| a.encoding);
     let json = serde_json::to_vec(value).map_err(|e| Status::internal(e.to_string()))?;
     let (kind, bytes) = match accepted {
         Encoding::Json => ("application/json", json),
-        // Only what discovery consists of has such a form.
+        // Only the discovery types have a protobuf encoding.
         Encoding::Protobuf => match render::protobuf::body(&json) {
             Ok(body) => (negotiate::PROTOBUF, body.into_bytes().to_vec()),
             Err(_) => ("application/json", json),
@@ -125,7 +125,7 @@ fn show(headers: &HeaderMap, value: &Value) -> Answer {
     Ok(([(header::CONTENT_TYPE, kind)], bytes).into_response())
 }
 
-fn show_known(headers: &HeaderMap, value: Option<Value>) -> Answer {
+fn show_known(headers: &HeaderMap, value: Option<Value>) -> HandlerResult {
     show(headers, &value.ok_or_else(status::no_such_path)?)
 }
 
@@ -133,19 +133,19 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     headers.get(name).and_then(|v| v.to_str().ok())
 }
 
-async fn paths(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+async fn paths(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> HandlerResult {
     show(&headers, &json!({"paths": root_paths(&Served::now(&state.catalog))}))
 }
 
-async fn version(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+async fn version(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> HandlerResult {
     show(&headers, &version::version(&state.config.origin))
 }
 
-async fn token_keys(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+async fn token_keys(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> HandlerResult {
     show(&headers, &state.tokens.jwks())
 }
 
-async fn openid_configuration(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+async fn openid_configuration(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> HandlerResult {
     let uri =
         format!("https://{}:{}/openid/v1/jwks", state.config.advertise_address, state.config.secure_port);
     show(&headers, &state.tokens.openid_configuration(&uri))
@@ -157,11 +157,15 @@ async fn legacy_resources(
     State(state): State<Arc<Metadata>>,
     Path(version): Path<String>,
     headers: HeaderMap,
-) -> Answer {
+) -> HandlerResult {
     show_known(&headers, discovery::api_resource_list(&state.catalog.cache.resources.served(), "", &version))
 }
 
-async fn group(State(state): State<Arc<Metadata>>, Path(group): Path<String>, headers: HeaderMap) -> Answer {
+async fn group(
+    State(state): State<Arc<Metadata>>,
+    Path(group): Path<String>,
+    headers: HeaderMap,
+) -> HandlerResult {
     show_known(&headers, discovery::api_group(&Served::now(&state.catalog), &group))
 }
 
@@ -169,14 +173,14 @@ async fn resources(
     State(state): State<Arc<Metadata>>,
     Path((group, version)): Path<(String, String)>,
     headers: HeaderMap,
-) -> Answer {
+) -> HandlerResult {
     show_known(
         &headers,
         discovery::api_resource_list(&state.catalog.cache.resources.served(), &group, &version),
     )
 }
 
-async fn listed(State(state): State<Arc<Metadata>>, asked: HeaderMap, legacy: bool) -> Answer {
+async fn listed(State(state): State<Arc<Metadata>>, asked: HeaderMap, legacy: bool) -> HandlerResult {
     let served = Served::now(&state.catalog);
     if !discovery::wants_aggregated(text(&asked, header::ACCEPT).unwrap_or_default()) {
         let address = format!("{}:{}", state.config.advertise_address, state.config.secure_port);
@@ -208,7 +212,7 @@ fn matches_etag(headers: &HeaderMap, etag: &str) -> bool {
 
 // === OpenAPI ===
 
-async fn openapi_index(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+async fn openapi_index(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> HandlerResult {
     show(&headers, &openapi::index(&state.catalog))
 }
 
@@ -216,10 +220,13 @@ async fn openapi_v2(
     State(state): State<Arc<Metadata>>,
     headers: HeaderMap,
     UrlQuery(query): UrlQuery,
-) -> Answer {
+) -> HandlerResult {
     let accept = text(&headers, header::ACCEPT).unwrap_or_default();
-    // Where the protobuf form is what the client likes best.
-    if negotiate::clauses(accept).first().is_some_and(|c| openapi::protobuf::ASKED.contains(&c.media)) {
+    // Use protobuf if that is the client's first choice.
+    if negotiate::clauses(accept)
+        .first()
+        .is_some_and(|c| openapi::protobuf::ACCEPTED_MEDIA_TYPES.contains(&c.media))
+    {
         return rendered_as(
             &headers,
             &query,
@@ -235,13 +242,13 @@ async fn openapi_v3(
     Path(document): Path<String>,
     headers: HeaderMap,
     UrlQuery(query): UrlQuery,
-) -> Answer {
+) -> HandlerResult {
     let document =
         state.documents.v3(&state.catalog.cache.resources, &document)?.ok_or_else(status::no_such_path)?;
     rendered(&headers, &query, &document)
 }
 
-fn rendered(headers: &HeaderMap, query: &Query, document: &openapi::Document) -> Answer {
+fn rendered(headers: &HeaderMap, query: &Query, document: &openapi::Document) -> HandlerResult {
     let accept = text(headers, header::ACCEPT).unwrap_or_default();
     let acceptable = accept.is_empty()
         || negotiate::clauses(accept)
@@ -258,7 +265,7 @@ fn rendered_as(
     query: &Query,
     document: &openapi::Document,
     media: &'static str,
-) -> Answer {
+) -> HandlerResult {
     let cache = if query.has("hash") { "public, immutable" } else { "no-cache, private" };
     let headers = [
         (header::CONTENT_TYPE, media),
@@ -302,7 +309,7 @@ fn root_paths(served: &Served) -> Vec<String> {
     out
 }
 
-// === how the server does ===
+// === metrics ===
 
 async fn metrics(State(sources): State<Arc<MetricSources>>) -> Response {
     (
@@ -312,7 +319,7 @@ async fn metrics(State(sources): State<Arc<MetricSources>>) -> Response {
         .into_response()
 }
 
-async fn history(UrlQuery(query): UrlQuery) -> Answer {
+async fn history(UrlQuery(query): UrlQuery) -> HandlerResult {
     let figures = serde_json::to_vec(&crate::metrics::history(&query).await?)
         .map_err(|e| Status::internal(e.to_string()))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], figures).into_response())

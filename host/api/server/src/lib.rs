@@ -53,7 +53,7 @@ pub use orlop_auth::authz::{self, AuthorizationWebhookConfig};
 pub use orlop_auth::configuration::ConfigurationError;
 pub use orlop_cacher::cache::UnreadableObjects;
 pub use orlop_cacher::storage::{cluster_info_key, stored_object};
-pub use orlop_rest::builtin::pods::standalone::validate_pod;
+pub use orlop_rest::builtin::pods::standalone::{PodValidationError, validate_pod};
 pub use orlop_rest::builtin::services::allocator::ServiceNetwork;
 pub use pages::{PageRequest, Pages};
 pub use server::{ApiServer, Parts, StartError};

@@ -1,4 +1,5 @@
-//! Accepts HTTPS connections and hands their requests to the [`Pipeline`]. On shutdown it drains them, so that no request is lost.
+//! Accepts HTTPS connections and passes their requests to the [`Pipeline`]. On shutdown it drains the connections, so
+//! that no request is lost.
 
 use crate::body::{self, ResponseBody};
 use crate::metrics;
@@ -25,10 +26,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The connections of one listener.
 pub(crate) struct Listener {
     pub(crate) connections: TaskTracker,
-    /// Clients of HTTP/1 are told with each answer not to use its connection again: to close one that rests would cut off
-    /// a request that is on its way.
+    /// Once cancelled, each HTTP/1 response asks the client not to reuse the connection. Closing an idle connection
+    /// instead could cut off a request that is in transit.
     pub(crate) warned: CancellationToken,
-    /// Connections end when their requests have, and watches at once.
+    /// Once cancelled, connections close when their requests finish, and watches end immediately.
     pub(crate) closed: CancellationToken,
 }
 
@@ -80,7 +81,8 @@ impl Listener {
         orlop_serving::serve(socket, tls, limits, tasks, cancel, service).await;
     }
 
-    /// Gives an answer what the door has to say. One that is `endless` ends when the door closes, between two pieces.
+    /// Applies the listener's shutdown state to a response. An `endless` response ends between two chunks when the
+    /// listener closes.
     pub(crate) fn finish_response(
         &self,
         response: &mut Response<ResponseBody>,

@@ -1,5 +1,5 @@
-//! The API without HTTP, for the parts of the same process: the whole pipeline with a given
-//! identity, on the very objects of the watch cache.
+//! The API without HTTP, for components in the same process. Requests pass the full pipeline with a given identity, and
+//! share the objects of the watch cache.
 
 mod audited;
 
@@ -54,9 +54,9 @@ impl Loopback {
 pub struct LoopbackClient {
     api: Arc<Loopback>,
     user: Arc<UserInfo>,
-    /// Of the one request that this client is for, where it is audited.
+    /// The audit record, if this client was created for a single audited request.
     audit: Option<Arc<Record>>,
-    /// For the types of other servers.
+    /// The client for aggregated APIs.
     aggregated: Arc<OnceLock<HttpsClient>>,
 }
 
@@ -106,7 +106,7 @@ impl LoopbackClient {
         Self { api, user: Arc::new(user), audit: None, aggregated: Arc::default() }
     }
 
-    /// Whom to ask instead, where another server answers for a resource.
+    /// Returns the client to use instead if an aggregated API server serves the resource.
     fn elsewhere(&self, gvr: &Gvr) -> Result<Option<&HttpsClient>, Status> {
         if self.api.aggregation.remote(&gvr.group, &gvr.version).is_none() {
             return Ok(None);
@@ -174,11 +174,11 @@ impl LoopbackClient {
 
 fn logged(cx: &RequestCx) {
     for warning in cx.warnings.lock().iter() {
-        tracing::debug!(user = cx.user.name, warning, "the API warned");
+        tracing::debug!(user = cx.user.name, warning, "API warning");
     }
 }
 
-/// The object that came of a write.
+/// Returns the object that a write produced.
 fn written(cx: &RequestCx, outcome: Outcome) -> Result<Arc<Object>, ApiError> {
     logged(cx);
     match outcome {
@@ -208,7 +208,7 @@ impl ApiClient for LoopbackClient {
         let own =
             described.filter(|one| self.api.aggregation.remote(&one.gvr.group, &one.gvr.version).is_none());
         let mut all: Vec<ApiResource> = own.chain(local_client::resources(&self.api.aggregation)).collect();
-        // The versions of a group stand in their order.
+        // The versions of a group are in priority order.
         for one in &mut all {
             one.preferred = seen.insert((one.gvr.group.clone(), one.gvr.resource.clone()));
         }

@@ -1,4 +1,4 @@
-//! What goes on in the background: expiry of events, compaction, fresh policies, sweeping.
+//! Background maintenance: event expiry, compaction, policy reloading and sweeping.
 
 use crate::config::Config;
 use crate::expiry::expire;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-/// Forgets old states and objects past their time until the server is cancelled.
+/// Compacts old revisions and deletes expired objects until the server is cancelled.
 pub(crate) async fn run(
     cache: Arc<WatchCache>,
     store: Arc<dyn Store>,
@@ -28,11 +28,11 @@ pub(crate) async fn run(
             () = cancel.cancelled() => return,
             _ = compaction.tick() => {
                 let now = cache.revision();
-                // What was current one interval ago goes: everything younger stays readable.
+                // Compact up to the revision that was current one interval ago. Newer revisions stay readable.
                 match store.compact(last).await {
-                    // The store forgets more by itself where the disk has little room.
+                    // The store compacts further by itself when disk space is low.
                     Ok(()) | Err(StoreError::Compacted { .. }) => {}
-                    Err(error) => tracing::warn!(%error, revision = last, "compaction failed, trying again later"),
+                    Err(error) => tracing::warn!(%error, revision = last, "compaction failed, retrying later"),
                 }
                 last = now;
             }
@@ -45,7 +45,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Reads changed policies until the server is cancelled.
+/// Reloads changed policies until the server is cancelled.
 pub(crate) async fn policies(policies: Arc<Policies>, cancel: CancellationToken) {
     let mut ticks = interval(Duration::from_secs(2));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -53,11 +53,11 @@ pub(crate) async fn policies(policies: Arc<Policies>, cancel: CancellationToken)
         tokio::select! {
             () = cancel.cancelled() => return,
             _ = ticks.tick() => match policies.reload() {
-                Ok(true) => tracing::info!("new authorization policies are in force"),
+                Ok(true) => tracing::info!("reloaded the authorization policies"),
                 Ok(false) => {}
                 Err(error) => {
                     let why = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
-                    tracing::error!(%error, why, "authorization policies cannot be used, the last good ones stay");
+                    tracing::error!(%error, why, "failed to reload the authorization policies, keeping the previous ones");
                 }
             },
         }

@@ -1,4 +1,4 @@
-//! What the server tells of itself, under upstream's names: `/metrics`, `/metrics/history`, and the spans of requests and pods.
+//! The server's telemetry, under upstream's names: `/metrics`, `/metrics/history`, and the spans of requests and pods.
 
 mod requests;
 
@@ -12,16 +12,15 @@ use orlop_cacher::cache::WatchCache;
 use orlop_cacher::status;
 use orlop_rest::builtin::census;
 use orlop_telemetry::history::{self, MetricsHistory};
-use orlop_telemetry::metrics::{Server, Snapshot};
+use orlop_telemetry::metrics::{Exposition, Server, Snapshot};
 use parking_lot::Mutex;
-use std::fmt::{Display, Write};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Renders metrics of another part of the process.
+/// Renders the metrics of another component of the process.
 type Source = Box<dyn Fn() -> String + Send + Sync>;
 
-/// What belongs to one server, and not to its process.
+/// The metrics of one server, as opposed to those of the whole process.
 #[derive(Default)]
 pub(crate) struct Metrics {
     pub(crate) reading: AtomicI64,
@@ -31,7 +30,7 @@ pub(crate) struct Metrics {
     sources: Mutex<Vec<Source>>,
 }
 
-/// One of the requests in flight.
+/// A guard that counts one request as in flight.
 pub(crate) struct InFlight<'a>(&'a AtomicI64);
 
 impl Drop for InFlight<'_> {
@@ -49,107 +48,107 @@ impl Metrics {
         InFlight(count)
     }
 
-    /// Adds what `source` renders to every answer.
+    /// Adds the output of `source` to every scrape.
     pub(crate) fn join(&self, source: Source) {
         self.sources.lock().push(source);
     }
 }
 
-/// Writes samples, each with its labels. These are names of the API, which need no escapes.
-fn family<V: Display>(
-    out: &mut String,
-    name: &str,
-    help: &str,
-    samples: impl IntoIterator<Item = (String, V)>,
-) {
-    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    for (labels, value) in samples {
-        let _ = if labels.is_empty() {
-            writeln!(out, "{name} {value}")
-        } else {
-            writeln!(out, "{name}{{{labels}}} {value}")
-        };
-    }
-}
-
-/// Prometheus' text format.
+/// Renders all metrics in the Prometheus text format.
 pub(crate) fn render(own: &Metrics, cache: &WatchCache, fairness: &Fairness) -> String {
-    let cachers = cache.cachers();
+    let mut out = Exposition::default();
+    add_requests(&mut out, own);
+    add_cache(&mut out, cache);
+    add_flow_control(&mut out, fairness);
     let mut text = Snapshot::take().text(Server::Api);
-    let out = &mut text;
-    let in_flight = [("readOnly", &own.reading), ("mutating", &own.mutating)]
-        .map(|(kind, count)| (format!("request_kind=\"{kind}\""), count.load(Ordering::Relaxed)));
-    family(out, "apiserver_current_inflight_requests", "Requests that are worked on.", in_flight);
-    for (name, help, value) in [
-        (
-            "apiserver_dropped_requests_total",
-            "Requests that found no seat.",
-            own.rejected.load(Ordering::Relaxed),
-        ),
-        (
-            "apiserver_watch_events_total",
-            "Events that watches were sent.",
-            own.watch_events.load(Ordering::Relaxed),
-        ),
-        ("orlop_apiserver_cache_revision", "The newest revision that readers see.", cache.revision()),
-    ] {
-        family(out, name, help, [(String::new(), value)]);
-    }
-    let objects = cachers.iter().map(|c| (format!("resource=\"{}\"", c.row().gvr.group_resource()), c.len()));
-    family(out, "apiserver_storage_objects", "Objects that are stored.", objects);
-    let watches = cachers.iter().map(|cacher| {
-        let gvr = &cacher.row().gvr;
-        let labels = format!(
-            "component=\"apiserver\",group=\"{}\",resource=\"{}\",verb=\"WATCH\"",
-            gvr.group, gvr.resource
-        );
-        (labels, cacher.watches())
-    });
-    family(out, "apiserver_longrunning_requests", "Watches that are open.", watches);
-    let services =
-        cachers.iter().filter(|cacher| cacher.row().storage().is_some() && cacher.row().kind == "APIService");
-    let services = services
-        .filter(|cacher| cacher.row().custom.is_none())
-        .flat_map(|cacher| cacher.all())
-        .map(|entry| {
-            let is_available = census::condition(entry.object(), "Available").is_some_and(census::is_true);
-            (format!("name={:?}", entry.object().name()), u8::from(!is_available))
-        });
-    family(out, "aggregator_unavailable_apiservice", "1 for an APIService that does not answer.", services);
-    let levels = fairness.seats();
-    for (at, (name, help)) in [
-        ("apiserver_flowcontrol_nominal_limit_seats", "Seats that are a priority level's own."),
-        ("apiserver_flowcontrol_current_limit_seats", "Seats that it has, with those lent and borrowed."),
-        ("apiserver_flowcontrol_current_executing_seats", "Seats that are taken."),
-        ("apiserver_flowcontrol_current_inqueue_seats", "Seats that are waited for."),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        let seats = levels
-            .iter()
-            .filter_map(|(level, seats)| Some((format!("priority_level={level:?}"), seats.get(at)?)));
-        family(out, name, help, seats);
-    }
-    own.sources.lock().iter().for_each(|source| out.push_str(&source()));
+    out.append_to(&mut text);
+    own.sources.lock().iter().for_each(|source| text.push_str(&source()));
     text
 }
 
-/// The figures that the query asks for by `range` and `name`.
+fn add_requests(out: &mut Exposition, own: &Metrics) {
+    for (kind, count) in [("readOnly", &own.reading), ("mutating", &own.mutating)] {
+        let count = count.load(Ordering::Relaxed);
+        out.gauge(
+            "apiserver_current_inflight_requests",
+            "Requests in flight.",
+            &[("request_kind", kind)],
+            count,
+        );
+    }
+    let rejected = own.rejected.load(Ordering::Relaxed);
+    out.counter("apiserver_dropped_requests_total", "Requests rejected by flow control.", &[], rejected);
+    let events = own.watch_events.load(Ordering::Relaxed);
+    out.counter("apiserver_watch_events_total", "Events sent to watchers.", &[], events);
+}
+
+fn add_cache(out: &mut Exposition, cache: &WatchCache) {
+    out.gauge(
+        "orlop_apiserver_cache_revision",
+        "The latest revision visible to readers.",
+        &[],
+        cache.revision(),
+    );
+    for cacher in cache.cachers() {
+        let row = cacher.row();
+        let resource = row.gvr.group_resource();
+        out.gauge("apiserver_storage_objects", "Stored objects.", &[("resource", &resource)], cacher.len());
+        let labels = [
+            ("component", "apiserver"),
+            ("group", &*row.gvr.group),
+            ("resource", &*row.gvr.resource),
+            ("verb", "WATCH"),
+        ];
+        out.gauge("apiserver_longrunning_requests", "Open watches.", &labels, cacher.watches());
+        if row.storage().is_none() || row.kind != "APIService" || row.custom.is_some() {
+            continue;
+        }
+        for entry in cacher.all() {
+            let is_available = census::condition(entry.object(), "Available").is_some_and(census::is_true);
+            let labels = [("name", entry.object().name())];
+            out.gauge(
+                "aggregator_unavailable_apiservice",
+                "1 if an APIService is unavailable.",
+                &labels,
+                !is_available,
+            );
+        }
+    }
+}
+
+fn add_flow_control(out: &mut Exposition, fairness: &Fairness) {
+    // In the order in which `Fairness::seats` returns the values.
+    const METRICS: [(&str, &str); 4] = [
+        ("apiserver_flowcontrol_nominal_limit_seats", "Nominal seats of a priority level."),
+        (
+            "apiserver_flowcontrol_current_limit_seats",
+            "Seats of a priority level after lending and borrowing.",
+        ),
+        ("apiserver_flowcontrol_current_executing_seats", "Seats occupied by executing requests."),
+        ("apiserver_flowcontrol_current_inqueue_seats", "Seats that queued requests are waiting for."),
+    ];
+    for (level, seats) in fairness.seats() {
+        for ((name, help), value) in METRICS.into_iter().zip(seats) {
+            out.gauge(name, help, &[("priority_level", &level)], value);
+        }
+    }
+}
+
+/// Returns the metrics history that the `range` and `name` parameters select.
 pub(crate) async fn history(query: &Query) -> Result<MetricsHistory, Status> {
     let text = Some(query.get("range")).filter(|text| !text.is_empty()).unwrap_or("1h");
-    let range = range(text)
-        .ok_or_else(|| Status::bad_request(format!("range {text:?} is no time such as 90m, 24h or 30d")))?;
+    let range = range(text).ok_or_else(|| {
+        Status::bad_request(format!("invalid range {text:?}: expected a duration such as 90m, 24h or 30d"))
+    })?;
     let read = tokio::task::spawn_blocking(move || history::read(range)).await.ok().flatten();
     let mut figures = read
         .ok_or_else(status::no_such_path)?
-        .map_err(|e| Status::internal(format!("the history cannot be read: {e}")))?;
+        .map_err(|e| Status::internal(format!("failed to read the metrics history: {e}")))?;
     let names: Vec<&str> = query.get("name").split(',').filter(|name| !name.is_empty()).collect();
     let known: Vec<&str> = figures.series.iter().map(|series| series.name).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(name)) {
         return Err(Status::bad_request(format!(
-            "no figure is called {name:?}; there are {}",
+            "unknown metric {name:?}; available metrics: {}",
             known.join(", ")
         )));
     }

@@ -1,20 +1,20 @@
-//! `Accept`: in which encoding and shape a client wants the answer.
+//! Content negotiation: parses `Accept` into the encoding and shape of the response.
 
 use orlop_apimachinery::{Reason, Status};
 
-/// Kubernetes' protobuf.
+/// The media type of Kubernetes protobuf.
 pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
-/// Encodings of an answer.
+/// The encodings of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
     Json,
     Yaml,
-    /// Kubernetes' own, which typed Go clients like best.
+    /// Kubernetes protobuf, which typed Go clients prefer.
     Protobuf,
 }
 
-/// Shapes of an answer.
+/// The shapes of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// The object itself.
@@ -25,7 +25,7 @@ pub(crate) enum Shape {
     Partial(&'static str),
 }
 
-/// What was agreed.
+/// The result of content negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Accepted {
     pub(crate) encoding: Encoding,
@@ -60,7 +60,7 @@ impl<'a> Clause<'a> {
     }
 }
 
-/// The clauses, best first.
+/// Returns the clauses in order of preference.
 pub(crate) fn clauses(header: &str) -> Vec<Clause<'_>> {
     let mut out: Vec<Clause<'_>> = header
         .split(',')
@@ -84,15 +84,15 @@ pub(crate) fn is_orlop(agent: &str) -> bool {
     matches!(agent, "orlop" | "orlop-agent" | "orlop-server" | "orlop-supervisor" | "orlop-doctor")
 }
 
-/// Whether a client likes protobuf best.
+/// Whether a client prefers protobuf.
 pub(crate) fn prefers_protobuf(header: Option<&str>) -> bool {
     accept(header, false, true).is_ok_and(|accepted| accepted.encoding == Encoding::Protobuf)
 }
 
-/// Picks the best that this server can do. `has_protobuf` says whether the objects have such a form.
+/// Picks the best supported format. `has_protobuf` is set if the objects have a protobuf encoding.
 ///
 /// # Errors
-/// 406
+/// 406 if no format is acceptable.
 pub(crate) fn accept(header: Option<&str>, watching: bool, has_protobuf: bool) -> Result<Accepted, Status> {
     let Some(header) = header.filter(|h| !h.trim().is_empty()) else { return Ok(Accepted::JSON) };
     for clause in clauses(header) {
@@ -108,7 +108,7 @@ pub(crate) fn accept(header: Option<&str>, watching: bool, has_protobuf: bool) -
         };
         let shape = match (clause.parameter("as"), clause.parameter("g")) {
             (None | Some(""), _) => Shape::Object,
-            // A Table has cells of any kind, which protobuf cannot hold.
+            // Table cells can have any type, which protobuf cannot represent.
             (Some("Table"), Some("meta.k8s.io")) if encoding != Encoding::Protobuf => Shape::Table(version),
             (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some("meta.k8s.io")) => {
                 Shape::Partial(version)
@@ -126,7 +126,7 @@ pub(crate) fn accept(header: Option<&str>, watching: bool, has_protobuf: bool) -
     Err(not_acceptable(&["application/json", "application/yaml", PROTOBUF]))
 }
 
-/// 406 in upstream's words.
+/// Returns 406 with upstream's message.
 pub(crate) fn not_acceptable(offered: &[&str]) -> Status {
     Status::failure(
         Reason::NotAcceptable,
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clients_of_kubernetes_get_what_they_ask_for() {
+    fn kubernetes_clients_get_the_format_they_request() {
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
         let accept = |header, has_protobuf| accept(header, false, has_protobuf);
         assert_eq!(accept(Some(kubectl), true).unwrap().shape, Shape::Table("meta.k8s.io/v1"));

@@ -1,8 +1,8 @@
-//! Streams to a node's agent: logs, exec, attach and port-forward.
+//! Proxies streams to a node's agent: logs, exec, attach and port-forward.
 //!
-//! The request goes on over HTTPS with the server's client certificate; what asks for an upgrade
-//! (WebSocket, SPDY) becomes a pipe of bytes once the node agrees, so every protocol that client
-//! and node share works. A log alone may end its WebSocket here.
+//! The request is forwarded over HTTPS with the server's client certificate. An upgrade (WebSocket or SPDY) becomes a
+//! byte pipe once the node accepts it, so any protocol that the client and the node share works. Only the WebSocket of
+//! a log may terminate at this server.
 
 use crate::body::{self, Chain, ResponseBody};
 use crate::proxy::{self, Backend, Proxy};
@@ -25,18 +25,19 @@ use orlop_auth::authz::{Attributes, UnionAuthorizer};
 use orlop_cacher::status;
 use orlop_pki::NodeTls;
 use orlop_registry::{NodeStream, at, find};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::ServerName;
 use serde_json::{Map, Value};
 use std::net::IpAddr;
 use tokio_tungstenite::tungstenite::Message;
 
-/// Longest error text that is read from a node.
+/// The size limit of an error message from a node.
 const MAX_ERROR: usize = 64 * 1024;
 
 /// In the `kubeletVersion` of Orlop's own nodes, whose serving certificates the cluster's CA signs.
 const ORLOP_VERSION_MARK: &str = "+orlop";
 
-/// Answers a request by asking the node.
+/// Forwards a streaming request to the node.
 pub(crate) async fn stream(
     proxy: &Proxy,
     cx: &RequestCx,
@@ -47,7 +48,7 @@ pub(crate) async fn stream(
     let enters = stream != NodeStream::Log;
     if enters {
         if request.method != Method::POST {
-            // A WebSocket begins with a GET, but to enter a pod is more than to read.
+            // A WebSocket starts with a GET, but entering a pod needs more than read access.
             may_create(&proxy.authorizer, cx, target).await?;
         }
         let options = connect_options(target, stream, &request.query);
@@ -69,7 +70,7 @@ pub(crate) async fn stream(
     forward(&proxy.tasks, request, node_name, &agent, stream, &path).await
 }
 
-/// Whether the user may also `create` what he has been allowed to `get`.
+/// Checks that the user may also `create` the subresource, in addition to `get`.
 async fn may_create(authorizer: &UnionAuthorizer, cx: &RequestCx, target: &Target<'_>) -> Result<(), Status> {
     let attributes = Attributes {
         verb: "create",
@@ -84,10 +85,10 @@ async fn may_create(authorizer: &UnionAuthorizer, cx: &RequestCx, target: &Targe
     authorizer.require(&cx.user, &attributes).await
 }
 
-/// Where a node's agent listens.
+/// Returns the address of a node's agent.
 ///
 /// # Errors
-/// 500 where the node names no address, or this server has no certificate for it.
+/// 500 if the node has no address, or this server has no client certificate for nodes.
 pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<Backend, Status> {
     let addresses = at(node, &["status", "addresses"]).and_then(Value::as_array);
     let find = |kind: &str| {
@@ -105,12 +106,12 @@ pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<B
     })?;
 
     let tls =
-        tls.ok_or_else(|| Status::internal("this server has no certificate with which to call nodes"))?;
+        tls.ok_or_else(|| Status::internal("this server has no client certificate for connecting to nodes"))?;
     let version = at(node, &["status", "nodeInfo", "kubeletVersion"]).and_then(Value::as_str);
     if !version.is_some_and(|version| version.contains(ORLOP_VERSION_MARK)) {
         return Ok(Backend { ip, port, tls: Some(tls.of(name).clone()), name: None });
     }
-    // By name, because a node chooses the address that it reports, and the address may change.
+    // Verify by name, because a node chooses the address that it reports, and the address may change.
     Ok(Backend {
         ip,
         port,
@@ -131,7 +132,7 @@ fn containers(pod: &Value) -> Vec<(&'static str, String)> {
     out
 }
 
-/// The container that a request means.
+/// Returns the container that a request refers to.
 fn container(target: &Target<'_>, pod: &Value, asked: &str) -> Result<String, Status> {
     let all = containers(pod);
     if !asked.is_empty() {
@@ -188,7 +189,7 @@ fn pod_path(target: &Target<'_>, stream: NodeStream, pod: &Value, query: &Query)
             format!("/containerLogs/{namespace}/{name}/{}", container(target, pod, query.get("container"))?)
         }
         NodeStream::Exec | NodeStream::Attach => {
-            // The node's own words for the streams.
+            // The kubelet API has different names for these parameters.
             for (from, to) in [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")]
             {
                 if query.flag(from) {
@@ -236,16 +237,10 @@ fn check_log(query: &Query) -> Result<(), Status> {
     Ok(())
 }
 
+/// Percent-encodes everything except the unreserved characters of RFC 3986.
 fn encode(text: &str) -> String {
-    let mut out = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 fn encode_path(path: &str) -> String {
@@ -260,11 +255,11 @@ async fn forward(
     stream: NodeStream,
     path: &str,
 ) -> Result<Response<ResponseBody>, Status> {
-    // The node writes logs as plain text, whatever the client reads them with.
+    // The node sends logs as plain text, regardless of the client's protocol.
     let log = stream == NodeStream::Log;
     let upgrading = request.upgrade.is_some() && !log;
     let dialing = |why: String| {
-        tracing::warn!(node, error = why, "node cannot be reached");
+        tracing::warn!(node, error = why, "failed to connect to the node");
         Status { message: format!("error dialing backend: {why}"), ..Status::internal("") }
     };
     let mut sender = agent.connect(tasks).await.map_err(|error| {
@@ -293,7 +288,7 @@ async fn forward(
     }
     let (parts, incoming) = answer.into_parts();
     let frames = proxy::frames(incoming, sender);
-    if log && websocket::is_asked(&request.headers) {
+    if log && websocket::is_requested(&request.headers) {
         return log_messages(tasks, &mut request, frames);
     }
     let mut response = Response::new(body::frames(frames));
@@ -304,7 +299,7 @@ async fn forward(
     Ok(response)
 }
 
-/// A log over a WebSocket: `binary.k8s.io`, also where the client names no subprotocol, or `base64.binary.k8s.io`.
+/// Sends a log over a WebSocket, as `binary.k8s.io` (the default) or `base64.binary.k8s.io`.
 fn log_messages(
     tasks: &Tasks,
     request: &mut HttpRequest,
@@ -324,14 +319,14 @@ fn log_messages(
         "base64.binary.k8s.io" => Message::text(STANDARD.encode(data)),
         _ => Message::binary(data),
     };
-    // As upstream, an empty message says that the log is there.
+    // As upstream, an empty message signals that the log is open.
     let opened = once(ready(encode(Bytes::new())));
     let pieces = frames.filter_map(|frame| ready(frame.ok().and_then(|f| f.into_data().ok())));
     let messages = opened.chain(pieces.map(move |piece| encode(piece.into_bytes())));
     websocket::serve(tasks, request, protocol, messages)
 }
 
-/// What a node refused with, as a Status.
+/// Converts a node's error response to a `Status`.
 async fn node_error(answer: Response<Incoming>) -> Status {
     let code = answer.status().as_u16();
     let bytes =
@@ -351,13 +346,15 @@ async fn node_error(answer: Response<Incoming>) -> Status {
         503 => Reason::ServiceUnavailable,
         _ => Reason::InternalError,
     };
-    let mut status =
-        Status::failure(reason, if text.is_empty() { format!("the node answered {code}") } else { text });
+    let mut status = Status::failure(
+        reason,
+        if text.is_empty() { format!("the node responded with {code}") } else { text },
+    );
     status.code = code;
     status
 }
 
-/// What a client asks of a stream, as an object: `PodExecOptions` and its like.
+/// Returns the options of a stream as an object, such as `PodExecOptions`.
 fn connect_options(target: &Target<'_>, stream: NodeStream, query: &Query) -> Value {
     let mut options = Map::new();
     if let Some(subresource) = target.subresource {

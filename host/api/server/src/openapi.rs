@@ -1,5 +1,5 @@
-//! OpenAPI v3 per group and version, and v2 in one document: rendered when asked for, kept
-//! compressed, named by their hash.
+//! OpenAPI v3 per group and version, and v2 as one document. Documents are rendered on demand, cached compressed, and
+//! identified by their hash.
 
 pub(crate) mod protobuf;
 
@@ -23,16 +23,16 @@ use std::sync::{Arc, LazyLock};
 /// A rendered document.
 #[derive(Clone, Debug)]
 pub(crate) struct Document {
-    /// Gzip.
+    /// Compressed with gzip.
     pub(crate) compressed: Bytes,
     pub(crate) etag: String,
 }
 
-/// The documents that were asked for, each with the [`Resources::digest`] that it is of.
+/// The cached documents, each with the [`Resources::digest`] that it was rendered from.
 #[derive(Default)]
 pub(crate) struct Documents(Mutex<HashMap<String, (String, Document)>>);
 
-/// Changes when anything that documents are made of changes.
+/// Changes when any input of the documents changes.
 static HASH: LazyLock<String> = LazyLock::new(|| {
     let mut hash = Sha256::new();
     hash.update(version::GIT_VERSION);
@@ -66,10 +66,10 @@ pub(crate) fn index(catalog: &Catalog) -> Value {
 }
 
 impl Documents {
-    /// `/openapi/v3/api/v1`, `/openapi/v3/apis/<group>/<version>`; `None` where it is not served.
+    /// Returns `/openapi/v3/api/v1` or `/openapi/v3/apis/<group>/<version>`, or `None` if it is not served.
     ///
     /// # Errors
-    /// 500 where rendering fails.
+    /// 500 if rendering fails.
     pub(crate) fn v3(&self, resources: &Resources, path: &str) -> Result<Option<Document>, Status> {
         let parts: Vec<&str> = path.split('/').collect();
         let (group, version) = match parts.as_slice() {
@@ -93,18 +93,18 @@ impl Documents {
         self.kept(&resources.digest(), path, || as_json(&value())).map(Some)
     }
 
-    /// `/openapi/v2`
+    /// Returns `/openapi/v2`.
     ///
     /// # Errors
-    /// 500 where rendering fails.
+    /// 500 if rendering fails.
     pub(crate) fn v2(&self, catalog: &Catalog) -> Result<Document, Status> {
         self.kept(&digest(catalog), "v2", || as_json(&v2_value(catalog)))
     }
 
-    /// The same as [`protobuf::MEDIA`].
+    /// Returns `/openapi/v2` as [`protobuf::MEDIA`].
     ///
     /// # Errors
-    /// 500 where rendering fails.
+    /// 500 if rendering fails.
     pub(crate) fn v2_protobuf(&self, catalog: &Catalog) -> Result<Document, Status> {
         self.kept(&digest(catalog), "v2-protobuf", || Ok(protobuf::encode(&v2_value(catalog))))
     }
@@ -136,7 +136,7 @@ fn as_json(value: &Value) -> Result<Vec<u8>, Status> {
     serde_json::to_vec(value).map_err(|e| Status::internal(e.to_string()))
 }
 
-/// Differs where the types do of which this server and others tell.
+/// Returns a digest that changes with the local and aggregated types.
 fn digest(catalog: &Catalog) -> String {
     let mut digest = catalog.cache.resources.digest();
     for remote in catalog.aggregation.remotes().iter() {
@@ -157,10 +157,10 @@ fn v2_value(catalog: &Catalog) -> Value {
     document
 }
 
-/// The plain bytes of a document, for clients that take no gzip.
+/// Decompresses a document for clients that do not accept gzip.
 ///
 /// # Errors
-/// 500 where it cannot be unpacked.
+/// 500 if decompression fails.
 pub(crate) fn plain(document: &Document) -> Result<Bytes, Status> {
     use std::io::Read;
     let mut out = Vec::new();
@@ -191,7 +191,7 @@ fn definitions(rows: &[Row], dialect: Dialect) -> Map<String, Value> {
     out
 }
 
-/// The paths with what clients look for: actions, kinds and the query parameters of writes.
+/// Returns the paths with the details that clients need: actions, kinds, and the query parameters of writes.
 fn paths(rows: &[Row], dialect: Dialect) -> Map<String, Value> {
     let mut out = Map::new();
     for row in rows {
@@ -361,7 +361,7 @@ fn operation(row: &Resource, gvk: &Gvk, action: &str, suffix: &str, dialect: Dia
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {"group": gvk.group, "version": gvk.version, "kind": gvk.kind},
     });
-    // Go's clients compare documents after a round trip, which drops an empty list.
+    // Go clients compare documents after a round trip, which drops an empty list.
     if let Value::Object(map) = &mut out {
         map.retain(|_, value| value.as_array().is_none_or(|list| !list.is_empty()));
     }

@@ -1,7 +1,7 @@
-//! What is below `/dashboard/`: files that anybody may have, questions of users, their logins, and links to pods.
+//! The paths below `/dashboard/`: public files, API requests of users, logins, and links to pods.
 //!
-//! No path here gives a right. Whoever answers a question asks for the rights to what he shows, and a link is a request
-//! of its maker for the subresource `proxy`.
+//! None of these paths grants a permission. The handler of an API request checks the permissions for what it returns,
+//! and a link acts as its creator's request for the `proxy` subresource.
 
 pub(crate) mod browser;
 pub(crate) mod logins;
@@ -23,16 +23,16 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// A request for `/dashboard/api/NAME` of somebody who is known, and not authorized for anything yet.
+/// An authenticated but not yet authorized request for `/dashboard/api/NAME`.
 #[derive(Debug)]
 pub struct PageRequest<'a> {
-    /// Who asks.
+    /// The authenticated user.
     pub user: &'a UserInfo,
     /// The method.
     pub method: Method,
     /// `NAME`
     pub name: &'a str,
-    /// The parameters of the URL.
+    /// The query parameters.
     pub query: BTreeMap<String, String>,
     /// The body.
     pub body: Bytes,
@@ -41,13 +41,13 @@ pub struct PageRequest<'a> {
 /// The dashboard.
 #[async_trait]
 pub trait Pages: Send + Sync + 'static {
-    /// The file `/dashboard/NAME` for a request with these headers, if there is one.
+    /// Returns the file `/dashboard/NAME` for a request with these headers, if it exists.
     fn file(&self, name: &str, headers: &HeaderMap) -> Option<Response<Bytes>>;
 
-    /// Answers a question.
+    /// Handles an API request.
     ///
     /// # Errors
-    /// What the client gets.
+    /// The status for the client.
     async fn answer(&self, request: PageRequest<'_>) -> Result<Value, Status>;
 }
 
@@ -61,27 +61,27 @@ pub(crate) struct Dashboard {
     pub(crate) authorizer: Arc<UnionAuthorizer>,
 }
 
-/// Which way a request takes.
+/// How the dashboard affects the routing of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DashboardRoute {
-    /// It is not for the dashboard.
+    /// The request is not for the dashboard.
     Api,
-    /// Nobody need be known.
+    /// No authentication is required.
     Public,
-    /// Of a user.
+    /// A dashboard API request of an authenticated user.
     Query,
-    /// The path says who asks, and whom.
+    /// The path determines the user and the destination.
     Link,
 }
 
-const QUESTIONS: &str = "/dashboard/api/";
+const API_PREFIX: &str = "/dashboard/api/";
 const LINKS: &str = "/dashboard/link/";
 
 impl DashboardRoute {
     pub(crate) fn of(dashboard: &Dashboard, path: &str) -> Self {
         match path {
             _ if dashboard.pages.get().is_none() => Self::Api,
-            _ if path.starts_with(QUESTIONS) => Self::Query,
+            _ if path.starts_with(API_PREFIX) => Self::Query,
             _ if path.starts_with(LINKS) => Self::Link,
             _ if path == "/dashboard" || path.starts_with("/dashboard/") => Self::Public,
             _ => Self::Api,
@@ -89,7 +89,7 @@ impl DashboardRoute {
     }
 }
 
-/// A path as logs may have it: that of a link is a secret.
+/// Returns a path that is safe to log. The path of a link is a secret.
 pub(crate) fn without_secret(path: &str) -> std::borrow::Cow<'_, str> {
     match path.strip_prefix(LINKS) {
         Some(rest) => format!("{LINKS}-/{}", rest.split_once('/').unwrap_or_default().1).into(),
@@ -103,7 +103,7 @@ fn json(value: &Value) -> Response<ResponseBody> {
     response
 }
 
-/// Answers at [`DashboardRoute::Public`].
+/// Handles [`DashboardRoute::Public`].
 pub(crate) async fn public(
     dashboard: &Dashboard,
     mut request: HttpRequest,
@@ -125,8 +125,8 @@ pub(crate) async fn public(
     }
 }
 
-/// Answers at [`DashboardRoute::Query`].
-pub(crate) async fn question(
+/// Handles [`DashboardRoute::Query`].
+pub(crate) async fn api_request(
     dashboard: &Dashboard,
     (user, certificate): (&UserInfo, &Certificate),
     mut request: HttpRequest,
@@ -137,7 +137,7 @@ pub(crate) async fn question(
     }
     let body = request.body().await?;
     let requester = logins::Requester { user, certificate, headers: &request.headers };
-    let answer = match (&request.method, request.path.strip_prefix(QUESTIONS).unwrap_or_default()) {
+    let answer = match (&request.method, request.path.strip_prefix(API_PREFIX).unwrap_or_default()) {
         (&Method::POST, "login") => logins::begin(dashboard, &requester, &body).await?,
         (&Method::DELETE, "login") => logins::end(dashboard, &requester).await?,
         (&Method::POST, "link") => logins::link(dashboard, &requester, &body).await?,

@@ -1,6 +1,6 @@
-//! What a request is about: the URL's path and method, as authorization and routing see them.
+//! Parses the path and method of a request for authorization and routing.
 //!
-//! Source of the rules: `k8s.io/apiserver/pkg/endpoints/request`.
+//! Source: `k8s.io/apiserver/pkg/endpoints/request`.
 
 /// A request to a resource, or to some other path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,13 +20,13 @@ pub(crate) struct ResourcePath {
     pub(crate) resource: String,
     pub(crate) name: String,
     pub(crate) subresource: String,
-    /// What follows the subresource (of `proxy`), with its leading slash; else empty.
+    /// The path after the `proxy` subresource, with its leading slash. Otherwise empty.
     pub(crate) rest: String,
     /// The old `/watch/` form.
     pub(crate) watch_prefix: bool,
 }
 
-/// Splits a decoded path. A path that is no resource's, is nobody's (`/api/v1` too).
+/// Splits a decoded path. Paths without a resource, including `/api/v1`, are [`Route::Other`].
 pub(crate) fn route(path: &str) -> Route {
     let trimmed = path.strip_prefix('/').unwrap_or(path);
     let parts: Vec<&str> = trimmed.split('/').collect();

@@ -163,7 +163,8 @@ impl Pipeline {
                     match dashboard.route {
                         DashboardRoute::Public => return pages::public(&self.dashboard, request).await,
                         DashboardRoute::Query => {
-                            return pages::question(&self.dashboard, (&cx.user, certificate), request).await;
+                            return pages::api_request(&self.dashboard, (&cx.user, certificate), request)
+                                .await;
                         }
                         DashboardRoute::Api | DashboardRoute::Link => {}
                     }

@@ -1,6 +1,6 @@
-//! Requests for what plugins say and do at the moment, answered by whoever runs them. Access is that of any subresource: `get` of
-//! `plugins/log`, and `create` of `plugins/recording`, which shows all that the plugin is shown, Secrets
-//! included, and is therefore not part of reading.
+//! Streams the live logs and recordings of plugins from the plugin runtime. They are authorized like any subresource:
+//! `get` for `plugins/log`, and `create` for `plugins/recording`. A recording contains everything that the plugin sees,
+//! including Secrets, so read access is not enough.
 
 use crate::body::{self, Chain, ResponseBody};
 use crate::request::HttpRequest;
@@ -24,7 +24,7 @@ pub(crate) struct PluginStreamHandler {
     pub(crate) cancel: CancellationToken,
 }
 
-/// Answers a request, which is authorized already.
+/// Handles an authorized request.
 pub(crate) async fn stream(
     handler: &PluginStreamHandler,
     request: &HttpRequest,
@@ -41,7 +41,7 @@ pub(crate) async fn stream(
     }
     handler.reader.get(&Target { subresource: None, ..*target }, Some(0)).await?;
     let Some(streams) = handler.streams.get() else {
-        return Err(Status::failure(Reason::ServiceUnavailable, "this server runs no plugins"));
+        return Err(Status::failure(Reason::ServiceUnavailable, "this server does not run plugins"));
     };
     let parameters = request.query.firsts();
     let bytes = match stream {

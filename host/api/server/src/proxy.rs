@@ -1,7 +1,7 @@
-//! `pods/proxy`, `services/proxy` and `nodes/proxy`: requests go on to an HTTP server of the cluster, and its answers come
-//! back as if it lived below the path of the subresource.
+//! `pods/proxy`, `services/proxy` and `nodes/proxy`: forwards requests to an HTTP server in the cluster, and rewrites
+//! its responses as if it were mounted at the path of the subresource.
 //!
-//! Upstream's rules: `k8s.io/apimachinery/pkg/util/proxy`. A redirect is the client's to follow; this server never does.
+//! Source: `k8s.io/apimachinery/pkg/util/proxy`. Redirects are returned to the client and never followed.
 
 mod backend;
 mod forward;
@@ -10,7 +10,7 @@ mod html;
 mod links;
 mod location;
 
-pub(crate) use backend::{Backend, Outgoing};
+pub(crate) use backend::{Backend, DialError, Outgoing};
 #[cfg(test)]
 pub(crate) use forward::answer as relay;
 pub(crate) use forward::{Destination, frames, is_upgrade, pipe};
@@ -43,7 +43,7 @@ pub(crate) struct Proxy {
     pub(crate) tasks: Tasks,
 }
 
-/// Answers a request, which is authorized already. `rest` is what follows `…/proxy`, with its leading slash.
+/// Handles an authorized request. `rest` is the path after `…/proxy`, with its leading slash.
 pub(crate) async fn answer(
     proxy: &Proxy,
     cx: &RequestCx,
@@ -61,7 +61,7 @@ pub(crate) async fn answer(
     forward::answer(&proxy.tasks, request, &Destination { backend, base, path: clean(rest) }).await
 }
 
-/// A path without `.`, `..` and empty segments; a slash at its end stays. Nothing leads out of it.
+/// Removes `.`, `..` and empty segments and keeps a trailing slash. The result cannot escape its root.
 fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {

@@ -1,4 +1,4 @@
-//! Answers as bytes: objects, lists, tables, partial metadata.
+//! Renders responses: objects, lists, tables and partial metadata.
 
 pub(crate) mod protobuf;
 
@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// What of each object a Table row carries.
+/// How much of each object a Table row includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum IncludeObject {
     None,
@@ -26,7 +26,7 @@ pub(crate) enum IncludeObject {
 
 impl IncludeObject {
     /// # Errors
-    /// 400 for an unknown word.
+    /// 400 for an unknown value.
     pub(crate) fn parse(text: &str) -> Result<Self, Status> {
         match text {
             "" | "Metadata" => Ok(Self::Metadata),
@@ -37,7 +37,7 @@ impl IncludeObject {
     }
 }
 
-/// How a client wants objects.
+/// The format in which a client wants objects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View<'a> {
     pub(crate) row: &'a Resource,
@@ -53,7 +53,7 @@ impl View<'_> {
         is_needed.then(|| schema::go_type(&gvk())).flatten()
     }
 
-    /// The JSON of an object. That of a subresource may have another kind than the row.
+    /// Returns the JSON of an object. A subresource may have a different kind than its resource.
     fn json(&self, object: &Object) -> Bytes {
         let stored = object.bytes();
         match self.go_type(|| protobuf::kind_of(&stored)).filter(|_| self.row.custom.is_none()) {
@@ -62,7 +62,7 @@ impl View<'_> {
         }
     }
 
-    /// One object.
+    /// Renders one object.
     pub(crate) fn object(&self, object: &Object) -> Result<Chain, Status> {
         let chain = match self.accepted.shape {
             Shape::Object => Chain::from(self.json(object)),
@@ -77,7 +77,7 @@ impl View<'_> {
         self.encode(chain)
     }
 
-    /// A page of a list.
+    /// Renders a page of a list.
     pub(crate) fn list(&self, page: &Page) -> Result<Chain, Status> {
         let is_protobuf = self.accepted.encoding == Encoding::Protobuf;
         let mut meta = json!({"resourceVersion": page.revision.to_string()});
@@ -137,7 +137,7 @@ impl View<'_> {
         }
     }
 
-    /// A Table; `heads` only in the first of a watch.
+    /// Renders a Table. In a watch, only the first one has column definitions (`heads`).
     pub(crate) fn table(
         &self,
         version: &str,
@@ -175,7 +175,7 @@ impl View<'_> {
         Ok(out)
     }
 
-    /// An object inside a watch event; `first` adds the heads of a Table.
+    /// Renders the object of a watch event. `first` adds the column definitions of a Table.
     pub(crate) fn event_object(&self, object: &Arc<Object>, first: bool) -> Result<Bytes, Status> {
         match self.accepted.shape {
             Shape::Object => Ok(self.json(object)),
@@ -187,7 +187,7 @@ impl View<'_> {
         }
     }
 
-    /// The object of a bookmark.
+    /// Renders the object of a bookmark.
     pub(crate) fn bookmark(&self, revision: u64, initial_end: bool, first: bool) -> Result<Bytes, Status> {
         let mut meta = json!({"resourceVersion": revision.to_string()});
         if initial_end && let Value::Object(map) = &mut meta {
@@ -200,7 +200,7 @@ impl View<'_> {
                 if !initial_end {
                     return Ok(Bytes::from(table));
                 }
-                // The annotation travels in a row's object, as upstream sends it.
+                // As upstream, the annotation is sent in a row's object.
                 let mut table: Value =
                     serde_json::from_slice(&table).map_err(|e| Status::internal(e.to_string()))?;
                 let object =

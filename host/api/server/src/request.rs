@@ -12,10 +12,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of an unwanted body that are read before the answer is sent.
+/// How many bytes of an unused body are read before the response is sent.
 const MAX_DRAINED: usize = 64 << 20;
 
-/// How long unwanted bodies may take to end.
+/// The time limit for draining an unused body.
 const DRAIN: Duration = Duration::from_secs(5);
 
 /// A request holds its seat while its body arrives. It gets this long, plus one second for each [`MIN_BODY_RATE`] received.
@@ -31,11 +31,11 @@ pub(crate) struct HttpRequest {
     pub(crate) raw_query: String,
     pub(crate) query: Query,
     pub(crate) headers: http::HeaderMap,
-    /// Address of the client, or of the proxy before it.
+    /// The address of the client, or of the proxy in front of it.
     pub(crate) peer: Option<IpAddr>,
-    /// What the audit log will tell of it.
+    /// The audit record of the request.
     pub(crate) audit: Option<Arc<Record>>,
-    /// For streams that take the connection over.
+    /// For streams that take over the connection.
     pub(crate) upgrade: Option<hyper::upgrade::OnUpgrade>,
     connection: Arc<Peer>,
     body: BodySlot,
@@ -61,7 +61,7 @@ impl HttpRequest {
         let upgrade =
             request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
         let (mut parts, body) = request.into_parts();
-        // HTTP/2 names the host in the URL.
+        // HTTP/2 has the host in the URI.
         if let Some(host) = parts.uri.authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok()) {
             parts.headers.entry(header::HOST).or_insert(host);
         }
@@ -97,7 +97,7 @@ impl HttpRequest {
     /// Reads the whole body.
     ///
     /// # Errors
-    /// 413 where it is too large, 408 where it arrives too slowly, 400 where it breaks off.
+    /// 413 if it is too large, 408 if it arrives too slowly, 400 if it is cut off.
     pub(crate) async fn body(&mut self) -> Result<Bytes, Status> {
         let Some(mut body) = self.take_body() else { return Ok(Bytes::new()) };
         let (mut received, began) = (BytesMut::new(), tokio::time::Instant::now());
@@ -105,7 +105,8 @@ impl HttpRequest {
             let earned = Duration::from_secs((received.len() / MIN_BODY_RATE) as u64);
             let frame = tokio::time::timeout_at(began + BODY_TIMEOUT + earned, body.frame()).await;
             let Some(frame) = frame.map_err(|_| body_too_slow())? else { return Ok(received.freeze()) };
-            let frame = frame.map_err(|e| Status::bad_request(format!("the body could not be read: {e}")))?;
+            let frame =
+                frame.map_err(|e| Status::bad_request(format!("failed to read the request body: {e}")))?;
             let Ok(data) = frame.into_data() else { continue };
             if received.len() + data.len() > self.max_body {
                 *self.body.0.lock() = Some(body);
@@ -122,8 +123,8 @@ impl HttpRequest {
         }
     }
 
-    /// The request for the router of non-resource paths: its path is the one that was authorized, without a slash at its end. It has no
-    /// body.
+    /// Builds the request for the router of non-resource paths. It has no body, and its path is the authorized one
+    /// without a trailing slash.
     pub(crate) fn for_router(self) -> Result<Request<axum::body::Body>, Status> {
         let path = encode_path(self.path.trim_end_matches('/'));
         let path = if path.is_empty() { "/" } else { &path };
@@ -136,7 +137,7 @@ impl HttpRequest {
         Ok(request)
     }
 
-    /// The body, unread, for proxies.
+    /// Takes the unread body, for proxies.
     pub(crate) fn take_body(&mut self) -> Option<Incoming> {
         self.body.0.lock().take()
     }
@@ -148,7 +149,7 @@ fn body_too_slow() -> Status {
     Status { code: 408, ..Status::failure(Reason::Timeout, why) }
 }
 
-/// Reads what a client still sends, within bounds.
+/// Reads the rest of a body, within the size and time limits.
 async fn drain(mut body: Incoming) {
     let read = async {
         let mut left = MAX_DRAINED;
@@ -158,6 +159,6 @@ async fn drain(mut body: Incoming) {
             left = rest;
         }
     };
-    // Whoever sends longer than that is cut off.
+    // A client that sends for longer is cut off.
     let _ = tokio::time::timeout(DRAIN, read).await;
 }

@@ -5,16 +5,16 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header};
 use orlop_apimachinery::Status;
 
-/// A `Status` as a response.
+/// Converts a `Status` to a response.
 pub(crate) fn status_response(status: &Status) -> Response<ResponseBody> {
     of_status(status).map(body::full)
 }
 
-/// The text of a `Status` that is the body of an answer, for clients who like it as protobuf.
+/// The JSON of a `Status` response, kept so that it can be re-encoded for clients that prefer protobuf.
 #[derive(Clone)]
 pub(crate) struct StatusText(pub(crate) Bytes);
 
-/// The same for any kind of body.
+/// Converts a `Status` to a response with a plain byte body.
 pub(crate) fn of_status(status: &Status) -> Response<Vec<u8>> {
     let text = status.to_json();
     let mut response = Response::new(text.clone());
@@ -29,7 +29,7 @@ pub(crate) fn of_status(status: &Status) -> Response<Vec<u8>> {
     response
 }
 
-/// A response with a body and its type.
+/// Builds a response with a body and its content type.
 pub(crate) fn respond(code: u16, content_type: &'static str, body: ResponseBody) -> Response<ResponseBody> {
     let mut response = Response::new(body);
     *response.status_mut() = http::StatusCode::from_u16(code).unwrap_or(http::StatusCode::OK);

@@ -51,7 +51,7 @@ impl Routes {
             }
             Route::Other => {
                 let Ok(response) = self.info.call(request.for_router()?).await;
-                Ok(response.map(body::of_axum))
+                Ok(response.map(body::from_axum))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The server as a whole: how it starts, serves and stops.
+//! Assembles, starts and stops the API server.
 
 use crate::aggregation::{self, Aggregation};
 use crate::audit::{AuditError, Auditor};
@@ -54,59 +54,58 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Why a server cannot start. The operator must act.
+/// Why the server cannot start. These errors need action from the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The policy file is not usable.
+    /// The policy file is invalid or unreadable.
     #[error(transparent)]
     Policy(#[from] PolicyError),
-    /// Who is to be asked what users may do cannot be asked.
-    #[error("the authorization webhook cannot be used")]
+    /// The kubeconfig of the authorization webhook is invalid.
+    #[error("failed to configure the authorization webhook")]
     AuthorizationWebhook(#[source] KubeconfigError),
-    /// The token file is not usable.
+    /// The token file is invalid or unreadable.
     #[error(transparent)]
     Tokens(#[from] TokenFileError),
-    /// Those who know users beside the cluster cannot be asked.
+    /// An external authenticator is misconfigured.
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
-    /// Nothing can be audited.
+    /// Audit logging cannot start.
     #[error(transparent)]
     Audit(#[from] AuditError),
-    /// The CAs of proxies that speak for others are not usable.
-    #[error("the CAs of front proxies cannot be used")]
+    /// The front proxy CAs are invalid.
+    #[error("failed to load the front proxy CAs")]
     FrontProxies(#[source] PkiError),
-    /// The schemas in this binary are damaged.
-    #[error("the embedded schemas cannot be used: {fault}")]
+    /// The schemas embedded in this binary are corrupt.
+    #[error("failed to load the embedded schemas: {fault}")]
     Schemas {
-        /// Which line, and what is wrong with it.
+        /// The invalid line and what is wrong with it.
         fault: String,
     },
     /// The store cannot be read.
-    #[error("the store cannot be read")]
+    #[error("failed to read from the store")]
     Store(#[source] StoreError),
-    /// What every cluster has could not be made.
-    #[error("the cluster's own objects could not be made")]
+    /// The default objects could not be created.
+    #[error("failed to create the cluster's default objects")]
     Bootstrap(#[source] Status),
 }
 
-/// What a server is made of, beside its settings.
+/// The dependencies of a server.
 pub struct Parts {
-    /// Where the objects are.
+    /// The store that holds the objects.
     pub store: Arc<dyn Store>,
-    /// Signs and checks service-account tokens; see [`orlop_pki::Pki::token_issuer`].
+    /// Signs and verifies service account tokens; see [`orlop_pki::Pki::token_issuer`].
     pub tokens: TokenIssuer,
-    /// Knows clients by their certificates; see [`orlop_pki::Pki::clients`].
+    /// Authenticates client certificates; see [`orlop_pki::Pki::clients`].
     pub clients: Arc<Clients>,
-    /// What is shown to servers that extend the API; see [`orlop_pki::Pki::front_proxy`].
+    /// The client certificate for aggregated API servers; see [`orlop_pki::Pki::front_proxy`].
     pub front_proxy: FrontProxy,
-    /// TLS with which nodes are called; see [`orlop_pki::Pki::node_tls`]. Without it logs and exec
-    /// are refused.
+    /// The TLS configuration for calls to nodes; see [`orlop_pki::Pki::node_tls`]. Without it, logs and exec fail.
     pub nodes: Option<NodeTls>,
-    /// `None` takes the policy file of the settings.
+    /// `None` uses the policy file from the configuration.
     pub authorizer: Option<Arc<dyn Authorizer>>,
-    /// Every task is spawned on it.
+    /// Tracks every task that the server spawns.
     pub tracker: TaskTracker,
-    /// Ends watches, listeners and tasks.
+    /// Stops watches, listeners and tasks.
     pub cancel: CancellationToken,
 }
 
@@ -115,9 +114,9 @@ pub struct ApiServer {
     pub(crate) config: Arc<Config>,
     pub(crate) cache: Arc<WatchCache>,
     admission: Arc<AdmissionChain>,
-    /// The way in for HTTPS clients.
+    /// The entry point for HTTPS clients.
     pub(crate) pipeline: Arc<Pipeline>,
-    /// The way in for the components of this process.
+    /// The entry point for the components of this process.
     pub(crate) loopback: Arc<Loopback>,
     pub(crate) tasks: Tasks,
 }
@@ -129,8 +128,8 @@ impl std::fmt::Debug for ApiServer {
 }
 
 impl ApiServer {
-    /// Loads the state, starts the background tasks on `parts.tracker`, and makes what every
-    /// cluster has. Admission passes everything until [`ApiServer::set_admission`].
+    /// Loads the state, starts the background tasks on `parts.tracker`, and creates the cluster's default objects. No
+    /// admission plugins run until [`ApiServer::set_admission`] is called.
     ///
     /// # Errors
     /// [`StartError`]
@@ -244,7 +243,7 @@ impl ApiServer {
             MetricSources { metrics: metrics.clone(), cache: cache.clone(), fairness: fairness.clone() },
         ));
 
-        // The two ways in.
+        // The two entry points.
         let pipeline = Arc::new(Pipeline {
             cache: cache.clone(),
             aggregation: aggregation.clone(),
@@ -319,39 +318,38 @@ impl ApiServer {
         Ok(())
     }
 
-    /// Puts admission plugins in force; requests that are under way end with those that they
-    /// began with.
+    /// Replaces the admission plugins. Requests in progress finish with the plugins that they started with.
     pub fn set_admission(&self, admission: Arc<dyn Admission>) {
         self.admission.set_plugins(admission);
     }
 
-    /// Lets clients have the logs of plugins and recordings of their calls. Only the first call counts.
+    /// Enables the logs and call recordings of plugins. Only the first call takes effect.
     pub fn set_plugin_streams(&self, streams: Arc<dyn PluginStreams>) {
         let _ = self.pipeline.routes.resources.plugin_streams.streams.set(streams);
     }
 
-    /// Lets `paths` answer requests below `/orlop/`. Only the first call counts.
+    /// Lets `paths` handle requests below `/orlop/`. Only the first call takes effect.
     pub fn set_host_paths(&self, paths: Arc<dyn HostPaths>) {
         let _ = self.pipeline.routes.host_paths.set(paths);
     }
 
-    /// Serves the dashboard. Only the first call counts.
+    /// Serves the dashboard. Only the first call takes effect.
     pub fn set_pages(&self, pages: Arc<dyn Pages>) {
         let _ = self.pipeline.dashboard.pages.set(pages);
     }
 
-    /// Asks `authorizer` too where the server's own authorizer has no opinion.
+    /// Adds an authorizer that is consulted if the server's own has no opinion.
     pub fn join_authorizer(&self, authorizer: Arc<dyn Authorizer>) {
         self.pipeline.authorizer.join(authorizer);
     }
 
-    /// Whether `user` may do what the attributes say.
+    /// Whether `user` is authorized for the attributes.
     pub async fn is_authorized(&self, user: &UserInfo, attributes: &Attributes<'_>) -> bool {
         matches!(self.pipeline.authorizer.authorize(user, attributes).await, Decision::Allow(_))
     }
 
-    /// Adds what `source` renders, in Prometheus' text format, to `/metrics`. It is called for each
-    /// request of that path and must be quick.
+    /// Adds the output of `source`, in the Prometheus text format, to `/metrics`. It is called for each scrape and must
+    /// be fast.
     pub fn join_metrics(&self, source: impl Fn() -> String + Send + Sync + 'static) {
         self.pipeline.metrics.join(Box::new(source));
     }
@@ -361,7 +359,7 @@ impl ApiServer {
         self.serve_task(listener, tls).await;
     }
 
-    /// The same as a future that does not borrow the server.
+    /// Like [`Self::serve`], as a future that does not borrow the server.
     pub fn serve_task(
         &self,
         listener: TcpListener,
@@ -370,8 +368,8 @@ impl ApiServer {
         Listener::new(&self.tasks).serve(self.pipeline.clone(), listener, tls)
     }
 
-    /// Serves HTTPS on `listener` until `closed`, and returns when all connections have ended. Cancel `warned` a moment
-    /// earlier, and the server only afterwards.
+    /// Serves HTTPS on `listener` until `closed` is cancelled, and returns when all connections have ended. Cancel
+    /// `warned` shortly before `closed`, and the server only afterwards.
     pub fn serve_until(
         &self,
         listener: TcpListener,
@@ -388,8 +386,8 @@ impl ApiServer {
         }
     }
 
-    /// Takes this master out of the endpoints until its next start, unless it is the only one. Returns whether there are
-    /// others.
+    /// Removes this master from the endpoints until its next start, unless it is the only one. Returns whether there
+    /// are others.
     ///
     /// # Errors
     /// [`ApiError`]
@@ -398,13 +396,13 @@ impl ApiServer {
         Masters::new(client, self.config.advertise_address, self.config.secure_port).withdraw().await
     }
 
-    /// The API in process, as `user`.
+    /// Returns an in-process client that acts as `user`.
     #[must_use]
     pub fn loopback(&self, user: UserInfo) -> Arc<dyn ApiClient> {
         self.loopback.client(user)
     }
 
-    /// The newest revision that readers of the cache see.
+    /// Returns the latest revision that is visible in the cache.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.cache.revision()

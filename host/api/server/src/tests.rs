@@ -1,4 +1,4 @@
-//! The server as clients see it: real HTTPS over the store in memory.
+//! Tests the server as clients see it: real HTTPS on an in-memory store.
 
 mod admission;
 mod aggregation;
@@ -56,7 +56,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Long enough for a machine that is busy with other things.
+/// Long enough for a heavily loaded host.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Fixture {
@@ -74,21 +74,21 @@ impl Drop for Fixture {
     }
 }
 
-/// An answer, read to its end.
-struct Answer {
+/// A fully read response.
+struct TestResponse {
     code: u16,
     headers: http::HeaderMap,
     text: String,
     body: Value,
 }
 
-impl Answer {
+impl TestResponse {
     fn ok(self) -> Value {
         assert!((200..300).contains(&self.code), "{}: {}", self.code, self.text);
         self.body
     }
 
-    /// The message of a refusal with that code.
+    /// Returns the message of an error response with this code.
     fn refused(self, code: u16) -> String {
         assert_eq!(self.code, code, "{}", self.text);
         assert_eq!(self.body["kind"], "Status", "{}", self.text);
@@ -97,15 +97,15 @@ impl Answer {
     }
 }
 
-/// Who calls.
+/// The identity of a test request.
 #[derive(Clone, Copy)]
 enum Caller<'a> {
     Admin,
     Node,
     Nobody,
     Token(&'a str),
-    /// A certificate.
-    Showing(&'a orlop_pki::Pair),
+    /// A client certificate.
+    Certificate(&'a orlop_pki::Pair),
 }
 
 async fn start() -> Fixture {
@@ -144,7 +144,7 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
 }
 
 impl Fixture {
-    /// Another server over the same store, as after a restart.
+    /// Starts another server on the same store, as after a restart.
     async fn second(&self) -> ApiServer {
         let local = self.address.ip();
         let config =
@@ -180,7 +180,7 @@ impl Fixture {
         let pair = match caller {
             Caller::Admin => Some(&self.pki.leaves.admin),
             Caller::Node => Some(&self.pki.leaves.node_client),
-            Caller::Showing(pair) => Some(pair),
+            Caller::Certificate(pair) => Some(pair),
             Caller::Nobody | Caller::Token(_) => None,
         };
         let config = match pair {
@@ -215,7 +215,7 @@ impl Fixture {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> TestResponse {
         let work = async {
             let response = self.send(caller, method, path, headers, body).await;
             let (parts, body) = response.into_parts();
@@ -225,29 +225,29 @@ impl Fixture {
         let (parts, bytes) = tokio::time::timeout(TIMEOUT, work).await.unwrap();
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let body = serde_json::from_slice(&bytes).unwrap_or_default();
-        Answer { code: parts.status.as_u16(), headers: parts.headers, text, body }
+        TestResponse { code: parts.status.as_u16(), headers: parts.headers, text, body }
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> TestResponse {
         self.call(Caller::Admin, "GET", path, &[], "").await
     }
 
-    async fn post(&self, path: &str, body: &Value) -> Answer {
+    async fn post(&self, path: &str, body: &Value) -> TestResponse {
         let json = [("content-type", "application/json")];
         self.call(Caller::Admin, "POST", path, &json, body.to_string()).await
     }
 
-    async fn put(&self, path: &str, body: &Value) -> Answer {
+    async fn put(&self, path: &str, body: &Value) -> TestResponse {
         let json = [("content-type", "application/json")];
         self.call(Caller::Admin, "PUT", path, &json, body.to_string()).await
     }
 
-    async fn patch(&self, path: &str, kind: &str, body: &Value) -> Answer {
+    async fn patch(&self, path: &str, kind: &str, body: &Value) -> TestResponse {
         let kind = format!("application/{kind}");
         self.call(Caller::Admin, "PATCH", path, &[("content-type", &kind)], body.to_string()).await
     }
 
-    async fn delete(&self, path: &str, body: Option<Value>) -> Answer {
+    async fn delete(&self, path: &str, body: Option<Value>) -> TestResponse {
         let body = body.map(|b| b.to_string()).unwrap_or_default();
         self.call(Caller::Admin, "DELETE", path, &[("content-type", "application/json")], body).await
     }

@@ -1,4 +1,4 @@
-//! `metrics.k8s.io`: what nodes and pods use. The nodes are asked when somebody wants to know, and only those concerned.
+//! `metrics.k8s.io`: the resource usage of nodes and pods. Only the relevant nodes are queried, and only on request.
 
 use crate::node_proxy;
 use async_trait::async_trait;
@@ -21,16 +21,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node that takes longer is left out.
+/// A node that takes longer is omitted.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Nodes that are asked at a time.
+/// How many nodes are queried concurrently.
 const MAX_CONCURRENT: usize = 64;
-/// Longest answer of a node. Hundreds of pods take a tenth of it.
-const MAX_ANSWER: usize = 4 << 20;
-/// The longest time over which a node's rates go back.
+/// The size limit of a node's response. Hundreds of pods need about a tenth of it.
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+/// The longest window over which a node computes rates.
 const WINDOW: &str = "20s";
 
-/// What is read of a node's `/stats/summary`.
+/// The fields of a node's `/stats/summary` that are used.
 #[derive(Deserialize)]
 struct Summary {
     node: Usage,
@@ -79,7 +79,7 @@ struct Memory {
 }
 
 impl Usage {
-    /// When it was measured, and the list of resources; `None` before there is a rate.
+    /// Returns the timestamp and the resource list, or `None` if no rate is available yet.
     fn resources(&self) -> Option<(&str, Value)> {
         let cpu = self.cpu.as_ref()?;
         let (used, memory) = (cpu.usage_nano_cores?, self.memory.as_ref()?.working_set_bytes?);
@@ -96,7 +96,7 @@ pub(crate) struct ResourceMetrics {
 
 #[async_trait]
 impl ComputedResource for ResourceMetrics {
-    /// GET of what one node or pod uses.
+    /// Returns the usage of one node or pod.
     async fn get(&self, reader: &Reader, target: &Target<'_>) -> Result<Arc<Object>, Status> {
         let row = measured(target.row).ok_or_else(status::no_such_path)?;
         let found = match reader.get(&Target { row, ..*target }, None).await {
@@ -108,7 +108,8 @@ impl ComputedResource for ResourceMetrics {
         found.pop().ok_or_else(|| target.not_found())
     }
 
-    /// GET of what those use that the query selects. Who does not answer, or began a moment ago, is left out.
+    /// Returns the usage of the selected objects. Those that have just started, or whose node does not respond, are
+    /// omitted.
     async fn list(&self, reader: &Reader, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
         let row = measured(target.row).ok_or_else(status::no_such_path)?;
         let page = reader.list(&Target { row, ..*target }, query).await?;
@@ -117,7 +118,7 @@ impl ComputedResource for ResourceMetrics {
 }
 
 impl ResourceMetrics {
-    /// What these nodes or pods use.
+    /// Returns the usage of these nodes or pods.
     async fn usage_of(&self, reader: &Reader, row: &Row, measured: &[Arc<Object>]) -> Vec<Arc<Object>> {
         let mut on_nodes: HashMap<String, Vec<(usize, &Object)>> = HashMap::new();
         for (at, object) in measured.iter().enumerate() {
@@ -127,7 +128,7 @@ impl ResourceMetrics {
             }
             tokio::task::coop::consume_budget().await;
         }
-        // Each answer is used as it comes: those of all nodes, or all pods parsed, would take gigabytes.
+        // Process each response as it arrives. Holding those of all nodes, or all parsed pods, would take gigabytes.
         let asking: Vec<_> =
             on_nodes.iter().map(|(node, objects)| self.usage_on(reader, row, node, objects)).collect();
         let mut found: Vec<(usize, Arc<Object>)> =
@@ -136,7 +137,7 @@ impl ResourceMetrics {
         found.into_iter().map(|(_, object)| object).collect()
     }
 
-    /// The same for one node; each with its number.
+    /// Returns the usage of the objects on one node, each with its index.
     async fn usage_on(
         &self,
         reader: &Reader,
@@ -145,15 +146,16 @@ impl ResourceMetrics {
         measured: &[(usize, &Object)],
     ) -> Vec<(usize, Arc<Object>)> {
         let summary = tokio::time::timeout(TIMEOUT, self.summary(reader, node)).await;
-        let summary =
-            match summary.unwrap_or_else(|_| Err(Status::internal("the node did not answer in time"))) {
-                Ok(summary) => summary,
-                Err(error) => {
-                    tracing::debug!(node, error = error.message, "the usage of a node is not known");
-                    return Vec::new();
-                }
-            };
-        // By name: a static pod has another uid on its node.
+        let summary = match summary
+            .unwrap_or_else(|_| Err(Status::internal("the node did not respond in time")))
+        {
+            Ok(summary) => summary,
+            Err(error) => {
+                tracing::debug!(node, error = error.message, "failed to get the resource usage of a node");
+                return Vec::new();
+            }
+        };
+        // Match by name, because a static pod has a different UID on its node.
         let pods: HashMap<_, _> =
             summary.pods.iter().map(|pod| ((&*pod.pod_ref.namespace, &*pod.pod_ref.name), pod)).collect();
         let of = |object: &Object| {
@@ -168,7 +170,7 @@ impl ResourceMetrics {
         measured.iter().filter_map(shown).collect()
     }
 
-    /// Asks a node's agent.
+    /// Fetches the summary from a node's agent.
     async fn summary(&self, reader: &Reader, name: &str) -> Result<Summary, Status> {
         let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
         let node = Target { row: nodes, namespace: "", name, subresource: None };
@@ -181,9 +183,9 @@ impl ResourceMetrics {
             .map_err(internal)?;
         let answer = sender.send_request(request).await.map_err(internal)?;
         if answer.status() != StatusCode::OK {
-            return Err(Status::internal(format!("the node answered {}", answer.status())));
+            return Err(Status::internal(format!("the node responded with {}", answer.status())));
         }
-        let body = Limited::new(answer.into_body(), MAX_ANSWER).collect().await.map_err(internal)?;
+        let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await.map_err(internal)?;
         serde_json::from_slice(&body.to_bytes()).map_err(internal)
     }
 }
@@ -192,7 +194,7 @@ fn internal(error: impl ToString) -> Status {
     Status::internal(error.to_string())
 }
 
-/// `None` while a container has no rate: half a pod would look like a small one.
+/// Returns `None` while any container has no rate, because partial data would understate the pod's usage.
 fn pod_metrics(row: &Resource, pod: &Object, stats: &PodStats) -> Option<Value> {
     let mut time = None;
     let mut containers = Vec::new();

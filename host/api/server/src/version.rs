@@ -3,7 +3,7 @@
 use crate::config::Origin;
 use serde_json::{Value, json};
 
-/// `gitVersion`: the Kubernetes version whose behaviour is served, and ours.
+/// `gitVersion`: the Kubernetes version that is implemented, and the Orlop version.
 pub const GIT_VERSION: &str = concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION"));
 
 /// `/version`

@@ -1,5 +1,4 @@
-//! A watch as a stream of bytes or of events: initial state, missed changes, live changes,
-//! bookmarks, and its end.
+//! A watch as a stream of bytes or events: the initial state, missed changes, live changes, bookmarks, and termination.
 
 mod answer;
 
@@ -26,10 +25,10 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How often an idle watch learns how far the revisions have come.
-const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
+/// How often an idle watch gets a bookmark.
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What all watches share.
+/// The state that all watches share.
 pub(crate) struct Watches {
     pub(crate) cache: Arc<WatchCache>,
     pub(crate) reader: Arc<Reader>,
@@ -40,7 +39,7 @@ pub(crate) struct Watches {
     pub(crate) min_timeout: Duration,
 }
 
-/// What comes next in a watch.
+/// The next item of a watch.
 enum Next {
     Initial(Arc<Object>),
     InitialEnd(u64),
@@ -49,17 +48,17 @@ enum Next {
     End,
 }
 
-/// The same as the watcher sees it.
-enum Shown {
+/// The next item of a watch, after conversion and filtering.
+enum VisibleEvent {
     Object(EventType, Arc<Object>),
-    /// Revision, and whether it ends the initial events.
+    /// The revision, and whether the bookmark ends the initial events.
     Bookmark(u64, bool),
-    /// The watch cannot go on.
+    /// The watch cannot continue.
     Failed(Status),
     End,
 }
 
-/// A watch that goes on.
+/// A running watch.
 pub(crate) struct Watcher {
     watches: Arc<Watches>,
     row: Row,
@@ -90,7 +89,7 @@ impl Watcher {
             bookmarked: watching.revision,
             watching,
             bookmarks,
-            next_bookmark: Instant::now() + BOOKMARK_EVERY - jitter,
+            next_bookmark: Instant::now() + BOOKMARK_INTERVAL - jitter,
             until: timeout.map(|t| Instant::now() + t),
             cancel: watches.tasks.cancel.clone(),
         }
@@ -100,7 +99,7 @@ impl Watcher {
         &self.watches.cache
     }
 
-    /// What is there without waiting.
+    /// Returns the next item if it is available without waiting.
     fn ready(&mut self) -> Option<Next> {
         if let Some(object) = self.initial.pop_front() {
             return Some(Next::Initial(object));
@@ -114,7 +113,7 @@ impl Watcher {
         self.watching.subscription.changes.try_recv().ok().map(Next::Change)
     }
 
-    /// Cancel-safe: nothing is lost where the future is dropped.
+    /// Waits for the next item. Cancel-safe: dropping the future loses nothing.
     async fn next(&mut self) -> Next {
         if let Some(next) = self.ready() {
             return next;
@@ -129,7 +128,7 @@ impl Watcher {
                 () = self.cancel.cancelled() => return Next::End,
                 () = tokio::time::sleep_until(until) => return Next::End,
                 () = tokio::time::sleep_until(self.next_bookmark), if self.bookmarks => {
-                    self.next_bookmark = Instant::now() + BOOKMARK_EVERY;
+                    self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
                     // All changes up to the published revision are in the queue already.
                     let revision = self.cache().revision();
                     match self.watching.subscription.changes.try_recv() {
@@ -137,7 +136,7 @@ impl Watcher {
                             self.next_bookmark = Instant::now();
                             return Next::Change(change);
                         }
-                        // The cache was loaded anew: what happened up to that revision was not seen.
+                        // The cache was reloaded, so changes up to that revision were missed.
                         Err(TryRecvError::Disconnected) => return Next::End,
                         Err(TryRecvError::Empty) => {}
                     }
@@ -150,34 +149,34 @@ impl Watcher {
         }
     }
 
-    /// What comes next as the watcher sees it; `None` where he does not.
-    async fn show(&self, next: Next) -> Option<Shown> {
+    /// Converts an item for the client. Returns `None` if it is filtered out.
+    async fn show(&self, next: Next) -> Option<VisibleEvent> {
         match next {
             Next::Initial(object) => Some(self.event(EventType::Added, object)),
-            Next::InitialEnd(revision) => Some(Shown::Bookmark(revision, true)),
-            Next::Bookmark(revision) => Some(Shown::Bookmark(revision, false)),
-            Next::End => Some(Shown::End),
+            Next::InitialEnd(revision) => Some(VisibleEvent::Bookmark(revision, true)),
+            Next::Bookmark(revision) => Some(VisibleEvent::Bookmark(revision, false)),
+            Next::End => Some(VisibleEvent::End),
             Next::Change(delivery) => match self.classify(delivery).await {
                 Ok(None) => None,
                 Ok(Some(delivery)) => {
                     let object = self.watches.converter.view_change(&self.row, &delivery).await;
-                    Some(object.map_or_else(Shown::Failed, |o| self.event(delivery.event, o)))
+                    Some(object.map_or_else(VisibleEvent::Failed, |o| self.event(delivery.event, o)))
                 }
-                Err(status) => Some(Shown::Failed(status)),
+                Err(status) => Some(VisibleEvent::Failed(status)),
             },
         }
     }
 
-    fn event(&self, event: EventType, object: Arc<Object>) -> Shown {
+    fn event(&self, event: EventType, object: Arc<Object>) -> VisibleEvent {
         match self.watching.peer_view {
-            None => Shown::Object(event, object),
-            Some(view) => {
-                view.of(&object).map_or_else(Shown::Failed, |reduced| Shown::Object(event, reduced))
-            }
+            None => VisibleEvent::Object(event, object),
+            Some(view) => view
+                .of(&object)
+                .map_or_else(VisibleEvent::Failed, |reduced| VisibleEvent::Object(event, reduced)),
         }
     }
 
-    /// How a change looks where only converted objects tell who is selected.
+    /// Classifies a change if the selector can only be evaluated on converted objects.
     async fn classify(&self, delivery: Delivery) -> Result<Option<Delivery>, Status> {
         let Some(late) = &self.watching.late else { return Ok(Some(delivery)) };
         let was = match &delivery.change.old {
@@ -197,7 +196,7 @@ impl Watcher {
         Ok(Some(Delivery { event, ..delivery }))
     }
 
-    /// The watch as JSON lines, at most `batch` at once.
+    /// Returns the watch as JSON lines, at most `batch` per chunk.
     fn into_bytes(self, writer: Writer, batch: usize) -> impl Stream<Item = Chain> + Send + 'static {
         futures::stream::unfold(Some((self, writer)), move |state| async move {
             let (mut flow, mut writer) = state?;
@@ -205,7 +204,7 @@ impl Watcher {
             let mut next = flow.next().await;
             let mut left = batch;
             loop {
-                // Boxed, so that an idle watch does not keep the room for a conversion.
+                // Boxed, so that an idle watch does not hold the memory for a conversion.
                 if let Some(shown) = Box::pin(flow.show(next)).await {
                     if !writer.write(&flow, &mut chain, shown) {
                         return (!chain.is_empty()).then_some((chain, None));
@@ -221,7 +220,7 @@ impl Watcher {
         })
     }
 
-    /// The watch as events that share the cache's objects.
+    /// Returns the watch as events that share the cache's objects.
     pub(crate) fn into_events(self) -> impl Stream<Item = Result<WatchEvent, ApiError>> + Send + 'static {
         futures::stream::unfold(self, |mut flow| async move {
             let shown = loop {
@@ -231,14 +230,14 @@ impl Watcher {
                 }
             };
             let event = match shown {
-                Shown::Object(EventType::Added, object) => Ok(WatchEvent::Added(object)),
-                Shown::Object(EventType::Modified, object) => Ok(WatchEvent::Modified(object)),
-                Shown::Object(EventType::Deleted, object) => Ok(WatchEvent::Deleted(object)),
-                Shown::Bookmark(resource_version, initial_events_end) => {
+                VisibleEvent::Object(EventType::Added, object) => Ok(WatchEvent::Added(object)),
+                VisibleEvent::Object(EventType::Modified, object) => Ok(WatchEvent::Modified(object)),
+                VisibleEvent::Object(EventType::Deleted, object) => Ok(WatchEvent::Deleted(object)),
+                VisibleEvent::Bookmark(resource_version, initial_events_end) => {
                     Ok(WatchEvent::Bookmark { resource_version, initial_events_end })
                 }
-                Shown::Failed(status) => Err(status.into()),
-                Shown::End => return None,
+                VisibleEvent::Failed(status) => Err(status.into()),
+                VisibleEvent::End => return None,
             };
             flow.watches.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
             Some((event, flow))
@@ -259,13 +258,13 @@ impl Writer {
         Self { accepted, include, user, first: true }
     }
 
-    /// Appends one event; `false` ends the stream.
-    fn write(&mut self, flow: &Watcher, chain: &mut Chain, shown: Shown) -> bool {
+    /// Appends one event. Returns `false` to end the stream.
+    fn write(&mut self, flow: &Watcher, chain: &mut Chain, shown: VisibleEvent) -> bool {
         let context = Context { now: jiff::Timestamp::now(), user: &self.user, random: 0 };
         let view = View { row: &flow.row, accepted: self.accepted, include: self.include, context };
         let first = std::mem::take(&mut self.first);
         let (head, object) = match shown {
-            Shown::Object(event, object) => {
+            VisibleEvent::Object(event, object) => {
                 let head = match event {
                     EventType::Added => ADDED,
                     EventType::Modified => MODIFIED,
@@ -273,9 +272,11 @@ impl Writer {
                 };
                 (head, view.event_object(&object, first))
             }
-            Shown::Bookmark(revision, initial_end) => (BOOKMARK, view.bookmark(revision, initial_end, first)),
-            Shown::Failed(status) => (ADDED, Err(status)),
-            Shown::End => return false,
+            VisibleEvent::Bookmark(revision, initial_end) => {
+                (BOOKMARK, view.bookmark(revision, initial_end, first))
+            }
+            VisibleEvent::Failed(status) => (ADDED, Err(status)),
+            VisibleEvent::End => return false,
         };
         flow.watches.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
         let is_protobuf = self.accepted.encoding == Encoding::Protobuf;
@@ -296,7 +297,7 @@ impl Writer {
     }
 }
 
-/// Appends the event with which a watch ends early.
+/// Appends the error event that ends a watch.
 fn push_error(chain: &mut Chain, status: &Status, encoding: Encoding) {
     if encoding == Encoding::Protobuf {
         return protobuf::frame("ERROR", &status.to_json())
@@ -308,7 +309,7 @@ fn push_error(chain: &mut Chain, status: &Status, encoding: Encoding) {
     chain.push(Bytes::from_static(b"}\n"));
 }
 
-/// The type of an event, and what stands before its object in JSON.
+/// The type of an event, and the JSON that precedes its object.
 struct EventHead {
     kind: &'static str,
     text: &'static [u8],

@@ -1,6 +1,6 @@
-//! WebSockets that end at this server: logs and watches, of which every piece is a message.
+//! WebSockets that terminate at this server: logs and watches, with one message per chunk.
 //!
-//! Streams to nodes and pods are no business of this module: their bytes only pass through.
+//! Streams to nodes and pods are not handled here. Their bytes are only passed through.
 
 use crate::body::{self, ResponseBody};
 use crate::request::HttpRequest;
@@ -21,41 +21,41 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-/// Longest message that is taken from a client, which has nothing to say.
+/// The size limit of a client's message. Clients are not expected to send any.
 const MAX_RECEIVED: usize = 4096;
-/// How long a client may take to answer the goodbye.
-const GOODBYE: Duration = Duration::from_secs(5);
-/// Begins the subprotocol that carries a browser's token.
+/// How long a client may take to respond to the close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The prefix of the subprotocol that carries a browser's token.
 const TOKEN: &str = "base64url.bearer.authorization.k8s.io.";
 
-/// What a header with lists names, over all its lines.
+/// Returns the items of a comma-separated header, across all its lines.
 fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(name).into_iter().filter_map(|v| v.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// Whether a request asks to go on as a WebSocket.
-pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
+/// Whether a request asks for a WebSocket upgrade.
+pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     listed(headers, CONNECTION).any(|c| c.eq_ignore_ascii_case("upgrade"))
         && listed(headers, UPGRADE).any(|u| u.eq_ignore_ascii_case("websocket"))
 }
 
-/// The subprotocols that a client offers, in its order. The one with its token is for this server alone.
+/// Returns the subprotocols that a client offers, in order, except the one that carries its token.
 pub(crate) fn offered(headers: &HeaderMap) -> Vec<&str> {
     listed(headers, SEC_WEBSOCKET_PROTOCOL).filter(|p| !p.starts_with(TOKEN)).collect()
 }
 
-/// Answers 101 and sends `messages`, then says goodbye. `protocol` is empty where the client offered none.
+/// Responds with 101, sends `messages`, and closes the socket. `protocol` is empty if the client offered none.
 ///
 /// # Errors
-/// 400 where the request is no handshake.
+/// 400 if the request is not a valid handshake.
 pub(crate) fn serve(
     tasks: &Tasks,
     request: &mut HttpRequest,
     protocol: &str,
     messages: impl Stream<Item = Message> + Send + 'static,
 ) -> Result<Response<ResponseBody>, Status> {
-    let bad = |why: &str| Status::bad_request(format!("the WebSocket handshake is not valid: {why}"));
+    let bad = |why: &str| Status::bad_request(format!("invalid WebSocket handshake: {why}"));
     let key = request.headers.get(SEC_WEBSOCKET_KEY).filter(|k| !k.is_empty());
     let accept = derive_accept_key(key.ok_or_else(|| bad("Sec-WebSocket-Key is missing"))?.as_bytes());
     let accept = HeaderValue::from_str(&accept).map_err(|e| bad(&e.to_string()))?;
@@ -84,14 +84,14 @@ pub(crate) fn serve(
         tokio::select! {
             () = cancel.cancelled() => {}
             ended = talk => if let Err(error) = ended {
-                tracing::debug!(%error, "a WebSocket ended early");
+                tracing::debug!(%error, "a WebSocket closed with an error");
             }
         }
     });
     Ok(response)
 }
 
-/// Sends until the messages end or the client goes, whichever is first.
+/// Sends until the messages end or the client disconnects.
 async fn send<S>(
     socket: WebSocketStream<S>,
     messages: impl Stream<Item = Message> + Send,
@@ -108,13 +108,13 @@ where
         let goodbye = CloseFrame { code: CloseCode::Normal, reason: "".into() };
         sink.send(Message::Close(Some(goodbye))).await
     };
-    // Reading answers pings and notices a client that has gone.
+    // Reading responds to pings and detects a disconnected client.
     let mut gone = std::pin::pin!(async { while let Some(Ok(_)) = received.next().await {} });
     match future::select(std::pin::pin!(outgoing), gone.as_mut()).await {
         future::Either::Left((sent, _)) => sent?,
         future::Either::Right(_) => return Ok(()),
     }
-    let _ = tokio::time::timeout(GOODBYE, gone).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, gone).await;
     Ok(())
 }
 
@@ -127,17 +127,17 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_are_told_from_other_requests() {
-        assert!(is_asked(&headers(&[("connection", "keep-alive, Upgrade"), ("upgrade", "WebSocket")])));
-        assert!(!is_asked(&headers(&[("connection", "upgrade"), ("upgrade", "SPDY/3.1")])));
-        assert!(!is_asked(&headers(&[("upgrade", "websocket")])));
+    fn handshakes_are_distinguished_from_other_requests() {
+        assert!(is_requested(&headers(&[("connection", "keep-alive, Upgrade"), ("upgrade", "WebSocket")])));
+        assert!(!is_requested(&headers(&[("connection", "upgrade"), ("upgrade", "SPDY/3.1")])));
+        assert!(!is_requested(&headers(&[("upgrade", "websocket")])));
         let names = "base64url.bearer.authorization.k8s.io.YQ, base64.binary.k8s.io,binary.k8s.io";
         let all = headers(&[("sec-websocket-protocol", names)]);
         assert_eq!(offered(&all), ["base64.binary.k8s.io", "binary.k8s.io"]);
     }
 
     #[tokio::test]
-    async fn a_client_that_goes_ends_the_stream() {
+    async fn a_disconnecting_client_ends_the_stream() {
         let (ours, theirs) = tokio::io::duplex(1024);
         let socket = WebSocketStream::from_raw_socket(ours, Role::Server, None).await;
         let mut client = WebSocketStream::from_raw_socket(theirs, Role::Client, None).await;

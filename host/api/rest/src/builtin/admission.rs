@@ -45,7 +45,7 @@ impl BuiltinAdmission for NativeAdmission {
     }
 }
 
-/// Whether objects of this type decide about the admission of others.
+/// Whether objects of this type configure the admission of other objects.
 pub fn is_policy(row: &Resource) -> bool {
     match &*row.gvr.group {
         _ if row.custom.is_some() => false,

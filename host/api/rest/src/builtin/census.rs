@@ -1,4 +1,4 @@
-//! How many nodes and pods are in which state: counted at each change, never by a look at all.
+//! Counts nodes and pods by state. The counts are updated on each change, without scanning all objects.
 
 use super::pods::traces::POD_TRACES;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 const PHASES: [&str; 5] = ["Pending", "Running", "Succeeded", "Failed", "Unknown"];
 
 struct Census {
-    /// Those that are not ready, and those that are.
+    /// The numbers of not-ready and ready nodes.
     nodes: [Gauge; 2],
     pods: [Gauge; PHASES.len()],
     unschedulable: Gauge,
@@ -25,18 +25,18 @@ static CENSUS: LazyLock<Census> = LazyLock::new(|| {
     Census {
         nodes: ["false", "true"].map(|ready| nodes.with_label_values(&[ready])),
         pods: PHASES.map(|phase| pods.with_label_values(&[phase])),
-        unschedulable: gauge("orlop_pods_unschedulable", "Pods for which no node was found."),
-        bound: counter("orlop_pods_bound_total", "Pods that were bound, by whichever scheduler."),
-        restarts: counter("orlop_container_restarts_total", "Restarts of containers."),
+        unschedulable: gauge("orlop_pods_unschedulable", "Number of unschedulable pods."),
+        bound: counter("orlop_pods_bound_total", "Number of pods bound to a node by any scheduler."),
+        restarts: counter("orlop_container_restarts_total", "Number of container restarts."),
     }
 });
 
-/// A text without escapes.
+/// Returns a string field of raw JSON. The string must not contain escapes.
 fn text<'t>(object: &'t [u8], name: &str) -> Option<&'t str> {
     std::str::from_utf8(raw::member(object, name)?).ok()?.strip_prefix('"')?.strip_suffix('"')
 }
 
-/// An entry of `status.conditions`.
+/// Returns an entry of `status.conditions`.
 pub fn condition(object: &Object, kind: &str) -> Option<Bytes> {
     let conditions = object.written("status.conditions")?;
     raw::items(&conditions)
@@ -48,7 +48,7 @@ pub fn is_true(condition: Bytes) -> bool {
     text(&condition, "status") == Some("True")
 }
 
-/// What is counted of a pod.
+/// The fields of a pod that are counted.
 pub(crate) struct Pod<'o> {
     pub(crate) phase: &'o str,
     pub node: Option<&'o str>,
@@ -108,7 +108,7 @@ fn pod_changed(old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
     }
 }
 
-/// Counts from now on. The cache is not loaded yet.
+/// Starts counting. Call this before the cache is loaded.
 pub fn follow(cache: &WatchCache) {
     LazyLock::force(&CENSUS);
     let cacher = |resource| cache.cacher(find("", "v1", resource)?);

@@ -1,4 +1,4 @@
-//! What definitions need beside requests: their conditions, and the end of their instances.
+//! The CRD controller: maintains the conditions of CRDs and deletes the custom resources of a deleted CRD.
 
 use crate::controller::ControllerContext;
 use crate::delete::DeleteRequest;
@@ -8,6 +8,7 @@ use orlop_admission::managed::WriteKind;
 use orlop_admission::metadata;
 use orlop_admission::query::WriteQuery;
 use orlop_admission::target::Target;
+use orlop_apimachinery::json::path::text;
 use orlop_apimachinery::{Selector, Status, UserInfo};
 use orlop_cacher::cache::{Filter, Scope};
 use orlop_cacher::selectors::FieldFilter;
@@ -18,12 +19,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a definition that waits for instances with finalizers is looked at again.
+/// How soon to recheck a CRD that is waiting for custom resources with finalizers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long instances may take to go before the definition says that they do not.
+/// How long the deletion of custom resources may take before the CRD's status reports a timeout.
 const TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
-/// Follows the definitions until the server is cancelled.
+/// Reconciles CRDs until the server is cancelled.
 pub async fn run(ctx: ControllerContext) {
     let Some(row) = find(GROUP, "v1", RESOURCE) else { return };
     let Ok(cacher) = ctx.cache.require(row) else { return };
@@ -67,11 +68,7 @@ pub async fn run(ctx: ControllerContext) {
     }
 }
 
-fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
-    at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// `false` where something is left to wait for.
+/// Returns `false` if the CRD must be checked again later.
 async fn reconcile(
     ctx: &ControllerContext,
     cx: &RequestCx,
@@ -147,7 +144,7 @@ fn condition_is_known(definition: &Value, kind: &str) -> bool {
     list.into_iter().flatten().any(|c| c.get("type").is_some_and(|t| t == kind))
 }
 
-/// Which name is taken by another type of the group, if any: the reason and the message.
+/// Returns the reason and message if another type in the group already uses one of the names.
 fn conflict(
     ctx: &ControllerContext,
     row: &Row,
@@ -162,7 +159,7 @@ fn conflict(
         kinds.extend([other.kind.to_string(), other.list_kind()]);
     }
     for entry in ctx.cache.require(row)?.all() {
-        // The name of a CRD is its plural and its group.
+        // A CRD's name consists of its plural and its group.
         let name = entry.object().name();
         if name == metadata::text(definition, "name")
             || name.split_once('.').is_none_or(|(_, of)| of != group)
@@ -197,7 +194,7 @@ fn strings(list: Option<&Value>) -> Vec<String> {
     items.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Deletes the instances; then the definition may go.
+/// Deletes the custom resources, after which the CRD can be removed.
 async fn cleanup(
     ctx: &ControllerContext,
     cx: &RequestCx,
@@ -274,18 +271,18 @@ async fn cleanup(
     }
 }
 
-/// The condition that says how far the deletion is.
+/// Returns the condition that reports the progress of the deletion.
 fn terminating(definition: &Value) -> Option<&Value> {
     let list = at(definition, &["status", "conditions"]).and_then(Value::as_array)?;
     list.iter().find(|c| text(c, &["type"]) == "Terminating")
 }
 
-/// When a definition began to wait for its instances.
+/// Returns when a CRD started waiting for its custom resources.
 fn waits_since(definition: &Value) -> Option<jiff::Timestamp> {
     text(terminating(definition)?, &["lastTransitionTime"]).parse().ok()
 }
 
-/// Says in the status why a definition that is being deleted is still there.
+/// Reports in the status why a deleted CRD still exists.
 async fn set_terminating(
     ctx: &ControllerContext,
     cx: &RequestCx,

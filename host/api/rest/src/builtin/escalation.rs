@@ -1,7 +1,7 @@
-//! Nobody gives away what he has not: the check of writes to roles, bindings, and plugins with grants.
+//! Prevents privilege escalation through writes to roles, bindings, and plugins with grants.
 //!
-//! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Who may
-//! `escalate` a role or `bind` it is let through; masters always.
+//! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Users who may `escalate` or
+//! `bind` a role pass the check, and so does `system:masters`.
 
 use orlop_admission::context::RequestCx;
 use orlop_admission::offload::offload_in_place;
@@ -26,7 +26,7 @@ pub(crate) struct Guards {
 }
 
 impl Guards {
-    /// Devices that others use are only for claims of namespaces that an administrator has labelled.
+    /// Allows admin access to devices only for claims in namespaces that an administrator has labeled.
     async fn guard_admin_access(
         &self,
         target: &Target<'_>,
@@ -66,10 +66,11 @@ impl Guards {
         ))
     }
 
-    /// Refuses a write that gives away more than its author has.
+    /// Rejects a write that grants permissions that its author does not hold.
     ///
     /// # Errors
-    /// 403 with what is missing; 404 for a binding to a role, or a plugin pinned to a revision, that does not exist.
+    /// 403 with the missing permissions. 404 if the role of a binding or the pinned revision of a plugin does not
+    /// exist.
     pub(crate) async fn guard(
         &self,
         cx: &RequestCx,
@@ -114,13 +115,13 @@ impl Guards {
                 Vec::deserialize(new.get("rules").unwrap_or(&Value::Null)).unwrap_or_default()
             }
             Guard::Grants => {
-                if vouches_for_a_source(new) {
+                if records_source_module(new) {
                     let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
                     return Err(Status::forbidden(&target.row.gvr, name, why));
                 }
                 let mut wanted = grants(new)?;
                 if let Some(number) = pinned(target, new) {
-                    // What a plugin goes back to has the grants that were recorded with it.
+                    // A plugin that is rolled back gets the grants recorded in that revision.
                     let revision = self.revision(&format!("{name}-{number}")).await?;
                     wanted.extend(grants(&revision)?);
                 }
@@ -134,13 +135,13 @@ impl Guards {
                 let role = role.ok_or_else(|| Status::bad_request("roleRef is missing"))?;
                 let (resource, namespace) =
                     if role.kind == "Role" { ("roles", target.namespace) } else { ("clusterroles", "") };
-                // The right to bind is looked for where the binding is.
+                // The `bind` permission is checked in the binding's namespace.
                 if self.may(cx, "bind", resource, target.namespace, &role.name).await {
                     return Ok(());
                 }
                 let mut rules = self.rbac.role(&role, namespace);
                 if rules.is_none() {
-                    // It may have been made a moment ago, through another server.
+                    // The role may have just been created through another server.
                     self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
                     rules = self.rbac.role(&role, namespace);
                 }
@@ -150,7 +151,7 @@ impl Guards {
         self.must_hold(cx, target, name, &wanted, "")
     }
 
-    /// The `PluginRevision` of this name, as it is now.
+    /// Returns the current state of the named `PluginRevision`.
     async fn revision(&self, name: &str) -> Result<Value, Status> {
         let absent = || Status::not_found(&Gvr::new("orlop.dev", "v1", "pluginrevisions"), name);
         let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
@@ -207,7 +208,7 @@ impl Guards {
     }
 }
 
-/// `spec.grants`.
+/// Parses `spec.grants`.
 fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
     let Some(grants) = object.pointer("/spec/grants").filter(|g| !g.is_null()) else { return Ok(Vec::new()) };
     Vec::deserialize(grants).map_err(|e| {
@@ -215,19 +216,20 @@ fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
     })
 }
 
-/// The number of the revision that a `Plugin` is to run. In a `PluginRevision` the field is its own number.
+/// Returns the revision number that a `Plugin` is pinned to. In a `PluginRevision`, the same field is its own number.
 fn pinned(target: &Target<'_>, object: &Value) -> Option<u64> {
     let is_plugin = target.row.gvr.resource == "plugins";
     object.pointer("/spec/revision").and_then(Value::as_u64).filter(|n| is_plugin && *n > 0)
 }
 
-/// Whether a `PluginRevision` says what module a file or an image is. Whatever is trusted of these would be trusted of it.
-fn vouches_for_a_source(object: &Value) -> bool {
+/// Whether a `PluginRevision` records its module as the content of a file or an image. The module would inherit any
+/// trust placed in that source.
+fn records_source_module(object: &Value) -> bool {
     let has = |path: &str| object.pointer(path).and_then(Value::as_str).is_some_and(|text| !text.is_empty());
     has("/spec/module") && (has("/spec/source/file") || has("/spec/source/image"))
 }
 
-/// What an aggregated role may come to hold.
+/// Returns all permissions, because an aggregated role may come to hold any of them.
 fn everything() -> [Rule; 2] {
     let all = || vec!["*".to_owned()];
     [

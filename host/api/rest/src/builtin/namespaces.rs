@@ -11,7 +11,7 @@ use orlop_apimachinery::Status;
 use orlop_registry::at;
 use serde_json::Value;
 
-/// PUT of `finalize`: the finalizers of a namespace's spec; the last one gone removes it.
+/// Handles a PUT to `finalize`, which updates `spec.finalizers`. Removing the last finalizer deletes the namespace.
 pub(crate) async fn finalize(
     writer: &Writer,
     cx: &RequestCx,
@@ -19,7 +19,7 @@ pub(crate) async fn finalize(
     body: &Value,
     query: &WriteQuery,
 ) -> Result<Written, Status> {
-    metadata::must_be_named(body, target.name)?;
+    metadata::check_name_matches_url(body, target.name)?;
     let finalizers = at(body, &["spec", "finalizers"]).cloned();
     let transform = |old: Option<&Value>| {
         let old = old.ok_or_else(|| target.not_found())?;

@@ -1,4 +1,4 @@
-//! What is special about pods.
+//! Behavior that is specific to pods.
 
 pub mod binding;
 pub(crate) mod eviction;
@@ -14,7 +14,7 @@ use orlop_apimachinery::ObjectMeta;
 pub(crate) struct PodHooks;
 
 impl TypeHooks for PodHooks {
-    /// An existing pod keeps what it consumes. Only a resize asks for more.
+    /// Only a resize can increase the quota usage of an existing pod.
     fn is_limited_by_quota(&self, target: &Target<'_>, _: Part) -> bool {
         target.subresource_name() == "resize"
     }

@@ -1,5 +1,5 @@
-//! The controller `validatingadmissionpolicy-status`: says in the status of a policy where its expressions do not fit the
-//! types that it is about.
+//! The `validatingadmissionpolicy-status` controller: type-checks a policy's expressions against the types that it
+//! matches and reports the warnings in its status.
 //!
 //! Source: `pkg/controller/validatingadmissionpolicystatus`, `validating/typechecking.go`.
 
@@ -12,6 +12,7 @@ use orlop_admission::policies::GROUP;
 use orlop_admission::query::WriteQuery;
 use orlop_admission::target::Target;
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::json::path::{items, text};
 use orlop_apimachinery::schema::{Node, SchemaSet, Shape};
 use orlop_apimachinery::{Gvk, Selector, Status, UserInfo};
 use orlop_cacher::cache::{Filter, Scope};
@@ -24,12 +25,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Types that the expressions of one policy are checked against.
+/// The maximum number of types that one policy is checked against.
 const MAX_TYPES: usize = 10;
-/// How deep a type is looked into; some contain themselves.
+/// The maximum nesting depth to follow, because some types are recursive.
 const MAX_LEVELS: usize = 12;
 
-/// Follows the policies until the server is cancelled.
+/// Reconciles policies until the server is cancelled.
 pub async fn run(ctx: ControllerContext) {
     let Some(row) = find(GROUP, "v1", "validatingadmissionpolicies") else { return };
     let Ok(cacher) = ctx.cache.require(row) else { return };
@@ -47,7 +48,7 @@ pub async fn run(ctx: ControllerContext) {
                     tracing::debug!(
                         name = entry.object().name(),
                         error = error.message,
-                        "status of a policy"
+                        "failed to update the status of an admission policy"
                     );
                 }
             }
@@ -76,7 +77,7 @@ async fn reconcile(ctx: &ControllerContext, cx: &RequestCx, row: &Row, policy: &
     let transform = |old: Option<&Value>| {
         let mut object = old.ok_or_else(|| target.not_found())?.clone();
         metadata::of(&mut object)?.remove("resourceVersion");
-        // Another server, or a later change, was quicker.
+        // Skip the update if the policy has changed in the meantime.
         if at(&object, &["metadata", "generation"]) == Some(&generation) {
             object["status"] = status.clone();
         }
@@ -88,15 +89,7 @@ async fn reconcile(ctx: &ControllerContext, cx: &RequestCx, row: &Row, policy: &
     }
 }
 
-fn text<'v>(value: &'v Value, path: &[&str]) -> &'v str {
-    at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn list<'v>(value: &'v Value, path: &[&str]) -> impl Iterator<Item = &'v Value> {
-    at(value, path).and_then(Value::as_array).into_iter().flatten()
-}
-
-/// What is wrong with the expressions, for each of the types.
+/// Returns the type-checking warnings of the expressions for each matched type.
 fn warnings(ctx: &ControllerContext, spec: &Value) -> Vec<Value> {
     let params = spec.get("paramKind").filter(|kind| !kind.is_null());
     let params_type = params.and_then(|kind| {
@@ -112,7 +105,7 @@ fn warnings(ctx: &ControllerContext, spec: &Value) -> Vec<Value> {
         checked.push((row.gvk(), composed(env(&given).composing(), spec)));
     }
     let mut out = Vec::new();
-    for (index, rule) in list(spec, &["validations"]).enumerate() {
+    for (index, rule) in items(spec, &["validations"]).enumerate() {
         for key in ["expression", "messageExpression"] {
             let source = text(rule, &[key]);
             if source.is_empty() {
@@ -133,18 +126,18 @@ fn warnings(ctx: &ControllerContext, spec: &Value) -> Vec<Value> {
 }
 
 fn composed(mut env: Env, spec: &Value) -> Env {
-    for variable in list(spec, &["variables"]) {
+    for variable in items(spec, &["variables"]) {
         let program = env.compile(text(variable, &["expression"]));
         env.compose(text(variable, &["name"]), program.map_or(Type::Dyn, |program| program.output().clone()));
     }
     env
 }
 
-/// The types that a policy names; wildcards name none.
+/// Returns the types that a policy names. Wildcards are ignored.
 fn types(ctx: &ControllerContext, spec: &Value) -> Vec<Row> {
     let mut found = BTreeMap::new();
-    for rule in list(spec, &["matchConstraints", "resourceRules"]) {
-        let names = |key: &str| -> Vec<&str> { list(rule, &[key]).filter_map(Value::as_str).collect() };
+    for rule in items(spec, &["matchConstraints", "resourceRules"]) {
+        let names = |key: &str| -> Vec<&str> { items(rule, &[key]).filter_map(Value::as_str).collect() };
         let (groups, versions) = (names("apiGroups"), names("apiVersions"));
         if groups.iter().chain(&versions).any(|name| name.contains('*')) {
             continue;
@@ -162,7 +155,7 @@ fn types(ctx: &ControllerContext, spec: &Value) -> Vec<Row> {
     found.into_values().take(MAX_TYPES).collect()
 }
 
-/// The type of objects of a kind.
+/// Returns the CEL type of a kind.
 fn declared(ctx: &ControllerContext, gvk: &Gvk) -> Option<Decl> {
     if let Some(id) = schemas().by_kind(gvk) {
         return Some(decl(schemas(), &Shape::Struct(id), &gvk.kind, 0));

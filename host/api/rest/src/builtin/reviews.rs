@@ -1,4 +1,4 @@
-//! Reviews: virtual resources that answer at once and are stored nowhere.
+//! Reviews: virtual resources that are evaluated immediately and never stored.
 
 use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
@@ -16,7 +16,7 @@ pub(crate) struct Reviews {
 }
 
 impl Reviews {
-    /// POST of a review.
+    /// Handles a POST of a review.
     pub(crate) async fn review(
         &self,
         cx: &RequestCx,
@@ -33,8 +33,8 @@ impl Reviews {
                 let user = subject(&spec);
                 if user.name.is_empty() && user.groups.is_empty() {
                     let path = field::Path::new("spec").child("user");
-                    let fault = field::invalid(&path, "", "at least one of user or group must be specified");
-                    return Err(Status::invalid(&row.gvr.group, &row.kind, "", vec![fault]));
+                    let cause = field::invalid(&path, "", "at least one of user or group must be specified");
+                    return Err(Status::invalid(&row.gvr.group, &row.kind, "", vec![cause]));
                 }
                 if review == Review::LocalSubjectAccess {
                     let namespace = at(&spec, &["resourceAttributes", "namespace"]).and_then(Value::as_str);
@@ -103,12 +103,12 @@ impl Reviews {
                 Attributes { verb: text("verb"), path: text("path"), ..Attributes::default() }
             }
             _ => {
-                let fault = field::invalid(
+                let cause = field::invalid(
                     &field::Path::new("spec").child("resourceAttributes"),
                     Value::Null,
                     "exactly one of nonResourceAttributes or resourceAttributes must be specified",
                 );
-                return Err(Status::invalid("authorization.k8s.io", kind, "", vec![fault]));
+                return Err(Status::invalid("authorization.k8s.io", kind, "", vec![cause]));
             }
         };
         let fields = resource.map(field_selector).unwrap_or_default();
@@ -121,8 +121,8 @@ impl Reviews {
     }
 }
 
-/// The `fieldSelector` of `resourceAttributes` as text. Requirements other than an equality are left out, which only
-/// widens the selection.
+/// Formats the `fieldSelector` of `resourceAttributes`. Requirements other than equality are omitted, which only widens
+/// the selection.
 fn field_selector(attributes: &Value) -> String {
     let selector = &attributes["fieldSelector"];
     let equality =

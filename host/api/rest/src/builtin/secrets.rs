@@ -1,8 +1,8 @@
-//! Puts tokens into Secrets of type `kubernetes.io/service-account-token`.
+//! Adds tokens to Secrets of type `kubernetes.io/service-account-token`.
 //!
-//! The controller `serviceaccount-token` decides which Secret gets one, by writing the account's uid into its annotations;
-//! only this server can sign. Whoever writes such a Secret sees the token in the answer, and so must be allowed to ask for
-//! tokens of the account anyhow.
+//! The `serviceaccount-token` controller selects a Secret by writing the ServiceAccount's UID into its annotations, but
+//! only this server can sign tokens. A user who writes such a Secret sees the token in the response, so the user must
+//! be allowed to request tokens for that ServiceAccount.
 
 use crate::controller::ControllerContext;
 use crate::hooks::{HookFuture, TypeHooks, Update};
@@ -24,10 +24,10 @@ use orlop_registry::{at, find};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The ConfigMap in `kube-system` that says since when the last uses are written down.
+/// The ConfigMap in `kube-system` that records when the tracking of token use started.
 pub const TRACKING: &str = "kube-apiserver-legacy-service-account-token-tracking";
 
-/// [`TRACKING`] as it is made when nobody has written down uses yet.
+/// Returns the initial content of [`TRACKING`].
 pub fn tracking(now: Timestamp) -> Value {
     json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -36,8 +36,8 @@ pub fn tracking(now: Timestamp) -> Value {
     })
 }
 
-/// Name and uid of the account whose token a Secret lacks.
-fn lacking(object: &Value) -> Option<(&str, &str)> {
+/// Returns the name and UID of the ServiceAccount whose token the Secret is missing.
+fn missing_token(object: &Value) -> Option<(&str, &str)> {
     let text = |path: &[&str]| at(object, path).and_then(Value::as_str).unwrap_or_default();
     let annotation = |key| text(&["metadata", "annotations", key]);
     let lacks = text(&["type"]) == "kubernetes.io/service-account-token"
@@ -61,7 +61,7 @@ impl TypeHooks for SecretHooks {
         update: Update<'a>,
         new: &'a mut Value,
     ) -> Option<HookFuture<'a, Option<NamespaceLock>>> {
-        if update.dry_run || update.part != Part::Main || lacking(new).is_none() {
+        if update.dry_run || update.part != Part::Main || missing_token(new).is_none() {
             return None;
         }
         Some(Box::pin(async move { self.fill_token(update.cx, update.target, new).await.map(|()| None) }))
@@ -69,10 +69,10 @@ impl TypeHooks for SecretHooks {
 }
 
 impl SecretHooks {
-    /// Completes a Secret that is being changed, where its author may have tokens of the account that it names.
+    /// Adds the token to an updated Secret if the user may request tokens for the ServiceAccount that it names.
     ///
     /// # Errors
-    /// 500 where the token cannot be signed.
+    /// 500 if the token cannot be signed.
     async fn fill_token(
         &self,
         cx: &RequestCx,
@@ -80,7 +80,7 @@ impl SecretHooks {
 
         object: &mut Value,
     ) -> Result<(), Status> {
-        let Some((account, uid)) = lacking(object) else {
+        let Some((account, uid)) = missing_token(object) else {
             return Ok(());
         };
         let Some(accounts) = find("", "v1", "serviceaccounts") else { return Ok(()) };
@@ -123,13 +123,13 @@ impl SecretHooks {
     }
 }
 
-/// Labels the Secrets whose tokens are used with the day, until the server is cancelled.
+/// Labels Secrets with the date on which their token was last used, until the server is cancelled.
 pub async fn label_used(ctx: ControllerContext, authenticator: Arc<Authenticator>) {
     while let Some(secrets) = ctx.cancel.run_until_cancelled(authenticator.used_secrets()).await {
         for (namespace, name) in secrets {
             match label(&ctx, &namespace, &name).await {
                 Err(error) if error.code != 404 => {
-                    tracing::warn!(%error, namespace, name, "a Secret cannot be labelled with the last use of its token");
+                    tracing::warn!(%error, namespace, name, "failed to label a Secret with the last use of its token");
                 }
                 _ => {}
             }

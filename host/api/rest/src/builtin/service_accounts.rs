@@ -11,15 +11,15 @@ use orlop_registry::{at, find};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Shortest life of a token that may be asked for, in seconds.
+/// The minimum token lifetime that can be requested, in seconds.
 const MIN_TOKEN: i64 = 600;
 
-/// Life of a token that names none.
+/// The default token lifetime, in seconds.
 const DEFAULT_TOKEN: i64 = 3600;
 
-/// The life that the agents of nodes ask for; such tokens live a year, so that old clients that
-/// never read them again go on working.
-const EXTENDED_ASK: i64 = 3607;
+/// The lifetime that node agents request. Such tokens are extended to a year, so that old clients that never reload
+/// them keep working.
+const EXTENDABLE_TOKEN: i64 = 3607;
 
 const EXTENDED_TOKEN: i64 = 365 * 86_400;
 
@@ -31,7 +31,7 @@ pub(crate) struct TokenRequests {
 }
 
 impl TokenRequests {
-    /// POST of a TokenRequest.
+    /// Handles a POST of a TokenRequest.
     pub(crate) async fn issue_token(
         &self,
         cx: &RequestCx,
@@ -64,7 +64,7 @@ impl TokenRequests {
         }
         let now = cx.now.as_second();
         let mut lifetime = asked;
-        if asked == EXTENDED_ASK
+        if asked == EXTENDABLE_TOKEN
             && claim.pod.is_some()
             && audiences.iter().all(|a| self.tokens.audiences().contains(a))
         {

@@ -1,4 +1,4 @@
-//! What is special about Services: cluster IPs and node ports.
+//! Behavior that is specific to Services: cluster IPs and node ports.
 
 pub mod allocator;
 pub mod dns;

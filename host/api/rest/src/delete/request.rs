@@ -16,10 +16,10 @@ pub struct DeleteRequest {
 }
 
 impl DeleteRequest {
-    /// From the body where there is one, else from the URL.
+    /// Parses the options from the body if there is one, and otherwise from the query.
     ///
     /// # Errors
-    /// 400 or 422 with upstream's words.
+    /// 400 or 422 with upstream's message.
     pub fn parse(body: Option<&Value>, query: &Query) -> Result<Self, Status> {
         let mut out = Self::default();
         let mut errors = Vec::new();
@@ -75,7 +75,7 @@ impl DeleteRequest {
             }
         };
         if out.grace.is_some_and(|g| g < 0) {
-            // Upstream turns a negative grace into 1.
+            // Upstream turns a negative grace period into 1.
             out.grace = Some(1);
         }
         if errors.is_empty() {

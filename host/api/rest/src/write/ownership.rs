@@ -1,7 +1,7 @@
-//! Who owns the fields of an object that somebody changes in another version.
+//! Tracks field ownership when an object is changed through a different API version.
 //!
-//! Managers own fields by the names that these have in their own version. Where a webhook converts, a change of `port` may be
-//! one of their `hostPort`: it is looked at in each version in which somebody owns something.
+//! Managers own fields by their names in the manager's version. With a conversion webhook, a change to `port` may be a
+//! change to another manager's `hostPort`, so the change is compared in each version that has a manager.
 //!
 //! Source: `structured-merge-diff/merge/update.go`.
 
@@ -18,7 +18,7 @@ use orlop_cacher::resources::conversion_webhook;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// As conflicts name a manager.
+/// Formats a manager for a conflict message.
 fn describe(entry: &Entry) -> String {
     let mut text = format!("{:?}", entry.manager);
     if !entry.subresource.is_empty() {
@@ -31,11 +31,11 @@ fn describe(entry: &Entry) -> String {
 }
 
 impl Writer {
-    /// Takes from managers of other versions what a write changes of theirs.
+    /// Removes the fields that a write changes from the managers of other versions.
     ///
     /// # Errors
-    /// 409 where somebody applies, and does not insist.
-    pub(crate) async fn settle_owners(
+    /// 409 if an apply without `force` conflicts.
+    pub(crate) async fn update_owners(
         &self,
         cx: &RequestCx,
         target: &Target<'_>,
@@ -61,7 +61,7 @@ impl Writer {
         for version in others {
             let name = version.rsplit('/').next().unwrap_or_default();
             let other = self.cache.resources.find(&row.gvr.group, name, &row.gvr.resource);
-            // Nobody can say any more what a version meant that is gone.
+            // The fields of a version that no longer exists cannot be interpreted.
             let Some((other, custom)) = other.and_then(|other| Some((other.clone(), other.custom.clone()?)))
             else {
                 continue;

@@ -1,12 +1,12 @@
-//! Pods of one workload are cast from a mould.
+//! Caches the admitted form of identical pods.
 //!
-//! Whoever makes many pods posts the same bytes again and again, and what the pipeline makes of them differs in the
-//! generated name, the uid and the time alone. So what came of a body that is there for the second time is kept, and
-//! the next ones get copies of it in which these three are exchanged.
+//! A controller posts the same bytes for every pod of a workload, and the results differ only in the generated name,
+//! the UID and the creation time. When a body is seen for the second time, its result is kept as a template. Later
+//! requests get a copy with these three values replaced.
 //!
-//! Invariant: a cast is what the pipeline would have made of the request. There are casts only of types whose strategy
-//! allows it, where no quota counts them and no webhook wants to see each, and only for as long as everything holds on which the admission
-//! plugins based their answers.
+//! Invariant: a copy equals what the pipeline would have produced. Templates are used only for types whose strategy
+//! allows it, only if no quota counts the objects and no webhook must see each one, and only while all inputs of the
+//! admission plugins' decisions are unchanged.
 
 use super::{Writer, Written};
 use crate::decode::{self, Format};
@@ -27,47 +27,47 @@ use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Bodies that are remembered; when there are more, it starts anew.
+/// The number of bodies to remember. The cache is cleared when it is exceeded.
 const MAX_ENTRIES: usize = 4096;
-/// Bytes that the moulds take, about; the same.
+/// The approximate size limit of all templates. The cache is cleared when it is exceeded.
 const MAX_BYTES: usize = 8 << 20;
-/// How often a generated name may be taken.
+/// How many times to retry if a generated name is already taken.
 const NAME_ATTEMPTS: usize = 8;
 
-/// Plugins that look at nothing but what nodes ask for are no grounds of a mould, so nodes get no copies.
+/// Plugins that check only the requests of nodes are not tracked as inputs of a template, so nodes never use templates.
 const NODES: &str = "system:nodes";
 
-/// What is made of a request depends on nothing else that a client can choose.
+/// A digest of all client-controlled inputs that the result depends on.
 type Key = [u8; 32];
 
-/// The bodies that came last, with the moulds of those that came more than once.
+/// Recently seen bodies, with a template for each that was seen more than once.
 #[derive(Default)]
-pub struct TemplateCache(Mutex<Known>);
+pub struct TemplateCache(Mutex<Entries>);
 
 #[derive(Default)]
-struct Known {
+struct Entries {
     bodies: HashMap<Key, Option<Arc<Template>>>,
     bytes: usize,
 }
 
 struct Template {
     grounds: Arc<dyn Grounds>,
-    /// What the admission plugins added to the audit log.
+    /// The audit annotations that the admission plugins added.
     annotations: Vec<(String, String)>,
-    /// The object as it is stored.
+    /// The object in its stored form.
     value: Bytes,
     meta: ObjectMeta,
     fields: Box<[Box<str>]>,
     /// `metadata.generateName`
     base: String,
-    /// Where in `value` the name stands, the uid, and the time of the creation.
+    /// The offsets in `value` of the name, the UID and the creation time.
     name: usize,
     uid: usize,
     times: Vec<usize>,
 }
 
 impl Writer {
-    /// POST: stores the object that a body describes.
+    /// Creates an object from a request body.
     pub async fn post(
         &self,
         cx: &RequestCx,
@@ -92,12 +92,12 @@ impl Writer {
         {
             return Ok(written);
         }
-        // As it is before anybody decides; what changes meanwhile makes it void.
+        // Capture the inputs before admission runs, so that any concurrent change invalidates the template.
         let grounds = known.and_then(|_| self.admission.plugins().grounds(Operation::Create, &row.gvr, ""));
         let object = decode::object(cx, &**row, format, body, query.field_validation).await?;
         let is_named = !metadata::text(&object, "name").is_empty();
         let written = self.create(cx, target, object, query).await?;
-        // A webhook that came meanwhile may have changed this one alone.
+        // A webhook that was added in the meantime may have changed only this object.
         let is_own = is_named || configuration != self.admission.configuration_version();
         if let Some(key) = key.filter(|_| !is_own && cx.warnings.lock().is_empty()) {
             let declared = self.cache.require(row)?;
@@ -110,7 +110,7 @@ impl Writer {
         Ok(written)
     }
 
-    /// `None` where the request has to go through the pipeline.
+    /// Returns `None` if the request must go through the pipeline.
     async fn instantiate(
         &self,
         cx: &RequestCx,
@@ -148,7 +148,7 @@ fn key(cx: &RequestCx, target: &Target<'_>, format: Format, body: &[u8], query: 
 }
 
 impl TemplateCache {
-    /// Notes that a body was there, with its mould where there is one by now.
+    /// Records that a body was seen, with its template if there is one.
     fn put(&self, key: Key, template: Option<Arc<Template>>) {
         let weigh =
             |template: &Option<Arc<Template>>| template.as_ref().map_or(0, |template| template.weight());
@@ -158,7 +158,7 @@ impl TemplateCache {
         }
         let mut known = self.0.lock();
         if known.bodies.len() >= MAX_ENTRIES || known.bytes + weight > MAX_BYTES {
-            *known = Known::default();
+            *known = Entries::default();
         }
         known.bytes += weight;
         if let Some(before) = known.bodies.insert(key, template) {
@@ -168,15 +168,15 @@ impl TemplateCache {
 }
 
 impl Template {
-    /// From an object that was made under a generated name just now. `None` where more of it than that name, the uid and
-    /// the time may be its own.
+    /// Builds a template from an object that was just created with a generated name. Returns `None` if anything besides
+    /// the name, the UID and the time may be specific to that object.
     fn of(object: &Object, declared: &[SelectableField], grounds: Arc<dyn Grounds>) -> Option<Self> {
         let json = &object.bytes();
         let metadata = raw::with_members(raw::member(json, "metadata")?, &[("resourceVersion", None)]);
         let value = storage::encode_json(&raw::with_members(json, &[("metadata", Some(&metadata))])).ok()?;
         let body = object.to_value();
         if body.pointer("/spec/nodeName").is_some() {
-            // It has labels of its node, which may get others.
+            // It has labels copied from its node, and those may change.
             return None;
         }
         let base = metadata::text(&body, "generateName").to_owned();
@@ -190,7 +190,7 @@ impl Template {
         let places = |text: &str, count: usize| {
             let found = value.windows(text.len().max(1)).enumerate().filter(|(_, at)| *at == text.as_bytes());
             let found: Vec<usize> = found.map(|(at, _)| at).collect();
-            // Wherever else it stands, it may stand for something else, or have been copied there.
+            // Any other occurrence may be a coincidence or a copy of the value.
             (found.len() == count).then_some(found)
         };
         let fields = field_values(declared, &body);
@@ -199,7 +199,7 @@ impl Template {
         Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, value })
     }
 
-    /// Another object: its name, and what is to be stored.
+    /// Creates a new object, and returns its name and stored form.
     fn instantiate(&self, now: &str) -> Option<(String, Draft)> {
         let (name, uid) = (names::generate_name(&self.base, rand::random()), new_uid());
         let mut value = self.value.to_vec();
@@ -218,7 +218,7 @@ impl Template {
         Some((name, Draft::from_parts(value.into(), meta, self.fields.clone())))
     }
 
-    /// Bytes that it takes, about.
+    /// Returns the approximate size in bytes.
     fn weight(&self) -> usize {
         2 * self.value.len()
             + self.annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cast_differs_in_name_uid_and_time_alone() {
+    fn copies_differ_only_in_name_uid_and_time() {
         let template = template(|_| ()).unwrap();
         let (name, draft) = template.instantiate("2027-01-01T00:00:00Z").unwrap();
         let entry = draft.at(9).unwrap();
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_copied_elsewhere_has_no_mould() {
+    fn an_object_that_repeats_its_identity_gets_no_template() {
         for copied in ["web-bcdfg", "0f9c8a5e-2a51-4b0e-8d6e-0c5a1f0b7d11", "2026-01-02T03:04:05Z"] {
             let change = |pod: &mut Value| pod["spec"]["hostname"] = format!("of {copied}").into();
             assert!(template(change).is_none(), "{copied}");
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn the_cache_is_bounded() {
         let templates = TemplateCache::default();
         let large = || template(|pod| pod["spec"]["x"] = "x".repeat(1 << 20).into()).map(Arc::new);
         for i in 0..20 {

@@ -1,10 +1,11 @@
-//! The condition `Available` of APIServices, and what their servers tell of themselves.
+//! Maintains the `Available` condition of APIServices and fetches their discovery and OpenAPI documents.
 //!
-//! Service and endpoints are looked at each second, which asks nobody; the server itself every half minute, and sooner where
-//! it did not answer.
+//! The Service and its endpoints are checked in the cache every second. The server itself is probed every 30 seconds,
+//! or sooner after a failure.
 //!
 //! Source: `kube-aggregator/pkg/controllers/status`.
 
+use super::error::RemoteError;
 use super::{Remote, documents};
 use crate::aggregation::Aggregation;
 use futures::future::{BoxFuture, join_all, select_ok};
@@ -14,7 +15,7 @@ use orlop_admission::managed::WriteKind;
 use orlop_admission::metadata;
 use orlop_admission::query::WriteQuery;
 use orlop_admission::target::Target;
-use orlop_apimachinery::{Selector, Status, UserInfo};
+use orlop_apimachinery::{ErrorChain, Selector, Status, UserInfo};
 use orlop_cacher::cache::{Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
 use orlop_registry::apiregistration::{GROUP, RESOURCE, local_condition};
@@ -26,14 +27,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often Services are looked at.
+/// How often Services are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a server that answers is asked again.
+/// How often an available server is probed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// Endpoints that are asked at the same time, as upstream's attempts.
+/// How many endpoints are probed concurrently. This matches upstream's number of attempts.
 const ATTEMPTS: usize = 5;
 
-/// What the condition says.
+/// The content of the `Available` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Availability {
     status: &'static str,
@@ -41,7 +42,7 @@ struct Availability {
     message: String,
 }
 
-/// How it went when a server was last asked, and when it is asked again.
+/// The result of the last probe, and the time of the next one.
 struct Probed {
     remote: Arc<Remote>,
     found: Availability,
@@ -69,7 +70,7 @@ pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
             }
             asked.clear();
             for now in join_all(looks).await {
-                tell(&ctx, &cx, row, &now.remote.name, &now.found).await;
+                write_condition(&ctx, &cx, row, &now.remote.name, &now.found).await;
                 asked.insert(now.remote.name.clone(), now);
             }
             has_changed = tokio::select! {
@@ -85,7 +86,7 @@ pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
     }
 }
 
-/// What this server answers for is always there.
+/// Marks local APIServices as available, which they always are.
 async fn check_local(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes: &[Arc<Remote>]) {
     let condition = local_condition("");
     let message = condition["message"].as_str().unwrap_or_default().to_owned();
@@ -93,22 +94,17 @@ async fn check_local(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes
     for entry in ctx.cache.require(row).map(|cacher| cacher.all()).unwrap_or_default() {
         let name = entry.object().name();
         if !remotes.iter().any(|remote| &*remote.name == name) {
-            tell(ctx, cx, row, name, &local).await;
+            write_condition(ctx, cx, row, name, &local).await;
         }
     }
 }
 
 async fn check(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Probed>) -> Probed {
     let now = Instant::now();
-    if let Err((status, reason, message)) = structure(&aggregation.cache, &remote) {
-        return Probed {
-            remote,
-            found: Availability { status, reason, message },
-            next: now,
-            pause: CHECK_INTERVAL,
-        };
+    if let Err(found) = check_service(&aggregation.cache, &remote) {
+        return Probed { remote, found, next: now, pause: CHECK_INTERVAL };
     }
-    let pause = match before.filter(|before| before.remote.is_like(&remote)) {
+    let pause = match before.filter(|before| before.remote.has_same_spec(&remote)) {
         Some(before) if before.next > now => return before,
         Some(before) => before.pause,
         None => CHECK_INTERVAL,
@@ -119,17 +115,18 @@ async fn check(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Pr
             let found = Availability { status: "True", reason: "Passed", message };
             Probed { remote, found, next: Instant::now() + PROBE_INTERVAL, pause: CHECK_INTERVAL }
         }
-        Err(message) => {
+        Err(error) => {
+            let message = ErrorChain(&error).to_string();
             let found = Availability { status: "False", reason: "FailedDiscoveryCheck", message };
             Probed { remote, found, next: Instant::now() + pause, pause: (pause * 2).min(PROBE_INTERVAL) }
         }
     }
 }
 
-/// Whether the Service is there, with the port and somebody behind it.
-fn structure(cache: &WatchCache, remote: &Remote) -> Result<(), (&'static str, &'static str, String)> {
+/// Checks that the Service exists, has the port, and has a ready endpoint.
+fn check_service(cache: &WatchCache, remote: &Remote) -> Result<(), Availability> {
     let (namespace, name, port) = (&remote.service.namespace, &remote.service.name, remote.service.port);
-    let no = |reason, message| Err(("False", reason, message));
+    let no = |reason, message| Err(Availability { status: "False", reason, message });
     let cacher = |group, resource| find(group, "v1", resource).and_then(|row| cache.cacher(row));
     let service = cacher("", "services").and_then(|services| services.get(&format!("{namespace}/{name}")));
     let Some(service) = service.map(|service| service.object().to_value()) else {
@@ -175,41 +172,41 @@ fn structure(cache: &WatchCache, remote: &Remote) -> Result<(), (&'static str, &
     Ok(())
 }
 
-/// Asks the server for its resources, which shows that it answers, and for its documents.
-async fn probe(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
+/// Checks that the server responds to discovery, and fetches its OpenAPI documents.
+async fn probe(aggregation: &Aggregation, remote: &Remote) -> Result<(), RemoteError> {
     let backends = remote.backends(aggregation)?;
     let root = remote.root();
     let attempts = backends.iter().take(ATTEMPTS).map(|backend| -> BoxFuture<'_, _> {
         let root = &root;
         Box::pin(async move {
-            Ok::<_, String>((backend, remote.fetch(&aggregation.tasks, backend, root, "").await?))
+            Ok::<_, RemoteError>((backend, remote.fetch(&aggregation.tasks, backend, root, "").await?))
         })
     });
     let ((backend, list), _) = select_ok(attempts).await?;
     let parsed = |body: Option<bytes::Bytes>| serde_json::from_slice::<Value>(&body.unwrap_or_default()).ok();
     if let Some(list) = parsed(list.body) {
         let resources = documents::resources(&list, &remote.group, &remote.version);
-        remote.tell(|discovered| discovered.resources = Some(Arc::new(resources)));
+        remote.update_discovered(|discovered| discovered.resources = Some(Arc::new(resources)));
     }
-    // Not every server has them.
+    // Not every server publishes OpenAPI documents.
     if let Ok(index) = remote.fetch(&aggregation.tasks, backend, "/openapi/v3", "").await {
         let index = parsed(index.body).unwrap_or_default();
         let place = at(&index, &["paths", root.trim_start_matches('/'), "serverRelativeURL"]);
         let place = place.and_then(Value::as_str).map(str::to_owned);
-        remote.tell(|discovered| discovered.openapi_v3 = place);
+        remote.update_discovered(|discovered| discovered.openapi_v3 = place);
     }
     let known = remote.discovered().openapi_v2.map(|(tag, _)| tag).unwrap_or_default();
     if let Ok(document) = remote.fetch(&aggregation.tasks, backend, "/openapi/v2", &known).await
         && let Some(whole) = parsed(document.body)
     {
         let own = Arc::new(documents::own_openapi(whole, &root));
-        remote.tell(|discovered| discovered.openapi_v2 = Some((document.tag, own)));
+        remote.update_discovered(|discovered| discovered.openapi_v2 = Some((document.tag, own)));
     }
     Ok(())
 }
 
-/// Writes the condition where it says something else.
-async fn tell(ctx: &ControllerContext, cx: &RequestCx, row: &Row, name: &str, now: &Availability) {
+/// Updates the condition if it has changed.
+async fn write_condition(ctx: &ControllerContext, cx: &RequestCx, row: &Row, name: &str, now: &Availability) {
     let target = Target { row, namespace: "", name, subresource: row.subresource("status") };
     let condition = |object: &Value| {
         let list = at(object, &["status", "conditions"]).and_then(Value::as_array);
@@ -240,7 +237,7 @@ async fn tell(ctx: &ControllerContext, cx: &RequestCx, row: &Row, name: &str, no
         ctx.writer.update(cx, &target, Part::Status, false, &WriteQuery::default(), &transform).await;
     match written {
         Err(error) if error.code != 404 => {
-            tracing::debug!(name, error = error.message, "the condition of an APIService cannot be written");
+            tracing::debug!(name, error = error.message, "failed to update the condition of an APIService");
         }
         _ => tracing::info!(
             name,

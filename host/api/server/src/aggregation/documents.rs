@@ -1,10 +1,10 @@
-//! What other servers tell of themselves, as this server's documents have it.
+//! Converts the discovery and OpenAPI documents of aggregated API servers for inclusion in this server's.
 
 use super::Remote;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// The resources of an `APIResourceList` as aggregated discovery has them.
+/// Converts the resources of an `APIResourceList` to the aggregated discovery format.
 pub(crate) fn resources(list: &Value, group: &str, version: &str) -> Value {
     let items = list.get("resources").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let text = |item: &Value, key: &str| item.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -43,7 +43,7 @@ pub(crate) fn resources(list: &Value, group: &str, version: &str) -> Value {
     out.into()
 }
 
-/// The entries of `/openapi/v3`, each with the address of its document.
+/// Returns the entries of `/openapi/v3`, each with the URL of its document.
 pub(crate) fn openapi_paths(remotes: &[Arc<Remote>]) -> impl Iterator<Item = (String, Value)> {
     remotes.iter().filter_map(|remote| {
         let path = remote.root().trim_start_matches('/').to_owned();
@@ -51,7 +51,7 @@ pub(crate) fn openapi_paths(remotes: &[Arc<Remote>]) -> impl Iterator<Item = (St
     })
 }
 
-/// What of a server's OpenAPI v2 is its own: the paths below `root`, and all definitions.
+/// Reduces a server's OpenAPI v2 document to the paths below `root` and all definitions.
 pub(super) fn own_openapi(mut document: Value, root: &str) -> Value {
     let mut part = |key: &str| match document.get_mut(key).map(Value::take) {
         Some(Value::Object(map)) => map,
@@ -64,7 +64,8 @@ pub(super) fn own_openapi(mut document: Value, root: &str) -> Value {
     json!({"paths": paths, "definitions": definitions})
 }
 
-/// Adds other servers' paths and definitions to this server's OpenAPI v2. A name that both have means the same type.
+/// Adds the paths and definitions of aggregated API servers to this server's OpenAPI v2 document. Equal names are
+/// assumed to mean the same type.
 pub(crate) fn merge_openapi(document: &mut Value, remotes: &[Arc<Remote>]) {
     for remote in remotes {
         let Some((_, own)) = remote.discovered().openapi_v2 else { continue };
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_paths_are_taken_from_a_server() {
+    fn only_the_paths_of_the_group_version_are_merged() {
         let document = json!({"paths": {"/apis/w.x/v1/": 1, "/apis/w.x/v10/a": 2, "/apis/": 3, "/version/": 4},
             "definitions": {"a": 5}});
         let own = own_openapi(document, "/apis/w.x/v1");

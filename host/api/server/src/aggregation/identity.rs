@@ -1,11 +1,29 @@
-//! `X-Remote-*`: for whom this server asks.
+//! The `X-Remote-*` headers, which identify the user of a proxied request.
 //!
 //! Source: `client-go/transport/round_trippers.go`.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use orlop_apimachinery::UserInfo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Says it in the headers of a request. What no header can hold is left out.
+/// `%` and every byte that is not allowed in a header name.
+const ESCAPED_IN_HEADER_NAME: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'!')
+    .remove(b'#')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'\'')
+    .remove(b'*')
+    .remove(b'+')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'^')
+    .remove(b'_')
+    .remove(b'`')
+    .remove(b'|')
+    .remove(b'~');
+
+/// Adds the user to the headers of a request. Values that are invalid in a header are omitted.
 pub(super) fn put(headers: &mut HeaderMap, user: &UserInfo) {
     let mut add = |name: &str, value: &str| {
         if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value))
@@ -19,22 +37,9 @@ pub(super) fn put(headers: &mut HeaderMap, user: &UserInfo) {
     }
     user.groups.iter().for_each(|group| add("x-remote-group", group));
     for (key, values) in &user.extra {
-        let name = format!("x-remote-extra-{}", escaped(key));
+        let name = format!("x-remote-extra-{}", utf8_percent_encode(key, ESCAPED_IN_HEADER_NAME));
         values.iter().for_each(|value| add(&name, value));
     }
-}
-
-/// A key as part of a header's name.
-fn escaped(key: &str) -> String {
-    let mut out = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
 }
 
 #[cfg(test)]
@@ -42,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_of_a_user_is_said() {
+    fn all_user_fields_become_headers() {
         let mut user = UserInfo::new("jane", ["a", "b"]);
         user.uid = "7".to_owned();
         user.extra.insert("example.com/team".to_owned(), vec!["x".to_owned(), "y".to_owned()]);

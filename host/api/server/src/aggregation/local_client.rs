@@ -1,5 +1,5 @@
-//! How the parts of this process reach the types of other servers: through this server's own port, as its front proxy, so that
-//! their requests are authorized and passed on as anybody's.
+//! Gives in-process components access to aggregated APIs. They connect to this server's own port as its front proxy, so
+//! their requests are authorized and proxied like any other.
 
 use crate::aggregation::Aggregation;
 use http::{HeaderName, HeaderValue};
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// What other servers have told of their resources, the preferred version of each group first.
+/// Returns the discovered resources of aggregated API servers, with the preferred version of each group first.
 pub(crate) fn resources(aggregation: &Aggregation) -> Vec<ApiResource> {
     let mut remotes = aggregation.remotes().to_vec();
     remotes.sort_by_key(|remote| Reverse(remote.priority.1));
@@ -34,20 +34,20 @@ pub(crate) fn resources(aggregation: &Aggregation) -> Vec<ApiResource> {
     all
 }
 
-/// A client that asks for `user`.
+/// Returns a client that acts as `user`.
 pub(crate) fn client(aggregation: &Aggregation, user: &UserInfo) -> Result<HttpsClient, Status> {
     let broken = |why: &dyn ToString| Status::internal(why.to_string());
-    let own = aggregation.listening.get().ok_or_else(|| broken(&"this server does not listen yet"))?;
+    let own = aggregation.listening.get().ok_or_else(|| broken(&"the API server is not listening yet"))?;
     let ip = match own.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
         ip => ip,
     };
-    // The other end is this very process.
+    // The peer is this same process.
     let tls = aggregation.known.front_proxy.trusting_anyone().map_err(|e| broken(&e))?;
     let mut config = HttpsConfig::new(vec![ServerAddress::new(ip, own.port())], tls, "orlop");
     (config.tracker, config.cancel) = (aggregation.tasks.tracker.clone(), aggregation.tasks.cancel.clone());
-    // Whoever asks has other work, and a back-off of its own.
+    // Callers have other work to do, and have their own backoff.
     config.retry_timeout = std::time::Duration::from_secs(1);
     let names = &aggregation.request_header;
     let groups = user.groups.iter().map(|group| (names.group_headers.first(), group));

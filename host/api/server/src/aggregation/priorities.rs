@@ -1,8 +1,8 @@
-//! In which order groups and their versions are discovered.
+//! The order of groups and versions in discovery.
 //!
 //! Source: `pkg/controlplane/apiserver/aggregator.go`.
 
-/// Of the groups of Kubernetes, from the first to the last. The versions have theirs from 15 on.
+/// The priorities of the Kubernetes groups, highest first. Version priorities start from 15.
 const GROUPS: [(&str, i64); 20] = [
     ("", 18_000),
     ("apps", 17_800),
@@ -26,12 +26,12 @@ const GROUPS: [(&str, i64); 20] = [
     ("resource.k8s.io", 15_900),
 ];
 
-/// `groupPriorityMinimum` and `versionPriority` of what this server serves itself.
+/// Returns `groupPriorityMinimum` and `versionPriority` for a locally served group and version.
 pub(crate) fn priority(group: &str, version: &str) -> (i64, i64) {
     match (group, version) {
-        // Whoever serves APIServices comes first, but for the group without a name.
+        // The APIService group comes first after the core group.
         (orlop_registry::apiregistration::GROUP, _) => return (17_900, 15),
-        // As the manifest of metrics-server has it.
+        // The values from the metrics-server manifest.
         ("metrics.k8s.io", _) => return (100, 100),
         _ => {}
     }
@@ -44,7 +44,7 @@ pub(crate) fn priority(group: &str, version: &str) -> (i64, i64) {
     };
     match GROUPS.iter().find(|(known, _)| *known == group) {
         Some((_, priority)) => (*priority, version),
-        // Custom types, and those of other projects.
+        // Custom resources and the groups of other projects.
         None => (1_000, 100),
     }
 }

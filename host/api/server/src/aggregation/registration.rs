@@ -1,7 +1,7 @@
-//! An APIService for each group and version that this server answers for itself: those that are built in are made once,
-//! at start; those of definitions come and go with them.
+//! Registers an APIService for each locally served group and version. Those of built-in types are created once at
+//! startup. Those of CRDs are created and deleted with the CRDs.
 //!
-//! An APIService whose label somebody took away is his.
+//! If a user removes the label from an APIService, it is no longer managed.
 //!
 //! Source: `kube-aggregator/pkg/controllers/autoregister`.
 
@@ -26,7 +26,7 @@ use std::time::Duration;
 const LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 const ON_START: &str = "onstart";
 const ALWAYS: &str = "true";
-/// After a failure.
+/// The delay after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 const MANAGER: &str = "kube-aggregator";
@@ -52,7 +52,7 @@ pub(super) async fn run(ctx: ControllerContext) {
                     false
                 }
                 Err(error) => {
-                    tracing::debug!(error = error.message, "APIServices are not settled, trying again");
+                    tracing::debug!(error = error.message, "failed to reconcile APIServices, retrying");
                     true
                 }
             };
@@ -67,7 +67,7 @@ pub(super) async fn run(ctx: ControllerContext) {
     }
 }
 
-/// The APIServices that there ought to be, by name, with the value of their label.
+/// Returns the desired APIServices by name, each with the value of its label.
 fn wanted(served: &[Row]) -> BTreeMap<String, (&'static str, Value)> {
     let mut wanted = BTreeMap::new();
     for row in served.iter().filter(|row| row.gvr.group != GROUP && row.gvr.group != METRICS) {
@@ -92,7 +92,7 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, row: &Row, is_start: bo
         let label = object.label(LABEL).unwrap_or_default();
         let known = wanted.remove(object.name());
         let is_managed = label == ALWAYS || (label == ON_START && is_start);
-        if !(is_managed || is_former_metrics(&entry)) || object.is_being_deleted() {
+        if !(is_managed || is_legacy_metrics(&entry)) || object.is_being_deleted() {
             continue;
         }
         match known {
@@ -115,8 +115,8 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, row: &Row, is_start: bo
     Ok(())
 }
 
-/// Whether this is the APIService that a master of release 0.1.0 creates for [`METRICS`], and nobody has taken it over.
-fn is_former_metrics(entry: &Entry) -> bool {
+/// Whether this is the APIService that release 0.1.0 creates for [`METRICS`], and no user has taken it over.
+fn is_legacy_metrics(entry: &Entry) -> bool {
     let object = entry.object();
     if object.name().strip_prefix("v1beta1.") != Some(METRICS) {
         return false;
@@ -130,7 +130,7 @@ fn is_former_metrics(entry: &Entry) -> bool {
 async fn remove(ctx: &ControllerContext, cx: &RequestCx, row: &Row, entry: &Entry) -> Result<(), Status> {
     let object = entry.object();
     let target = Target { row, namespace: "", name: object.name(), subresource: None };
-    // Somebody may take it over at this moment.
+    // A user may be taking it over right now.
     let request = DeleteRequest {
         uid: Some(object.uid().to_owned()),
         resource_version: Some(object.meta().resource_version),

@@ -1,7 +1,9 @@
-//! A client's request on its way to another server, and the answer on its way back.
+//! Proxies a request to an aggregated API server.
 //!
-//! The client was authenticated and authorized here; the other server is told who it is, and decides for itself.
+//! The client has been authenticated and authorized here. The other server receives the user's identity and makes its
+//! own decision.
 
+use super::error::RequestError;
 use super::{Remote, identity};
 use crate::aggregation::Aggregation;
 use crate::body::{self, ResponseBody};
@@ -12,16 +14,16 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{Either, Full};
 use orlop_admission::context::RequestCx;
 use orlop_admission::query::encode_path;
-use orlop_apimachinery::Status;
+use orlop_apimachinery::{ErrorChain, Status};
 use std::time::Duration;
 
-/// How long discovery may take: every client waits for it.
+/// The timeout for discovery requests, because every client waits for them.
 const DISCOVERY: Duration = Duration::from_secs(5);
 
-/// Sends a request on.
+/// Proxies a request.
 ///
 /// # Errors
-/// 400 where it cannot be written down.
+/// 400 if the upstream request cannot be built.
 pub(crate) async fn answer(
     aggregation: &Aggregation,
     cx: &RequestCx,
@@ -35,7 +37,7 @@ pub(crate) async fn answer(
     let backend = match to.backends(aggregation) {
         Ok(backends) => backends.into_iter().next(),
         Err(error) => {
-            tracing::warn!(name = &*to.name, error, "an APIService has no endpoint");
+            tracing::warn!(name = &*to.name, error = %ErrorChain(&error), "an APIService has no endpoint");
             None
         }
     };
@@ -44,19 +46,18 @@ pub(crate) async fn answer(
     let upgrading = request.upgrade.is_some() && proxy::is_upgrade(&request.headers);
     let onward = compose(&mut request, cx, &backend.to_string(), upgrading)?;
     let exchange = async {
-        let mut sender = backend.connect(&aggregation.tasks).await.map_err(|e| e.to_string())?;
-        let answer = sender.send_request(onward).await.map_err(|e| e.to_string())?;
-        Ok::<_, String>((answer, sender))
+        let mut sender = backend.connect(&aggregation.tasks).await?;
+        let answer = sender.send_request(onward).await?;
+        Ok::<_, RequestError>((answer, sender))
     };
     let exchanged = if is_discovery {
-        let late = || Err("context deadline exceeded".to_owned());
-        tokio::time::timeout(DISCOVERY, exchange).await.unwrap_or_else(|_| late())
+        tokio::time::timeout(DISCOVERY, exchange).await.unwrap_or(Err(RequestError::Timeout))
     } else {
         exchange.await
     };
     let (answer, sender) = match exchanged {
         Ok(exchanged) => exchanged,
-        Err(why) => return unavailable(&format!("error trying to reach service: {why}")),
+        Err(error) => return unavailable(&format!("error trying to reach service: {}", ErrorChain(&error))),
     };
     if upgrading && answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         return pipe(&aggregation.tasks, request, answer);
@@ -90,7 +91,7 @@ fn compose(
     Ok(onward)
 }
 
-/// As upstream, failures of the way are no `Status`.
+/// Returns a plain-text response. As upstream, proxy failures are not a `Status`.
 fn plain(code: StatusCode, why: &str) -> Response<ResponseBody> {
     let mut response = Response::new(body::full(format!("{why}\n")));
     *response.status_mut() = code;

@@ -1,5 +1,6 @@
-//! One server that extends the API, and what it has told of itself.
+//! The client for one aggregated API server, and its cached documents.
 
+use super::error::{RemoteError, RequestError, TlsError};
 use super::identity;
 use crate::aggregation::Aggregation;
 use crate::proxy::Backend;
@@ -22,26 +23,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of a document that is read here.
+/// The size limit of a fetched document.
 const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 
-/// See the module.
+/// An aggregated API server.
 pub(crate) struct Remote {
-    /// Of the APIService.
+    /// The name of the APIService.
     pub(crate) name: Box<str>,
     pub(crate) group: Box<str>,
     pub(crate) version: Box<str>,
     /// `groupPriorityMinimum` and `versionPriority`
     pub(crate) priority: (i64, i64),
-    /// Whether the APIService says that it can be reached.
+    /// Whether the APIService has the `Available` condition.
     pub(crate) is_available: bool,
     pub(super) service: Service,
     spec: Value,
-    tls: Result<Arc<ClientConfig>, String>,
+    tls: Result<Arc<ClientConfig>, Arc<TlsError>>,
     discovered: Arc<Mutex<Discovered>>,
 }
 
-/// Where it is.
+/// The Service in front of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) namespace: String,
@@ -49,19 +50,19 @@ pub(super) struct Service {
     pub(super) port: i64,
 }
 
-/// What a server has told.
+/// The documents fetched from a server.
 #[derive(Clone, Default)]
 pub(crate) struct Discovered {
-    /// Its resources as aggregated discovery has them.
+    /// Its resources, in the aggregated discovery format.
     pub(crate) resources: Option<Arc<Value>>,
-    /// Where its document of OpenAPI v3 is, with the hash.
+    /// The URL of its OpenAPI v3 document, including the hash.
     pub(crate) openapi_v3: Option<String>,
-    /// Its paths and definitions of OpenAPI v2, with their `ETag`.
+    /// Its OpenAPI v2 paths and definitions, with their `ETag`.
     pub(crate) openapi_v2: Option<(String, Arc<Value>)>,
 }
 
 impl Remote {
-    /// `None` for an APIService that this server answers for. `before` is what it was until now.
+    /// Parses an APIService. Returns `None` for a local one. `before` is its previous state.
     pub(super) fn read(service: &Value, before: Option<Arc<Self>>, proxy: &FrontProxy) -> Option<Self> {
         let spec = service.get("spec")?;
         let place = spec.get("service").filter(|place| !place.is_null())?;
@@ -74,7 +75,7 @@ impl Remote {
         let before = before.filter(|before| before.spec == *spec);
         let tls = match &before {
             Some(before) => before.tls.clone(),
-            None => tls(spec, proxy),
+            None => tls(spec, proxy).map_err(Arc::new),
         };
         Some(Self {
             name: at(service, &["metadata", "name"]).and_then(Value::as_str)?.into(),
@@ -96,17 +97,17 @@ impl Remote {
         })
     }
 
-    /// Whether it is the same server, spoken with in the same way.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    /// Whether both refer to the same server with the same settings.
+    pub(super) fn has_same_spec(&self, other: &Self) -> bool {
         self.spec == other.spec
     }
 
-    /// What it has told until now.
+    /// Returns the documents fetched so far.
     pub(crate) fn discovered(&self) -> Discovered {
         self.discovered.lock().clone()
     }
 
-    pub(super) fn tell(&self, change: impl FnOnce(&mut Discovered)) {
+    pub(super) fn update_discovered(&self, change: impl FnOnce(&mut Discovered)) {
         change(&mut self.discovered.lock());
     }
 
@@ -118,21 +119,23 @@ impl Remote {
         format!("/apis/{}/{}", self.group, self.version)
     }
 
-    /// Its endpoints, from a random one on.
+    /// Returns the endpoints, starting at a random one.
     ///
     /// # Errors
-    /// Why there is none.
-    pub(super) fn backends(&self, aggregation: &Aggregation) -> Result<Vec<Backend>, String> {
+    /// There is no endpoint, or the TLS configuration is invalid.
+    pub(super) fn backends(&self, aggregation: &Aggregation) -> Result<Vec<Backend>, RemoteError> {
         let Service { namespace, name, port } = &self.service;
         #[cfg(test)]
         let found = match aggregation.places.lock().clone() {
-            places if places.is_empty() => endpoints(&aggregation.cache, namespace, name, *port)?,
+            places if places.is_empty() => {
+                endpoints(&aggregation.cache, namespace, name, *port).map_err(RemoteError::Endpoints)?
+            }
             places => places,
         };
         #[cfg(not(test))]
-        let found = endpoints(&aggregation.cache, namespace, name, *port)?;
+        let found = endpoints(&aggregation.cache, namespace, name, *port).map_err(RemoteError::Endpoints)?;
         let tls = self.tls.clone()?;
-        let server = ServerName::try_from(format!("{name}.{namespace}.svc")).map_err(|e| e.to_string())?;
+        let server = ServerName::try_from(format!("{name}.{namespace}.svc"))?;
         let backend = |place: &SocketAddr| Backend {
             ip: place.ip(),
             port: place.port(),
@@ -147,69 +150,68 @@ impl Remote {
         Ok(backends)
     }
 
-    /// Asks one of its endpoints for a document, as this server itself.
+    /// Fetches a document from one endpoint, using this server's own identity.
     ///
     /// # Errors
-    /// Why there is none, in the words of upstream's controller.
+    /// The request failed or timed out.
     pub(super) async fn fetch(
         &self,
         tasks: &Tasks,
         backend: &Backend,
         path: &str,
         known: &str,
-    ) -> Result<Document, String> {
+    ) -> Result<Document, RemoteError> {
         let limit = Duration::from_secs(5);
         let url = format!("https://{backend}{path}");
         let exchange = async {
-            let mut sender = backend.connect(tasks).await.map_err(|e| e.to_string())?;
+            let mut sender = backend.connect(tasks).await?;
             let mut request = Request::get(path)
                 .header(header::HOST, backend.to_string())
                 .header(header::ACCEPT, "application/json")
                 .header(header::USER_AGENT, "kube-aggregator")
-                .body(Either::Left(Full::new(Bytes::new())))
-                .map_err(|e| e.to_string())?;
+                .body(Either::Left(Full::new(Bytes::new())))?;
             if let Ok(known) = header::HeaderValue::from_str(known)
                 && !known.is_empty()
             {
                 request.headers_mut().insert(header::IF_NONE_MATCH, known);
             }
             identity::put(request.headers_mut(), &UserInfo::master("system:kube-aggregator"));
-            let answer = sender.send_request(request).await.map_err(|e| e.to_string())?;
+            let answer = sender.send_request(request).await?;
             let (parts, body) = answer.into_parts();
             let text = |name| parts.headers.get(name).and_then(|v| v.to_str().ok()).unwrap_or_default();
             let tag = text(header::ETAG).to_owned();
             match parts.status {
                 StatusCode::NOT_MODIFIED => return Ok(Document { tag, body: None }),
                 status if !(200..300).contains(&status.as_u16()) => {
-                    return Err(format!("bad status from {url}: {}", status.as_u16()));
+                    return Err(RequestError::Status { url: url.clone(), code: status.as_u16() });
                 }
                 _ => {}
             }
-            let body = Limited::new(body, MAX_DOCUMENT_BYTES).collect().await.map_err(|e| e.to_string())?;
+            let body = Limited::new(body, MAX_DOCUMENT_BYTES).collect().await.map_err(RequestError::Body)?;
             Ok(Document { tag, body: Some(body.to_bytes()) })
         };
         match tokio::time::timeout(limit, exchange).await {
             Ok(Ok(document)) => Ok(document),
-            Ok(Err(why)) => Err(format!("failing or missing response from {url}: {why}")),
-            Err(_) => Err(format!(
-                "failing or missing response from {url}: Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
-            )),
+            Ok(Err(source)) => Err(RemoteError::Fetch { url, source }),
+            Err(_) => Err(RemoteError::Timeout { url }),
         }
     }
 }
 
-/// A document, or that it is what it was.
+/// A fetched document. It has no body if it was not modified.
 pub(super) struct Document {
     pub(super) tag: String,
     pub(super) body: Option<Bytes>,
 }
 
-/// How to speak with it: it shows a certificate of `caBundle`, and this server that of the front proxy.
-fn tls(spec: &Value, proxy: &FrontProxy) -> Result<Arc<ClientConfig>, String> {
+/// Builds the TLS configuration, which verifies the server against `caBundle` and presents the front proxy certificate.
+fn tls(spec: &Value, proxy: &FrontProxy) -> Result<Arc<ClientConfig>, TlsError> {
     if spec.get("insecureSkipTLSVerify").is_some_and(|skip| *skip == true) {
-        return proxy.trusting_anyone().map_err(|e| e.to_string());
+        return Ok(proxy.trusting_anyone()?);
     }
     let bundle = spec.get("caBundle").and_then(Value::as_str).unwrap_or_default();
-    let bundle = STANDARD.decode(bundle).map_err(|e| format!("caBundle: {e}"))?;
-    Trust::read(&bundle)?.showing(proxy.certificate()).config()
+    let bundle = STANDARD.decode(bundle)?;
+    let config =
+        Trust::read(&bundle).and_then(|trust| trust.with_client_certificate(proxy.certificate()).config());
+    config.map_err(TlsError::Trust)
 }

@@ -1,4 +1,4 @@
-//! `audit.k8s.io/v1 Event`, as it stands in the log.
+//! `audit.k8s.io/v1 Event`, as it is written to the log.
 
 use super::policy::{Level, Stage};
 use jiff::Timestamp;
@@ -63,7 +63,7 @@ pub(crate) struct ObjectReference {
 }
 
 impl Event {
-    /// A request that has just come; nobody knows yet who asks.
+    /// Creates the event of a request that has not been authenticated yet.
     pub(crate) fn new(audit_id: &str, request_uri: String) -> Self {
         let now = micro_time();
         Self {
@@ -90,7 +90,7 @@ impl Event {
 }
 
 impl ObjectReference {
-    /// What a request addresses; `None` for paths of no resource.
+    /// Returns the object that a request refers to, or `None` for a non-resource path.
     pub(crate) fn of(a: &Attributes<'_>) -> Option<Self> {
         (!a.resource.is_empty()).then(|| Self {
             resource: a.resource.to_owned(),
@@ -104,7 +104,7 @@ impl ObjectReference {
     }
 }
 
-/// Now, as `MicroTime`.
+/// Returns the current time as a `MicroTime`.
 pub(crate) fn micro_time() -> String {
     Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()
 }

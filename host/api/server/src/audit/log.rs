@@ -1,12 +1,12 @@
-//! The way of events to the disk: lines that wait in memory, and one task that writes them.
+//! Buffers audit events in memory, and writes them to disk from one task.
 //!
-//! A request waits for the disk only before it begins, and only while more than [`BACKPRESSURE_BYTES`] is unwritten: less than where each
-//! event waits for its own write. Events of requests that are under way never wait. Those that come when [`MAX_BUFFERED_BYTES`] is unwritten
-//! are dropped; they are counted and told, as are those that the disk refuses.
+//! A request waits for the disk only before it starts, and only while more than [`BACKPRESSURE_BYTES`] is buffered.
+//! This blocks less than writing each event synchronously. Events of running requests never wait. If
+//! [`MAX_BUFFERED_BYTES`] is buffered, new events are dropped. Dropped events and failed writes are counted and logged.
 
 use super::rotation::Output;
+use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
-use std::fmt::Write;
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,15 +14,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// Unwritten bytes at which new requests wait.
+/// The buffer size at which new requests wait.
 const BACKPRESSURE_BYTES: usize = 16 << 20;
-/// Unwritten bytes at which events are dropped.
+/// The buffer size at which events are dropped.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
-/// Pause between two complaints about events that are lost.
-const PAUSE: Duration = Duration::from_secs(10);
+/// The minimum time between two log messages about lost events.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Log {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Buffer>,
     more: Notify,
     room: Notify,
     out: Mutex<Output>,
@@ -32,10 +32,10 @@ pub(super) struct Log {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Buffer {
     lines: Vec<u8>,
     events: u64,
-    /// Nobody comes for them any more.
+    /// Set once the writer task has stopped.
     is_closed: bool,
 }
 
@@ -52,7 +52,7 @@ impl Log {
         }
     }
 
-    /// Takes an event, with its line break.
+    /// Appends an event, including its newline.
     pub(super) fn push(&self, line: &[u8]) {
         self.events.fetch_add(1, Ordering::Relaxed);
         let mut waiting = self.waiting.lock();
@@ -62,7 +62,7 @@ impl Log {
         }
         if !waiting.lines.is_empty() && waiting.lines.len() + line.len() > MAX_BUFFERED_BYTES {
             drop(waiting);
-            return self.lose(1, "the disk is too slow");
+            return self.count_lost(1, "the disk is too slow");
         }
         waiting.lines.extend_from_slice(line);
         waiting.events += 1;
@@ -70,7 +70,7 @@ impl Log {
         self.more.notify_one();
     }
 
-    /// Waits until the disk has caught up, but no longer than `limit`.
+    /// Waits until the disk has caught up, for at most `limit`.
     pub(super) async fn ready(&self, limit: Duration) {
         let is_ready = || self.waiting.lock().lines.len() < BACKPRESSURE_BYTES;
         if is_ready() {
@@ -86,11 +86,11 @@ impl Log {
                 room.await;
             }
         };
-        // Whoever has waited that long goes on; what is lost then is counted.
+        // After the timeout the request proceeds. Any events that are then lost are counted.
         let _ = tokio::time::timeout(limit, caught_up).await;
     }
 
-    /// Writes until `cancel`. What comes later is written by whoever has it.
+    /// Writes until `cancel` fires. Later events are written by their callers.
     pub(super) async fn run(self: Arc<Self>, cancel: CancellationToken) {
         loop {
             tokio::select! {
@@ -99,7 +99,7 @@ impl Log {
             }
             let log = self.clone();
             if let Err(error) = tokio::task::spawn_blocking(move || log.flush()).await {
-                tracing::error!(%error, "the audit log was not written");
+                tracing::error!(%error, "failed to write the audit log");
             }
         }
         self.waiting.lock().is_closed = true;
@@ -120,28 +120,27 @@ impl Log {
     fn write(&self, lines: &[u8], events: u64) {
         let written = self.out.lock().write(lines);
         if let Err(error) = written {
-            self.lose(events, &error.to_string());
+            self.count_lost(events, &error.to_string());
         }
     }
 
-    /// Counts events that nobody will read, and says so now and then.
-    fn lose(&self, events: u64, why: &str) {
+    /// Counts lost events and logs a rate-limited message.
+    fn count_lost(&self, events: u64, why: &str) {
         let lost = self.lost.fetch_add(events, Ordering::Relaxed) + events;
         let mut complained = self.complained.lock();
-        if complained.is_none_or(|at| at.elapsed() > PAUSE) {
+        if complained.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
             *complained = Some(Instant::now());
-            tracing::error!(lost, why, "audit events are lost");
+            tracing::error!(lost, why, "audit events were lost");
         }
     }
 
-    /// In Prometheus' text format, under upstream's names.
+    /// Returns the metrics in the Prometheus text format, under upstream's names.
     pub(super) fn metrics(&self) -> String {
         let (events, lost) = (self.events.load(Ordering::Relaxed), self.lost.load(Ordering::Relaxed));
-        let mut out = String::from("# TYPE apiserver_audit_event_total counter\n");
-        let _ = writeln!(out, "apiserver_audit_event_total {events}");
-        out.push_str("# TYPE apiserver_audit_error_total counter\n");
-        let _ = writeln!(out, "apiserver_audit_error_total{{plugin=\"log\"}} {lost}");
-        out
+        let mut out = Exposition::default();
+        out.counter("apiserver_audit_event_total", "Audit events generated.", &[], events);
+        out.counter("apiserver_audit_error_total", "Audit events lost.", &[("plugin", "log")], lost);
+        out.text()
     }
 }
 
@@ -151,7 +150,7 @@ mod tests {
     use crate::audit::rotation::Limits;
 
     #[tokio::test]
-    async fn what_the_disk_refuses_is_counted_and_what_comes_late_is_written() {
+    async fn failed_writes_are_counted_and_late_events_are_written() {
         let full = Log::new(Output::open("/dev/full".as_ref(), Limits::default()).unwrap());
         full.push(b"a\n");
         full.push(b"b\n");
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn new_requests_wait_while_much_is_unwritten() {
+    async fn new_requests_wait_while_the_buffer_is_large() {
         let log = Log::new(Output::Standard);
         log.waiting.lock().lines = vec![b' '; MAX_BUFFERED_BYTES];
         log.push(b"too much\n");

@@ -1,4 +1,4 @@
-//! Objects as the audit log has them: JSON on one line.
+//! Formats objects for the audit log as single-line JSON.
 
 use bytes::Bytes;
 use orlop_admission::offload::offload_in_place;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-/// What names an object.
+/// The fields that identify an object.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Names {
@@ -25,13 +25,13 @@ struct Named {
 }
 
 impl Names {
-    /// Nothing where the object does not say it as it should.
+    /// Returns empty names if the object is malformed.
     pub(super) fn read(json: &[u8]) -> Self {
         serde_json::from_slice::<Named>(json).map(|named| named.metadata).unwrap_or_default()
     }
 }
 
-/// A body as JSON; `None` where it cannot be read.
+/// Converts a body to JSON. Returns `None` if it cannot be parsed.
 pub(super) fn json(format: Format, body: &Bytes) -> Option<Bytes> {
     let value = match format {
         Format::Json => return Some(body.clone()),
@@ -48,13 +48,13 @@ pub(super) fn json(format: Format, body: &Bytes) -> Option<Bytes> {
     Some(value.to_string().into())
 }
 
-/// A patch as JSON; one that is applied may be YAML.
+/// Converts a patch to JSON. An apply patch may be YAML.
 pub(super) fn patch(body: &Bytes) -> Option<Bytes> {
     let is_json = serde_json::from_slice::<&RawValue>(body).is_ok();
     json(if is_json { Format::Json } else { Format::Yaml }, body)
 }
 
-/// A JSON text on one line, without `managedFields` where `omits` says so.
+/// Formats JSON on one line, without `managedFields` if `omits` is set.
 pub(super) fn line(json: &[u8], omits: bool) -> Option<Box<RawValue>> {
     offload_in_place(json.len(), || {
         if !omits && !json.contains(&b'\n') {
@@ -74,7 +74,7 @@ const TOKEN_FREE: [(&str, &[&str]); 2] = [
     ("status", &["audiences", "authenticated", "error", "expirationTimestamp", "user"]),
 ];
 
-/// A TokenReview or a TokenRequest on one line, without its token.
+/// Formats a TokenReview or a TokenRequest on one line, without its token.
 pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
     offload_in_place(json.len(), || {
         let Value::Object(mut object) = serde_json::from_slice(json).ok()? else { return None };
@@ -89,7 +89,7 @@ pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
     })
 }
 
-/// Of an object, the items of a list and the rows of a table.
+/// Removes `managedFields` from an object, the items of a list, or the rows of a table.
 fn without_managed_fields(value: &mut Value) {
     if let Some(Value::Object(meta)) = value.get_mut("metadata") {
         meta.remove("managedFields");
@@ -102,7 +102,7 @@ fn without_managed_fields(value: &mut Value) {
     }
 }
 
-/// `responseStatus` of an answer that is a `Status`.
+/// Returns the `responseStatus` for a response that is a `Status`.
 pub(super) fn response_status(status: &[u8]) -> Option<Value> {
     let mut status: Value = serde_json::from_slice(status).ok()?;
     let fields = status.as_object_mut()?;

@@ -1,4 +1,4 @@
-//! Which requests are audited, and how much of them is told: `audit.k8s.io/v1 Policy`.
+//! `audit.k8s.io/v1 Policy`: which requests are audited, and in how much detail.
 //!
 //! Source: `apiserver/pkg/audit/policy`, `apiserver/pkg/apis/audit/validation`.
 
@@ -11,7 +11,7 @@ use orlop_auth::configuration::{self, Configuration, ConfigurationError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// How much is told of a request; each level has all of those before it.
+/// How much of a request is logged. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum Level {
     None,
@@ -42,7 +42,7 @@ const STAGES: [(&str, Stage); 4] = [
     ("Panic", Stage::Panic),
 ];
 
-/// What the policy says of one request.
+/// The policy's decision for one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Applied {
     pub(crate) level: Level,
@@ -89,7 +89,7 @@ struct Rule {
     applied: Applied,
 }
 
-/// The rules; the first that matches counts.
+/// The rules. The first match applies.
 pub(super) struct Policy(Vec<Rule>);
 
 impl Policy {
@@ -99,11 +99,11 @@ impl Policy {
         let Configuration { object, unknown } =
             configuration::read::<PolicyBody>(path, "Policy", &["audit.k8s.io/v1"])?;
         for field in unknown {
-            tracing::warn!(field, "the audit policy has a field that nobody knows");
+            tracing::warn!(field, "the audit policy has an unknown field");
         }
         let errors = check(&object);
         let errors = match (errors.is_empty(), object.rules.is_empty()) {
-            (false, _) => configuration::told(&errors),
+            (false, _) => configuration::join_errors(&errors),
             (true, true) => "loaded illegal policy with 0 rules".to_owned(),
             (true, false) => return Ok(Self::new(object)),
         };
@@ -128,7 +128,7 @@ impl Policy {
         Self(rules.collect())
     }
 
-    /// What is told of a request; `None` for nothing. Without a user it is one that nobody could be found for.
+    /// Returns what to log for a request, or `None` for nothing. `user` is `None` if authentication failed.
     pub(super) fn apply(&self, user: Option<&UserInfo>, attributes: &Attributes<'_>) -> Option<&Applied> {
         let rule = self.0.iter().find(|rule| rule.body.matches(user, attributes))?;
         Some(&rule.applied).filter(|applied| applied.level != Level::None)

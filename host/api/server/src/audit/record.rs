@@ -1,7 +1,7 @@
-//! The events of one request.
+//! The audit events of one request.
 //!
-//! Whoever works on a request holds its record: the connection, the handlers, the stream of an answer, the tunnel of an exec.
-//! The last one to let go of it completes it, so that no way out of the server is without an event.
+//! Everything that works on a request holds its record: the connection, the handlers, the response stream and the
+//! tunnel of an exec. Dropping the last reference completes the record, so every exit path produces an event.
 
 use super::Auditor;
 use super::event::{Event, ObjectReference, micro_time};
@@ -17,19 +17,19 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// See the module.
+/// The audit record of one request.
 pub(crate) struct Record {
     auditor: Arc<Auditor>,
-    /// Whether its answer takes as long as it likes: then its beginning is an event, too.
+    /// Whether the request is long-running. If so, the start of the response is an event too.
     pub(crate) is_long: bool,
     state: Mutex<State>,
 }
 
 struct State {
     event: Event,
-    /// `None` until the policy has spoken, and where it wants nothing to be told.
+    /// `None` until the policy is evaluated, and if the policy does not log the request.
     applied: Option<Applied>,
-    /// Nobody could be found who asks.
+    /// Set if authentication failed.
     is_refused: bool,
     /// The request or its response has a bearer token in its body.
     has_token: bool,
@@ -98,8 +98,8 @@ impl Record {
         Arc::new(Self { auditor, is_long, state: Mutex::new(state) })
     }
 
-    /// Asks the policy, now that it is known who wants what, and tells that the request has come. `None` stands for a request
-    /// whose credentials are not valid.
+    /// Evaluates the policy now that the user is known, and logs that the request was received. `user` is `None` if the
+    /// credentials are invalid.
     pub(crate) async fn begin(&self, user: Option<&UserInfo>, attributes: &Attributes<'_>) {
         let Some(applied) = self.auditor.policy.apply(user, attributes) else { return };
         self.auditor.ready().await;
@@ -121,12 +121,12 @@ impl Record {
         }
     }
 
-    /// Whether anything is told of the request.
+    /// Whether the request is logged.
     pub(crate) fn is_logged(&self) -> bool {
         self.state.lock().applied.is_some()
     }
 
-    /// The request is made as somebody else.
+    /// Records the impersonated user.
     pub(crate) fn impersonated(&self, user: &UserInfo) {
         let mut state = self.state.lock();
         if state.applied.is_some() {
@@ -134,7 +134,7 @@ impl Record {
         }
     }
 
-    /// What the client sent.
+    /// Records the request body.
     pub(crate) fn sent(&self, write: Write<'_>) {
         let (is_logged, is_shown, form) = {
             let state = self.state.lock();
@@ -150,7 +150,7 @@ impl Record {
             Write::Patch(_, body) => (objects::patch(body), true),
             Write::Create(format, body) | Write::Update(format, body) => (objects::json(format, body), false),
         };
-        // What cannot be read is refused, and the answer says why.
+        // A body that cannot be parsed is rejected, and the response gives the reason.
         let Some(text) = text else { return };
         let names = if is_patch { Names::default() } else { Names::read(&text) };
         let shown = if is_shown { form.line(&text) } else { None };
@@ -159,7 +159,7 @@ impl Record {
         state.event.request_object = shown;
     }
 
-    /// Options that came with the request, such as those of a deletion.
+    /// Records the options of the request, such as `DeleteOptions`.
     pub(crate) fn sent_options(&self, options: &Value) {
         if self.state.lock().wants(Level::Request) {
             let shown = objects::line(options.to_string().as_bytes(), false);
@@ -167,7 +167,7 @@ impl Record {
         }
     }
 
-    /// The object of the answer, which is made only where it is wanted.
+    /// Records the response object. `json` is called only if the policy logs it.
     pub(crate) fn answer(&self, json: impl FnOnce() -> Option<bytes::Bytes>) {
         let (is_wanted, form) = {
             let state = self.state.lock();
@@ -179,7 +179,7 @@ impl Record {
         }
     }
 
-    /// The answer begins. `status` is its body where that is a `Status`.
+    /// Records the start of the response. `status` is the body if that is a `Status`.
     pub(crate) fn answered(&self, code: u16, status: Option<&[u8]>) {
         if !self.is_logged() {
             return;
@@ -200,7 +200,7 @@ impl Record {
 }
 
 impl AuditTrail for Record {
-    /// Adds a note. The first one of a key stays.
+    /// Adds an annotation. The first value for a key wins.
     fn annotate(&self, key: &str, value: &str) {
         let mut state = self.state.lock();
         if state.applied.is_none() {
@@ -209,7 +209,7 @@ impl AuditTrail for Record {
         match state.event.annotations.get(key) {
             None => drop(state.event.annotations.insert(key.to_owned(), value.to_owned())),
             Some(known) if known == value => {}
-            Some(_) => tracing::warn!(key, "an audit annotation was there already, and stays as it is"),
+            Some(_) => tracing::warn!(key, "ignoring a duplicate audit annotation"),
         }
     }
 }
@@ -229,7 +229,7 @@ impl Drop for Record {
             return;
         }
         if state.event.response_status.is_none() {
-            // The client did not wait for it.
+            // The client disconnected before the response.
             state.event.response_status = Some(json!({"metadata": {}, "status": "Success",
                 "message": "Connection closed early", "code": 200}));
             if self.is_long {

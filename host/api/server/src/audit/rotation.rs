@@ -1,7 +1,7 @@
-//! The file of the audit log: begun anew when it is large, its predecessors kept for a while.
+//! Rotates the audit log by size and keeps old files for a limited time.
 //!
-//! Names and limits are those of upstream's: `audit-2026-12-20T19-04-22.123.log` beside `audit.log`. Lines are never split
-//! between two files.
+//! Names and limits match upstream: `audit-2026-12-20T19-04-22.123.log` next to `audit.log`. A line is never split
+//! across files.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -11,39 +11,39 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Megabytes of a file where nobody says how many.
-const USUAL_SIZE: u64 = 100;
+/// The default size limit of a file.
+const DEFAULT_MAX_MEGABYTES: u64 = 100;
 const TIME: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 
-/// What becomes of files. 0 stands for the usual size, and for no limit of the others.
+/// The limits for log rotation. 0 selects the default size, and means no limit for the other fields.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// Megabytes of a file.
+    /// The size limit of a file, in megabytes.
     pub max_size: u32,
-    /// Old files that are kept.
+    /// How many old files to keep.
     pub max_backups: u32,
-    /// Days for which they are kept.
+    /// How many days to keep old files.
     pub max_age: u32,
 }
 
-/// Where lines go.
+/// The destination of the log.
 pub(super) enum Output {
     Standard,
     File(RotatedFile),
 }
 
-/// See the module.
+/// A log file that is rotated by size.
 pub(super) struct RotatedFile {
     path: PathBuf,
     limits: Limits,
     file: File,
     size: u64,
-    /// A write broke off, maybe within a line.
+    /// Set if a write failed, possibly in the middle of a line.
     is_torn: bool,
 }
 
 impl Output {
-    /// `-` is the standard output.
+    /// Opens the log. `-` is standard output.
     pub(super) fn open(path: &Path, limits: Limits) -> io::Result<Self> {
         if path == Path::new("-") {
             return Ok(Self::Standard);
@@ -78,7 +78,7 @@ fn append(path: &Path) -> io::Result<File> {
 impl RotatedFile {
     fn most(&self) -> u64 {
         let megabytes = match self.limits.max_size {
-            0 => USUAL_SIZE,
+            0 => DEFAULT_MAX_MEGABYTES,
             megabytes => megabytes.into(),
         };
         megabytes << 20
@@ -100,7 +100,7 @@ impl RotatedFile {
                 self.rotate();
                 continue;
             }
-            // A line that is larger than a file has one for itself.
+            // A line that exceeds the size limit gets a file of its own.
             let end = match fitting {
                 0 => lines.iter().position(is_break).map_or(lines.len(), |at| at + 1),
                 fitting => fitting,
@@ -115,12 +115,12 @@ impl RotatedFile {
         Ok(())
     }
 
-    /// Begins a new file. Where that fails, the old one goes on: rather a large file than lost events.
+    /// Starts a new file. If that fails, the old file stays in use, because a large file is better than lost events.
     fn rotate(&mut self) {
         self.size = 0;
         let renewed = || {
             match fs::rename(&self.path, self.backup()) {
-                // Somebody else has moved it.
+                // Another process has moved the file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 renamed => renamed?,
             }
@@ -129,13 +129,13 @@ impl RotatedFile {
         match renewed() {
             Ok(file) => self.file = file,
             Err(error) => {
-                tracing::warn!(%error, path = %self.path.display(), "the audit log could not be rotated")
+                tracing::warn!(%error, path = %self.path.display(), "failed to rotate the audit log")
             }
         }
         self.clean();
     }
 
-    /// What stands before and after the time in the names of old files.
+    /// Returns the prefix and suffix around the timestamp in the names of old files.
     fn affixes(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
         let extension = self.path.extension().map(|extension| format!(".{}", extension.to_string_lossy()));
@@ -154,7 +154,7 @@ impl RotatedFile {
         }
     }
 
-    /// Removes the old files that are too many or too old.
+    /// Removes old files that exceed the count or age limit.
     fn clean(&self) {
         if self.limits.max_backups == 0 && self.limits.max_age == 0 {
             return;
@@ -171,7 +171,7 @@ impl RotatedFile {
         };
         let entries = match fs::read_dir(directory) {
             Ok(entries) => entries.filter_map(Result::ok),
-            Err(error) => return tracing::warn!(%error, "old audit logs cannot be listed"),
+            Err(error) => return tracing::warn!(%error, "failed to list old audit logs"),
         };
         let mut old: Vec<(Timestamp, PathBuf)> =
             entries.filter_map(|entry| Some((time(entry.file_name().to_str()?)?, entry.path()))).collect();
@@ -191,7 +191,7 @@ impl RotatedFile {
             if (index >= most || *time < oldest)
                 && let Err(error) = fs::remove_file(path)
             {
-                tracing::warn!(%error, path = %path.display(), "an old audit log cannot be removed");
+                tracing::warn!(%error, path = %path.display(), "failed to remove an old audit log");
             }
         }
     }
@@ -203,7 +203,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn large_files_are_begun_anew_between_lines_and_old_ones_go() {
+    fn large_files_are_rotated_between_lines_and_old_ones_are_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
         fs::write(directory.path().join("audit-2020-01-01T00-00-00.000.log"), "").unwrap();
@@ -218,14 +218,14 @@ mod tests {
             .map(|e| e.unwrap().file_name().into_string().unwrap())
             .collect();
         names.sort();
-        // Five files came of it, of which the first two are gone, as is the one of 2020.
+        // Five files were written. The first two were removed, and so was the one from 2020.
         assert_eq!(names.len(), 4, "{names:?}");
         assert_eq!((&*names[2], &*names[3]), ("audit-other.log", "audit.log"));
         for name in &names[..2] {
             assert_eq!(fs::metadata(directory.path().join(name)).unwrap().len(), 2 * line.len() as u64);
         }
         assert_eq!(fs::metadata(&path).unwrap().len(), line.len() as u64);
-        // What is larger than a file is whole even so.
+        // A line that exceeds the size limit is not split.
         let huge = [vec![b'x'; 2 << 20], vec![b'\n']].concat();
         out.write(&huge).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().len(), huge.len() as u64);

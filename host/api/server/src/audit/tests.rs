@@ -4,7 +4,7 @@ use orlop_auth::authz::Attributes;
 use serde_json::Value;
 
 #[tokio::test]
-async fn a_panic_is_told() {
+async fn a_panic_is_logged() {
     let directory = tempfile::tempdir().unwrap();
     let (policy_file, log_path) = (directory.path().join("policy"), directory.path().join("log"));
     std::fs::write(&policy_file, "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")

@@ -1,11 +1,12 @@
-//! The Service `kube-system/kube-dns`, for which every node answers itself.
+//! The Service `kube-system/kube-dns`, which every node serves locally.
 //!
-//! It has no selector, and one endpoint: an address that each node has for itself, so that a cluster of any size needs no
-//! more, and nobody has to say which nodes live. The masters make both, and make them again where somebody removes them. A
-//! Service that is somebody else's, or that got a selector, is left alone, and leads to its own endpoints only.
+//! It has no selector and a single endpoint: an address that is local to each node. This works for any cluster size and
+//! needs no tracking of live nodes. The masters create the Service and its EndpointSlice, and recreate them if they are
+//! deleted. A Service that a user created, or that has gained a selector, is left alone and routes only to its own
+//! endpoints.
 //!
-//! The Service does not block another DNS server. Helm may adopt it for the release `coredns`, no field manager owns the fields
-//! that a manifest sets, and a new Service of `kube-system` that asks for its address replaces it.
+//! The Service does not block another DNS server. Helm may adopt it for the release `coredns`, no field manager owns
+//! the fields that a manifest sets, and a new Service in `kube-system` that requests its IP replaces it.
 
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Reason};
@@ -20,23 +21,23 @@ use tokio_util::sync::CancellationToken;
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
-/// Who made the EndpointSlice.
+/// The label that names the manager of an EndpointSlice.
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "dns.orlop.dev";
-/// The metadata with which Helm adopts an object: the release is the one in the instructions of CoreDNS' chart.
+/// The metadata that lets Helm adopt an object. The release name is the one in the instructions of the CoreDNS chart.
 const ADOPTION: [(&str, &str, &str); 3] = [
     ("labels", "app.kubernetes.io/managed-by", "Helm"),
     ("annotations", "meta.helm.sh/release-name", "coredns"),
     ("annotations", "meta.helm.sh/release-namespace", NAMESPACE),
 ];
-/// How often the masters look after it.
+/// How often the masters reconcile the Service.
 const PERIOD: Duration = Duration::from_secs(5);
-/// Pause after a step that needs another.
+/// The delay after a step that needs a follow-up.
 const STEP: Duration = Duration::from_millis(100);
 
 struct ClusterDns {
     client: Arc<dyn ApiClient>,
-    /// Where nodes answer; `None` where others do.
+    /// The address of the nodes' DNS server, or `None` if it is disabled.
     at: Option<SocketAddr>,
 }
 
@@ -54,7 +55,8 @@ fn service(at: SocketAddr) -> Value {
     adoptable(service, at)
 }
 
-/// The Service with what a chart or manifest needs to take it over. Metadata that a user has set stays.
+/// Returns the Service with the changes that let a chart or manifest take it over. Metadata that a user has set is
+/// kept.
 fn adoptable(mut service: Value, at: SocketAddr) -> Value {
     for (part, key, value) in ADOPTION {
         if service["metadata"][part][key].is_null() {
@@ -104,7 +106,7 @@ impl ClusterDns {
         }
     }
 
-    /// Another master may have been first.
+    /// Creates an object, unless another master has already created it.
     async fn create(&self, gvr: &Gvr, object: &Value) -> Result<(), ApiError> {
         let at = ResourceRef::new(gvr, NAMESPACE, "");
         match self.client.create(at, Bytes::from(object.to_string()), &write_options()).await {
@@ -113,7 +115,7 @@ impl ClusterDns {
         }
     }
 
-    /// Removes what was just seen, and nothing that came in its place.
+    /// Deletes the object that was just read, but not one that has replaced it.
     async fn delete(&self, gvr: &Gvr, seen: &Value) -> Result<(), ApiError> {
         let uid = seen["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
         let options = DeleteOptions { uid, ..DeleteOptions::default() };
@@ -141,7 +143,7 @@ impl ClusterDns {
         Ok(())
     }
 
-    /// Corrects what is wrong; whether all was right.
+    /// Reconciles the Service. Returns whether it was already correct.
     async fn reconcile(&self) -> Result<bool, ApiError> {
         let found = self.get(&SERVICES).await?;
         let desired = self.at.map(service);
@@ -187,7 +189,7 @@ impl ClusterDns {
     }
 }
 
-/// Looks after the Service as long as the server runs.
+/// Reconciles the Service until the server is cancelled.
 pub(super) async fn run(client: Arc<dyn ApiClient>, at: Option<SocketAddr>, cancel: CancellationToken) {
     ClusterDns { client, at }.keep(cancel).await;
 }

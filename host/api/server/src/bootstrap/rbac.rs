@@ -23,10 +23,10 @@ const LABEL: &str = "kubernetes.io/bootstrapping";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 /// Release 0.1.0 created this ClusterRole, whose name belongs to the manifests of metrics-server and kube-prometheus.
 const FORMER_METRICS_READER: &str = "system:aggregated-metrics-reader";
-/// Writes at the same time; they share the store's flushes.
+/// The number of concurrent writes. They share the store's disk flushes.
 const WORKERS: usize = 32;
 
-/// Every object of the file, with its row.
+/// Returns every object in the file, with its resource.
 fn objects() -> Result<Vec<(&'static Row, Value)>, Status> {
     let fault = |why: String| Status::internal(format!("policies/rbac.yaml: {why}"));
     let mut out = Vec::new();
@@ -38,7 +38,7 @@ fn objects() -> Result<Vec<(&'static Row, Value)>, Status> {
             Some("ClusterRoleBinding") => "clusterrolebindings",
             Some("Role") => "roles",
             Some("RoleBinding") => "rolebindings",
-            other => return Err(fault(format!("{other:?} is no kind of RBAC"))),
+            other => return Err(fault(format!("{other:?} is not an RBAC kind"))),
         };
         let meta = metadata::of(&mut object)?;
         let labels = meta.entry("labels").or_insert_with(|| json!({}));
@@ -50,15 +50,15 @@ fn objects() -> Result<Vec<(&'static Row, Value)>, Status> {
     Ok(out)
 }
 
-/// Gives the aggregated roles their first rules, so that they hold from the beginning; later ones
-/// are the concern of a controller.
+/// Fills in the initial rules of aggregated roles, so that they work from the start. A controller handles later
+/// changes.
 fn fill_aggregated(objects: &mut [(&'static Row, Value)]) {
     use orlop_apimachinery::selector::Selector;
     let selector = |object: &Value| {
         let selector = object.pointer("/aggregationRule/clusterRoleSelectors/0")?;
         Selector::from_label_selector(selector).ok()
     };
-    // `view` is part of `edit`, which is part of `admin`: three rounds reach all.
+    // `view` is part of `edit`, which is part of `admin`, so three rounds are enough.
     for _ in 0..3 {
         let known: Vec<Value> = objects.iter().map(|(_, o)| o.clone()).collect();
         for (_, object) in objects.iter_mut() {
@@ -80,7 +80,7 @@ fn fill_aggregated(objects: &mut [(&'static Row, Value)]) {
     }
 }
 
-/// Creates what is missing and mends what may be mended.
+/// Creates the missing objects and updates those that allow automatic updates.
 pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
     let writes = objects()?.into_iter().map(|(row, object)| async move {
         let name = metadata::text(&object, "name").to_owned();
@@ -116,7 +116,7 @@ pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), S
     Ok(())
 }
 
-/// Deletes [`FORMER_METRICS_READER`], unless somebody has changed it or a binding refers to it.
+/// Deletes [`FORMER_METRICS_READER`], unless a user has changed it or a binding refers to it.
 async fn remove_former_metrics_reader(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
     let roles = row(GROUP, "v1", "clusterroles")?;
     let target = Target { row: roles, namespace: "", name: FORMER_METRICS_READER, subresource: None };
@@ -142,7 +142,8 @@ async fn remove_former_metrics_reader(ctx: &ControllerContext, cx: &RequestCx) -
     }
 }
 
-/// The object with what it lacks of `desired`; `None` where it lacks nothing or is not to be mended.
+/// Returns the object with the missing parts of `desired` added, or `None` if it is complete or has opted out of
+/// updates.
 fn reconciled(object: &Value, desired: &Value) -> Option<Value> {
     if object["metadata"]["annotations"][AUTOUPDATE] != "true" {
         return None;
@@ -183,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_roles_of_people_hold_those_below_them() {
+    fn user_facing_roles_include_the_weaker_ones() {
         let all = objects().unwrap();
         let rules = |name: &str| {
             let role = all.iter().find(|(r, o)| r.kind == "ClusterRole" && o["metadata"]["name"] == name);

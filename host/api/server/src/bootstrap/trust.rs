@@ -1,4 +1,4 @@
-//! The ConfigMaps that tell whom the cluster trusts, kept as its keys change.
+//! Publishes the cluster's CAs in ConfigMaps, and updates them when the keys change.
 
 use super::{ensure, row};
 use crate::config::Config;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Writes them.
+/// Writes the ConfigMaps.
 pub(super) async fn publish(
     ctx: &ControllerContext,
     config: &Config,
@@ -23,8 +23,8 @@ pub(super) async fn publish(
     let (generation, ca) = (*clients.generation().borrow(), clients.ca());
     let map = |namespace: &str, name: &str, data| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": namespace}, "data": data});
 
-    // What servers that extend the API need to know their callers.
-    // Source: `pkg/controlplane/controller/clusterauthenticationtrust`.
+    // Aggregated API servers need this to authenticate their clients. Source:
+    // `pkg/controlplane/controller/clusterauthenticationtrust`.
     let (name, mut data) = ("extension-apiserver-authentication", authenticator.front_proxies());
     data["client-ca-file"] = ca.as_str().into();
     ensure(ctx, cx, maps, "kube-system", name, map("kube-system", name, data), true).await?;
@@ -40,7 +40,7 @@ pub(super) async fn publish(
     ensure(ctx, cx, maps, "kube-public", "cluster-info", map("kube-public", "cluster-info", data), true).await
 }
 
-/// Writes them again after each change.
+/// Rewrites the ConfigMaps after each key change.
 pub(super) fn follow(
     ctx: ControllerContext,
     config: Arc<Config>,
@@ -51,7 +51,7 @@ pub(super) fn follow(
         while generations.changed().await.is_ok() {
             let cx = RequestCx::new(Arc::new(UserInfo::master("system:apiserver")), "kube-apiserver");
             if let Err(status) = publish(&ctx, &config, &authenticator, &cx).await {
-                tracing::warn!(error = status.message, "the CAs are not published yet");
+                tracing::warn!(error = status.message, "failed to publish the CAs, retrying");
                 tokio::time::sleep(RETRY).await;
                 generations.mark_changed();
             }

@@ -1,6 +1,6 @@
-//! One level: its seats, and who waits for them.
+//! One priority level: its seats and queues.
 //!
-//! Invariant: whoever leaves, by whatever way, gives back what he had: a seat or a place in a queue.
+//! Invariant: a request releases its seat or its queue slot on every exit path.
 
 use http::HeaderValue;
 use orlop_registry::at;
@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// What a request costs until it is known how long it takes: microseconds of one seat.
-const COST: u64 = 3_000;
-/// Largest hand that is dealt.
-const HAND: usize = 15;
+/// The assumed cost of a request until its duration is known, in seat-microseconds.
+const ESTIMATED_COST: u64 = 3_000;
+/// The maximum hand size for shuffle sharding.
+const MAX_HAND_SIZE: usize = 15;
 
-/// See the module.
+/// A priority level.
 #[derive(Default)]
 pub(crate) struct Level(Mutex<State>);
 
@@ -25,60 +25,60 @@ pub(crate) struct Level(Mutex<State>);
 pub(super) struct State {
     uid: Option<HeaderValue>,
     is_exempt: bool,
-    /// Seats that are its own, that it may lend, and that it may borrow.
+    /// The nominal seats, followed by how many the level may lend and borrow.
     pub(super) nominal: usize,
     pub(super) lendable: usize,
     pub(super) borrowable: usize,
-    /// Seats that it has at the moment.
+    /// The current number of seats.
     pub(super) limit: usize,
     pub(super) taken: usize,
-    /// Seats that are waited for.
+    /// The seats that queued requests need.
     pub(super) waiting: usize,
-    /// The most that were taken and waited for since the last look.
+    /// The peak of occupied plus queued seats since the last adjustment.
     pub(super) demand: usize,
     queues: Vec<Queue>,
     hand: usize,
     length: usize,
-    /// Virtual time: what the flow that had its turn last has cost.
+    /// Virtual time: the accumulated cost of the flow that was dispatched last.
     now: u64,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Waiter>,
-    /// Virtual time at which its next request begins.
+    /// The virtual start time of the queue's next request.
     next: u64,
 }
 
 struct Waiter {
     width: usize,
-    turn: Arc<Turn>,
+    turn: Arc<Grant>,
 }
 
-/// Told when the seat is there.
+/// Sent to a queued request when it gets its seats.
 #[derive(Default)]
-struct Turn {
+struct Grant {
     wake: Notify,
     has_seat: AtomicBool,
 }
 
-/// Seats of a level; dropping them gives them back.
+/// Occupied seats of a level. They are released on drop.
 pub(crate) struct Seat {
     level: Arc<Level>,
     width: usize,
-    /// Whose flow pays for them.
+    /// The queue that is charged for the seats.
     queue: Option<usize>,
     since: Instant,
 }
 
-/// Why a request gets none.
+/// Why a request does not get a seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum Rejection {
     /// The level has no queues.
     ConcurrencyLimit,
-    /// Its flow waits enough already.
+    /// The flow's queue is full.
     QueueFull,
-    /// It has waited too long.
+    /// The request has waited too long.
     TimeOut,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn shares(object: &Value) -> i64 {
 }
 
 impl Level {
-    /// Takes over what a PriorityLevelConfiguration says; `sum` are the shares of all.
+    /// Applies a PriorityLevelConfiguration. `sum` is the total of the shares of all levels.
     pub(super) fn configure(&self, object: &Value, seats: usize, sum: i64) {
         let number = |path: &[&str]| {
             at(object, path).and_then(Value::as_i64).and_then(|number| usize::try_from(number).ok())
@@ -111,7 +111,7 @@ impl Level {
         }
         let queuing = |key: &str| number(&["spec", part, "limitResponse", "queuing", key]).unwrap_or(0);
         let queues = queuing("queues");
-        // Queues in which somebody waits go when they are empty.
+        // Surplus queues are removed only once they are empty.
         while state.queues.len() > queues && state.queues.last().is_some_and(|queue| queue.waiting.is_empty())
         {
             state.queues.pop();
@@ -119,7 +119,8 @@ impl Level {
         if state.queues.len() < queues {
             state.queues.resize_with(queues, Queue::default);
         }
-        (state.hand, state.length) = (queuing("handSize").clamp(1, HAND), queuing("queueLengthLimit"));
+        (state.hand, state.length) =
+            (queuing("handSize").clamp(1, MAX_HAND_SIZE), queuing("queueLengthLimit"));
         state.seat();
     }
 
@@ -131,52 +132,52 @@ impl Level {
         self.0.lock().is_exempt
     }
 
-    /// Gives it so many seats.
+    /// Sets the current number of seats.
     pub(super) fn grant(&self, limit: usize) {
         let mut state = self.0.lock();
         state.limit = limit;
         state.seat();
     }
 
-    /// Looks at the state, or changes it.
+    /// Runs `change` with the state locked.
     pub(super) fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         change(&mut self.0.lock())
     }
 
-    /// Takes `width` seats for a request of a flow. Cancel-safe.
+    /// Acquires `width` seats for a request of a flow. Cancel-safe.
     pub(super) async fn enter(
         level: &Arc<Self>,
         flow: u64,
         width: usize,
         max_wait: Duration,
-    ) -> Result<Seat, Refused> {
+    ) -> Result<Seat, Rejection> {
         let seat = |width, queue| Seat { level: level.clone(), width, queue, since: Instant::now() };
         let (width, queue, turn) = {
             let mut state = level.0.lock();
             let width = width.clamp(1, state.limit.max(1));
             state.demand = state.demand.max(state.taken + state.waiting + width);
-            if state.waiting == 0 && state.has_room(width) {
+            if state.waiting == 0 && state.has_capacity(width) {
                 state.taken += width;
                 return Ok(seat(width, None));
             }
-            let Some(at) = state.choose(flow) else { return Err(Refused::ConcurrencyLimit) };
+            let Some(at) = state.choose(flow) else { return Err(Rejection::ConcurrencyLimit) };
             let (now, length) = (state.now, state.length);
             let Some(queue) = state.queues.get_mut(at).filter(|queue| queue.waiting.len() < length) else {
-                return Err(Refused::QueueFull);
+                return Err(Rejection::QueueFull);
             };
             if queue.waiting.is_empty() {
                 queue.next = queue.next.max(now);
             }
-            let turn = Arc::new(Turn::default());
+            let turn = Arc::new(Grant::default());
             queue.waiting.push_back(Waiter { width, turn: turn.clone() });
             state.waiting += width;
             state.seat();
             (width, at, turn)
         };
-        let mut place = Place { level, queue, width, turn: &turn, is_left: false };
+        let mut place = QueueSlot { level, queue, width, turn: &turn, is_left: false };
         let waited = tokio::time::timeout(max_wait, turn.wake.notified()).await;
         if waited.is_err() && !turn.has_seat.load(Ordering::Acquire) {
-            return Err(Refused::TimeOut);
+            return Err(Rejection::TimeOut);
         }
         place.is_left = true;
         Ok(seat(width, Some(queue)))
@@ -184,31 +185,31 @@ impl Level {
 }
 
 impl State {
-    /// Wide requests get through, too, where nobody else is there.
-    const fn has_room(&self, width: usize) -> bool {
+    /// A request that is wider than the limit is admitted if the level is idle.
+    const fn has_capacity(&self, width: usize) -> bool {
         self.taken + width <= self.limit || self.taken == 0
     }
 
-    /// The shortest queue of those that a flow may use.
+    /// Returns the shortest queue in the flow's hand.
     fn choose(&self, flow: u64) -> Option<usize> {
         let hand = deal(flow, self.queues.len(), self.hand);
         let load = |at: &usize| self.queues.get(*at).map_or((usize::MAX, 0), |q| (q.waiting.len(), q.next));
         hand.into_iter().min_by_key(load)
     }
 
-    /// Gives free seats to those whose flows have cost least.
+    /// Gives free seats to the queued requests whose flows have cost the least.
     fn seat(&mut self) {
         while self.waiting > 0 {
             let next = self.queues.iter().enumerate().filter(|(_, queue)| !queue.waiting.is_empty());
             let Some((at, _)) = next.min_by_key(|(_, queue)| queue.next) else { return };
             let width = self.queues.get(at).and_then(|queue| queue.waiting.front()).map_or(0, |w| w.width);
-            if !self.has_room(width) {
+            if !self.has_capacity(width) {
                 return;
             }
             let Some(queue) = self.queues.get_mut(at) else { return };
             let Some(waiter) = queue.waiting.pop_front() else { return };
             self.now = self.now.max(queue.next);
-            queue.next += COST * width as u64;
+            queue.next += ESTIMATED_COST * width as u64;
             self.waiting -= width;
             self.taken += width;
             waiter.turn.has_seat.store(true, Ordering::Release);
@@ -226,24 +227,25 @@ impl Drop for Seat {
     fn drop(&mut self) {
         let mut state = self.level.0.lock();
         if let Some(queue) = self.queue.and_then(|at| state.queues.get_mut(at)) {
-            let cost =
-                u64::try_from(self.since.elapsed().as_micros()).unwrap_or(u64::MAX).saturating_sub(COST);
+            let cost = u64::try_from(self.since.elapsed().as_micros())
+                .unwrap_or(u64::MAX)
+                .saturating_sub(ESTIMATED_COST);
             queue.next = queue.next.saturating_add(cost.saturating_mul(self.width as u64));
         }
         state.leave(self.width);
     }
 }
 
-/// A place in a queue; whoever goes before his turn leaves none behind.
-struct Place<'a> {
+/// A request's slot in a queue. It is removed if the request is cancelled.
+struct QueueSlot<'a> {
     level: &'a Level,
     queue: usize,
     width: usize,
-    turn: &'a Arc<Turn>,
+    turn: &'a Arc<Grant>,
     is_left: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         if self.is_left {
             return;
@@ -261,7 +263,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Deals `hand` of `deck` queues to a flow: no two flows have many in common.
+/// Deals `hand` out of `deck` queues to a flow, so that two flows rarely share many queues.
 ///
 /// Source: `apiserver/pkg/util/shufflesharding`.
 fn deal(mut flow: u64, deck: usize, hand: usize) -> Vec<usize> {

@@ -1,5 +1,5 @@
-//! Keeps the FlowSchemas and levels that every cluster has, says which schemas name a level that is missing, and has seats
-//! lent.
+//! Maintains the default FlowSchemas and priority levels, reports FlowSchemas whose level is missing, and adjusts seat
+//! borrowing.
 
 use super::GROUP;
 use crate::fairness::Fairness;
@@ -19,15 +19,15 @@ use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 
 const FOLLOWS: &str = "apf.kubernetes.io/autoupdate-spec";
-/// How often seats are lent anew, as upstream's.
-const SHARE: Duration = Duration::from_secs(10);
+/// How often seat borrowing is recalculated. This matches upstream.
+const BORROWING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the server is cancelled.
 pub(crate) async fn run(ctx: ControllerContext, fairness: Arc<Fairness>) {
     let rows = (find(GROUP, "v1", "prioritylevelconfigurations"), find(GROUP, "v1", "flowschemas"));
     let (Some(levels), Some(schemas)) = rows else { return };
     let user = Arc::new(UserInfo::master("system:apiserver"));
-    let mut ticks = interval(SHARE);
+    let mut ticks = interval(BORROWING_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let Some((mut level, mut schema)) = ctx.cache.changes(levels).zip(ctx.cache.changes(schemas)) else {
@@ -37,10 +37,7 @@ pub(crate) async fn run(ctx: ControllerContext, fairness: Arc<Fairness>) {
             let cx = RequestCx::new(user.clone(), "api-priority-and-fairness-config-producer-v1");
             let failed = settle(&ctx, &cx, levels, schemas).await;
             if let Err(error) = &failed {
-                tracing::debug!(
-                    error = error.message,
-                    "the objects of priority and fairness are not settled"
-                );
+                tracing::debug!(error = error.message, "failed to reconcile FlowSchemas and priority levels");
             }
             let mut is_open = true;
             while is_open {
@@ -78,7 +75,7 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, levels: &Row, schemas: 
     Ok(())
 }
 
-/// Makes an object that is missing, and corrects one that follows the server.
+/// Creates an object if it is missing, and corrects it if it is updated automatically.
 async fn keep(ctx: &ControllerContext, cx: &RequestCx, row: &Row, wanted: Value) -> Result<(), Status> {
     let name = metadata::text(&wanted, "name").to_owned();
     let query = WriteQuery::default();
@@ -103,7 +100,7 @@ async fn keep(ctx: &ControllerContext, cx: &RequestCx, row: &Row, wanted: Value)
     ctx.writer.update(cx, &target, Part::Main, false, &query, &transform).await.map(drop)
 }
 
-/// Says in the status of a schema whether its level is there.
+/// Reports in the status of a FlowSchema whether its level exists.
 async fn set_dangling_condition(
     ctx: &ControllerContext,
     cx: &RequestCx,

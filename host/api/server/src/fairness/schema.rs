@@ -1,8 +1,9 @@
-//! Which requests a FlowSchema is for.
+//! Matches requests against FlowSchemas.
 
 use super::level::Level;
 use http::HeaderValue;
 use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::json::path::{items, text};
 use orlop_apimachinery::user::SERVICE_ACCOUNT_PREFIX;
 use orlop_auth::authz::Attributes;
 use orlop_registry::at;
@@ -10,7 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// See the module.
+/// A parsed FlowSchema.
 pub(super) struct Schema {
     pub(super) name: String,
     pub(super) uid: Option<HeaderValue>,
@@ -57,40 +58,30 @@ struct OtherRule {
     urls: Vec<String>,
 }
 
-fn items<'v>(value: &'v Value, path: &[&str]) -> impl Iterator<Item = &'v Value> + use<'v> {
-    at(value, path).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn text(value: &Value, path: &[&str]) -> String {
-    at(value, path).and_then(Value::as_str).unwrap_or_default().to_owned()
-}
-
 fn texts(value: &Value, key: &str) -> Vec<String> {
     items(value, &[key]).filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Whether a list names `text`, or everything.
+/// Whether a list contains `text` or a wildcard.
 fn names(list: &[String], text: &str) -> bool {
     list.iter().any(|one| one == "*" || one == text)
 }
 
 impl Schema {
-    /// A schema whose level is missing counts as one of the last.
+    /// Parses a FlowSchema. If its level is missing, it uses `catch-all`.
     pub(super) fn read(object: &Value, levels: &BTreeMap<String, Arc<Level>>) -> Option<Self> {
         let level = text(object, &["spec", "priorityLevelConfiguration", "name"]);
         let (level_name, level) =
-            levels.get_key_value(&level).or_else(|| levels.get_key_value("catch-all"))?;
+            levels.get_key_value(level).or_else(|| levels.get_key_value("catch-all"))?;
         Some(Self {
-            name: text(object, &["metadata", "name"]),
-            uid: HeaderValue::from_str(&text(object, &["metadata", "uid"]))
-                .ok()
-                .filter(|uid| !uid.is_empty()),
+            name: text(object, &["metadata", "name"]).to_owned(),
+            uid: HeaderValue::from_str(text(object, &["metadata", "uid"])).ok().filter(|uid| !uid.is_empty()),
             precedence: at(object, &["spec", "matchingPrecedence"]).and_then(Value::as_i64).unwrap_or(1000),
             level: level.clone(),
             level_name: level_name.clone(),
             level_uid: level.uid(),
             is_exempt: level.is_exempt(),
-            distinguisher: match text(object, &["spec", "distinguisherMethod", "type"]).as_str() {
+            distinguisher: match text(object, &["spec", "distinguisherMethod", "type"]) {
                 "ByUser" => Distinguisher::User,
                 "ByNamespace" => Distinguisher::Namespace,
                 _ => Distinguisher::None,
@@ -103,7 +94,7 @@ impl Schema {
         self.rules.iter().any(|rule| rule.matches(user, asked))
     }
 
-    /// What tells the flows of this schema apart.
+    /// Returns the value that distinguishes the flows of this schema.
     pub(super) fn distinguisher<'a>(&self, user: &'a UserInfo, asked: &Attributes<'a>) -> &'a str {
         match self.distinguisher {
             Distinguisher::None => "",
@@ -115,12 +106,12 @@ impl Schema {
 
 impl Rule {
     fn read(rule: &Value) -> Self {
-        let subject = |subject: &Value| match text(subject, &["kind"]).as_str() {
-            "User" => Some(Subject::User(text(subject, &["user", "name"]))),
-            "Group" => Some(Subject::Group(text(subject, &["group", "name"]))),
+        let subject = |subject: &Value| match text(subject, &["kind"]) {
+            "User" => Some(Subject::User(text(subject, &["user", "name"]).to_owned())),
+            "Group" => Some(Subject::Group(text(subject, &["group", "name"]).to_owned())),
             "ServiceAccount" => Some(Subject::ServiceAccount(
-                text(subject, &["serviceAccount", "namespace"]),
-                text(subject, &["serviceAccount", "name"]),
+                text(subject, &["serviceAccount", "namespace"]).to_owned(),
+                text(subject, &["serviceAccount", "name"]).to_owned(),
             )),
             _ => None,
         };
@@ -214,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_of_the_schemas_of_upstream() {
+    fn requests_match_the_same_schemas_as_upstream() {
         let pods = Attributes {
             verb: "list",
             version: "v1",

@@ -1,20 +1,20 @@
-//! How levels lend seats to one another.
+//! Seat borrowing between priority levels.
 //!
-//! Source: `util/flowcontrol/conc_alloc.go`: each level keeps what it needs of its own, and what is left goes to those that
-//! want more, in proportion.
+//! Source: `util/flowcontrol/conc_alloc.go`. Each level keeps as many of its own seats as it needs, and the rest is
+//! divided proportionally among the levels that need more.
 
 use super::level::Level;
 use std::sync::Arc;
 
-/// What one level needs, and what it may have.
+/// The demand and the bounds of one level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Need {
+struct Demand {
     least: usize,
     most: usize,
     wanted: usize,
 }
 
-/// Gives every level the seats that it has until the next time.
+/// Sets each level's seat limit until the next adjustment.
 pub(super) fn share(levels: &[Arc<Level>], seats: usize) {
     let mut needs = Vec::with_capacity(levels.len());
     let mut is_settled = true;
@@ -23,7 +23,7 @@ pub(super) fn share(levels: &[Arc<Level>], seats: usize) {
             let demand = std::mem::replace(&mut state.demand, state.taken);
             is_settled &= state.limit == state.nominal && demand <= state.nominal;
             let least = (state.nominal - state.lendable).max(demand.min(state.nominal));
-            Need { least, most: state.nominal + state.borrowable, wanted: demand.max(least) }
+            Demand { least, most: state.nominal + state.borrowable, wanted: demand.max(least) }
         }));
     }
     if is_settled {
@@ -34,14 +34,15 @@ pub(super) fn share(levels: &[Arc<Level>], seats: usize) {
     }
 }
 
-fn divide(needs: &[Need], seats: usize) -> Vec<usize> {
+fn divide(needs: &[Demand], seats: usize) -> Vec<usize> {
     let given = |part: f64| -> Vec<usize> {
-        let one =
-            |need: &Need| ((need.wanted as f64 * part) as usize).clamp(need.least, need.most.max(need.least));
+        let one = |need: &Demand| {
+            ((need.wanted as f64 * part) as usize).clamp(need.least, need.most.max(need.least))
+        };
         needs.iter().map(one).collect()
     };
     let (mut low, mut high) = (0.0, seats.max(1) as f64);
-    // The largest part that everybody can have of what he wants.
+    // Search for the largest fraction of its demand that every level can get.
     for _ in 0..32 {
         let middle = (low + high) / 2.0;
         if given(middle).iter().sum::<usize>() <= seats { low = middle } else { high = middle }
@@ -54,19 +55,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_needs_is_lent() {
-        let idle = Need { least: 10, most: 1000, wanted: 10 };
-        let busy = Need { least: 50, most: 1000, wanted: 400 };
-        let bounded = Need { least: 20, most: 30, wanted: 400 };
+    fn unused_seats_are_lent() {
+        let idle = Demand { least: 10, most: 1000, wanted: 10 };
+        let busy = Demand { least: 50, most: 1000, wanted: 400 };
+        let bounded = Demand { least: 20, most: 30, wanted: 400 };
         let limits = divide(&[idle, busy, bounded], 200);
         assert!(limits.iter().sum::<usize>() <= 200 && limits[1] >= 150, "{limits:?}");
         assert_eq!((limits[0], limits[2]), (10, 30));
     }
 
     #[test]
-    fn nobody_gets_less_than_is_his() {
+    fn a_busy_level_keeps_its_nominal_seats() {
         let needs =
-            [Need { least: 100, most: 100, wanted: 500 }, Need { least: 100, most: 200, wanted: 100 }];
+            [Demand { least: 100, most: 100, wanted: 500 }, Demand { least: 100, most: 200, wanted: 100 }];
         assert_eq!(divide(&needs, 150), [100, 100]);
     }
 }

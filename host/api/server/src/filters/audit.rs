@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 const ID: &str = "audit-id";
 
-/// Bytes of a user agent.
+/// The length limit of a logged user agent, in bytes.
 const MAX_AGENT: usize = 1024;
 
-/// The record of a request that has just come over HTTPS. `is_stream` says whether it may last as long as it likes.
+/// Creates the record of a new HTTPS request. `is_stream` is set for long-running requests.
 pub(crate) fn receive(
     auditor: &Arc<Auditor>,
     id: &str,
@@ -41,7 +41,7 @@ pub(crate) fn receive(
     Record::new(auditor.clone(), event, is_stream || is_log)
 }
 
-/// The id of a request: the client's, or a new one, which then stands in the headers for servers behind this one.
+/// Returns the client's audit ID, or generates one and adds it to the headers for proxied servers.
 pub(crate) fn id(headers: &mut HeaderMap) -> String {
     if let Some(id) = headers.get(ID).and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty()) {
         return id.to_owned();
@@ -53,7 +53,7 @@ pub(crate) fn id(headers: &mut HeaderMap) -> String {
     id
 }
 
-/// Tells what is answered.
+/// Records the response.
 pub(crate) fn answered(record: &Record, response: &Response<ResponseBody>) {
     let status = response.extensions().get::<StatusText>();
     record.answered(response.status().as_u16(), status.map(|StatusText(text)| &**text));
@@ -71,7 +71,7 @@ pub(crate) fn attach(record: Arc<Record>, response: Response<ResponseBody>) -> R
     response.map(|body| body.map_frame(held).boxed_unsync())
 }
 
-/// Where a request comes from, with the proxies that say so; the last address is the one that cannot be made up.
+/// Returns the source IPs of a request, including those that proxies report. Only the last one cannot be forged.
 fn source_ips(headers: &HeaderMap, peer: Option<IpAddr>) -> Vec<String> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let forwarded = text("x-forwarded-for").split(',');
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_address_is_the_one_that_nobody_made_up() {
+    fn the_last_source_ip_is_the_peer_address() {
         let mut headers = HeaderMap::new();
         let peer = Some("::ffff:10.0.0.9".parse().unwrap());
         assert_eq!(source_ips(&headers, peer), ["10.0.0.9"]);

@@ -11,7 +11,7 @@ use orlop_auth::authn::{Certificate, bearer};
 use orlop_pki::ClientIdentity;
 use std::sync::Arc;
 
-const FOREIGN: &str = "a browser's certificate does not count for requests that another site's page makes";
+const FOREIGN: &str = "a browser's client certificate is not accepted for cross-site requests";
 
 /// How the dashboard and browsers affect one request.
 pub(crate) struct DashboardFilter {
@@ -67,6 +67,6 @@ impl DashboardFilter {
             }
             DashboardRoute::Api | DashboardRoute::Query | DashboardRoute::Public => {}
         }
-        if self.is_compressed { browser::packed(response).await } else { response }
+        if self.is_compressed { browser::compressed(response).await } else { response }
     }
 }

@@ -6,7 +6,7 @@ use orlop_cacher::status;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// How long a request may take: as long as the client says, and the server allows.
+/// Returns the timeout of a request: the client's value, limited by the server's.
 pub(crate) fn requested(max: Duration, query: &Query, is_stream: bool) -> Result<Duration, Status> {
     let text = query.get("timeout");
     if is_stream || text.is_empty() {

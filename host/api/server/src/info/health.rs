@@ -1,12 +1,13 @@
 //! `/healthz`, `/livez` and `/readyz`, and their results as metrics at `/metrics/slis`.
 
-use super::{Answer, UrlQuery};
+use super::{HandlerResult, UrlQuery};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use orlop_cacher::cache::WatchCache;
 use orlop_cacher::status;
 use orlop_store::Store;
+use orlop_telemetry::metrics::Exposition;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub(super) async fn report(
     UrlQuery(query): UrlQuery,
     endpoint: &'static str,
     only: Option<String>,
-) -> Answer {
+) -> HandlerResult {
     let excluded = query.all("exclude");
     let mut checks = checks(endpoint).to_vec();
     checks.retain(|check| only.as_ref().is_none_or(|only| only == check));
@@ -77,14 +78,13 @@ pub(super) async fn report(
 
 /// Runs every check once.
 pub(super) async fn slis(State(health): State<Arc<Health>>) -> Response {
-    let mut text = String::from(
-        "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n",
-    );
+    let mut out = Exposition::default();
     for check in checks("readyz") {
-        let value = u8::from(passes(&health, check).await);
+        let value = passes(&health, check).await;
         for endpoint in ENDPOINTS.into_iter().filter(|endpoint| checks(endpoint).contains(check)) {
-            let _ = writeln!(text, "kubernetes_healthcheck{{name=\"{check}\",type=\"{endpoint}\"}} {value}");
+            let labels = [("name", *check), ("type", endpoint)];
+            out.gauge("kubernetes_healthcheck", "Whether a health check passes.", &labels, value);
         }
     }
-    ([(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)], text).into_response()
+    ([(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)], out.text()).into_response()
 }

@@ -1,4 +1,4 @@
-//! What the parts of this process ask is audited as what comes over HTTPS.
+//! Audits in-process requests in the same way as HTTPS requests.
 
 use super::{LoopbackClient, attributes};
 use crate::audit::{Event, Record};
@@ -19,10 +19,10 @@ use std::sync::Arc;
 
 pub(super) struct Audited(pub(super) LoopbackClient);
 
-/// One request.
+/// One audited request.
 struct AuditedRequest {
     client: LoopbackClient,
-    /// `None` where nothing is told of it.
+    /// `None` if the policy does not log the request.
     record: Option<Arc<Record>>,
 }
 
@@ -55,7 +55,7 @@ impl Audited {
 }
 
 impl AuditedRequest {
-    /// Tells what came of the request; `json` is its object.
+    /// Records the result of the request. `json` renders the response object.
     fn ended<T>(
         &self,
         result: Result<T, ApiError>,
@@ -104,7 +104,7 @@ impl ApiClient for Audited {
         request.ended(found, 200, text)
     }
 
-    /// Passes through this server's own port, where it is audited.
+    /// This request goes through the server's own port and is audited there.
     async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
         self.0.query(at, parameters).await
     }

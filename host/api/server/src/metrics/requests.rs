@@ -1,10 +1,10 @@
-//! One request over HTTPS as metrics count it and a trace shows it, with what it waits for: a seat, webhooks, the store.
+//! The metrics and trace of one HTTPS request, including the time that it waits for a seat, webhooks and the store.
 
-use crate::fairness::Refused;
+use crate::fairness::Rejection;
 use crate::path::Route;
 use crate::request::HttpRequest;
 use http::{HeaderValue, Method, StatusCode, header};
-use orlop_admission::metrics::{excuse, with_excused_time};
+use orlop_admission::metrics::{exclude_from_latency, with_excluded_time};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::Row;
 use orlop_rest::metrics::BUCKETS;
@@ -36,58 +36,63 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
         [0.0, 1.0 / 48.0, 1.0 / 24.0, 1.0 / 12.0, 0.25, 0.5, 1.0, 2.0, 4.0, 7.0, 30.0, 90.0, 180.0, 360.0];
 
     Metrics {
-        count: counters("apiserver_request_total", "Requests that were answered.", &all),
+        count: counters("apiserver_request_total", "Number of completed requests.", &all),
         terminated: counters(
             "apiserver_request_terminations_total",
-            "Requests that the server gave up to defend itself.",
+            "Number of requests that the server terminated in self-defense.",
             &all,
         ),
-        took: histograms("apiserver_request_duration_seconds", "How long requests took.", timed, &BUCKETS),
+        took: histograms(
+            "apiserver_request_duration_seconds",
+            "Request latency in seconds.",
+            timed,
+            &BUCKETS,
+        ),
         own: histograms(
             "apiserver_request_sli_duration_seconds",
-            "The same without the wait for seats and webhooks.",
+            "Request latency in seconds, excluding flow control queues and webhooks.",
             own,
             &BUCKETS,
         ),
         expiry: histogram(
             "apiserver_client_certificate_expiration_seconds",
-            "How long the certificates of requests will last.",
+            "Remaining lifetime of the client certificates of requests, in seconds.",
             &days.map(|days: f64| (days * 86_400.0).round()),
         ),
         dispatched: counters(
             "apiserver_flowcontrol_dispatched_requests_total",
-            "Requests that got a seat.",
+            "Number of requests dispatched by flow control.",
             &["flow_schema", "priority_level"],
         ),
         rejected: counters(
             "apiserver_flowcontrol_rejected_requests_total",
-            "Requests that got none.",
+            "Number of requests rejected by flow control.",
             &["flow_schema", "priority_level", "reason"],
         ),
         waited: histograms(
             "apiserver_flowcontrol_request_wait_duration_seconds",
-            "How long requests waited for a seat.",
+            "Time that requests waited in flow control queues, in seconds.",
             &["execute", "flow_schema", "priority_level"],
             &[0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0],
         ),
     }
 });
 
-/// A request that is under way.
+/// A request in progress.
 pub(crate) struct Measured {
     began: Instant,
     verb: &'static str,
     scope: &'static str,
     subresource: &'static str,
     is_dry: bool,
-    /// Names that nobody serves must not make series without end.
+    /// Set only for served resources, so that unknown names cannot create unbounded series.
     row: Option<Row>,
     excused: Duration,
     span: Span,
 }
 
 impl Measured {
-    /// `verb` is that of authorization. Servers to which the request is passed on are told of its span.
+    /// Starts measuring. `verb` is the authorization verb. The span is propagated to proxied servers.
     pub(crate) fn begin(
         cache: &WatchCache,
         request: &mut HttpRequest,
@@ -127,7 +132,7 @@ impl Measured {
             let resource = row.as_ref().map(|row| row.gvr.group_resource()).unwrap_or_default();
             span.rename(format!("{label} {resource}/{subresource}").trim_end_matches([' ', '/']));
             span.set("http.request.method", &request.method);
-            // What lies deeper in other paths may be a secret, such as a link of the dashboard.
+            // The deeper segments of non-resource paths may be secret, such as a dashboard link.
             let depth = if path.is_some() { usize::MAX } else { 3 };
             span.set("url.path", request.path.split('/').take(depth).collect::<Vec<_>>().join("/"));
             span.set("user_agent.original", request.header(header::USER_AGENT).unwrap_or_default());
@@ -141,14 +146,14 @@ impl Measured {
         Self { began, verb: label, scope, subresource, is_dry, row, excused: Duration::ZERO, span }
     }
 
-    /// Does the work of the request.
+    /// Runs the request's work within its measurement.
     pub(crate) async fn around<T>(&mut self, work: std::pin::Pin<&mut impl Future<Output = T>>) -> T {
         let done;
-        (done, self.excused) = traces::within(self.span.context(), with_excused_time(work)).await;
+        (done, self.excused) = traces::within(self.span.context(), with_excluded_time(work)).await;
         done
     }
 
-    /// `certificate` is when that of the client ends, in seconds since 1970.
+    /// Ends the measurement. `certificate` is the expiry of the client certificate, in Unix seconds.
     pub(crate) fn end(mut self, code: StatusCode, id: &str, certificate: Option<i64>) {
         let took = self.began.elapsed();
         let gvr = self.row.as_ref().map(|row| &row.gvr);
@@ -167,7 +172,7 @@ impl Measured {
             version,
         ];
         METRICS.count.with_label_values(&all).inc();
-        // A budget that refuses an eviction says 429, too, and so may whoever is behind a proxy.
+        // A 429 can also come from a PodDisruptionBudget or from a proxied backend.
         if matches!(code.as_u16(), 429 | 504) && !matches!(self.subresource, "eviction" | "proxy") {
             METRICS.terminated.with_label_values(&all).inc();
         }
@@ -183,7 +188,7 @@ impl Measured {
         self.span.set("audit-id", id);
         self.span.set_number("http.response.status_code", code.as_u16().into());
         match code.as_u16() {
-            // Strangers do not fill the receiver of traces.
+            // Unauthorized clients must not be able to flood the trace collector.
             401 | 403 => self.span.discard(),
             500.. => self.span.fail(code),
             _ => {}
@@ -191,19 +196,19 @@ impl Measured {
     }
 }
 
-/// When the first of a client's certificates ends.
+/// Returns the expiry of the first certificate in a client's chain.
 pub(crate) fn certificate_end(shown: &[CertificateDer<'_>]) -> Option<i64> {
     let (_, certificate) = x509_parser::parse_x509_certificate(shown.first()?).ok()?;
     Some(certificate.validity().not_after.timestamp())
 }
 
-/// A request that has asked for a seat since `began` has got one, or not.
-pub(crate) fn seated(schema: &str, level: &str, refused: Option<&Refused>, began: Instant) {
-    excuse(began);
+/// Records that a request, waiting since `began`, got a seat or was rejected.
+pub(crate) fn seated(schema: &str, level: &str, refused: Option<&Rejection>, began: Instant) {
+    exclude_from_latency(began);
     let reason = refused.map(|refused| match refused {
-        Refused::ConcurrencyLimit => "concurrency-limit",
-        Refused::QueueFull => "queue-full",
-        Refused::TimeOut => "time-out",
+        Rejection::ConcurrencyLimit => "concurrency-limit",
+        Rejection::QueueFull => "queue-full",
+        Rejection::TimeOut => "time-out",
     });
     match reason {
         Some(reason) => METRICS.rejected.with_label_values(&[schema, level, reason]).inc(),

@@ -1,14 +1,14 @@
-//! OpenAPI v2 as protobuf, which kubectl before 1.27 asks for and cannot do without.
+//! OpenAPI v2 as protobuf, which kubectl before 1.27 requires.
 //!
-//! Source of the field numbers: `OpenAPIv2.proto` of gnostic (`openapi.v2.Document`). Written are
-//! the definitions, and of the paths what a client looks up in them: the parameters and kinds of
-//! patches.
+//! The field numbers come from gnostic's `OpenAPIv2.proto` (`openapi.v2.Document`). The encoding has all definitions,
+//! but only those parts of the paths that clients look up: the parameters and kinds of patches.
 
 use serde_json::{Map, Value};
 
-/// The media types by which clients ask for it.
-pub(crate) const ASKED: &[&str] = &["application/com.github.proto-openapi.spec.v2@v1.0+protobuf", MEDIA];
-/// What it is sent as: the same without the `@`, which is not allowed in a media type.
+/// The media types that clients request.
+pub(crate) const ACCEPTED_MEDIA_TYPES: &[&str] =
+    &["application/com.github.proto-openapi.spec.v2@v1.0+protobuf", MEDIA];
+/// The media type of the response. It omits the `@`, which is not allowed in a media type.
 pub(crate) const MEDIA: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 /// Encodes the JSON form of a document.
@@ -42,7 +42,7 @@ fn entries(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     value.and_then(Value::as_object).into_iter().flatten()
 }
 
-/// `NamedSchema`, `NamedPathItem` and `NamedAny` are alike.
+/// `NamedSchema`, `NamedPathItem` and `NamedAny` have the same layout.
 fn named(name: &str, value: &Message) -> Message {
     let mut message = Message::default();
     message.bytes(1, name.as_bytes());
@@ -50,7 +50,7 @@ fn named(name: &str, value: &Message) -> Message {
     message
 }
 
-/// `Any`: the value as YAML, of which JSON is a part.
+/// `Any`: the value as YAML, which is a superset of JSON.
 fn any(value: &Value) -> Message {
     let mut message = Message::default();
     message.bytes(2, value.to_string().as_bytes());
@@ -70,7 +70,7 @@ fn operation(value: &Value) -> Message {
         if parameter.get("in").and_then(Value::as_str) != Some("query") {
             continue;
         }
-        // Four layers of "one of" say: a query parameter.
+        // A query parameter is nested in four `oneof` wrappers.
         let mut query = Message::default();
         query.text(2, parameter.get("in"));
         query.text(3, parameter.get("description"));
@@ -119,7 +119,7 @@ fn schema(value: &Value) -> Message {
     for part in value.get("allOf").and_then(Value::as_array).into_iter().flatten() {
         out.message(24, &schema(part));
     }
-    // An object with fields that are none takes no field; without any it takes all.
+    // An empty `properties` allows no fields, whereas a missing one allows all.
     if let Some(Value::Object(properties)) =
         value.get("properties").filter(|p| *p != &Value::Object(Map::new()))
     {
@@ -137,7 +137,7 @@ fn named_schemas(properties: &Map<String, Value>) -> Message {
     message
 }
 
-/// A protobuf message that is being written.
+/// A protobuf message under construction.
 #[derive(Default)]
 struct Message(Vec<u8>);
 
@@ -165,7 +165,7 @@ impl Message {
         self.bytes(number, &message.0);
     }
 
-    /// A string; nothing where there is none.
+    /// Writes a string field if there is a value.
     fn text(&mut self, number: u32, value: Option<&Value>) {
         if let Some(text) = value.and_then(Value::as_str).filter(|t| !t.is_empty()) {
             self.bytes(number, text.as_bytes());
@@ -179,7 +179,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_definition_reads_as_gnostic_writes_it() {
+    fn a_definition_is_encoded_as_by_gnostic() {
         let document = json!({
             "swagger": "2.0",
             "definitions": { "a": { "type": "object", "x-y": 1, "properties": { "b": { "$ref": "#/definitions/c" } } } },

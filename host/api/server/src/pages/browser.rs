@@ -1,7 +1,8 @@
-//! What keeps other sites, and pages of pods, from acting through a user's browser.
+//! Prevents other sites, and pages served by pods, from acting through a user's browser.
 //!
-//! No cookie logs anybody in. A certificate is shown by the browser whoever asks it to, so it counts only for the
-//! dashboard's own requests; and no document but the dashboard gets this server's origin.
+//! Cookies are never used for authentication. A browser presents its client certificate for any page's requests, so the
+//! certificate is accepted only for the dashboard's own requests. No document except the dashboard gets this server's
+//! origin.
 
 use crate::body::{self, ResponseBody};
 use crate::gzip;
@@ -11,9 +12,9 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Without `allow-same-origin`.
+/// This deliberately omits `allow-same-origin`.
 const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
-/// What a browser applies to the whole origin, whoever sent it.
+/// Headers that a browser applies to the whole origin, regardless of which backend sent them.
 const ORIGIN_WIDE: [&str; 9] = [
     "set-cookie",
     "clear-site-data",
@@ -25,21 +26,22 @@ const ORIGIN_WIDE: [&str; 9] = [
     "reporting-endpoints",
     "accept-ch",
 ];
-/// Smaller answers fit into a packet.
-const WORTH_PACKING: u64 = 1024;
+/// Smaller responses fit into one packet.
+const MIN_COMPRESSED_BYTES: u64 = 1024;
 
 fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-/// Whether a browser speaks to this server itself. Behind `kubectl proxy` it sees another origin and shows no
-/// certificate of its own; a page cannot pretend that, for it may add no header without a preflight, which fails.
+/// Whether a browser is connected directly to this server. Behind `kubectl proxy` it sees another origin and presents
+/// no certificate of its own. A page cannot fake that, because adding a header requires a preflight request, which
+/// fails.
 pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let agent = text(headers, header::USER_AGENT).unwrap_or_default();
     (headers.contains_key(SITE) || agent.starts_with("Mozilla/")) && !headers.contains_key("x-forwarded-for")
 }
 
-/// Whether a page of another origin made a browser's request. WebSockets name only their origin.
+/// Whether a browser's request comes from a page of another origin. WebSockets send only their origin.
 pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
     match (text(headers, SITE), text(headers, header::ORIGIN)) {
         (Some(site), _) => !matches!(site, "same-origin" | "none"),
@@ -50,25 +52,25 @@ pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
     }
 }
 
-/// Makes an answer a document of no origin, whatever it says itself: all policies of an answer apply.
+/// Gives a response an opaque origin. The response cannot override this, because browsers enforce all of its policies.
 pub(crate) fn confine(headers: &mut HeaderMap) {
     ORIGIN_WIDE.into_iter().for_each(|name| drop(headers.remove(name)));
     headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
-/// The same for a page behind a link, which may read what is behind that link and tells nobody its address.
+/// Confines a page behind a link. It may read other content behind that link, and does not send its URL as a referrer.
 pub(crate) fn confine_linked(headers: &mut HeaderMap) {
     confine(headers);
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
 }
 
-/// Compresses JSON that is there as a whole: browsers are often far away.
-pub(crate) async fn packed(response: Response<ResponseBody>) -> Response<ResponseBody> {
+/// Compresses a complete JSON response, because browsers often have slow connections.
+pub(crate) async fn compressed(response: Response<ResponseBody>) -> Response<ResponseBody> {
     let headers = response.headers();
     if !response.status().is_success()
-        || response.body().size_hint().exact().is_none_or(|size| size < WORTH_PACKING)
+        || response.body().size_hint().exact().is_none_or(|size| size < MIN_COMPRESSED_BYTES)
         || headers.contains_key(header::CONTENT_ENCODING)
         || !text(headers, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/json"))
     {
@@ -90,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_browsers_are_asked_where_they_come_from() {
+    fn only_the_origin_of_browsers_is_checked() {
         let classification = |pairs: &[(&'static str, &'static str)]| {
             let pairs = pairs.iter().chain(&[("host", "master:6443")]);
             let headers =

@@ -1,7 +1,8 @@
-//! Logins that end soon, and links to the ports of pods.
+//! Short-lived logins, and links to the ports of pods.
 //!
 //! `orlop dashboard` gets a *code*, which a browser redeems once for a *session*. Neither a session nor a link outlives
-//! the credential that it was made with: a token is checked again at each use, and of a certificate the end is known.
+//! the credential that created it: a token is verified again on each use, and the expiry of a certificate is known in
+//! advance.
 
 use super::LINKS;
 use super::passes::{self, Pass, Purpose, now};
@@ -18,14 +19,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Begins the token of a session.
+/// The prefix of a session token.
 pub(crate) const SESSION: &str = "orlop-login.";
-/// Seconds within which a code must be redeemed: enough to get past a browser's warning about the certificate.
-const CODE_LIFE: u64 = 300;
+/// How long a code can be redeemed, in seconds. This is enough to get past a browser's certificate warning.
+const CODE_LIFETIME: u64 = 300;
 const MAX_SESSION: u64 = 12 * 3600;
-const LINK_LIFE: u64 = 3600;
+const LINK_LIFETIME: u64 = 3600;
 
-/// Somebody who is known, and by what.
+/// An authenticated user and the credentials that were used.
 pub(super) struct Requester<'a> {
     pub(super) user: &'a UserInfo,
     pub(super) certificate: &'a Certificate,
@@ -35,7 +36,7 @@ pub(super) struct Requester<'a> {
 #[derive(Serialize, Deserialize)]
 enum Proof {
     Token(String),
-    /// It counts until the cluster's keys change, as they do when a certificate is revoked.
+    /// Valid until the cluster's keys change, as they do when a certificate is revoked.
     User {
         name: String,
         uid: String,
@@ -45,25 +46,25 @@ enum Proof {
     },
 }
 
-/// What a code or a session stands for.
+/// The content of a code or a session.
 #[derive(Serialize, Deserialize)]
 struct Login {
     proof: Proof,
     until: u64,
 }
 
-/// Where a link leads.
+/// The destination of a link.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Destination {
     namespace: String,
     resource: String,
-    /// As the subresource `proxy` takes it: `[https:]NAME:PORT`.
+    /// In the format of the `proxy` subresource: `[https:]NAME:PORT`.
     name: String,
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
-    serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("the body cannot be read: {e}")))
+    serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("invalid request body: {e}")))
 }
 
 fn text(value: &impl Serialize) -> Result<Vec<u8>, Status> {
@@ -85,7 +86,7 @@ fn ended(what: &str) -> Status {
 impl Requester<'_> {
     fn login(&self, dashboard: &Dashboard, seconds: u64) -> Result<Login, Status> {
         if self.headers.contains_key("impersonate-user") {
-            return Err(Status::bad_request("logins and links are not made for an impersonated user"));
+            return Err(Status::bad_request("logins and links cannot be created for an impersonated user"));
         }
         let until = now() + seconds;
         let UserInfo { name, uid, groups, extra } = self.user.clone();
@@ -95,7 +96,7 @@ impl Requester<'_> {
                 Login { proof: user, until: until.min(*end) }
             }
             (_, Some(token)) => Login { proof: Proof::Token(token), until },
-            // A front proxy speaks for him.
+            // A front proxy authenticated the user.
             (_, None) => Login { proof: user, until },
         })
     }
@@ -112,14 +113,14 @@ impl Proof {
     }
 }
 
-/// The user of a session; `pass` is its token without [`SESSION`].
+/// Returns the user of a session. `pass` is its token without the [`SESSION`] prefix.
 pub(crate) async fn user(dashboard: &Dashboard, pass: &str) -> Result<Option<Arc<UserInfo>>, Status> {
     let Some(pass) = Pass::parse(Purpose::Session, pass) else { return Ok(None) };
     let Some(login) = known::<Login>(pass.read(&*dashboard.store).await?) else { return Ok(None) };
     Ok(login.proof.user(dashboard).await)
 }
 
-/// Gives out a code.
+/// Issues a code.
 pub(super) async fn begin(
     dashboard: &Dashboard,
     requester: &Requester<'_>,
@@ -132,21 +133,21 @@ pub(super) async fn begin(
     }
     let LoginRequest { seconds } = parse(body)?;
     if !(1..=MAX_SESSION).contains(&seconds) {
-        return Err(Status::bad_request("a login lasts from 1 second to 12 hours"));
+        return Err(Status::bad_request("the duration of a login must be between 1 second and 12 hours"));
     }
     let login = requester.login(dashboard, seconds)?;
     if matches!(&login.proof, Proof::Token(token) if token.starts_with(SESSION)) {
-        return Err(Status::failure(Reason::Forbidden, "a login of the dashboard cannot make another"));
+        return Err(Status::failure(Reason::Forbidden, "a dashboard session cannot create another login"));
     }
-    let until = login.until.min(now() + CODE_LIFE);
+    let until = login.until.min(now() + CODE_LIFETIME);
     let code =
         passes::issue(&*dashboard.store, (Purpose::Code, &requester.user.name), until, text(&login)?).await?;
     Ok(json!({"code": code, "user": requester.user.name, "until": login.until}))
 }
 
-/// Takes a code, and gives out its session.
+/// Redeems a code for a session.
 pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Value, Status> {
-    let used = || ended("this login was used already, or is too old; run `orlop dashboard` again");
+    let used = || ended("this login was used already or has expired; run `orlop dashboard` again");
     let code = Pass::parse(Purpose::Code, std::str::from_utf8(body).unwrap_or_default()).ok_or_else(used)?;
     let meaning = code.take(&*dashboard.store).await?.ok_or_else(used)?;
     let Login { proof, until } = parse(&meaning)?;
@@ -155,7 +156,7 @@ pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Value, 
     Ok(json!({"token": format!("{SESSION}{pass}"), "until": until}))
 }
 
-/// Ends the session that asks, and with it its links.
+/// Ends the requester's session, including its links.
 pub(super) async fn end(dashboard: &Dashboard, requester: &Requester<'_>) -> Result<Value, Status> {
     let token = bearer(requester.headers).unwrap_or_default();
     let Some(pass) = token.strip_prefix(SESSION).and_then(|pass| Pass::parse(Purpose::Session, pass)) else {
@@ -164,7 +165,7 @@ pub(super) async fn end(dashboard: &Dashboard, requester: &Requester<'_>) -> Res
     Ok(json!({"ended": pass.take(&*dashboard.store).await?.is_some()}))
 }
 
-/// Gives out a link.
+/// Issues a link.
 pub(super) async fn link(
     dashboard: &Dashboard,
     requester: &Requester<'_>,
@@ -176,24 +177,24 @@ pub(super) async fn link(
             && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.:".contains(&b))
     };
     if !matches!(&*to.resource, "pods" | "services") || !is_name(&to.namespace) || !is_name(&to.name) {
-        return Err(Status::bad_request("a link takes a namespace, `pods` or `services`, and NAME:PORT"));
+        return Err(Status::bad_request("a link requires a namespace, `pods` or `services`, and NAME:PORT"));
     }
     let Destination { namespace, resource, name } = &to;
     let base = Attributes { verb: "get", version: "v1", subresource: "proxy", ..Attributes::default() };
     dashboard.authorizer.require(requester.user, &Attributes { namespace, resource, name, ..base }).await?;
-    let Login { proof, until } = requester.login(dashboard, LINK_LIFE)?;
+    let Login { proof, until } = requester.login(dashboard, LINK_LIFETIME)?;
     let pass =
         passes::issue(&*dashboard.store, (Purpose::Link, &requester.user.name), until, text(&(proof, to))?)
             .await?;
     Ok(json!({"path": format!("{LINKS}{pass}/"), "until": until}))
 }
 
-/// Who made the link that a path begins with, and what the path stands for.
+/// Resolves the link at the start of a path to its creator and the API path that it stands for.
 pub(crate) async fn follow(
     dashboard: &Dashboard,
     path: &str,
 ) -> Result<(Arc<UserInfo>, ResourcePath), Status> {
-    let gone = || ended("this link has ended; the dashboard makes a new one");
+    let gone = || ended("this link has expired; open a new one from the dashboard");
     let path = path.strip_prefix(LINKS).unwrap_or_default();
     let (pass, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
     let meaning = Pass::parse(Purpose::Link, pass).ok_or_else(gone)?.read(&*dashboard.store).await?;

@@ -1,6 +1,7 @@
-//! Secrets that stand for something until a time, kept in the store so that all masters know them and each can end them.
+//! Passes: expiring secrets that are kept in the store, so that every master can verify and revoke them.
 //!
-//! The store has a digest of the secret, and what it stands for encrypted by it: a copy of the store logs nobody in.
+//! The store holds only a digest of the secret, and the payload encrypted with the secret. A copy of the store
+//! therefore cannot be used to log in.
 
 use bytes::Bytes;
 use orlop_apimachinery::Status;
@@ -11,12 +12,12 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 
 const ROOT: &str = "/orlop/logins/";
-/// Passes of one user for one purpose; the one that ends first makes room.
+/// The limit on passes per user and purpose. The one that expires first is evicted.
 const MAX_PER_USER: usize = 32;
-/// Ended passes that are removed with each new one.
+/// How many expired passes are deleted whenever one is issued.
 const SWEEP_BATCH: usize = 64;
 
-/// What a pass is good for. One of another purpose is not found.
+/// What a pass can be used for. A lookup with another purpose does not find it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Code,
@@ -37,7 +38,7 @@ pub(super) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    /// `None` where it is none, or has ended.
+    /// Returns `None` if the text is malformed or the pass has expired.
     pub(super) fn parse(purpose: Purpose, text: &'a str) -> Option<Self> {
         let (owner, rest) = text.split_once('.')?;
         let (until, secret) = rest.split_once('.')?;
@@ -54,7 +55,7 @@ impl<'a> Pass<'a> {
         format!("{ROOT}{}/{:012}/{}", self.owner, self.until, hex::encode(self.digest("name"))).into()
     }
 
-    /// Each key encrypts once, so that one nonce does for all.
+    /// Each key encrypts only once, so a fixed nonce is safe.
     fn cipher(&self) -> Option<(LessSafeKey, Nonce)> {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &self.digest("key")).ok()?;
         Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12])))
@@ -65,15 +66,15 @@ impl<'a> Pass<'a> {
         key.open_in_place(nonce, Aad::empty(), &mut sealed.to_vec()).ok().map(|plain| plain.to_vec())
     }
 
-    /// What it stands for.
+    /// Returns the payload.
     pub(super) async fn read(&self, store: &dyn Store) -> Result<Option<Vec<u8>>, Status> {
         let found = store.range(Range { start: self.key(), ..Range::default() }).await;
         Ok(found.map_err(|e| status::from_store(&e))?.kvs.first().and_then(|kv| self.open(&kv.value)))
     }
 
-    /// The same for the last time: of all who ask, one gets it.
+    /// Returns the payload and deletes the pass. Only one concurrent caller gets it.
     pub(super) async fn take(&self, store: &dyn Store) -> Result<Option<Vec<u8>>, Status> {
-        // A stranger's guess is not worth a write.
+        // Check first, so that an invalid guess does not cause a write.
         if self.read(store).await?.is_none() {
             return Ok(None);
         }
@@ -85,7 +86,7 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Makes a pass of `user` that stands for `meaning` until a time, in seconds since 1970.
+/// Issues a pass for `user` with the payload `meaning` and an expiry in Unix seconds.
 pub(super) async fn issue(
     store: &dyn Store,
     (purpose, user): (Purpose, &str),
@@ -97,7 +98,7 @@ pub(super) async fn issue(
     let pass = Pass::parse(purpose, &text).ok_or_else(status::unauthorized)?;
     pass.cipher()
         .and_then(|(key, nonce)| key.seal_in_place_append_tag(nonce, Aad::empty(), &mut meaning).ok())
-        .ok_or_else(|| Status::internal("the login cannot be encrypted"))?;
+        .ok_or_else(|| Status::internal("failed to encrypt the login"))?;
     let (start, end) = (Bytes::from_static(ROOT.as_bytes()), prefix_end(ROOT.as_bytes()));
     let all = store.range(Range { start, end, detail: Detail::Keys, ..Range::default() }).await;
     let keys = all.map_err(|e| status::from_store(&e))?.kvs.into_iter().map(|kv| kv.key);
@@ -109,7 +110,7 @@ pub(super) async fn issue(
     let mut steps: Vec<Op> =
         ended.into_iter().take(SWEEP_BATCH).chain(own).map(|key| Op::Delete { key }).collect();
     steps.push(Op::Put { key: pass.key(), value: meaning.into() });
-    // Who is to make room on a full disk must be able to log in.
+    // Administrators must be able to log in to free up space on a full disk.
     store.urgent_txn(Txn::of(steps)).await.map_err(|e| status::from_store(&e))?;
     Ok(text)
 }
@@ -144,7 +145,7 @@ mod tests {
         let (kept, secret) = (format!("{kept:?}"), texts[40].rsplit('.').next().unwrap());
         assert!(!kept.contains(secret) && !kept.contains("a token"));
 
-        // Whatever is made of a pass is none, or one that nobody knows.
+        // Every corrupted pass is either malformed or unknown.
         let signs: Vec<char> = "09afF./+- é\0".chars().collect();
         for _ in 0..5000 {
             let mut text: Vec<char> = texts[40].chars().collect();

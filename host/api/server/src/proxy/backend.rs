@@ -1,4 +1,4 @@
-//! A connection to the server that a request goes on to.
+//! Connections to the backends of proxied requests.
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
@@ -19,17 +19,17 @@ use tokio_rustls::TlsConnector;
 
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// The body of a request that goes on.
+/// The body of a forwarded request.
 pub(crate) type Outgoing = Either<Full<Bytes>, Incoming>;
 
-/// Where a server listens.
+/// The address and TLS settings of a backend.
 #[derive(Clone)]
 pub(crate) struct Backend {
     pub(crate) ip: IpAddr,
     pub(crate) port: u16,
     /// `None` for plain HTTP.
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
-    /// Whom its certificate names; `None` for its address.
+    /// The name to verify in its certificate. `None` verifies its IP address.
     pub(crate) name: Option<ServerName<'static>>,
 }
 
@@ -39,7 +39,7 @@ impl fmt::Display for Backend {
     }
 }
 
-/// Why there is no connection, in the words of upstream's network library.
+/// A connection failure, worded like Go's `net` package.
 #[derive(Debug, thiserror::Error)]
 #[error("dial tcp {to}: {why}")]
 pub(crate) struct DialError {
@@ -49,7 +49,8 @@ pub(crate) struct DialError {
 }
 
 impl Backend {
-    /// Connects. The connection lives until the sender and the body of the answer are dropped, or the server stops.
+    /// Connects to the backend. The connection stays open until the sender and the response body are dropped, or the
+    /// server stops.
     pub(crate) async fn connect(&self, tasks: &Tasks) -> Result<SendRequest<Outgoing>, DialError> {
         let failed = |why: String| DialError { to: self.to_string(), why, is_certificate_invalid: false };
         match tokio::time::timeout(CONNECT, self.dial(tasks)).await {
@@ -78,14 +79,14 @@ impl Backend {
         match &self.tls {
             Some(tls) => {
                 let name = self.name.clone().unwrap_or_else(|| ServerName::from(self.ip));
-                speak(tasks, TlsConnector::from(tls.clone()).connect(name, stream).await?).await
+                handshake(tasks, TlsConnector::from(tls.clone()).connect(name, stream).await?).await
             }
-            None => speak(tasks, stream).await,
+            None => handshake(tasks, stream).await,
         }
     }
 }
 
-async fn speak<S>(tasks: &Tasks, stream: S) -> std::io::Result<SendRequest<Outgoing>>
+async fn handshake<S>(tasks: &Tasks, stream: S) -> std::io::Result<SendRequest<Outgoing>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -95,7 +96,7 @@ where
         tokio::select! {
             () = cancel.cancelled() => {}
             ended = connection.with_upgrades() => if let Err(error) = ended {
-                tracing::debug!(%error, "a connection of the proxy ended early");
+                tracing::debug!(%error, "a proxy connection closed with an error");
             }
         }
     });

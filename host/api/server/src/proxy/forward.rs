@@ -1,4 +1,4 @@
-//! A request that goes on to a backend, and its answer on the way back.
+//! Forwards a request to a backend and returns its response.
 
 use super::backend::{Backend, Outgoing};
 use super::html::Rewriter;
@@ -20,24 +20,24 @@ use std::io::{self, Write};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-/// How long the other direction of a stream may go on once one has ended.
+/// How long one direction of a stream may continue after the other has ended.
 const LINGER: Duration = Duration::from_secs(5);
-/// Bytes of a page that are read at a time. Where they are compressed, they may become a thousand times as many.
-const PIECE: usize = 4 * 1024;
+/// How many bytes of a page are read at a time. Compressed input can expand a thousandfold.
+const CHUNK_BYTES: usize = 4 * 1024;
 
-/// Where a request goes, and what the client takes it for.
+/// The destination of a request, and the path under which the client sees it.
 pub(crate) struct Destination {
     pub(crate) backend: Backend,
-    /// Path of the subresource.
+    /// The path of the subresource.
     pub(crate) base: String,
-    /// Path at the backend; empty where the client named the subresource alone.
+    /// The path on the backend. Empty if the client requested just the subresource.
     pub(crate) path: String,
 }
 
-/// Sends a request on and its answer back.
+/// Forwards a request and returns the response.
 ///
 /// # Errors
-/// 503 where the backend cannot be reached.
+/// 503 if the backend is unreachable.
 pub(crate) async fn answer(
     tasks: &Tasks,
     mut request: HttpRequest,
@@ -46,7 +46,7 @@ pub(crate) async fn answer(
     let upgrading = request.upgrade.is_some() && is_upgrade(&request.headers);
     let reads = matches!(request.method, Method::GET | Method::HEAD);
     if to.path.is_empty() && reads && !upgrading {
-        // Relative links of the answer would otherwise lead above the subresource.
+        // Otherwise relative links in the response would resolve outside the subresource.
         return moved(&request);
     }
     let failed = |why: String| match upgrading {
@@ -70,7 +70,7 @@ pub(crate) async fn answer(
     Ok(back(answer, sender, Some((links, request.method == Method::HEAD))))
 }
 
-/// Whether a client wants to speak another protocol.
+/// Whether the client requests a protocol upgrade.
 pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
     let lines = headers.get_all(header::CONNECTION).iter().filter_map(|v| v.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|name| name.trim().eq_ignore_ascii_case("upgrade"))
@@ -86,7 +86,7 @@ fn moved(request: &HttpRequest) -> Result<Response<ResponseBody>, Status> {
     Ok(response)
 }
 
-/// The request as the backend gets it.
+/// Builds the request for the backend.
 fn compose(
     request: &mut HttpRequest,
     to: &Destination,
@@ -108,8 +108,8 @@ fn compose(
     Ok(onward)
 }
 
-/// The answer as the client gets it. With `links`, those that lead to the backend lead through the proxy; the flag says
-/// whether the answer has no body.
+/// Builds the response for the client. If `links` is set, links to the backend are rewritten to go through the proxy,
+/// and its flag is set if the response has no body.
 fn back(
     answer: Response<Incoming>,
     sender: SendRequest<Outgoing>,
@@ -123,7 +123,7 @@ fn back(
     let packed = match text(header::CONTENT_ENCODING) {
         "" | "identity" => Some(false),
         "gzip" => Some(true),
-        // Links in what cannot be read stay as they are.
+        // Links are not rewritten in an unsupported content encoding.
         _ => None,
     };
     let body = match (links, packed) {
@@ -150,8 +150,8 @@ fn back(
     response
 }
 
-/// The frames of a body, whose connection lives as long as they do. An error cuts the answer off, so that nobody takes it
-/// for whole.
+/// Streams the frames of a body and keeps its connection open. An error aborts the response, so that the client does
+/// not mistake it for a complete one.
 pub(crate) fn frames(
     incoming: Incoming,
     sender: SendRequest<Outgoing>,
@@ -162,7 +162,7 @@ pub(crate) fn frames(
     })
 }
 
-/// The same document with links that lead through the proxy. A page passes piece by piece, never as a whole.
+/// Rewrites a document's links to go through the proxy. The page is streamed and never buffered in full.
 fn rewritten(
     frames: impl Stream<Item = io::Result<Frame<Chain>>> + Send + 'static,
     links: Links,
@@ -176,13 +176,13 @@ fn rewritten(
         loop {
             if data.is_empty() {
                 data = match frames.next().await {
-                    // Trailers come last, and speak of another document.
+                    // Drop trailers, because they describe the original document.
                     Some(Ok(frame)) => frame.into_data().map(Chain::into_bytes).unwrap_or_default(),
                     Some(Err(error)) => return Some((Err(error), None)),
                     None => return Some((page.finish().map(whole), None)),
                 };
             }
-            let piece = data.split_to(data.len().min(PIECE));
+            let piece = data.split_to(data.len().min(CHUNK_BYTES));
             match page.push(&piece) {
                 Ok(out) if out.is_empty() => {}
                 Ok(out) => return Some((Ok(whole(out)), Some((frames, data, page)))),
@@ -240,17 +240,17 @@ impl<F: Fn(&str) -> Option<String>> Reader<F> {
     }
 }
 
-/// Answers 101 and copies bytes both ways until one side ends.
+/// Responds with 101 and copies bytes in both directions until one side closes.
 ///
 /// # Errors
-/// 500 where the client did not ask for it.
+/// 500 if the client did not request an upgrade.
 pub(crate) fn pipe(
     tasks: &Tasks,
     mut request: HttpRequest,
     mut answer: Response<Incoming>,
 ) -> Result<Response<ResponseBody>, Status> {
     let Some(client) = request.upgrade.take() else {
-        return Err(Status::internal("the backend switched protocols unasked"));
+        return Err(Status::internal("the backend switched protocols although no upgrade was requested"));
     };
     let backend = hyper::upgrade::on(&mut answer);
     let (cancel, record) = (tasks.cancel.clone(), request.audit.take());
@@ -259,7 +259,7 @@ pub(crate) fn pipe(
         let talk = async {
             match tokio::try_join!(client, backend) {
                 Ok((client, backend)) => copy(TokioIo::new(client), TokioIo::new(backend)).await,
-                Err(error) => tracing::debug!(%error, "an upgrade failed"),
+                Err(error) => tracing::debug!(%error, "protocol upgrade failed"),
             }
         };
         tokio::select! {
@@ -277,8 +277,8 @@ pub(crate) fn pipe(
     Ok(response)
 }
 
-/// Copies both ways. Where one side has ended, the other has a moment to say what it still has to say: a backend that
-/// never ends must not outlive its client.
+/// Copies in both directions. After one side closes, the other gets a short time to finish, so that a backend that
+/// never closes does not outlive its client.
 async fn copy(client: impl AsyncRead + AsyncWrite, backend: impl AsyncRead + AsyncWrite) {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_backend, mut to_backend) = tokio::io::split(backend);
@@ -290,8 +290,8 @@ async fn copy(client: impl AsyncRead + AsyncWrite, backend: impl AsyncRead + Asy
 
 async fn one_way(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) {
     let copied = tokio::io::copy(from, to).await;
-    // Also where the one side broke off, the other must hear of it.
+    // Shut down the other side even if this one failed.
     if let Err(error) = copied.and(to.shutdown().await) {
-        tracing::debug!(%error, "a stream ended early");
+        tracing::debug!(%error, "a proxied stream closed with an error");
     }
 }

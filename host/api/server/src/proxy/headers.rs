@@ -1,12 +1,11 @@
-//! Which headers cross the proxy. Those of a single connection do not, and neither does what proves to this server who is
-//! asking.
+//! Filters the headers that cross the proxy. Hop-by-hop headers and credentials for this server are removed.
 
 use crate::websocket;
 use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue};
 use std::net::IpAddr;
 
-/// Headers that concern one connection only.
+/// Hop-by-hop headers.
 const HOP: [&str; 10] = [
     "connection",
     "keep-alive",
@@ -20,18 +19,18 @@ const HOP: [&str; 10] = [
     "http2-settings",
 ];
 
-/// Whether a header says who asks, or for whom.
+/// Whether a header carries credentials or requests impersonation.
 fn is_credential(name: &str) -> bool {
     name == "authorization" || name.starts_with("impersonate-") || name.starts_with("x-remote-")
 }
 
-/// The names that `Connection` lists: they go no further either.
+/// Returns the headers listed in `Connection`, which are also hop-by-hop.
 fn connection_names(headers: &HeaderMap) -> Vec<String> {
     let lines = headers.get_all(header::CONNECTION).iter().filter_map(|v| v.to_str().ok());
     lines.flat_map(|line| line.split(',').map(|name| name.trim().to_ascii_lowercase())).collect()
 }
 
-/// The headers of a request as a backend gets them. Those of an upgrade stay where the request is one.
+/// Returns the request headers for a backend. Upgrade headers are kept if the request is an upgrade.
 pub(crate) fn onward(from: &HeaderMap, peer: Option<IpAddr>, upgrading: bool) -> HeaderMap {
     let named = connection_names(from);
     let mut out = HeaderMap::with_capacity(from.len() + 4);
@@ -43,7 +42,7 @@ pub(crate) fn onward(from: &HeaderMap, peer: Option<IpAddr>, upgrading: bool) ->
             out.append(name.clone(), value.clone());
         }
     }
-    // A browser's token travels among the subprotocols.
+    // A browser sends its token as a subprotocol.
     let protocols = websocket::offered(from).join(", ");
     out.remove(header::SEC_WEBSOCKET_PROTOCOL);
     if let Some(value) = HeaderValue::from_str(&protocols).ok().filter(|v| !v.is_empty()) {
@@ -66,13 +65,13 @@ pub(crate) fn onward(from: &HeaderMap, peer: Option<IpAddr>, upgrading: bool) ->
     out
 }
 
-/// The headers of an answer as the client gets them.
+/// Returns the response headers for the client.
 pub(crate) fn back(from: &HeaderMap) -> HeaderMap {
     let named = connection_names(from);
     let mut out = HeaderMap::with_capacity(from.len());
     for (name, value) in from {
         let text = name.as_str();
-        // A backend does not decide which sites may read this server's answers.
+        // A backend must not control which sites can read this server's responses.
         let cors = matches!(
             text,
             "access-control-allow-credentials"
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_and_headers_of_the_connection_stay_here() {
+    fn credentials_and_hop_by_hop_headers_are_removed() {
         let from = headers(&[
             ("authorization", "Bearer secret"),
             ("impersonate-user", "jane"),

@@ -1,13 +1,13 @@
-//! Rewrites the links of an HTML document while it passes.
+//! Rewrites the links of a streamed HTML document.
 //!
-//! A scanner in the sense of the HTML standard's tokenizer, reduced to what tells links from other text: tags with their
-//! attributes, comments, and elements whose content is no markup. It holds back one tag at most, and a tag beyond
-//! [`MAX_TAG`] bytes passes as it is. It works on the bytes of any encoding that contains ASCII. A `<script>` within a
-//! comment within a script is not told apart.
+//! The scanner follows the HTML standard's tokenizer, reduced to what distinguishes links from other text: tags with
+//! their attributes, comments, and raw text elements. It buffers at most one tag, and passes a tag of more than
+//! [`MAX_TAG`] bytes through unchanged. It works on the bytes of any ASCII-compatible encoding. It does not recognize a
+//! `<script>` inside a comment inside a script.
 
 use std::ops::Range;
 
-/// Longest tag whose links are rewritten.
+/// The size limit of a tag whose links are rewritten.
 const MAX_TAG: usize = 64 * 1024;
 
 /// The attributes of an element that hold one link.
@@ -40,7 +40,7 @@ fn is_raw(element: &[u8]) -> bool {
     )
 }
 
-/// Where the scanner is.
+/// The state of the scanner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Text,
@@ -48,7 +48,7 @@ enum State {
     Open,
     /// In `<!…`, which may become a comment.
     Declaration,
-    /// In a comment, after so many dashes.
+    /// In a comment, after this many dashes.
     Comment(u8),
     /// In `<!doctype …>`, `<?…>` and the like.
     Bogus,
@@ -57,30 +57,30 @@ enum State {
     Attribute,
     AfterAttribute,
     BeforeValue,
-    /// In a value, up to this quote; 0 for one without quotes.
+    /// In a value that ends at this quote, or 0 for an unquoted value.
     Value(u8),
 }
 
-/// See the module.
+/// A streaming link rewriter.
 #[derive(Debug)]
 pub(super) struct Rewriter<F> {
     rewrite: F,
     state: State,
-    /// The beginning of what may be a tag.
+    /// The buffered start of a possible tag.
     held: Vec<u8>,
-    /// Its name, once that is complete.
+    /// The tag's name, once it is complete.
     name: Range<usize>,
     /// The attribute that is being read.
     attribute: Range<usize>,
     value: usize,
-    /// Values of the tag that have become others.
+    /// The rewritten attribute values of the tag.
     changed: Vec<(Range<usize>, String)>,
-    /// The element whose end tag alone ends the text.
+    /// The raw text element that the scanner is in. Only its end tag ends the text.
     raw: Vec<u8>,
 }
 
 impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
-    /// `rewrite` answers with another link, or `None` where one is right as it is.
+    /// `rewrite` returns a replacement link, or `None` to keep the link.
     pub(super) fn new(rewrite: F) -> Self {
         Self {
             rewrite,
@@ -94,7 +94,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// Takes the next bytes and appends what is ready.
+    /// Consumes the next bytes and appends the finished output.
     pub(super) fn push(&mut self, input: &[u8], out: &mut Vec<u8>) {
         let mut rest = input;
         loop {
@@ -114,12 +114,12 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// Appends what was held back.
+    /// Appends the remaining buffered bytes.
     pub(super) fn finish(mut self, out: &mut Vec<u8>) {
         self.release(out);
     }
 
-    /// Lets go of what is held, with what changed in it. What is still to come of the tag keeps its meaning.
+    /// Flushes the buffer with its replacements. The rest of the tag is still scanned correctly.
     fn release(&mut self, out: &mut Vec<u8>) {
         let mut from = 0;
         for (place, link) in self.changed.drain(..) {
@@ -213,7 +213,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         self.state = State::Text;
     }
 
-    /// What began like a tag is text; it may be followed by one at once.
+    /// Treats an apparent tag start as text. A real tag may follow immediately.
     fn no_tag(&mut self, byte: u8, out: &mut Vec<u8>) {
         if byte == b'<' {
             self.held.pop();
@@ -225,7 +225,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// Looks for the end tag of an element whose content is text.
+    /// Looks for the end tag of a raw text element.
     fn raw_end(&mut self, byte: u8, out: &mut Vec<u8>) {
         let at = self.held.len() - 1;
         let matches = match at {
@@ -250,13 +250,13 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// The lower-case name of the tag; empty for an end tag, and for one that was too long to hold.
+    /// Returns the lower-case name of the tag. It is empty for an end tag and for a tag that was too long to buffer.
     fn element(&self) -> Vec<u8> {
         let name = self.held.get(self.name.clone()).filter(|_| self.name.start == 1);
         name.unwrap_or_default().to_ascii_lowercase()
     }
 
-    /// A value ends at `end`.
+    /// Handles an attribute value that ends at `end`.
     fn link(&mut self, end: usize) {
         let attribute = self.held.get(self.attribute.clone()).unwrap_or_default();
         let known = links_of(&self.element());
@@ -269,7 +269,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// A tag ends with the byte at `at`.
+    /// Handles a tag that ends with the byte at `at`.
     fn tag(&mut self, at: usize, out: &mut Vec<u8>) {
         match self.state {
             State::Name => self.name.end = at,
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_without_end_is_not_held_for_ever() {
+    fn an_unterminated_tag_is_not_buffered_forever() {
         let long = format!("<a title='{}' href='/x'><a href='/y'>", "a".repeat(2 * MAX_TAG));
         let wanted = long.replace("/y", "/p/y");
         assert_eq!(rewritten(&long, 1000), wanted);
@@ -342,9 +342,9 @@ mod tests {
         assert!(rewriter.held.len() <= MAX_TAG && !out.is_empty());
     }
 
-    /// Whatever a backend sends comes out as it went in where no link changes, however it is cut.
+    /// If no link changes, the output equals the input, however it is split into chunks.
     #[test]
-    fn damaged_documents_pass_unharmed() {
+    fn malformed_documents_pass_unchanged() {
         const PARTS: [&str; 24] = [
             "<",
             ">",

@@ -1,13 +1,13 @@
-//! Links of a backend, so that they lead through the proxy.
+//! Rewrites a backend's links to go through the proxy.
 
 use super::{clean, encode_path};
 
-/// What a backend's links are measured by.
+/// The context for rewriting a backend's links.
 #[derive(Clone, Debug)]
 pub(super) struct Links {
-    /// Path of the subresource, as it stands in a URL.
+    /// The path of the subresource, URL-encoded.
     base: String,
-    /// Under which hosts the backend knows itself: its address, and what the client asked for.
+    /// The hosts that refer to the backend: its address, and the host that the client requested.
     hosts: [String; 2],
 }
 
@@ -16,8 +16,7 @@ impl Links {
         Self { base: encode_path(base), hosts: [backend, asked] }
     }
 
-    /// The link as a client of the proxy must have it; `None` where it is right as it is: it is relative, or leads to
-    /// another host.
+    /// Returns the link for a client of the proxy, or `None` if it is relative or points to another host.
     pub(super) fn rewrite(&self, link: &str) -> Option<String> {
         let (host, rest) = split(link)?;
         if !host.is_empty() && !self.hosts.iter().any(|own| own == host) {
@@ -38,12 +37,12 @@ impl Links {
     }
 }
 
-/// Host (empty where there is none) and rest of a link over HTTP or without a scheme.
+/// Splits an HTTP or schemeless link into its host, which may be empty, and the rest.
 fn split(link: &str) -> Option<(&str, &str)> {
     let rest = match link.split_once(':') {
         Some((scheme, rest)) if !scheme.contains(['/', '?', '#']) => {
             let http = scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
-            // Without a host it would be relative to a page of the same scheme.
+            // Without a host, the link would be relative to a page with the same scheme.
             if !http || !rest.starts_with("//") {
                 return None;
             }

@@ -1,18 +1,20 @@
-//! Where the HTTP server of a pod, Service or node is.
+//! Finds the HTTP server of a pod, Service or node.
 //!
-//! A name may say more: `name`, `name:port` or `scheme:name:port`; ports have numbers or names.
+//! A name has the form `name`, `name:port` or `scheme:name:port`. A port is a number or a name.
 
 use super::{Backend, Proxy};
 use crate::node_proxy;
 use orlop_admission::target::Target;
+use orlop_apimachinery::json::key::text;
+use orlop_apimachinery::json::path::items;
 use orlop_apimachinery::{Reason, Status};
 use orlop_cacher::status;
 use orlop_pki::trust_anyone;
-use orlop_registry::{at, find as row};
+use orlop_registry::find as row;
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// A name with what it says of the port.
+/// A name with its optional scheme and port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Name<'a> {
     tls: bool,
@@ -36,7 +38,7 @@ impl<'a> Name<'a> {
         })
     }
 
-    /// Servers of pods have certificates of their own making: upstream checks none.
+    /// Pods have self-signed certificates, and upstream does not verify them.
     fn backend(&self, ip: IpAddr, port: u16) -> Result<Backend, Status> {
         let tls = self.tls.then(trust_anyone).transpose().map_err(|e| Status::internal(e.to_string()))?;
         Ok(Backend { ip, port, tls, name: None })
@@ -57,7 +59,7 @@ pub(super) async fn find(proxy: &Proxy, target: &Target<'_>) -> Result<Backend, 
     }
 }
 
-/// Addresses through which nobody may be led to this server's own surroundings.
+/// Rejects addresses that would give access to this server's own host or link.
 fn allowed(ip: IpAddr) -> Result<IpAddr, Status> {
     let local = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
@@ -71,19 +73,11 @@ fn allowed(ip: IpAddr) -> Result<IpAddr, Status> {
     Ok(ip)
 }
 
-fn items<'v>(value: &'v Value, path: &[&str]) -> impl Iterator<Item = &'v Value> + use<'v> {
-    at(value, path).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn text<'v>(value: &'v Value, key: &str) -> &'v str {
-    value.get(key).and_then(Value::as_str).unwrap_or_default()
-}
-
 fn port(value: &Value, key: &str) -> Option<u16> {
     value.get(key).and_then(Value::as_u64).and_then(|p| u16::try_from(p).ok()).filter(|p| *p != 0)
 }
 
-/// By default the first port that a container names, else that of the scheme.
+/// The default port is the first one that a container declares, or else the scheme's.
 fn pod(name: &Name<'_>, pod: &Value) -> Result<Backend, Status> {
     let mut ports = items(pod, &["spec", "containers"]).flat_map(|c| items(c, &["ports"]));
     let port = match name.port {
@@ -103,7 +97,7 @@ fn pod(name: &Name<'_>, pod: &Value) -> Result<Backend, Status> {
     name.backend(allowed(ip)?, port)
 }
 
-/// Any ready endpoint that is a pod: an address that somebody wrote down by hand may lead anywhere.
+/// Picks a ready endpoint that belongs to a pod, because a manually written address could point anywhere.
 async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<Backend, Status> {
     let unavailable = |why: String| Status::failure(Reason::ServiceUnavailable, why);
     let mut wanted = name.port.to_owned();
@@ -138,7 +132,7 @@ async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<
         })
         .flat_map(|(subset, port)| items(subset, &["addresses"]).map(move |address| (address, port)))
         .collect();
-    // The first that proves to be a pod, from a random one on.
+    // Start at a random endpoint and take the first that is verified to be a pod.
     let first = if places.is_empty() { 0 } else { rand::random_range(0..places.len()) };
     let (head, tail) = places.split_at(first);
     let found = tail.iter().chain(head).find_map(|(address, port)| Some((of_pod(address)?, *port)));
@@ -147,7 +141,7 @@ async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<
     name.backend(allowed(ip)?, port)
 }
 
-/// The node's agent, unless the name has another port.
+/// Returns the node's agent, unless the name specifies another port.
 fn node(proxy: &Proxy, name: &Name<'_>, node: &Value) -> Result<Backend, Status> {
     let agent = node_proxy::agent(proxy.nodes.as_deref(), name.name, node)?;
     if name.port.is_empty() || name.port == agent.port.to_string() {
@@ -164,7 +158,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_say_scheme_and_port() {
+    fn names_specify_scheme_and_port() {
         let name = |tls, name, port| Some(Name { tls, name, port });
         assert_eq!(Name::parse("web"), name(false, "web", ""));
         assert_eq!(Name::parse("web:http"), name(false, "web", "http"));

@@ -1,4 +1,4 @@
-//! Answers as Kubernetes' protobuf: made of the canonical JSON that the cache has.
+//! Renders responses as Kubernetes protobuf from the canonical JSON in the cache.
 
 use crate::body::Chain;
 use bytes::Bytes;
@@ -22,7 +22,7 @@ fn of_name(name: &str) -> Result<TypeId, Status> {
         .ok_or_else(|| Status::internal(format!("{name} has no schema")))
 }
 
-/// A member of a text whose keys may stand in any order.
+/// Returns a member of a JSON object whose keys may be in any order.
 fn member<'t>(json: &'t [u8], name: &str) -> &'t [u8] {
     let found = raw::members(json).find(|(key, _)| *key == name.as_bytes());
     found.map(|(_, value)| value).unwrap_or_default()
@@ -31,20 +31,20 @@ fn member<'t>(json: &'t [u8], name: &str) -> &'t [u8] {
 pub(super) fn kind_of(json: &[u8]) -> Gvk {
     let text = |name| serde_json::from_slice::<String>(member(json, name)).unwrap_or_default();
     let api_version = match text("apiVersion") {
-        // `APIVersions` says none.
+        // `APIVersions` has no `apiVersion`.
         version if version.is_empty() => "v1".to_owned(),
         version => version,
     };
     Gvk::from_api_version(&api_version, &text("kind"))
 }
 
-/// The message of an object, appended to `out`.
+/// Appends the protobuf message of an object to `out`.
 fn message(gvk: &Gvk, json: &[u8], out: &mut Vec<u8>) -> Result<(), Status> {
     if &*gvk.kind == "PartialObjectMetadata" {
         return metadata(member(json, "metadata"), out);
     }
     let id = of_kind(gvk).filter(|id| schemas().has_protobuf(*id));
-    let id = id.ok_or_else(|| Status::internal(format!("{gvk} has no protobuf form")))?;
+    let id = id.ok_or_else(|| Status::internal(format!("{gvk} has no protobuf encoding")))?;
     schemas().encode_protobuf(id, json, out).map_err(|e| broken(&e))
 }
 
@@ -63,7 +63,7 @@ fn sealed(gvk: &Gvk, message: Vec<u8>) -> Chain {
     chain
 }
 
-/// The body of an object, which is given as JSON.
+/// Converts the JSON of an object to a response body.
 pub(crate) fn body(json: &[u8]) -> Result<Chain, Status> {
     let gvk = kind_of(json);
     let mut out = Vec::with_capacity(json.len());
@@ -71,7 +71,7 @@ pub(crate) fn body(json: &[u8]) -> Result<Chain, Status> {
     Ok(sealed(&gvk, out))
 }
 
-/// The body of a list: of objects of this kind or, for none, of their metadata.
+/// Renders a list of objects of this kind, or of their metadata if `of` is `None`.
 pub(crate) fn list(of: Option<&Gvk>, meta: &Value, items: &[Arc<Object>]) -> Result<Chain, Status> {
     let mut out = Vec::with_capacity(items.iter().map(|item| item.size()).sum::<usize>() / 2);
     let mut one = Vec::new();
@@ -94,7 +94,7 @@ pub(crate) fn list(of: Option<&Gvk>, meta: &Value, items: &[Arc<Object>]) -> Res
     Ok(sealed(&gvk, out))
 }
 
-/// An event of a watch with its length before it, as streams have them. The object inside is a body of its own.
+/// Renders a length-prefixed watch event. The embedded object has its own envelope.
 pub(crate) fn frame(kind: &str, json: &[u8]) -> Result<Bytes, Status> {
     let body = body(json)?.into_bytes();
     let mut object = Vec::with_capacity(body.len() + 8);

@@ -1,4 +1,4 @@
-//! What admission plugins change counts for all that the server derives.
+//! Changes by admission plugins apply to everything that the server derives.
 
 use super::*;
 use orlop_admission::target::Target;
@@ -6,7 +6,7 @@ use orlop_apimachinery::Gvr;
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_registry::find;
 
-/// Gives pods without resources some, as LimitRanger does, and tries to write a status where it may not.
+/// Sets default resources on pods, as LimitRanger does, and tries to write a status that it may not change.
 pub(super) struct Defaults;
 
 struct Always;
@@ -58,7 +58,7 @@ fn the_qos_class_follows_the_resources_that_admission_set() {
         let labelled = json!({"metadata": {"labels": {"a": "b"}}});
         let changed = f.patch(&format!("{PODS}/p"), "merge-patch+json", &labelled).await.ok();
         assert_eq!(changed["status"], made["status"]);
-        // The third and all after it are cast from a mould.
+        // The third and later pods come from the template cache.
         let mut unnamed = pod("");
         unnamed["metadata"] = json!({"generateName": "web-"});
         for _ in 0..4 {
@@ -68,7 +68,7 @@ fn the_qos_class_follows_the_resources_that_admission_set() {
 }
 
 #[test]
-fn a_pod_that_was_stored_with_another_class_gets_the_right_one_with_its_next_status() {
+fn a_wrong_stored_qos_class_is_corrected_by_the_next_status_update() {
     run(async {
         let f = start().await;
         let mut bound = pod("p");
@@ -101,9 +101,9 @@ fn a_pod_that_was_stored_with_another_class_gets_the_right_one_with_its_next_sta
     });
 }
 
-/// Each type as upstream's strategy for its status has it.
+/// Each type follows upstream's status strategy.
 #[test]
-fn a_status_changes_of_the_metadata_what_its_type_allows() {
+fn a_status_update_changes_only_the_metadata_that_its_type_allows() {
     run(async {
         let f = start().await;
         let claim = json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": "a"},
@@ -140,7 +140,7 @@ fn a_status_changes_of_the_metadata_what_its_type_allows() {
     });
 }
 
-/// Refuses what is done to pods, each with what it was asked.
+/// Rejects every operation on pods with a description of the request.
 struct Closed;
 
 #[async_trait::async_trait]
@@ -165,7 +165,7 @@ impl Admission for Closed {
 }
 
 #[test]
-fn no_write_passes_by_the_plugins() {
+fn no_write_bypasses_the_plugins() {
     run(async {
         let f = start().await;
         f.post(PODS, &pod("p")).await.ok();

@@ -1,4 +1,4 @@
-//! Servers that extend the API, played by one of our own.
+//! Aggregated API servers, tested with a mock.
 
 use super::crds::until;
 use super::webhooks::{Certificates, certificates};
@@ -18,7 +18,7 @@ const FLUNDERS: &str = "/apis/wardle.example.com/v1alpha1/namespaces/default/flu
 
 type Pieces = futures::stream::BoxStream<'static, Result<Frame<Bytes>, Infallible>>;
 
-/// The server, and the requests that it got.
+/// The mock server and the requests that it received.
 struct Extension {
     address: SocketAddr,
     bundle: String,
@@ -47,7 +47,7 @@ fn answer(path: &str, is_watch: bool) -> http::Response<StreamBody<Pieces>> {
             let events =
                 ["a", "b"].map(|name| json!({"type": "ADDED", "object": flunder(name)}).to_string() + "\n");
             let pieces = events.map(|event| Ok(Frame::data(Bytes::from(event))));
-            // It goes on, so that only what is passed on at once is seen.
+            // The response never ends, so the client sees only what is forwarded immediately.
             let endless =
                 futures::StreamExt::chain(futures::stream::iter(pieces), futures::stream::pending());
             return http::Response::new(StreamBody::new(Box::pin(endless)));
@@ -62,7 +62,7 @@ fn answer(path: &str, is_watch: bool) -> http::Response<StreamBody<Pieces>> {
     http::Response::builder().header("content-type", "application/json").body(StreamBody::new(whole)).unwrap()
 }
 
-/// It takes nobody's word but the front proxy's.
+/// Starts a mock that trusts only the front proxy.
 async fn extension(f: &Fixture) -> Extension {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = rustls::RootCertStore::empty();
@@ -100,7 +100,7 @@ fn service(bundle: &str) -> Value {
         "service": {"namespace": "default", "name": "api"}}})
 }
 
-/// Waits until the condition has this reason; returns its message.
+/// Waits until the condition has this reason, and returns its message.
 async fn available(f: &Fixture, reason: &str) -> String {
     let polling = async {
         loop {
@@ -116,7 +116,7 @@ async fn available(f: &Fixture, reason: &str) -> String {
 }
 
 #[test]
-fn another_server_answers_for_its_types() {
+fn an_aggregated_server_serves_its_types() {
     run(async {
         let f = start().await;
         let server = extension(&f).await;
@@ -151,7 +151,7 @@ fn another_server_answers_for_its_types() {
         assert_eq!(events.brief().await, ("ADDED".into(), "a".into()));
         assert_eq!(events.brief().await, ("ADDED".into(), "b".into()));
 
-        // Those who collect garbage and empty namespaces find it, too.
+        // The garbage collector and the namespace controller can reach it too.
         let own = f.server.loopback(orlop_apimachinery::UserInfo::master("collector"));
         let found = own.resources().await.unwrap().into_iter().find(|one| one.aggregated).unwrap();
         assert!(found.gvk.kind == "Flunder" && found.namespaced && found.preferred);
@@ -169,7 +169,7 @@ fn another_server_answers_for_its_types() {
 }
 
 #[test]
-fn discovery_and_openapi_tell_of_other_servers() {
+fn discovery_and_openapi_include_aggregated_servers() {
     run(async {
         let f = start().await;
         let server = extension(&f).await;
@@ -209,7 +209,7 @@ fn discovery_and_openapi_tell_of_other_servers() {
 }
 
 #[test]
-fn what_this_server_answers_for_has_apiservices_of_its_own() {
+fn local_groups_have_apiservices() {
     run(async {
         let f = start().await;
         let apps = until(&f, &format!("{SERVICES}/v1.apps"), 200).await;
@@ -240,7 +240,7 @@ fn what_this_server_answers_for_has_apiservices_of_its_own() {
 }
 
 #[test]
-fn front_proxies_speak_for_their_clients() {
+fn front_proxies_authenticate_their_clients() {
     run(async {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut ca = rcgen::CertificateParams::default();
@@ -277,12 +277,12 @@ fn front_proxies_speak_for_their_clients() {
             ("x-remote-extra-team%2fname", "a"),
             ("content-type", "application/json"),
         ];
-        let answer = f.call(Caller::Showing(&gate), "POST", who, &jane, "{}").await.ok();
+        let answer = f.call(Caller::Certificate(&gate), "POST", who, &jane, "{}").await.ok();
         let user = &answer["status"]["userInfo"];
         assert_eq!((&user["username"], &user["extra"]["team/name"]), (&"jane".into(), &json!(["a"])));
         assert_eq!(user["groups"], json!(["devs", "system:authenticated"]));
-        // Without a client it is nobody, and so is whoever has another name.
-        f.call(Caller::Showing(&gate), "GET", "/version", &[], "").await.refused(401);
-        f.call(Caller::Showing(&other), "POST", who, &jane, "{}").await.refused(401);
+        // The proxy is not authenticated without a user header, or if its certificate has another name.
+        f.call(Caller::Certificate(&gate), "GET", "/version", &[], "").await.refused(401);
+        f.call(Caller::Certificate(&other), "POST", who, &jane, "{}").await.refused(401);
     });
 }

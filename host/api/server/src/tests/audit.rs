@@ -1,4 +1,4 @@
-//! What the audit log tells.
+//! The content of the audit log.
 
 use super::*;
 use crate::{AuditConfig, AuditLogLimits};
@@ -23,7 +23,7 @@ async fn audited(directory: &Path) -> Fixture {
     start_with(|config| config.audit = Some(audit)).await
 }
 
-/// The events of a request, once the one with that stage is there.
+/// Returns the events of a request once the given stage has been logged.
 async fn events(directory: &Path, id: &str, last: &str) -> Vec<Value> {
     let polling = async {
         loop {
@@ -36,11 +36,11 @@ async fn events(directory: &Path, id: &str, last: &str) -> Vec<Value> {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, polling).await.expect("the event did not come")
+    tokio::time::timeout(TIMEOUT, polling).await.expect("the event was not logged")
 }
 
 #[test]
-fn the_log_tells_who_did_what_and_what_came_of_it() {
+fn the_log_records_user_action_and_result() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
         let (directory, f) = (directory.path(), audited(directory.path()).await);
@@ -88,7 +88,7 @@ fn the_log_tells_who_did_what_and_what_came_of_it() {
 }
 
 #[test]
-fn streams_are_told_when_they_begin_and_when_they_end() {
+fn streams_are_logged_at_start_and_end() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
         let (directory, f) = (directory.path(), audited(directory.path()).await);
@@ -96,7 +96,7 @@ fn streams_are_told_when_they_begin_and_when_they_end() {
         assert_eq!(events(directory, "watch", "ResponseStarted").await.len(), 1);
         drop(watch);
         assert_eq!(events(directory, "watch", "ResponseComplete").await.len(), 2);
-        // The parts of the process are told of, too.
+        // In-process components are audited too.
         let maps = Gvr::new("", "v1", "configmaps");
         let client = f.server.loopback(UserInfo::master("system:part"));
         client.get(ResourceRef::new(&maps, "default", "none")).await.unwrap_err();
@@ -108,12 +108,12 @@ fn streams_are_told_when_they_begin_and_when_they_end() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, own).await.expect("nobody told of it");
+        tokio::time::timeout(TIMEOUT, own).await.expect("the request was not logged");
     });
 }
 
 #[test]
-fn what_policies_note_is_told() {
+fn policy_annotations_are_logged() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
         let (directory, f) = (directory.path(), audited(directory.path()).await);

@@ -1,11 +1,11 @@
-//! Who is let in, what he may do, and what he is told.
+//! Authentication, authorization and their error messages.
 
 use super::*;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 #[test]
-fn nobody_sees_health_and_nothing_else() {
+fn anonymous_users_can_read_only_health() {
     run(async {
         let f = start().await;
         for path in ["/healthz", "/livez", "/readyz", "/version", "/livez?verbose", "/readyz/etcd"] {
@@ -29,7 +29,7 @@ fn nobody_sees_health_and_nothing_else() {
 }
 
 #[test]
-fn tokens_stand_for_their_account_as_long_as_it_and_its_pod_live() {
+fn tokens_are_valid_while_their_account_and_pod_exist() {
     run(async {
         let f = start().await;
         let accounts = "/api/v1/namespaces/default/serviceaccounts";
@@ -107,7 +107,7 @@ fn nodes_may_do_what_their_agent_needs() {
 }
 
 #[test]
-fn reviews_answer_with_the_real_authorizer() {
+fn reviews_use_the_real_authorizer() {
     run(async {
         let f = start().await;
         let ask = |user: &str, verb: &str| json!({"spec":{"user":user,"resourceAttributes":{"namespace":"default","verb":verb,"resource":"pods","version":"v1"}}});
@@ -130,7 +130,7 @@ fn reviews_answer_with_the_real_authorizer() {
 }
 
 #[test]
-fn whoever_may_acts_as_somebody_else() {
+fn permitted_users_can_impersonate() {
     run(async {
         let f = start().await;
         let jane = [("impersonate-user", "jane"), ("impersonate-group", "devs")];
@@ -167,7 +167,7 @@ fn a_secret_keeps_the_token_of_its_account() {
         let confirm =
             |uid: &Value| json!({"metadata": {"annotations": {"kubernetes.io/service-account.uid": uid}}});
         let other = f.patch(&path, "merge-patch+json", &confirm(&json!("other"))).await.ok();
-        assert_eq!(other.get("data"), None, "it is not the account that was meant");
+        assert_eq!(other.get("data"), None, "the UID belongs to a different account");
         let kind = [("content-type", "application/merge-patch+json"), ("impersonate-user", "joe")];
         let role = json!({"metadata": {"name": "s"}, "rules": [{"verbs": ["patch"], "apiGroups": [""], "resources": ["secrets"]}]});
         f.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.ok();
@@ -176,7 +176,7 @@ fn a_secret_keeps_the_token_of_its_account() {
         f.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
         f.server.cache.wait_current().await.unwrap();
         let joe = f.call(Caller::Admin, "PATCH", &path, &kind, confirm(&uid).to_string()).await.ok();
-        assert_eq!(joe.get("data"), None, "who may not have the token does not get it this way");
+        assert_eq!(joe.get("data"), None, "a user who may not request tokens must not get one");
         let filled = f.patch(&path, "merge-patch+json", &confirm(&uid)).await.ok();
         let token = STANDARD.decode(filled["data"]["token"].as_str().unwrap()).unwrap();
         let token = String::from_utf8(token).unwrap();
@@ -191,7 +191,7 @@ fn a_secret_keeps_the_token_of_its_account() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(TIMEOUT, used).await.expect("nobody wrote down that it was used");
+        tokio::time::timeout(TIMEOUT, used).await.expect("the last use was not recorded");
         let mark = |since: Value| json!({"metadata": {"labels": {"kubernetes.io/legacy-token-invalid-since": since}}});
         f.patch(&path, "merge-patch+json", &mark(json!("2026-01-01"))).await.ok();
         f.call(Caller::Token(&token), "POST", who, &[], "{}").await.refused(401);
@@ -207,7 +207,7 @@ fn a_secret_keeps_the_token_of_its_account() {
 }
 
 #[test]
-fn a_node_reaches_what_belongs_to_its_volumes_and_no_others() {
+fn a_node_can_access_only_the_objects_of_its_volumes() {
     run(async {
         let f = start().await;
         let space = "/api/v1/namespaces/default";
@@ -227,7 +227,7 @@ fn a_node_reaches_what_belongs_to_its_volumes_and_no_others() {
                 "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": node}}]});
             f.post(PODS, &json!({"metadata": named, "spec": spec})).await.ok();
         }
-        // The authorizer looks at the cache, which a read waits for.
+        // The authorizer reads the cache, and a GET waits until the cache is current.
         f.get(PODS).await.ok();
         let merge = [("content-type", "application/merge-patch+json")];
         for (of, code) in [("n1", 200), ("n2", 403)] {

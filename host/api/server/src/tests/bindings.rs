@@ -16,7 +16,7 @@ fn binding(name: &str, node: &str, more: Value) -> Value {
         "target": {"apiVersion": "v1", "kind": "Node", "name": node}})
 }
 
-async fn bind(f: &Fixture, body: &Value) -> Answer {
+async fn bind(f: &Fixture, body: &Value) -> TestResponse {
     let name = body["metadata"]["name"].as_str().unwrap();
     f.post(&format!("{PODS}/{name}/binding"), body).await
 }

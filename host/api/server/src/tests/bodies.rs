@@ -1,12 +1,12 @@
-//! What clients send: YAML 1.1, bodies that say too little, fields that stand twice, texts that are made to do harm.
+//! Request bodies: YAML 1.1, incomplete bodies, duplicate fields and malicious input.
 
 use super::*;
 
-async fn yaml(f: &Fixture, method: &str, path: &str, text: impl Into<Bytes>) -> Answer {
+async fn yaml(f: &Fixture, method: &str, path: &str, text: impl Into<Bytes>) -> TestResponse {
     f.call(Caller::Admin, method, path, &[("content-type", "application/yaml")], text).await
 }
 
-fn warnings(answer: &Answer) -> Vec<String> {
+fn warnings(answer: &TestResponse) -> Vec<String> {
     let texts = answer.headers.get_all("warning").iter().map(|w| w.to_str().unwrap());
     let inner = texts.map(|w| {
         let text = w.strip_prefix("299 - \"").and_then(|w| w.strip_suffix('"'));
@@ -42,7 +42,7 @@ fn yaml_is_read_as_kubernetes_reads_it() {
             .flat_map(u16::to_le_bytes)
             .collect();
         assert_eq!(yaml(&f, "POST", MAPS, utf_16).await.ok()["data"]["k"], "\u{e4}");
-        // And what goes out is read back, by whoever reads YAML 1.1.
+        // The output is read back correctly by a YAML 1.1 parser.
         let data = json!({"a": "yes", "b": "0400", "c": "2001-01-01", "d": "x\ny\n", "e": "1:30"});
         f.post(MAPS, &json!({"metadata": {"name": "out"}, "data": data})).await.ok();
         let path = format!("{MAPS}/out");
@@ -88,7 +88,7 @@ fn a_body_without_the_name_of_its_object_changes_nothing() {
 }
 
 #[test]
-fn options_of_a_delete_are_not_guessed_at() {
+fn invalid_delete_options_are_rejected() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -119,7 +119,7 @@ fn options_of_a_delete_are_not_guessed_at() {
 }
 
 #[test]
-fn fields_that_stand_twice_are_reported_in_every_format() {
+fn duplicate_fields_are_reported_in_every_format() {
     run(async {
         let f = start().await;
         let text = "metadata: {name: a}\ndata:\n  k: a\n  k: b\nimmutable: false\nimmutable: true\nnope: 1\n";
@@ -160,7 +160,7 @@ fn fields_that_stand_twice_are_reported_in_every_format() {
         let words = "error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:\n  line 2: key \"k\" already set in map";
         assert_eq!(strict, words);
         assert_eq!(warnings(&apply("", text).await), ["line 2: key \"k\" already set in map"]);
-        // Whatever is to be done with unknown fields: nobody could own them.
+        // Unknown fields are rejected regardless of the field validation mode, because no manager could own them.
         let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b, nmae: c}\ndatas: {}\n";
         let refused = apply("&fieldValidation=Ignore", text).await.refused(400);
         assert_eq!(
@@ -186,7 +186,7 @@ fn fields_that_stand_twice_are_reported_in_every_format() {
 }
 
 #[test]
-fn texts_that_are_made_to_do_harm_are_refused() {
+fn malicious_bodies_are_rejected() {
     run(async {
         let f = start().await;
         let levels: String = (1..12)
@@ -217,7 +217,7 @@ fn texts_that_are_made_to_do_harm_are_refused() {
 }
 
 #[test]
-fn a_configuration_with_an_item_twice_is_not_applied() {
+fn a_configuration_with_a_duplicate_item_is_not_applied() {
     run(async {
         let f = start().await;
         let mut twice = deployment("d");

@@ -1,4 +1,4 @@
-//! CertificateSigningRequests: who asks, who approves, who signs; and the types of Service addresses.
+//! Requesting, approving and signing CertificateSigningRequests, and the types for Service IPs.
 
 use super::*;
 use base64::Engine;
@@ -26,7 +26,7 @@ fn condition(kind: &str) -> Value {
 }
 
 #[test]
-fn a_request_is_its_authors_and_decided_by_those_who_may() {
+fn a_csr_records_its_author_and_needs_permission_to_approve() {
     run(async {
         let f = start().await;
         let made = f.post(REQUESTS, &request("jane", "staff", CLIENT)).await.ok();
@@ -36,7 +36,7 @@ fn a_request_is_its_authors_and_decided_by_those_who_may() {
         let changed = f.patch(&path, PATCH, &json!({"spec": {"signerName": "a.b/c"}})).await.ok();
         assert_eq!(changed["spec"]["signerName"], CLIENT);
 
-        // Who may write the subresource may not decide yet.
+        // Permission to write the subresource is not enough to approve.
         let approval = format!("{path}/approval");
         let role = json!({"metadata": {"name": "approver"}, "rules": [{"verbs": ["*"],
             "apiGroups": ["certificates.k8s.io"], "resources": ["certificatesigningrequests/approval"]}]});
@@ -75,7 +75,7 @@ fn a_request_is_its_authors_and_decided_by_those_who_may() {
 }
 
 #[test]
-fn what_nobody_should_sign_is_refused() {
+fn dangerous_and_forged_csrs_are_rejected() {
     run(async {
         let f = start().await;
         let words = f.post(REQUESTS, &request("m", "system:masters", CLIENT)).await.refused(403);
@@ -88,7 +88,7 @@ fn what_nobody_should_sign_is_refused() {
         {
             assert!(words.contains(part), "{part}: {words}");
         }
-        // Signed by another key than the one that it names.
+        // Signed by a different key than the one that it contains.
         let mut forged = request("f", "staff", CLIENT);
         let text = forged["spec"]["request"].as_str().unwrap();
         let pem = base64::engine::general_purpose::STANDARD.decode(text).unwrap();
@@ -105,7 +105,7 @@ fn what_nobody_should_sign_is_refused() {
 }
 
 #[test]
-fn ranges_and_addresses_of_services_stay_what_they_are() {
+fn service_cidrs_and_ip_addresses_are_immutable() {
     run(async {
         let f = start().await;
         let ranges = "/apis/networking.k8s.io/v1/servicecidrs";

@@ -1,4 +1,4 @@
-//! What the charts of metrics-server, CoreDNS and prometheus-operator need of a cluster.
+//! The requirements of the metrics-server, CoreDNS and prometheus-operator charts.
 
 use super::crds::until;
 use super::*;
@@ -74,6 +74,7 @@ fn helm_adopts_the_dns_service_also_of_an_upgraded_cluster() {
         }
         f.put(&format!("{KUBE_DNS}?fieldManager=kube-apiserver"), &former).await.ok();
         let apply = format!("{KUBE_DNS}?fieldManager=helm&dryRun=All");
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
             let service = f.get(KUBE_DNS).await.ok();
             if service["metadata"]["annotations"]["meta.helm.sh/release-name"] == "coredns"
@@ -83,6 +84,7 @@ fn helm_adopts_the_dns_service_also_of_an_upgraded_cluster() {
                 assert_eq!(service["spec"]["ports"][1]["targetPort"], 53);
                 break;
             }
+            assert!(tokio::time::Instant::now() < deadline, "the Service was not made adoptable: {service}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });

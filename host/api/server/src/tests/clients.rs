@@ -1,9 +1,9 @@
-//! Callers by their certificates, and what servers that extend the API learn about them.
+//! Client certificates, and the information that aggregated API servers need to verify them.
 
 use super::*;
 
 #[test]
-fn extension_servers_learn_whom_to_trust() {
+fn the_trusted_cas_are_published_for_aggregated_servers() {
     run(async {
         let f = start().await;
         let map = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
@@ -22,7 +22,7 @@ fn extension_servers_learn_whom_to_trust() {
     });
 }
 
-/// An agent with a certificate of its own making.
+/// Starts an agent with a self-signed certificate.
 async fn stranger() -> u16 {
     let listener = TcpListener::bind((IpAddr::from([127, 0, 0, 1]), 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -52,11 +52,11 @@ async fn stranger() -> u16 {
 }
 
 #[test]
-fn other_nodes_agents_sign_their_own_certificates() {
+fn third_party_kubelets_may_use_self_signed_certificates() {
     run(async {
         let f = start().await;
         let port = stranger().await;
-        // `n1` is the node of this server, whose certificate it knows.
+        // `n1` is this server's own node, so its certificate is verified.
         for (node, code) in [("n2", 200), ("n1", 503)] {
             f.post("/api/v1/nodes", &json!({"metadata":{"name":node}})).await.ok();
             let status = json!({"status":{"addresses":[{"type":"InternalIP","address":"127.0.0.1"}],

@@ -1,4 +1,4 @@
-//! Custom types whose versions a webhook converts.
+//! CRDs with a conversion webhook.
 
 use super::crds::{CRDS, until};
 use super::webhooks::{Mock, reviewer};
@@ -12,7 +12,10 @@ const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/place
 /// `hostPort` in v1 is `host` and `port` in v2.
 fn convert(object: &Value, version: &str) -> Value {
     let mut new = object.clone();
-    assert_ne!(object["apiVersion"], version, "who has the version is asked about");
+    assert_ne!(
+        object["apiVersion"], version,
+        "the webhook was called for an object that needs no conversion"
+    );
     new["apiVersion"] = version.into();
     let map = new.as_object_mut().unwrap();
     match version {
@@ -85,7 +88,7 @@ fn every_version_is_served_whatever_is_stored() {
         f.post(CRDS, &definition(&mock)).await.ok();
         until(&f, V2, 200).await;
         f.post(V1, &place("v1", "a", json!({"hostPort": "localhost:8080"}))).await.ok();
-        assert!(mock.asked().is_empty(), "nothing was to convert");
+        assert!(mock.asked().is_empty(), "nothing needed conversion");
         let seen = f.get(&format!("{V2}/a")).await.ok();
         assert_eq!(
             (&seen["host"], &seen["port"], &seen["hostPort"]),
@@ -93,9 +96,9 @@ fn every_version_is_served_whatever_is_stored() {
         );
         assert_eq!(seen["apiVersion"], "example.com/v2");
         f.get(&format!("{V2}/a")).await.ok();
-        assert_eq!(mock.asked().len(), 1, "what was converted is kept");
+        assert_eq!(mock.asked().len(), 1, "conversion results are cached");
 
-        // The other version becomes the stored one; what is there remains as it is.
+        // The storage version changes, and existing objects stay as they are.
         let change = json!([{"op": "replace", "path": "/spec/versions/0/storage", "value": false},
             {"op": "replace", "path": "/spec/versions/1/storage", "value": true}]);
         let crd = f.patch(CRD, "json-patch+json", &change).await.ok();
@@ -112,13 +115,13 @@ fn every_version_is_served_whatever_is_stored() {
             assert_eq!(found, values);
         }
 
-        // Writes in any version, and selectors of that version's fields.
+        // Writes work in any version, and so do selectors on that version's fields.
         f.patch(&format!("{V2}/a"), "merge-patch+json", &json!({"port": "9"})).await.ok();
         assert_eq!(f.get(&format!("{V1}/a")).await.ok()["hostPort"], "localhost:9");
         let applied = place("v1", "b", json!({"hostPort": "example:2"}));
         f.patch(&format!("{V1}/b?fieldManager=me&force=true"), "apply-patch+yaml", &applied).await.ok();
         assert_eq!(f.get(&format!("{V2}/b")).await.ok()["port"], "2");
-        // What `me` owns in one version is not another's in the other one.
+        // A field that `me` owns in one version is not available to another manager in the other version.
         let other = place("v2", "b", json!({"host": "example", "port": "3"}));
         let conflict =
             f.patch(&format!("{V2}/b?fieldManager=you"), "apply-patch+yaml", &other).await.refused(409);
@@ -137,7 +140,7 @@ fn every_version_is_served_whatever_is_stored() {
 }
 
 #[test]
-fn watchers_see_their_version_and_failures_are_told() {
+fn watchers_see_their_version_and_failures_are_reported() {
     run(async {
         let (f, mock) = (start().await, converter().await);
         let mut body = definition(&mock);
@@ -162,7 +165,7 @@ fn watchers_see_their_version_and_failures_are_told() {
         let refusal = f.post(V2, &place("v2", "b", json!({"host": "h", "port": "1"}))).await.refused(500);
         assert_eq!(refusal, "conversion webhook for example.com/v2, Kind=Place failed: not today");
         FAILS.store(false, Ordering::SeqCst);
-        // The type can go although nobody converts its objects any more.
+        // The CRD can be deleted even though its conversion webhook is gone.
         f.post(V2, &place("v2", "b", json!({"host": "h", "port": "1"}))).await.ok();
         FAILS.store(true, Ordering::SeqCst);
         f.delete(CRD, None).await.ok();

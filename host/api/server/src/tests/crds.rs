@@ -1,4 +1,4 @@
-//! CustomResourceDefinitions: what clients and custom controllers do with them.
+//! CustomResourceDefinitions as clients and custom controllers use them.
 
 use super::*;
 
@@ -38,7 +38,7 @@ fn widget(name: &str, spec: Value) -> Value {
     json!({"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":name},"spec":spec})
 }
 
-/// Waits until a request is answered with the code.
+/// Waits until a request returns the code.
 pub(super) async fn until(f: &Fixture, path: &str, code: u16) -> Value {
     let polling = async {
         loop {
@@ -60,7 +60,7 @@ async fn defined() -> Fixture {
 }
 
 #[test]
-fn a_definition_is_accepted_and_its_objects_are_stored_checked_and_pruned() {
+fn a_crd_is_accepted_and_its_objects_are_stored_validated_and_pruned() {
     run(async {
         let f = defined().await;
         let crd = f.get(&format!("{CRDS}/widgets.example.com")).await.ok();
@@ -104,7 +104,7 @@ fn a_definition_is_accepted_and_its_objects_are_stored_checked_and_pruned() {
 }
 
 #[test]
-fn objects_are_watched_patched_scaled_and_their_status_is_apart() {
+fn objects_support_watch_patch_scale_and_status() {
     run(async {
         let f = defined().await;
         let mut events = f.watch(&format!("{WIDGETS}?watch=true"), &[]).await;
@@ -158,7 +158,7 @@ fn server_side_apply_merges_lists_by_their_keys() {
 }
 
 #[test]
-fn discovery_and_openapi_tell_of_the_type() {
+fn discovery_and_openapi_include_the_type() {
     run(async {
         let f = defined().await;
         let list = f.get("/apis/example.com/v1").await.ok();
@@ -182,7 +182,7 @@ fn discovery_and_openapi_tell_of_the_type() {
 }
 
 #[test]
-fn a_changed_definition_counts_at_once_and_a_restart_forgets_nothing() {
+fn a_crd_change_applies_immediately_and_survives_a_restart() {
     run(async {
         let f = defined().await;
         f.post(WIDGETS, &widget("a", json!({"size":2}))).await.ok();
@@ -193,7 +193,7 @@ fn a_changed_definition_counts_at_once_and_a_restart_forgets_nothing() {
             {"op":"add","path":"/spec/versions/1/schema/openAPIV3Schema/properties/spec/properties/more","value":{"type":"string","default":"m"}},
         ]);
         f.patch(&format!("{CRDS}/widgets.example.com"), "json-patch+json", &change).await.ok();
-        assert!(events.next().await.is_none(), "a watch of the old form goes on");
+        assert!(events.next().await.is_none(), "a watch of the old schema is still open");
         f.post(WIDGETS, &widget("b", json!({"size":15}))).await.ok();
         assert_eq!(f.get(&format!("{WIDGETS}/a")).await.ok()["spec"]["more"], "m");
         let second = f.second().await;
@@ -205,7 +205,7 @@ fn a_changed_definition_counts_at_once_and_a_restart_forgets_nothing() {
 }
 
 #[test]
-fn a_deleted_definition_takes_its_objects_with_it_and_waits_for_their_finalizers() {
+fn deleting_a_crd_deletes_its_objects_and_waits_for_their_finalizers() {
     run(async {
         let f = defined().await;
         let mut held = widget("a", json!({"size":2}));
@@ -233,7 +233,7 @@ fn a_deleted_definition_takes_its_objects_with_it_and_waits_for_their_finalizers
 }
 
 #[test]
-fn what_is_not_supported_or_wrong_is_refused_by_name() {
+fn unsupported_or_invalid_fields_are_rejected_by_name() {
     run(async {
         let f = start().await;
         let schema = "/spec/versions/1/schema/openAPIV3Schema/properties/spec";
@@ -314,7 +314,7 @@ fn names_that_are_taken_are_not_accepted() {
     });
 }
 
-/// A definition of one version, without defaults.
+/// A CRD with one version and no defaults.
 fn plain(properties: Value) -> Value {
     let mut body = definition();
     let schema = json!({"type":"object","properties":{"spec":{"type":"object","properties":properties}}});
@@ -324,7 +324,7 @@ fn plain(properties: Value) -> Value {
 }
 
 #[test]
-fn what_a_new_schema_does_not_know_is_not_shown_any_more() {
+fn fields_removed_from_the_schema_are_pruned_on_read() {
     run(async {
         let f = start().await;
         let field = json!({"type":"integer"});
@@ -338,7 +338,7 @@ fn what_a_new_schema_does_not_know_is_not_shown_any_more() {
         f.patch(&format!("{CRDS}/widgets.example.com"), "json-patch+json", &change).await.ok();
         assert_eq!(f.get(&path).await.ok()["spec"], json!({"size":1}));
         assert_eq!(f.get(WIDGETS).await.ok()["items"][0]["spec"], json!({"size":1}));
-        // Without a subresource, the status is a field as any other, and grows the generation.
+        // Without the subresource, the status is an ordinary field and increments the generation.
         let change = json!({"spec":{"size":2}});
         assert_eq!(f.patch(&path, "merge-patch+json", &change).await.ok()["metadata"]["generation"], 2);
         assert_eq!(f.get(&format!("{path}/status")).await.code, 404);
@@ -347,14 +347,14 @@ fn what_a_new_schema_does_not_know_is_not_shown_any_more() {
 }
 
 #[test]
-fn versions_come_and_go_while_objects_are_stored() {
+fn versions_can_be_added_and_removed_while_objects_exist() {
     run(async {
         let f = defined().await;
         let path = format!("{CRDS}/widgets.example.com");
         f.post(WIDGETS, &widget("a", json!({"size":2}))).await.ok();
         let other = "/apis/example.com/v1beta1/namespaces/default/widgets/a";
         assert_eq!(f.get(other).await.ok()["apiVersion"], "example.com/v1beta1");
-        // v1beta1 becomes the form that is stored; both remain stored until somebody says otherwise.
+        // v1beta1 becomes the storage version. Both stay in `storedVersions` until a user removes one.
         let change = json!([{"op":"replace","path":"/spec/versions/0/storage","value":true},
             {"op":"replace","path":"/spec/versions/1/storage","value":false}]);
         let crd = f.patch(&path, "json-patch+json", &change).await.ok();
@@ -373,7 +373,7 @@ fn versions_come_and_go_while_objects_are_stored() {
         f.patch(&path, "json-patch+json", &change).await.ok();
         assert_eq!(f.get(WIDGETS).await.code, 404);
         assert_eq!(f.get(other).await.ok()["spec"]["size"], 3);
-        // A version that is not served is not there.
+        // A version that is not served is not found.
         let change = json!([{"op":"replace","path":"/spec/versions/0/served","value":false}]);
         f.patch(&path, "json-patch+json", &change).await.ok();
         assert_eq!(f.get(other).await.code, 404);
@@ -382,7 +382,7 @@ fn versions_come_and_go_while_objects_are_stored() {
 }
 
 #[test]
-fn a_deprecated_version_warns_whoever_uses_it() {
+fn a_deprecated_version_returns_a_warning() {
     run(async {
         let f = start().await;
         let mut body = definition();

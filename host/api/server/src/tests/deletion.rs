@@ -1,9 +1,9 @@
-//! Deletion: grace, finalizers, propagation, preconditions, collections, namespaces.
+//! Deletion: grace periods, finalizers, propagation, preconditions, collections and namespaces.
 
 use super::*;
 
 #[test]
-fn plain_objects_go_at_once_and_answer_with_a_status() {
+fn plain_objects_are_deleted_immediately_and_return_a_status() {
     run(async {
         let f = start().await;
         let made = f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -39,7 +39,7 @@ fn finalizers_hold_an_object_until_the_last_is_gone() {
 }
 
 #[test]
-fn pods_get_their_grace_and_a_second_delete_shortens_it() {
+fn pods_get_a_grace_period_and_a_second_delete_shortens_it() {
     run(async {
         let f = start().await;
         f.post(PODS, &pod("p")).await.ok();
@@ -85,9 +85,9 @@ fn propagation_becomes_finalizers_and_preconditions_are_kept() {
     });
 }
 
-/// As `DefaultGarbageCollectionPolicy` of upstream's strategies has it.
+/// This matches `DefaultGarbageCollectionPolicy` in upstream's strategies.
 #[test]
-fn where_a_delete_names_no_policy_the_type_says_what_becomes_of_dependents() {
+fn the_default_propagation_policy_depends_on_the_type() {
     run(async {
         let f = start().await;
         let controllers = "/api/v1/namespaces/default/replicationcontrollers";
@@ -95,7 +95,7 @@ fn where_a_delete_names_no_policy_the_type_says_what_becomes_of_dependents() {
             json!({"metadata": {"name": name, "finalizers": finalizers},
                 "spec": {"replicas": 0, "template": deployment("a")["spec"]["template"]}})
         };
-        let finalizers = |answer: Answer| answer.ok()["metadata"]["finalizers"].clone();
+        let finalizers = |answer: TestResponse| answer.ok()["metadata"]["finalizers"].clone();
         for name in ["a", "b"] {
             f.post(controllers, &controller(name, json!([]))).await.ok();
         }
@@ -111,7 +111,7 @@ fn where_a_delete_names_no_policy_the_type_says_what_becomes_of_dependents() {
         f.post(DEPLOYMENTS, &deployment("d")).await.ok();
         f.delete(&format!("{DEPLOYMENTS}/d"), None).await.ok();
         f.get(&format!("{DEPLOYMENTS}/d")).await.refused(404);
-        // Nobody collects events, so they wait for nobody.
+        // Events are not garbage collected, so they get no finalizer.
         let events = "/api/v1/namespaces/default/events";
         let event =
             json!({"metadata": {"name": "e"}, "involvedObject": {"kind": "Pod", "namespace": "default"}});
@@ -136,7 +136,7 @@ fn collections_are_deleted_by_selector() {
 }
 
 #[test]
-fn namespaces_terminate_and_go_when_finalized() {
+fn namespaces_terminate_and_are_removed_when_finalized() {
     run(async {
         let f = start().await;
         let space = json!({"apiVersion":"v1","kind":"Namespace","metadata":{"name":"x"}});
@@ -165,7 +165,7 @@ fn evictions_delete_pods() {
 }
 
 #[test]
-fn events_vanish_after_their_time() {
+fn events_expire() {
     run(async {
         let f = start_with(|c| c.event_ttl = Duration::ZERO).await;
         let event =
@@ -182,7 +182,7 @@ fn events_vanish_after_their_time() {
 }
 
 #[test]
-fn of_too_many_events_the_oldest_of_the_loudest_namespace_go() {
+fn surplus_events_are_deleted_oldest_first_from_the_largest_namespace() {
     run(async {
         let f = start_with(|c| c.max_events = 5).await;
         let events = |namespace: &str| format!("/api/v1/namespaces/{namespace}/events");

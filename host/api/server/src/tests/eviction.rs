@@ -1,4 +1,4 @@
-//! Evictions, and the budgets that refuse them.
+//! Evictions and PodDisruptionBudgets.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn eviction(name: &str) -> Value {
 }
 
 impl Fixture {
-    /// A pod that runs, with the label `app=web`.
+    /// Creates a running pod with the label `app=web`.
     async fn running(&self, name: &str, ready: &str) {
         let mut p = pod(name);
         p["metadata"]["labels"] = json!({"app": "web"});
@@ -19,7 +19,7 @@ impl Fixture {
         self.patch(&format!("{PODS}/{name}/status"), "merge-patch+json", &status).await.ok();
     }
 
-    /// A budget for `app=web`, with the status that its controller would write.
+    /// Creates a PodDisruptionBudget for `app=web`, with the status that its controller would write.
     async fn budget(&self, name: &str, spec: Value, allowed: i64, healthy: i64, desired: i64) {
         let mut spec = spec;
         spec["selector"] = json!({"matchLabels": {"app": "web"}});
@@ -30,13 +30,13 @@ impl Fixture {
         self.patch(&format!("{BUDGETS}/{name}/status"), "merge-patch+json", &status).await.ok();
     }
 
-    async fn evict(&self, name: &str) -> Answer {
+    async fn evict(&self, name: &str) -> TestResponse {
         self.post(&format!("{PODS}/{name}/eviction"), &eviction(name)).await
     }
 }
 
 #[test]
-fn a_budget_lets_as_many_pods_go_as_it_can_spare() {
+fn a_pdb_limits_evictions_to_the_allowed_disruptions() {
     run(async {
         let f = start().await;
         for name in ["a", "b"] {
@@ -66,13 +66,13 @@ fn a_budget_lets_as_many_pods_go_as_it_can_spare() {
         let words = refused.refused(429);
         assert_eq!(words, "Cannot evict pod as it would violate the pod's disruption budget.");
         assert!(f.get(&format!("{PODS}/b")).await.ok()["metadata"]["deletionTimestamp"].is_null());
-        // One that is going already needs no allowance.
+        // A pod that is already terminating does not consume a disruption.
         assert_eq!(f.evict("a").await.code, 201);
     });
 }
 
 #[test]
-fn an_evicted_pod_says_so_without_a_budget_too() {
+fn an_evicted_pod_gets_the_condition_without_a_pdb() {
     run(async {
         let f = start().await;
         f.running("a", "True").await;
@@ -101,7 +101,7 @@ fn an_evicted_pod_says_so_without_a_budget_too() {
 }
 
 #[test]
-fn a_budget_that_nobody_counted_yet_is_asked_again_later() {
+fn an_unprocessed_pdb_asks_the_client_to_retry() {
     run(async {
         let f = start().await;
         f.running("a", "True").await;
@@ -124,7 +124,7 @@ fn a_budget_that_nobody_counted_yet_is_asked_again_later() {
 }
 
 #[test]
-fn a_pod_that_is_not_ready_may_go_where_enough_others_are() {
+fn an_unready_pod_can_be_evicted_if_enough_others_are_ready() {
     run(async {
         let f = start().await;
         for name in ["a", "b"] {

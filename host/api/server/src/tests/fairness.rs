@@ -1,4 +1,4 @@
-//! Who floods the server waits; the others do not.
+//! A client that floods the server is queued, and other clients are not affected.
 
 use super::crds::until;
 use super::*;
@@ -7,7 +7,7 @@ use std::time::Instant;
 const FLOW: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 
 #[test]
-fn answers_say_of_which_schema_and_level_they_are() {
+fn responses_name_their_flow_schema_and_priority_level() {
     run(async {
         let f = start().await;
         let schema = until(&f, &format!("{FLOW}/flowschemas/exempt"), 200).await;
@@ -29,7 +29,7 @@ fn answers_say_of_which_schema_and_level_they_are() {
             row.ok()["rows"][0]["cells"].as_array().unwrap()[..6],
             [json!("system"), json!("Limited"), json!(30), json!(64), json!(6), json!(50)]
         );
-        // What a schema refers to may be missing.
+        // The level that a schema refers to may be missing.
         let mut other = json!({"metadata": {"name": "mine"}, "spec": schema["spec"].clone()});
         other["spec"]["matchingPrecedence"] = 5.into();
         other["spec"]["priorityLevelConfiguration"]["name"] = "nowhere".into();
@@ -50,11 +50,11 @@ fn answers_say_of_which_schema_and_level_they_are() {
 }
 
 #[test]
-fn a_full_level_refuses_and_others_go_on() {
+fn a_full_level_rejects_requests_and_others_continue() {
     run(async {
         let f = start().await;
         until(&f, &format!("{FLOW}/flowschemas/global-default"), 200).await;
-        // One seat without queues for whoever is nobody.
+        // One seat and no queues for anonymous users.
         let level = json!({"metadata": {"name": "tight"}, "spec": {"type": "Limited",
             "limited": {"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"}}}});
         f.post(&format!("{FLOW}/prioritylevelconfigurations"), &level).await.ok();

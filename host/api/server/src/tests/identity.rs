@@ -1,4 +1,4 @@
-//! Users whom others know: issuers of tokens, and a server that is asked.
+//! External authentication: token issuers and webhooks.
 
 use super::*;
 use crate::{AuthenticationConfig, AuthorizationWebhookConfig, TokenIssuers, TokenWebhookConfig};
@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 
 const ME: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
-/// The user of a token, once the server knows one for whom `is_meant`.
-async fn user(f: &Fixture, token: &str, is_meant: impl Fn(&Value) -> bool) -> Value {
+/// Waits until a token authenticates as a user that satisfies `is_expected`, and returns the user.
+async fn user(f: &Fixture, token: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
     let polling = async {
         loop {
             let me = f.call(Caller::Token(token), "POST", ME, &[], "{}").await;
             let user = &me.body["status"]["userInfo"];
-            if me.code == 201 && is_meant(user) {
+            if me.code == 201 && is_expected(user) {
                 return user.clone();
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, polling).await.expect("nobody knows the token")
+    tokio::time::timeout(TIMEOUT, polling).await.expect("the token was not authenticated")
 }
 
 fn configure(path: &Path, issuer: &Fixture, prefix: &str) {
@@ -37,9 +37,9 @@ fn configure(path: &Path, issuer: &Fixture, prefix: &str) {
 }
 
 #[test]
-fn tokens_of_another_issuer_are_believed_as_they_are_configured() {
+fn tokens_of_an_external_issuer_are_accepted_as_configured() {
     run(async {
-        // A cluster issues tokens as any provider of OpenID Connect.
+        // A cluster issues tokens like any OpenID Connect provider.
         let issuer = start_with(|config| {
             config.service_account_issuer = format!("https://127.0.0.1:{}", config.secure_port);
         })
@@ -81,7 +81,7 @@ fn tokens_of_another_issuer_are_believed_as_they_are_configured() {
     });
 }
 
-/// A kubeconfig that names a review of a server.
+/// Writes a kubeconfig that points to a server's review endpoint.
 fn kubeconfig(directory: &Path, of: &Fixture, review: &str) -> PathBuf {
     let (ca, admin) = (&of.pki.ca.certificate, &of.pki.leaves.admin);
     let settings = json!({"current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
@@ -95,7 +95,7 @@ fn kubeconfig(directory: &Path, of: &Fixture, review: &str) -> PathBuf {
 }
 
 #[test]
-fn another_server_is_asked_who_somebody_is_and_what_he_may_do() {
+fn webhooks_authenticate_and_authorize_users() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
         let tokens = directory.path().join("tokens.csv");
@@ -131,7 +131,7 @@ fn another_server_is_asked_who_somebody_is_and_what_he_may_do() {
         f.call(Caller::Token("unknown"), "POST", ME, &[], "{}").await.refused(401);
         f.call(Caller::Token("known"), "GET", PODS, &[], "").await.ok();
         f.call(Caller::Token("known"), "GET", MAPS, &[], "").await.refused(403);
-        // What was answered counts for a while.
+        // The responses are cached for a while.
         asked.cancel.cancel();
         f.call(Caller::Token("known"), "GET", PODS, &[], "").await.ok();
     });

@@ -60,7 +60,7 @@ fn strings(count: usize, schema: impl Fn(usize) -> Value) -> Value {
 }
 
 #[track_caller]
-fn says(answer: Answer, code: u16, expected: &str) {
+fn says(answer: TestResponse, code: u16, expected: &str) {
     assert!(answer.text.len() < 1 << 20);
     let message = answer.refused(code);
     assert!(message.contains(expected), "{message}");
@@ -125,7 +125,7 @@ fn long_lists_errors_warnings_and_selectors_are_bounded() {
 }
 
 #[test]
-fn whatever_depth_is_stored_can_be_changed() {
+fn objects_of_any_stored_depth_can_be_changed() {
     run(async {
         let f = with_crd(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})).await;
         let nested = |depth, key: &str| (0..depth).fold(json!(1), |inner, _| json!({key: inner}));
@@ -136,7 +136,7 @@ fn whatever_depth_is_stored_can_be_changed() {
         assert!(f.get(THINGS).await.ok().is_object());
         f.patch(&path, MERGE, &json!({"spec": nested(100, "b")})).await.refused(422);
 
-        // As version 0.1.0 stored it: the `managedFields` are deeper than a parser reads.
+        // As version 0.1.0 stored it, with `managedFields` deeper than the parser's limit.
         stored["spec"] = nested(124, "a");
         stored["metadata"]["managedFields"][0]["fieldsV1"] = json!({"f:spec": nested(124, "f:a")});
         store_unchecked(&f, ("example.com", "things"), stored).await;

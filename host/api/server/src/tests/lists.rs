@@ -19,7 +19,7 @@ fn names(list: &Value) -> Vec<String> {
 }
 
 #[test]
-fn pages_show_one_revision_whatever_happens_meanwhile() {
+fn pages_show_one_revision_despite_concurrent_writes() {
     run(async {
         let f = start().await;
         fill(&f, 5).await;
@@ -44,7 +44,7 @@ fn pages_show_one_revision_whatever_happens_meanwhile() {
 }
 
 #[test]
-fn what_a_page_leaves_is_counted() {
+fn remaining_items_are_counted() {
     run(async {
         let f = start().await;
         fill(&f, 7).await;
@@ -87,7 +87,7 @@ fn every_page_is_reached_with_any_page_size() {
 }
 
 #[test]
-fn revisions_are_read_as_asked() {
+fn lists_honor_the_requested_revision() {
     run(async {
         let f = start().await;
         fill(&f, 2).await;
@@ -132,7 +132,7 @@ fn the_rest_of_an_expired_list_can_still_be_read() {
 }
 
 #[test]
-fn selectors_select() {
+fn selectors_filter_lists() {
     run(async {
         let f = start().await;
         fill(&f, 4).await;
@@ -227,7 +227,7 @@ fn discovery_and_openapi_are_served_and_cached() {
 }
 
 #[test]
-fn large_answers_are_compressed_for_who_asks() {
+fn large_responses_are_compressed_on_request() {
     run(async {
         let f = start().await;
         let at = "/api/v1/namespaces/default/configmaps";
@@ -240,7 +240,7 @@ fn large_answers_are_compressed_for_who_asks() {
 }
 
 #[test]
-fn a_long_list_that_the_cache_has_forgotten_comes_whole_from_the_store() {
+fn a_long_list_at_an_uncached_revision_is_read_from_the_store() {
     run(async {
         let f = start().await;
         let names: Vec<String> = (0..260).map(|at| format!("m{at:03}")).collect();
@@ -248,7 +248,7 @@ fn a_long_list_that_the_cache_has_forgotten_comes_whole_from_the_store() {
             f.post(MAPS, &config_map(name, json!({}), "1")).await.ok();
         }
         let mut page = f.get(&format!("{MAPS}?limit=10")).await.ok();
-        // The second page has lost an object, and where the third would be there are only new ones.
+        // An object was deleted from the second page, and the key range of the third has only new objects.
         f.delete(&format!("{MAPS}/m012"), None).await.ok();
         for at in 0..30 {
             f.post(MAPS, &config_map(&format!("m020-{at}"), json!({}), "1")).await.ok();

@@ -1,4 +1,4 @@
-//! The API in process: the same objects, the same pipeline, the same refusals.
+//! The in-process API has the same objects, pipeline and errors as HTTPS.
 
 use super::*;
 use futures::StreamExt;
@@ -52,7 +52,7 @@ fn readers_in_process_share_the_caches_objects() {
 }
 
 #[test]
-fn an_informer_follows() {
+fn an_informer_receives_changes() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::master("test"));
@@ -117,7 +117,7 @@ impl Admission for Labels {
 }
 
 #[test]
-fn admission_changes_refuses_and_warns() {
+fn admission_mutates_rejects_and_warns() {
     run(async {
         let f = start().await;
         f.server.set_admission(Arc::new(Labels));

@@ -5,7 +5,8 @@ use super::*;
 const NODES: &str = "/api/v1/nodes";
 const AGENT: [(&str, &str); 1] = [("user-agent", "orlop-agent/0.1.0")];
 
-/// The nodes `n1`, which is [`Caller::Node`], and `n2`, each with a pod of its name. Private fields say `private`.
+/// Creates the nodes `n1`, which is [`Caller::Node`], and `n2`, each with a pod of the same name. Private fields
+/// contain `private`.
 async fn two_nodes() -> Fixture {
     let f = start().await;
     for name in ["n1", "n2"] {
@@ -19,7 +20,7 @@ async fn two_nodes() -> Fixture {
             .await
             .ok();
     }
-    // The authorizer looks at the cache, which a read waits for.
+    // The authorizer reads the cache, and a GET waits until the cache is current.
     f.get(PODS).await.ok();
     f
 }
@@ -115,7 +116,7 @@ fn an_agent_gets_the_network_fields_of_all_pods_and_nodes() {
 }
 
 #[test]
-fn an_orlop_node_must_show_its_own_serving_certificate() {
+fn an_orlop_node_must_present_its_own_serving_certificate() {
     run(async {
         let f = start().await;
         streams::bound_pod(&f).await;

@@ -1,9 +1,9 @@
-//! Patches of all four kinds, and who owns what afterwards.
+//! All four patch types, and the resulting field ownership.
 
 use super::*;
 
 #[test]
-fn the_three_plain_patches_change_what_they_say() {
+fn json_merge_and_strategic_patches_are_applied() {
     run(async {
         let f = start().await;
         f.post(DEPLOYMENTS, &deployment("d")).await.ok();
@@ -27,7 +27,7 @@ fn the_three_plain_patches_change_what_they_say() {
 }
 
 #[test]
-fn apply_creates_owns_conflicts_and_gives_up() {
+fn apply_creates_owns_conflicts_and_releases_fields() {
     run(async {
         let f = start().await;
         let path = format!("{MAPS}/a");

@@ -1,4 +1,4 @@
-//! Admission policies and rules in CEL: what users write, and what clients are told.
+//! CEL admission policies and validation rules, and their error messages.
 
 use super::crds::{CRDS, until};
 use super::*;
@@ -7,8 +7,8 @@ const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// Stores an object, which is in force once the server has seen it.
-async fn put_in_force(f: &Fixture, resource: &str, name: &str, spec: Value) {
+/// Stores an object and waits until it has taken effect.
+async fn put_and_wait(f: &Fixture, resource: &str, name: &str, spec: Value) {
     let object = json!({"metadata": {"name": name}, "spec": spec});
     let made = f.post(&format!("{GROUP}/{resource}"), &object).await.ok();
     let revision = made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
@@ -20,12 +20,12 @@ fn rules(group: &str, resource: &str) -> Value {
         "operations": ["CREATE", "UPDATE"], "resources": [resource]}]})
 }
 
-/// Stores a policy that checks, and binds it.
+/// Stores a validating policy and binds it.
 async fn check(f: &Fixture, name: &str, spec: Value, binding: Value) {
-    put_in_force(f, "validatingadmissionpolicies", name, spec).await;
+    put_and_wait(f, "validatingadmissionpolicies", name, spec).await;
     let mut binding = binding;
     binding["policyName"] = name.into();
-    put_in_force(f, "validatingadmissionpolicybindings", name, binding).await;
+    put_and_wait(f, "validatingadmissionpolicybindings", name, binding).await;
 }
 
 fn with_replicas(name: &str, replicas: i64) -> Value {
@@ -45,12 +45,12 @@ fn a_policy_checks_what_it_is_bound_to() {
                 {"expression": "variables.n > 1", "message": "wants more than one"},
                 {"expression": "variables.n < 5", "reason": "Forbidden",
                     "messageExpression": "'at most 4 in ' + namespaceObject.metadata.name + ', not ' + string(variables.n)"}]});
-        put_in_force(&f, "validatingadmissionpolicies", "count", spec).await;
-        // Until somebody binds it, it says nothing.
+        put_and_wait(&f, "validatingadmissionpolicies", "count", spec).await;
+        // A policy has no effect until it is bound.
         f.post(DEPLOYMENTS, &with_replicas("before", 1)).await.ok();
         let binding = json!({"policyName": "count", "validationActions": ["Deny"],
             "matchResources": {"objectSelector": {"matchLabels": {"checked": "yes"}}}});
-        put_in_force(&f, "validatingadmissionpolicybindings", "b", binding).await;
+        put_and_wait(&f, "validatingadmissionpolicybindings", "b", binding).await;
         f.post(DEPLOYMENTS, &with_replicas("unlabelled", 1)).await.ok();
         let labelled = |name: &str, replicas| {
             let mut object = with_replicas(name, replicas);
@@ -98,7 +98,7 @@ fn parameters_come_from_objects_that_the_binding_names() {
             refused.ends_with("failed expression: object.spec.replicas <= int(params.data.k)"),
             "{refused}"
         );
-        // A selector finds several; each of them counts.
+        // A selector matches several objects, and each of them applies.
         let binding = json!({"validationActions": ["Deny"],
             "paramRef": {"selector": {"matchLabels": {"kind": "limit"}}, "parameterNotFoundAction": "Allow"}});
         check(&f, "each", spec, binding).await;
@@ -109,7 +109,7 @@ fn parameters_come_from_objects_that_the_binding_names() {
 }
 
 #[test]
-fn warnings_let_pass_and_failures_follow_their_policy() {
+fn warnings_do_not_block_and_failures_follow_the_failure_policy() {
     run(async {
         let f = start().await;
         let rule = |source: &str, failure: &str| {
@@ -144,7 +144,7 @@ fn warnings_let_pass_and_failures_follow_their_policy() {
 }
 
 #[test]
-fn expressions_ask_what_the_user_may_do() {
+fn expressions_can_call_the_authorizer() {
     run(async {
         let f = start().await;
         let spec = json!({"matchConstraints": rules("", "configmaps"), "validations": [
@@ -156,12 +156,12 @@ fn expressions_ask_what_the_user_may_do() {
 }
 
 #[test]
-fn the_status_says_where_expressions_do_not_fit_their_types() {
+fn the_status_reports_type_checking_warnings() {
     run(async {
         let f = start().await;
         let spec = json!({"matchConstraints": rules("apps", "deployments"), "validations": [
             {"expression": "object.spec.replicas > 1"}, {"expression": "object.spec.replicass > 1"}]});
-        put_in_force(&f, "validatingadmissionpolicies", "typo", spec).await;
+        put_and_wait(&f, "validatingadmissionpolicies", "typo", spec).await;
         let polling = async {
             loop {
                 let policy = f.get(&format!("{GROUP}/validatingadmissionpolicies/typo")).await.ok();
@@ -184,7 +184,7 @@ fn the_status_says_where_expressions_do_not_fit_their_types() {
 }
 
 #[test]
-fn policies_change_objects_and_are_asked_again() {
+fn mutating_policies_change_objects_and_are_reinvoked() {
     run(async {
         let f = start().await;
         let policy = |again: &str, mutation: Value| json!({"matchConstraints": rules("apps", "deployments"), "reinvocationPolicy": again, "mutations": [mutation]});
@@ -193,8 +193,8 @@ fn policies_change_objects_and_are_asked_again() {
         let patch = json!({"patchType": "JSONPatch", "jsonPatch": {"expression":
             "[JSONPatch{op: 'add', path: '/metadata/annotations', value: {'by': 'b'}}, JSONPatch{op: 'replace', path: '/spec/replicas', value: 2}]"}});
         for (name, again, mutation) in [("a", "IfNeeded", apply), ("b", "Never", patch)] {
-            put_in_force(&f, "mutatingadmissionpolicies", name, policy(again, mutation)).await;
-            put_in_force(&f, "mutatingadmissionpolicybindings", name, json!({"policyName": name})).await;
+            put_and_wait(&f, "mutatingadmissionpolicies", name, policy(again, mutation)).await;
+            put_and_wait(&f, "mutatingadmissionpolicybindings", name, json!({"policyName": name})).await;
         }
         let made = f.post(DEPLOYMENTS, &with_replicas("x", 1)).await.ok();
         assert_eq!(made["metadata"]["annotations"], json!({"by": "b"}));
@@ -203,11 +203,11 @@ fn policies_change_objects_and_are_asked_again() {
             (&json!(2), &json!("true"))
         );
         assert_eq!(made["spec"]["template"]["spec"]["containers"][0]["image"], "busybox");
-        // What is one unit is not merged.
+        // Atomic values are not merged.
         let unit = json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression":
             "Object{spec: Object.spec{selector: Object.spec.selector{matchLabels: {'a': 'b'}}}}"}});
-        put_in_force(&f, "mutatingadmissionpolicies", "c", policy("Never", unit)).await;
-        put_in_force(&f, "mutatingadmissionpolicybindings", "c", json!({"policyName": "c"})).await;
+        put_and_wait(&f, "mutatingadmissionpolicies", "c", policy("Never", unit)).await;
+        put_and_wait(&f, "mutatingadmissionpolicybindings", "c", json!({"policyName": "c"})).await;
         let refused = f.post(DEPLOYMENTS, &with_replicas("y", 1)).await;
         let message = refused.body["message"].as_str().unwrap().to_owned();
         assert!(message.starts_with("policy 'c' with binding 'c' denied request: invalid ApplyConfiguration: may not mutate atomic"), "{message}");
@@ -215,7 +215,7 @@ fn policies_change_objects_and_are_asked_again() {
 }
 
 #[test]
-fn rules_of_a_custom_type_are_kept() {
+fn crd_validation_rules_are_enforced() {
     run(async {
         let f = start().await;
         let definition = |rules: Value| {

@@ -1,4 +1,4 @@
-//! Answers as typed Go clients like them best.
+//! Protobuf responses, which typed Go clients prefer.
 
 use super::*;
 use orlop_apimachinery::Gvk;
@@ -16,7 +16,7 @@ impl Fixture {
     }
 }
 
-/// The kind and the object of a body.
+/// Decodes the kind and the object of a body.
 fn read(body: &[u8]) -> (Gvk, Value) {
     let Envelope { gvk, raw } = envelope(body).unwrap();
     let id = schemas().by_kind(&gvk).unwrap();
@@ -26,7 +26,7 @@ fn read(body: &[u8]) -> (Gvk, Value) {
 }
 
 #[test]
-fn objects_lists_and_refusals_come_as_protobuf() {
+fn objects_lists_and_errors_are_encoded_as_protobuf() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("m", json!({"a": "b"}), "1")).await.ok();
@@ -54,10 +54,10 @@ fn objects_lists_and_refusals_come_as_protobuf() {
         assert_eq!((code, &*gvk.kind, &status["reason"]), (404, "Status", &"NotFound".into()));
         let (_, kind, body) = f.bytes("/apis/apps/v1", &both).await;
         assert_eq!((kind.as_str(), &*read(&body).0.kind), (PROTOBUF, "APIResourceList"));
-        // To Go, verbs are a message with a list in it.
+        // In Go, the verbs are a message that contains a list.
         let verbs = b"\x22\x14\x0a\x03get\x0a\x05patch\x0a\x06update";
         assert!(body.windows(verbs.len()).any(|at| at == verbs));
-        // Of a Table there is no such form.
+        // A Table has no protobuf encoding.
         let table = format!("{PROTOBUF};as=Table;v=v1;g=meta.k8s.io");
         assert_eq!(f.bytes(MAPS, &table).await.0, 406);
         let (_, kind, _) =
@@ -70,7 +70,7 @@ fn objects_lists_and_refusals_come_as_protobuf() {
 }
 
 #[test]
-fn events_come_with_their_length_before_them() {
+fn events_are_length_prefixed() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
@@ -87,7 +87,7 @@ fn events_come_with_their_length_before_them() {
 }
 
 #[test]
-fn schemas_of_definitions_have_the_messages_of_go() {
+fn crd_schemas_use_the_go_message_layout() {
     run(async {
         let f = start().await;
         let schema = json!({"type": "object", "properties": {

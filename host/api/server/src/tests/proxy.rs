@@ -1,4 +1,4 @@
-//! The proxy before a backend that we control.
+//! The proxy in front of a mock backend.
 
 use super::*;
 use crate::proxy::{Backend, Destination, relay};
@@ -15,13 +15,13 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Under which path the backend is shown.
+/// The path at which the backend is exposed.
 const BASE: &str = "/api/v1/namespaces/default/pods/p/proxy";
 const PAGE: &str = "<a href='/next'>next</a><a href='http://example.com/'>away</a>";
 
 type Pieces = futures::stream::BoxStream<'static, Result<Frame<Bytes>, std::io::Error>>;
 
-/// Counts the pieces that an endless answer has sent.
+/// Counts the chunks that an endless response has sent.
 type Count = Arc<AtomicUsize>;
 
 fn endless(count: Count) -> Pieces {
@@ -55,7 +55,7 @@ async fn backend(
         "/away" => builder.status(302).header("location", "http://example.com/").body(full("")),
         "/endless" => builder.body(Either::Right(StreamBody::new(endless(count)))),
         "/broken" => {
-            // Breaks off once the client has seen that it begins.
+            // Aborts once the client has seen the start of the response.
             let seen = async move {
                 while count.load(Ordering::SeqCst) == 0 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -71,7 +71,7 @@ async fn backend(
             tokio::task::spawn_local(async move {
                 let mut stream = TokioIo::new(upgrade.await.unwrap());
                 stream.write_all(b"hello").await.unwrap();
-                // A backend that neither speaks nor goes.
+                // A backend that neither responds nor closes.
                 let mut rest = Vec::new();
                 let _ = stream.read_to_end(&mut rest).await;
                 count.fetch_add(rest.len(), Ordering::SeqCst);
@@ -92,7 +92,7 @@ async fn backend(
     .unwrap()
 }
 
-/// A server whose proxy stands before [`backend`]; the counter is the backend's.
+/// Starts a server that proxies to [`backend`], and returns it with the backend's counter.
 async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
     let local = IpAddr::from([127, 0, 0, 1]);
     let behind = TcpListener::bind((local, 0)).await.unwrap();
@@ -125,7 +125,7 @@ async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
                     let peer = Arc::new(orlop_serving::Peer::new(Some(local), Vec::new()));
                     let request = HttpRequest::new(request, peer, 1024);
                     let path = request.path.strip_prefix(BASE).unwrap().to_owned();
-                    // Nobody listens on port 1.
+                    // Nothing listens on port 1.
                     let port = if path == "/nobody" { 1 } else { to.port() };
                     let backend = Backend { ip: local, port, tls: None, name: None };
                     let to = Destination { backend, base: BASE.to_owned(), path };
@@ -223,7 +223,7 @@ fn redirects_and_links_lead_through_the_proxy_and_are_not_followed() {
 }
 
 #[test]
-fn a_backend_that_fails_is_told_from_one_that_ends() {
+fn a_failing_backend_is_distinguished_from_a_finished_one() {
     run(async {
         let f = start().await;
         let (to, count) = proxy(&f).await;
@@ -237,18 +237,18 @@ fn a_backend_that_fails_is_told_from_one_that_ends() {
         let broken = ask(to, "GET", "/broken", &[], "").await;
         count.fetch_add(1, Ordering::SeqCst);
         assert_eq!(broken.status().as_u16(), 200);
-        assert!(broken.into_body().collect().await.is_err(), "half an answer is no answer");
+        assert!(broken.into_body().collect().await.is_err(), "a truncated response must fail");
     });
 }
 
 #[test]
-fn an_endless_backend_waits_for_its_client_and_goes_with_it() {
+fn an_endless_backend_gets_backpressure_and_ends_with_its_client() {
     run(async {
         let f = start().await;
         let (to, count) = proxy(&f).await;
         let mut answer = ask(to, "GET", "/endless", &[], "").await;
         answer.body_mut().frame().await.unwrap().unwrap();
-        // Sockets hold some; the proxy itself holds nothing more.
+        // The sockets buffer some data, but the proxy itself buffers nothing.
         let settled = async {
             loop {
                 let before = count.load(Ordering::SeqCst);
@@ -297,8 +297,6 @@ fn an_upgrade_is_a_pipe_that_ends_with_either_side() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, told)
-            .await
-            .expect("the backend does not hear that the client has gone");
+        tokio::time::timeout(TIMEOUT, told).await.expect("the backend did not see the client disconnect");
     });
 }

@@ -1,4 +1,4 @@
-//! Quotas while many write at the same time, on more than one master.
+//! Quotas with concurrent writers on several masters.
 
 use super::*;
 use futures::future::join_all;
@@ -6,7 +6,7 @@ use orlop_client::{ApiClient, ResourceRef, WriteOptions};
 
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 
-/// Stores a quota and does what its controller does: the status says what is in force.
+/// Stores a quota and writes its status as the controller would. The status defines the enforced limits.
 async fn limit(f: &Fixture, name: &str, spec: Value) {
     f.post(QUOTAS, &json!({"metadata": {"name": name}, "spec": spec})).await.ok();
     settle(f, name, &spec["hard"]).await;
@@ -29,7 +29,7 @@ fn small(name: &str) -> Value {
 }
 
 #[test]
-fn what_is_there_what_comes_and_what_goes_is_counted() {
+fn existing_created_and_deleted_objects_are_counted() {
     run(async {
         let f = start().await;
         f.post(PODS, &small("a")).await.ok();
@@ -62,7 +62,7 @@ fn what_is_there_what_comes_and_what_goes_is_counted() {
         );
         f.delete(&format!("{PODS}/b"), None).await.ok();
         assert_eq!(used(&f, "q").await, json!({"count/configmaps": "1", "pods": "0", "requests.cpu": "0"}));
-        // Another limit is in force when the status says so, and what is written there as used is what is used.
+        // A new limit takes effect when the status has it, and a status write recomputes the usage.
         f.patch(&format!("{QUOTAS}/q"), "merge-patch+json", &json!({"spec": {"hard": {"pods": "0"}}}))
             .await
             .ok();
@@ -122,7 +122,7 @@ fn no_number_of_masters_and_writers_exceeds_a_quota() {
             let at = ResourceRef { gvr: &gvr, namespace: "default", name: "", subresource: "" };
             master.create(at, body.clone(), &WriteOptions::default()).await.is_ok()
         };
-        // The quota comes into force, and is counted again and again, while both masters write.
+        // The quota takes effect, and is recounted repeatedly, while both masters write.
         let writes = join_all((0..60).map(|i| create(&masters[i % 2])));
         let counts = async {
             for _ in 0..10 {
@@ -134,7 +134,7 @@ fn no_number_of_masters_and_writers_exceeds_a_quota() {
         let there = f.get(PODS).await.ok()["items"].as_array().unwrap().len();
         assert_eq!(there, made);
         assert_eq!(used(&f, "q").await, json!({"pods": there.to_string()}));
-        // What came before the quota was in force stays; nothing came afterwards that it does not allow.
+        // Objects from before the quota took effect remain, and no later object exceeds it.
         let more = join_all((0..30).map(|i| create(&masters[i % 2]))).await;
         let there = there + more.into_iter().filter(|made| *made).count();
         assert_eq!(there, 20.max(made));

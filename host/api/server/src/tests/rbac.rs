@@ -1,4 +1,4 @@
-//! Roles and bindings at work: who is let in, and who may give what away.
+//! RBAC: access through roles and bindings, and escalation prevention.
 
 use super::*;
 use orlop_apimachinery::UserInfo;
@@ -6,7 +6,7 @@ use orlop_apimachinery::UserInfo;
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 impl Fixture {
-    async fn r#as(&self, user: &str, method: &str, path: &str, body: &Value) -> Answer {
+    async fn r#as(&self, user: &str, method: &str, path: &str, body: &Value) -> TestResponse {
         let headers = [("impersonate-user", user), ("content-type", "application/json")];
         let body = if body.is_null() { String::new() } else { body.to_string() };
         self.call(Caller::Admin, method, path, &headers, body).await
@@ -31,7 +31,7 @@ impl Fixture {
 }
 
 #[test]
-fn a_binding_lets_in_and_its_end_shuts_out() {
+fn a_binding_grants_access_until_it_is_deleted() {
     run(async {
         let f = start().await;
         f.r#as("jane", "GET", PODS, &Value::Null).await.refused(403);
@@ -58,7 +58,7 @@ fn a_binding_lets_in_and_its_end_shuts_out() {
 }
 
 #[test]
-fn nobody_gives_away_what_he_has_not() {
+fn users_cannot_grant_permissions_they_do_not_hold() {
     run(async {
         let f = start().await;
         f.bind("default", "admin", "jane").await;
@@ -82,14 +82,14 @@ fn nobody_gives_away_what_he_has_not() {
         f.r#as("jane", "POST", &bindings, &binding("c", "cluster-admin")).await.refused(403);
         let absent = f.r#as("jane", "POST", &bindings, &binding("d", "nothing")).await.refused(404);
         assert_eq!(absent, "clusterroles.rbac.authorization.k8s.io \"nothing\" not found");
-        // A label is no right, and changes none.
+        // Changing a label does not change any permission.
         let label = json!({"metadata": {"labels": {"a": "b"}}});
         f.bind("default", "cluster-admin", "root").await;
         let headers = [("impersonate-user", "jane"), ("content-type", "application/merge-patch+json")];
         let path = format!("{bindings}/root-cluster-admin");
         f.call(Caller::Admin, "PATCH", &path, &headers, label.to_string()).await.ok();
 
-        // Who may bind or escalate needs to hold nothing.
+        // A user who may bind or escalate does not need to hold the permissions.
         let special = json!({"metadata": {"name": "special"}, "rules": [
             {"verbs": ["bind"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "resourceNames": ["cluster-admin"]},
             {"verbs": ["escalate"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"]}]});
@@ -101,7 +101,7 @@ fn nobody_gives_away_what_he_has_not() {
 }
 
 #[test]
-fn an_aggregated_role_is_for_those_who_may_everything() {
+fn an_aggregated_role_requires_all_permissions() {
     run(async {
         let f = start().await;
         let manager = json!({"metadata": {"name": "manager"}, "rules": [
@@ -117,7 +117,7 @@ fn an_aggregated_role_is_for_those_who_may_everything() {
 }
 
 #[test]
-fn plugins_have_the_rights_that_somebody_gave_them() {
+fn plugins_have_only_the_granted_permissions() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::plugin("mine"));
@@ -135,7 +135,7 @@ fn plugins_have_the_rights_that_somebody_gave_them() {
 }
 
 #[test]
-fn a_plugin_is_pinned_to_no_revision_with_more_rights_than_its_author_has() {
+fn a_plugin_cannot_be_pinned_to_a_revision_that_escalates() {
     run(async {
         let f = start().await;
         let api = "/apis/orlop.dev/v1";
@@ -172,7 +172,7 @@ fn a_plugin_is_pinned_to_no_revision_with_more_rights_than_its_author_has() {
 }
 
 #[test]
-fn nobody_says_what_module_an_image_is_but_the_control_plane() {
+fn only_the_control_plane_records_the_module_of_an_image() {
     run(async {
         let f = start().await;
         let authors = json!({"metadata": {"name": "authors"}, "rules": [
@@ -197,7 +197,7 @@ fn nobody_says_what_module_an_image_is_but_the_control_plane() {
 }
 
 #[test]
-fn a_restart_mends_the_default_roles_and_leaves_others_alone() {
+fn a_restart_restores_the_default_roles_and_leaves_others_alone() {
     run(async {
         let f = start().await;
         let path = format!("{RBAC}/clusterroles/system:discovery");

@@ -1,4 +1,4 @@
-//! Addresses and ports of Services, and what a fresh cluster has.
+//! The IPs and ports of Services, and the objects of a new cluster.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn a_fresh_cluster_has_its_own_service_and_namespaces() {
 }
 
 #[test]
-fn the_dns_has_a_service_unless_somebody_takes_it_over() {
+fn the_dns_service_exists_unless_a_user_takes_it_over() {
     run(async {
         let f = start_with(|config| config.cluster_dns = Some("10.96.0.10:10053".parse().unwrap())).await;
         let (service, slice) = (
@@ -59,7 +59,7 @@ fn the_dns_has_a_service_unless_somebody_takes_it_over() {
 }
 
 #[test]
-fn addresses_and_ports_are_given_once_and_given_back() {
+fn addresses_and_ports_are_allocated_once_and_released() {
     run(async {
         let f = start().await;
         let ports = json!([{"port":80,"protocol":"TCP"}]);
@@ -93,7 +93,7 @@ fn addresses_and_ports_are_given_once_and_given_back() {
 }
 
 #[test]
-fn a_restarted_server_remembers_what_is_taken() {
+fn a_restarted_server_remembers_allocations() {
     run(async {
         let f = start().await;
         let ports = json!([{"port":80}]);
@@ -110,7 +110,7 @@ fn a_restarted_server_remembers_what_is_taken() {
 }
 
 #[test]
-fn another_range_gives_addresses_until_it_is_deleted() {
+fn an_additional_service_cidr_is_used_until_it_is_deleted() {
     run(async {
         let f = start_with(|config| {
             config.service_network = crate::ServiceNetwork::parse("10.9.0.0/30").unwrap()

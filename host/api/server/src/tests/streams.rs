@@ -1,11 +1,11 @@
-//! Streams to a node: a stand-in for the node's agent answers over TLS.
+//! Streams to a node, with a mock agent that serves TLS.
 
 use super::*;
 use hyper::service::service_fn;
 use std::convert::Infallible;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// An agent that answers logs with the path it was asked, and echoes upgraded streams.
+/// Starts an agent that returns the request path as the log, and echoes upgraded streams.
 async fn agent(f: &Fixture) -> u16 {
     let listener = TcpListener::bind((IpAddr::from([127, 0, 0, 1]), 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -129,7 +129,7 @@ fn exec_becomes_a_pipe_to_the_node() {
     });
 }
 
-/// Lets a user do `verbs` with the streams of the namespace's pods.
+/// Grants a user `verbs` on the streaming subresources of the namespace's pods.
 async fn allow(f: &Fixture, user: &str, verbs: Value) {
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rules = json!([{"verbs": verbs, "apiGroups": [""],
@@ -142,7 +142,7 @@ async fn allow(f: &Fixture, user: &str, verbs: Value) {
 }
 
 #[test]
-fn whoever_may_only_read_enters_no_pod_over_a_websocket() {
+fn read_access_does_not_allow_exec_over_a_websocket() {
     run(async {
         let f = start().await;
         bound_pod(&f).await;
@@ -164,7 +164,7 @@ fn whoever_may_only_read_enters_no_pod_over_a_websocket() {
             assert!(words.contains("User \"writer\" cannot get resource \"pods/"), "{words}");
             let there = f.send(Caller::Admin, "GET", &path, &upgrade("both"), "").await;
             assert_eq!(there.status().as_u16(), 101, "{stream}");
-            // What begins with a POST, as SPDY does, needs no more than that.
+            // A stream that starts with a POST, as SPDY does, needs no further permission.
             let there = f.send(Caller::Admin, "POST", &path, &upgrade("writer"), "").await;
             assert_eq!(there.status().as_u16(), 101, "{stream}");
         }

@@ -1,4 +1,4 @@
-//! Equal bodies: what is made of them must not show that only the first went through the pipeline.
+//! The template cache must not be observable when identical bodies are posted.
 
 use super::*;
 use orlop_apimachinery::Gvr;
@@ -53,7 +53,7 @@ fn unnamed() -> Value {
     pod
 }
 
-/// What two pods of one body have in common.
+/// Returns the fields that all pods from one body share.
 fn common(pod: &Value) -> Value {
     let mut pod = pod.clone();
     for field in ["name", "uid", "resourceVersion", "creationTimestamp"] {
@@ -65,7 +65,7 @@ fn common(pod: &Value) -> Value {
 }
 
 #[test]
-fn a_cast_is_what_the_pipeline_makes() {
+fn a_cached_copy_equals_the_result_of_the_pipeline() {
     run(async {
         let f = start().await;
         let admission = Arc::new(Numbers::default());
@@ -74,7 +74,7 @@ fn a_cast_is_what_the_pipeline_makes() {
         for _ in 0..5 {
             made.push(f.post(PODS, &unnamed()).await.ok());
         }
-        assert_eq!(admission.asked.load(Ordering::SeqCst), 2, "the others are cast");
+        assert_eq!(admission.asked.load(Ordering::SeqCst), 2, "the others come from the template cache");
         for pod in &made {
             assert_eq!(common(pod), common(&made[0]));
             let meta = &pod["metadata"];
@@ -93,7 +93,7 @@ fn a_cast_is_what_the_pipeline_makes() {
 }
 
 #[test]
-fn a_mould_is_no_better_than_what_it_rests_on() {
+fn a_template_is_invalidated_when_its_inputs_change() {
     run(async {
         let f = start().await;
         let admission = Arc::new(Numbers::default());
@@ -106,8 +106,8 @@ fn a_mould_is_no_better_than_what_it_rests_on() {
                 assert_eq!(pod["metadata"]["labels"]["number"], number.to_string());
             }
         }
-        assert_eq!(asked(), 4, "twice for the first mould, and once for each that took its place");
-        // Another manager has another mould; what stores nothing has none.
+        assert_eq!(asked(), 4, "twice for the first template, and once for each replacement");
+        // A different field manager gets a different template, and a dry run gets none.
         for (query, expected) in [("?fieldManager=me", 6), ("?dryRun=All", 9)] {
             for _ in 0..3 {
                 let pod = f.post(&format!("{PODS}{query}"), &unnamed()).await.ok();
@@ -120,7 +120,7 @@ fn a_mould_is_no_better_than_what_it_rests_on() {
 }
 
 #[test]
-fn a_name_that_was_given_is_not_given_again() {
+fn generated_names_are_not_reused() {
     run(async {
         let f = start().await;
         f.server.set_admission(Arc::new(Numbers::default()));

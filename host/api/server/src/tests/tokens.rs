@@ -1,4 +1,4 @@
-//! For how long and for whom a token is valid.
+//! The lifetime and audiences of tokens.
 
 use super::*;
 

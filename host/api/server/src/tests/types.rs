@@ -1,4 +1,4 @@
-//! Types as `kubectl` meets them: a manifest goes in, comes back complete, and is shown in a table.
+//! Types as `kubectl` uses them: a manifest is created, returned with defaults, and shown in a table.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn cell<'a>(row: &'a [(String, Value)], head: &str) -> &'a Value {
 }
 
 #[test]
-fn every_type_is_made_and_shown() {
+fn every_type_can_be_created_and_shown() {
     run(async {
         let f = start().await;
         let template = json!({"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
@@ -226,7 +226,7 @@ fn a_fresh_cluster_has_the_systems_priority_classes() {
 }
 
 #[test]
-fn what_only_answers_has_no_table_and_a_scale_has_its_own() {
+fn reviews_have_no_table_and_a_scale_has_its_own() {
     run(async {
         let f = start().await;
         let json = ("content-type", "application/json");
@@ -245,13 +245,13 @@ fn what_only_answers_has_no_table_and_a_scale_has_its_own() {
 }
 
 #[test]
-fn the_parts_of_the_masters_say_how_they_do() {
+fn component_statuses_report_health() {
     run(async {
         let f = start().await;
         let path = "/api/v1/componentstatuses";
         let table = f.call(Caller::Admin, "GET", path, &[TABLE], "").await.ok();
         let cells: Vec<&Value> = table["rows"].as_array().unwrap().iter().map(|row| &row["cells"]).collect();
-        let idle = "no master runs it";
+        let idle = "not running on any master";
         assert_eq!(
             cells,
             [

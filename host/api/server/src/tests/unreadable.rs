@@ -7,7 +7,7 @@ const ENCRYPTED: &str = "orl:enc:1:other:sealed";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 impl Fixture {
-    /// Writes past the API server, as another master or etcdctl does.
+    /// Writes directly to the store, as another master or etcdctl does.
     async fn write_raw(&self, key: &'static str, value: Option<&'static str>) {
         let key = Bytes::from(key);
         let op = match value {
@@ -89,7 +89,7 @@ fn a_node_that_is_ahead_of_the_store_must_list_again() {
         let f = start().await;
         let path = "/api/v1/services?watch=1&resourceVersion=1000000";
         assert_eq!(f.watch(path, &[]).await.code, 200);
-        assert_eq!(f.server.take_lost_revision(), None, "only nodes are believed");
+        assert_eq!(f.server.take_lost_revision(), None, "only nodes are trusted");
         let answer = f.call(Caller::Node, "GET", path, &[], "").await;
         assert_eq!(answer.body["object"]["code"], 410, "{}", answer.text);
         assert_eq!(f.server.take_lost_revision(), Some(1_000_000));

@@ -3,7 +3,7 @@
 use super::*;
 
 impl Fixture {
-    async fn apply_as(&self, manager: &str, path: &str, config: &Value) -> Answer {
+    async fn apply_as(&self, manager: &str, path: &str, config: &Value) -> TestResponse {
         self.patch(&format!("{path}?fieldManager={manager}"), "apply-patch+yaml", config).await
     }
 }
@@ -27,7 +27,7 @@ fn unset_fields_are_shown_and_list_items_have_no_kind() {
         }
         assert_eq!(f.put(&format!("{events}/e"), &read).await.ok(), read, "sending it back changes nothing");
 
-        // Nodes of version 0.1.0 get what they always got.
+        // Nodes of version 0.1.0 still get the stored form.
         let stored =
             f.call(Caller::Admin, "GET", events, &[("user-agent", "orlop-agent/0.1.0")], "").await.ok();
         assert_eq!(
@@ -55,7 +55,7 @@ fn a_protobuf_404_has_its_own_length() {
 }
 
 #[test]
-fn a_dry_run_answers_as_the_write_would() {
+fn a_dry_run_returns_what_the_write_would() {
     run(async {
         let f = start().await;
         let (path, config) = (format!("{DEPLOYMENTS}/d"), deployment("d"));
@@ -188,7 +188,7 @@ fn node_ports_are_kept_by_name_even_if_they_share_a_number() {
 }
 
 #[test]
-fn unusual_objects_are_accepted_and_refused_as_by_kubernetes() {
+fn unusual_objects_are_accepted_and_rejected_as_by_kubernetes() {
     run(async {
         let f = start().await;
         let secrets = "/api/v1/namespaces/default/secrets";

@@ -1,8 +1,8 @@
-//! What nodes and pods use, as their nodes say.
+//! The resource usage of nodes and pods, as the nodes report it.
 
 use super::*;
 
-/// What the stand-in of a node answers.
+/// The response of the mock node.
 pub(super) const SUMMARY: &str = r#"{
     "node": {"nodeName": "n1", "cpu": {"time": "2026-01-01T00:00:00.5Z", "usageNanoCores": 250000000},
              "memory": {"workingSetBytes": 1048576}},
@@ -15,7 +15,7 @@ pub(super) const SUMMARY: &str = r#"{
 const METRICS: &str = "/apis/metrics.k8s.io/v1beta1";
 
 #[test]
-fn usage_is_asked_of_the_nodes() {
+fn usage_is_fetched_from_the_nodes() {
     run(async {
         let f = start().await;
         streams::bound_pod(&f).await;

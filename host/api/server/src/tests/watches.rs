@@ -1,9 +1,9 @@
-//! Watches: order, starts, bookmarks, selectors, ends.
+//! Watches: ordering, starting points, bookmarks, selectors and termination.
 
 use super::*;
 
 #[test]
-fn a_watch_goes_on_where_a_list_ended() {
+fn a_watch_continues_from_a_list() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -25,7 +25,7 @@ fn a_watch_goes_on_where_a_list_ended() {
 }
 
 #[test]
-fn a_watch_list_ends_its_beginning_with_a_marked_bookmark() {
+fn a_watch_list_ends_its_initial_events_with_a_marked_bookmark() {
     run(async {
         let f = start().await;
         for name in ["a", "b"] {
@@ -48,7 +48,7 @@ fn a_watch_list_ends_its_beginning_with_a_marked_bookmark() {
 }
 
 #[test]
-fn a_watch_without_revision_begins_with_the_state() {
+fn a_watch_without_a_revision_starts_with_the_current_state() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -88,7 +88,7 @@ fn objects_enter_and_leave_a_selection() {
 }
 
 #[test]
-fn a_watch_sees_its_namespace_or_object_alone() {
+fn a_watch_sees_only_its_namespace_or_object() {
     run(async {
         let f = start().await;
         let mut space =
@@ -109,7 +109,7 @@ fn a_watch_sees_its_namespace_or_object_alone() {
 }
 
 #[test]
-fn a_watch_ends_at_its_timeout_and_too_old_ones_at_once() {
+fn a_watch_ends_at_its_timeout_or_immediately_if_too_old() {
     run(async {
         let mut f = start().await;
         let mut events = f.watch(&format!("{MAPS}?watch=1&timeoutSeconds=1"), &[]).await;
@@ -123,7 +123,7 @@ fn a_watch_ends_at_its_timeout_and_too_old_ones_at_once() {
         let old = client.watch(&gvr, &options).await.err().expect("a watch from before the start");
         assert!(old.is(orlop_apimachinery::Reason::Expired), "{old}");
         assert!(old.to_string().starts_with("too old resource version: 1 ("), "{old}");
-        // Over HTTP the watch begins, or informers in Rust would ask for that revision for ever.
+        // Over HTTP the watch must start, or Rust informers would retry that revision forever.
         let listener = TcpListener::bind((f.address.ip(), 0)).await.unwrap();
         f.address = listener.local_addr().unwrap();
         tokio::task::spawn_local(second.serve_task(listener, f.pki.server_config().unwrap()));
@@ -142,7 +142,7 @@ fn a_watch_ends_at_its_timeout_and_too_old_ones_at_once() {
 }
 
 #[test]
-fn watches_come_as_tables_and_partial_objects() {
+fn watches_can_return_tables_and_partial_objects() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -184,7 +184,7 @@ fn a_watch_list_from_the_future_ends_with_an_event() {
 }
 
 #[test]
-fn a_long_beginning_comes_whole() {
+fn a_large_initial_state_is_sent_completely() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(orlop_apimachinery::UserInfo::master("test"));
@@ -202,7 +202,7 @@ fn a_long_beginning_comes_whole() {
 }
 
 #[test]
-fn a_watch_that_minds_some_fields_is_not_told_of_others() {
+fn a_watch_on_some_fields_ignores_changes_to_others() {
     run(async {
         let f = start().await;
         let since =
@@ -226,7 +226,7 @@ fn a_watch_that_minds_some_fields_is_not_told_of_others() {
 }
 
 #[test]
-fn a_watch_goes_on_after_a_restart_as_far_as_the_store_remembers() {
+fn a_watch_resumes_after_a_restart_within_the_stored_history() {
     run(async {
         let mut f = start().await;
         f.post(MAPS, &config_map("forgotten", json!({"x": "1"}), "1")).await.ok();

@@ -1,4 +1,4 @@
-//! Webhooks on HTTPS servers of our own.
+//! Admission webhooks, tested with mock HTTPS servers.
 
 mod failures;
 mod matching;
@@ -14,14 +14,14 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A CA, and what a server of it shows.
+/// A CA and a serving certificate signed by it.
 pub(super) struct Certificates {
-    /// As `caBundle` has it.
+    /// In the format of `caBundle`.
     pub(super) bundle: String,
     pub(super) tls: Arc<rustls::ServerConfig>,
 }
 
-/// `clients` says whose certificates are asked for.
+/// `clients` specifies which client certificates the server requests.
 pub(super) fn certificates(
     names: &[&str],
     clients: Option<Arc<dyn rustls::server::danger::ClientCertVerifier>>,
@@ -53,7 +53,7 @@ fn tls(
     Arc::new(builder.with_single_cert(vec![certificate], key).unwrap())
 }
 
-/// A webhook's server; it answers as `answer` says for a path and the request of a review.
+/// A mock webhook server. `answer` computes its response from the path and the review's request.
 pub(super) struct Mock {
     pub(super) address: SocketAddr,
     pub(super) bundle: String,
@@ -90,7 +90,7 @@ async fn mock(answer: impl Fn(&str, &Value) -> Reply + 'static) -> Mock {
     mock_of(certificates(&["127.0.0.1"], None), answer).await
 }
 
-/// One that answers whole reviews.
+/// Starts a mock whose handler returns whole reviews.
 pub(super) async fn reviewer(answer: impl Fn(&str, &Value) -> Value + 'static) -> Mock {
     let reply = move |path: &str, review: &Value| {
         let body = Full::new(Bytes::from(answer(path, review).to_string()));
@@ -115,7 +115,7 @@ async fn serve(certificates: Certificates, answer: impl Fn(&str, &Value) -> Repl
             count.fetch_add(1, Ordering::SeqCst);
             let (acceptor, seen, answer) = (acceptor.clone(), seen.clone(), answer.clone());
             tokio::task::spawn_local(async move {
-                // Whoever does not trust us goes.
+                // A client that does not trust the certificate disconnects.
                 let Ok(stream) = acceptor.accept(stream).await else { return };
                 let service = service_fn(|request: http::Request<Incoming>| {
                     let (seen, answer) = (seen.clone(), answer.clone());
@@ -136,7 +136,7 @@ async fn serve(certificates: Certificates, answer: impl Fn(&str, &Value) -> Repl
 }
 
 impl Mock {
-    /// A webhook that is asked at `path` about requests for `resources`.
+    /// Returns a webhook that is called at `path` for requests to `resources`.
     fn hook(&self, path: &str, operations: &[&str], resources: &[&str]) -> Value {
         json!({
             "name": format!("{}.hooks.test", path.trim_start_matches('/')),
@@ -146,7 +146,7 @@ impl Mock {
         })
     }
 
-    /// What it was asked since the last look.
+    /// Returns the requests received since the last call.
     pub(super) fn asked(&self) -> Vec<Value> {
         std::mem::take(&mut self.asked.lock())
     }
@@ -155,7 +155,7 @@ impl Mock {
 const MUTATING: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
 const VALIDATING: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 
-/// Stores a configuration, which is in force once the server has seen it.
+/// Stores a configuration and waits until it has taken effect.
 async fn configure(f: &Fixture, path: &str, name: &str, webhooks: Value) {
     let made = f.post(path, &json!({"metadata": {"name": name}, "webhooks": webhooks})).await.ok();
     let revision = made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
@@ -163,7 +163,7 @@ async fn configure(f: &Fixture, path: &str, name: &str, webhooks: Value) {
 }
 
 #[test]
-fn a_denial_is_the_clients_answer() {
+fn a_denial_is_returned_to_the_client() {
     run(async {
         let f = start().await;
         let mock = mock(|path, request| match path {
@@ -185,7 +185,7 @@ fn a_denial_is_the_clients_answer() {
         );
         f.get(&format!("{PODS}/p")).await.refused(404);
         assert_eq!(mock.asked().len(), 2);
-        // What no rule matches is not asked about.
+        // The webhook is not called if no rule matches.
         f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
         f.delete(&format!("{VALIDATING}/a"), None).await.ok();
         assert!(mock.asked().is_empty());
@@ -193,7 +193,7 @@ fn a_denial_is_the_clients_answer() {
 }
 
 #[test]
-fn a_review_says_what_upstreams_says() {
+fn a_review_has_the_same_fields_as_upstream() {
     run(async {
         let f = start().await;
         let mock = mock(|_, request| allow(request)).await;
@@ -225,7 +225,7 @@ fn a_review_says_what_upstreams_says() {
         let deleted = &mock.asked()[0];
         assert_eq!((&deleted["operation"], &deleted["dryRun"]), (&json!("DELETE"), &json!(true)));
         assert_eq!((&deleted["object"], &deleted["oldObject"]["data"]["k"]), (&Value::Null, &json!("2")));
-        assert_eq!(mock.connections.load(Ordering::SeqCst), 1, "a connection is kept for the next question");
+        assert_eq!(mock.connections.load(Ordering::SeqCst), 1, "the connection is reused");
     });
 }
 
@@ -242,7 +242,7 @@ fn a_webhook_for_everything_can_still_be_removed() {
         drop(f.second().await);
         f.delete(&format!("{VALIDATING}/a"), None).await.ok();
         f.delete(&format!("{MUTATING}/b"), None).await.ok();
-        // The servers themselves write now and then.
+        // The servers themselves also write occasionally.
         let asked = mock.asked();
         assert!(asked.iter().all(|asked| asked["resource"]["group"] != "admissionregistration.k8s.io"));
         assert_eq!(asked.iter().filter(|asked| asked["name"] == "m").count(), 1);
@@ -252,7 +252,7 @@ fn a_webhook_for_everything_can_still_be_removed() {
 }
 
 #[test]
-fn conditions_leave_requests_out() {
+fn match_conditions_skip_requests() {
     run(async {
         let f = start().await;
         let mock = mock(|_, request| allow(request)).await;
@@ -265,7 +265,7 @@ fn conditions_leave_requests_out() {
         assert!(mock.asked().is_empty());
         f.post(MAPS, &config_map("b", json!({}), "seen")).await.ok();
         assert_eq!(mock.asked().len(), 1);
-        // What cannot be said is no permission, unless failures are ignored.
+        // A condition that fails to evaluate rejects the request, unless failures are ignored.
         hook["matchConditions"] = json!([{"name": "broken", "expression": "object.none == 1"}]);
         hook["name"] = "broken.hooks.test".into();
         configure(&f, VALIDATING, "b", json!([hook])).await;

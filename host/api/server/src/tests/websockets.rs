@@ -9,7 +9,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 type Socket = WebSocketStream<TokioIo<hyper::upgrade::Upgraded>>;
 
-/// Opens a path; the subprotocol that the server took, and the socket.
+/// Opens a WebSocket, and returns the subprotocol that the server chose and the socket.
 async fn open(f: &Fixture, path: &str, offered: &str) -> (String, Socket) {
     let mut headers = WEBSOCKET.to_vec();
     if !offered.is_empty() {
@@ -49,7 +49,7 @@ fn each_event_of_a_watch_is_a_message() {
 }
 
 #[test]
-fn logs_come_as_bytes_or_as_text() {
+fn logs_are_sent_as_bytes_or_text() {
     run(async {
         let f = start().await;
         bound_pod(&f).await;

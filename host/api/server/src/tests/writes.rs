@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn created_objects_get_what_the_server_sets() {
+fn created_objects_get_server_set_fields() {
     run(async {
         let f = start().await;
         let made = f.post(MAPS, &json!({"metadata":{"generateName":"a-"},"data":{"k":"v"}})).await;
@@ -27,7 +27,7 @@ fn created_objects_get_what_the_server_sets() {
 }
 
 #[test]
-fn writers_who_saw_an_old_state_are_told() {
+fn stale_writes_get_a_conflict() {
     run(async {
         let f = start().await;
         let mut first = f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
@@ -51,9 +51,9 @@ fn writers_who_saw_an_old_state_are_told() {
     });
 }
 
-/// Even where the cache has not seen the change that is taken back.
+/// This holds even if the cache has not yet seen the change that is reverted.
 #[test]
-fn a_change_is_taken_back_at_once() {
+fn a_change_can_be_reverted_immediately() {
     run(async {
         let f = start().await;
         f.post(MAPS, &config_map("a", json!({}), "0")).await.ok();
@@ -90,7 +90,7 @@ fn concurrent_patches_are_all_applied() {
 }
 
 #[test]
-fn bad_bodies_are_refused_with_the_reason() {
+fn invalid_bodies_are_rejected_with_the_reason() {
     run(async {
         let f = start().await;
         let send = |kind: &'static str, body: &'static str, query: &'static str| {
@@ -139,7 +139,7 @@ fn bad_bodies_are_refused_with_the_reason() {
 }
 
 #[test]
-fn large_bodies_are_refused() {
+fn large_bodies_are_rejected() {
     run(async {
         let f = start_with(|c| c.max_body = 2000).await;
         let large = config_map("a", json!({}), &"x".repeat(3000));
@@ -149,7 +149,7 @@ fn large_bodies_are_refused() {
 }
 
 #[test]
-fn dry_runs_answer_and_store_nothing() {
+fn dry_runs_return_the_result_and_store_nothing() {
     run(async {
         let f = start().await;
         let made = f.post(&format!("{MAPS}?dryRun=All"), &config_map("a", json!({}), "1")).await;
@@ -167,7 +167,7 @@ fn dry_runs_answer_and_store_nothing() {
 }
 
 #[test]
-fn spec_and_status_are_written_apart() {
+fn spec_and_status_are_written_separately() {
     run(async {
         let f = start().await;
         let mut made = f.post(DEPLOYMENTS, &deployment("d")).await.ok();
@@ -235,7 +235,7 @@ fn both_event_apis_show_the_same_events() {
 }
 
 #[test]
-fn unknown_paths_and_methods_are_told_apart() {
+fn unknown_paths_and_methods_have_different_errors() {
     run(async {
         let f = start().await;
         for path in [

@@ -1,4 +1,4 @@
-//! Zero and absence, which clients in Go cannot tell apart.
+//! Zero and absent values, which Go clients cannot distinguish.
 
 use super::*;
 use orlop_admission::target::Target;
@@ -9,7 +9,7 @@ fn spec() -> Value {
 }
 
 #[test]
-fn a_zero_is_no_change() {
+fn an_explicit_zero_is_not_a_change() {
     run(async {
         let f = start().await;
         let at = "/api/v1/namespaces/default/pods/p";
@@ -37,7 +37,7 @@ fn a_zero_is_no_change() {
 }
 
 #[test]
-fn templates_of_the_first_release_stay_equal_to_those_made_of_them() {
+fn templates_of_the_first_release_stay_equal_to_their_copies() {
     run(async {
         let f = start().await;
         let server = &f.server;
@@ -57,7 +57,7 @@ fn templates_of_the_first_release_stay_equal_to_those_made_of_them() {
         let at = "/apis/apps/v1/namespaces/default/deployments/d";
         let stored = f.call(Caller::Admin, "GET", at, &[("user-agent", "orlop")], "").await.ok();
         assert_eq!(stored["spec"], spec);
-        // A server respells the stored templates when it starts.
+        // A server normalizes the stored templates when it starts.
         f.second().await;
         server.cache.wait_current().await.unwrap();
         let set = f

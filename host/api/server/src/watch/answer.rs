@@ -1,4 +1,4 @@
-//! The answer to a GET with `watch`: lines of JSON or, over a WebSocket, a message for each event.
+//! The response to a watch request: JSON lines, or one WebSocket message per event.
 
 use super::{Watcher, Writer, push_error};
 use crate::body::{self, Chain, ResponseBody};
@@ -20,14 +20,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_tungstenite::tungstenite::Message;
 
-/// Events that are sent in one piece where the client cuts them apart himself.
+/// How many events are sent in one chunk if the client splits them itself.
 const BATCH: usize = 256;
 
-/// Answers a watch, which is authorized already.
+/// Handles an authorized watch request.
 ///
 /// # Errors
-/// What is wrong with the request, or that the store is not there. Where only its revision does not fit, the watch begins
-/// all the same and ends with an event that says so.
+/// The request is invalid or the store is unavailable. If only the revision is unusable, the watch still starts and
+/// ends with an error event.
 pub(crate) async fn answer(
     watches: &Arc<Watches>,
     cx: &RequestCx,
@@ -44,8 +44,8 @@ pub(crate) async fn answer(
         Some(seconds) => Duration::from_secs(seconds),
         None => least.mul_f64(rand::random_range(1.0..2.0)),
     };
-    let talks = websocket::is_asked(&request.headers);
-    // Events come as text there.
+    let talks = websocket::is_requested(&request.headers);
+    // WebSocket events are always text.
     let accepted = if talks { Accepted { encoding: Encoding::Json, ..accepted } } else { accepted };
     let watching = async {
         if cx.user.in_group("system:nodes") {
@@ -59,7 +59,7 @@ pub(crate) async fn answer(
             let writer = Writer::new(accepted, include, cx.user.clone());
             flow.into_bytes(writer, if talks { 1 } else { BATCH }).left_stream()
         }
-        // Informers begin anew at such an event, and not at such an answer.
+        // Informers relist after such an event, but not after such a response status.
         Err(status) if matches!(status.code, 410 | 504) => {
             let mut event = Chain::default();
             push_error(&mut event, &status, accepted.encoding);
@@ -68,7 +68,7 @@ pub(crate) async fn answer(
         Err(status) => return Err(status),
     };
     if talks {
-        // As upstream: whatever subprotocol the client names, events come as text.
+        // As upstream, events are sent as text regardless of the client's subprotocol.
         let protocol = websocket::offered(&request.headers).first().map(|p| (*p).to_owned());
         let messages =
             pieces.map(|event| Message::text(String::from_utf8_lossy(&event.into_bytes()).into_owned()));

@@ -1,7 +1,7 @@
-//! `pods/binding`: puts a pod on a node.
+//! `pods/binding`: assigns a pod to a node.
 //!
-//! As upstream, this changes the stored pod itself and passes by what an update of a pod runs through: nobody
-//! comes to own a field, and the generation stays.
+//! As upstream does, this modifies the stored pod directly and bypasses the update path: no field manager is recorded,
+//! and the generation does not change.
 
 use super::topology::topology;
 use crate::transaction::{Claims, Commit, Transactions};
@@ -21,10 +21,10 @@ use orlop_registry::{at, find, set_condition};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// What a `Binding` asks for.
+/// The content of a `Binding`.
 pub struct Binding<'b> {
     node: &'b str,
-    /// Empty for whichever pod has the name.
+    /// Empty to match any pod with the name.
     uid: &'b str,
     version: Option<u64>,
     annotations: Option<&'b Map<String, Value>>,
@@ -32,15 +32,15 @@ pub struct Binding<'b> {
 }
 
 impl<'b> Binding<'b> {
-    /// Of the pod of this uid, and nothing else.
+    /// Creates a binding for the pod with this UID, without labels or annotations.
     pub const fn new(node: &'b str, uid: &'b str) -> Self {
         Self { node, uid, version: None, annotations: None, labels: None }
     }
 
-    /// From a body.
+    /// Parses a request body.
     ///
     /// # Errors
-    /// 400 where it names another pod, 422 where it names no node.
+    /// 400 if it names a different pod, 422 if it names no node.
     pub fn read(target: &Target<'_>, body: &'b Value) -> Result<Self, Status> {
         let named = metadata::text(body, "name");
         if !named.is_empty() && named != target.name {
@@ -77,7 +77,7 @@ impl<'b> Binding<'b> {
         })
     }
 
-    /// The opposite of [`Binding::read`].
+    /// The inverse of [`Binding::read`].
     fn body(&self, target: &Target<'_>) -> Value {
         let mut metadata = Map::new();
         let version = self.version.map_or_else(String::new, |version| version.to_string());
@@ -98,7 +98,7 @@ impl<'b> Binding<'b> {
         json!({"apiVersion": "v1", "kind": "Binding", "metadata": metadata, "target": node})
     }
 
-    /// Why the pod cannot be bound.
+    /// Returns why the pod cannot be bound.
     fn refusal(&self, target: &Target<'_>, pod: &Object) -> Option<Status> {
         let text = pod.bytes();
         let spec = |name| raw::member(pod.part_in(&text, "spec")?, name);
@@ -124,13 +124,13 @@ impl<'b> Binding<'b> {
         Some(status)
     }
 
-    /// Whether the pod gets labels or annotations.
+    /// Whether the binding adds labels or annotations to the pod.
     const fn changes_metadata(&self) -> bool {
         self.labels.is_some() || self.annotations.is_some()
     }
 
-    /// The pod on its node, as canonical JSON without resourceVersion. Of thousands of bindings a second none needs
-    /// all of the pod parsed.
+    /// Returns the bound pod as canonical JSON without a resourceVersion. There can be thousands of bindings per
+    /// second, so this does not parse the whole pod.
     fn apply(&self, pod: &Object, now: &str, topology: &Labels) -> Vec<u8> {
         let text = pod.bytes();
         let part = |name| pod.part_in(&text, name).unwrap_or(b"{}");
@@ -230,7 +230,7 @@ impl Bindings {
             match refused {
                 None => {}
                 Some(refused) if fresh => return Err(refused),
-                // What the cache has may be old: the store's state judges.
+                // The cached pod may be stale, so decide based on the store.
                 Some(_) => {
                     current = None;
                     continue;

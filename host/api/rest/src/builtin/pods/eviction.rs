@@ -1,7 +1,7 @@
-//! The eviction of a pod: a delete that a PodDisruptionBudget may refuse.
+//! Pod eviction: a delete that a PodDisruptionBudget can reject.
 //!
-//! Source: `pkg/registry/core/pod/storage/eviction.go`. A budget's `disruptionsAllowed` is counted
-//! down before the pod goes, so that two evictions never take the same allowance.
+//! Source: `pkg/registry/core/pod/storage/eviction.go`. `disruptionsAllowed` is decremented before the pod is deleted,
+//! so that two evictions never consume the same allowed disruption.
 
 use crate::delete::{DeleteRequest, Deleted};
 use crate::read::Reader;
@@ -21,17 +21,17 @@ use orlop_registry::{Row, at, find, set_condition};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// How often an eviction is tried while the pod changes.
+/// How many times to attempt an eviction while the pod keeps changing.
 const ATTEMPTS: usize = 16;
-/// Evictions that the controller of budgets has not seen yet.
+/// The limit on evictions that the disruption controller has not observed yet.
 const MAX_DISRUPTED: usize = 2000;
-const REFUSAL: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
+const VIOLATION_MESSAGE: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 
-/// What the budgets of a pod say.
-enum Verdict {
-    /// No budget speaks against it. Only for the pod as it was looked at.
+/// How PodDisruptionBudgets affect an eviction.
+enum BudgetMatch {
+    /// No PodDisruptionBudget applies. This holds only for the version of the pod that was read.
     Free,
-    /// This budget must be asked.
+    /// The named PodDisruptionBudget must allow the eviction.
     Ask(String),
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Evictions {
 }
 
 impl Evictions {
-    /// POST of an eviction.
+    /// Handles a POST of an Eviction.
     pub(crate) async fn evict(
         &self,
         cx: &RequestCx,
@@ -72,9 +72,9 @@ impl Evictions {
             let mut request = request.clone();
             let version = orlop_admission::query::resource_version(metadata::text(&seen, "resourceVersion"))?;
             let as_seen = match self.budget_of(budgets, target.namespace, &seen).await? {
-                // Only the pod as it was looked at goes without a budget.
-                Verdict::Free => request.resource_version.is_none(),
-                Verdict::Ask(budget) => {
+                // Only the version of the pod that was read may be deleted without a PodDisruptionBudget check.
+                BudgetMatch::Free => request.resource_version.is_none(),
+                BudgetMatch::Ask(budget) => {
                     self.take_allowance(cx, budgets, target, &budget, request.dry_run).await?;
                     false
                 }
@@ -83,7 +83,7 @@ impl Evictions {
                 request.resource_version = version;
             }
             let done = match self.mark_disrupted(cx, &pod, &mut request).await {
-                // Webhooks have seen the eviction.
+                // Webhooks have already seen the eviction.
                 Ok(()) => self.writer.delete(&cx.without_webhooks(), &pod, &request).await,
                 Err(refusal) => Err(refusal),
             };
@@ -95,12 +95,12 @@ impl Evictions {
         Err(crate::write::modified(&pod))
     }
 
-    /// Which budget has a say in the eviction of `pod`.
-    async fn budget_of(&self, budgets: &Row, namespace: &str, pod: &Value) -> Result<Verdict, Status> {
+    /// Determines which PodDisruptionBudget applies to the eviction of `pod`.
+    async fn budget_of(&self, budgets: &Row, namespace: &str, pod: &Value) -> Result<BudgetMatch, Status> {
         let phase = at(pod, &["status", "phase"]).and_then(Value::as_str).unwrap_or_default();
         let going = !metadata::text(pod, "deletionTimestamp").is_empty();
         if going || matches!(phase, "Pending" | "Succeeded" | "Failed") {
-            return Ok(Verdict::Free);
+            return Ok(BudgetMatch::Free);
         }
         self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
         let filter = Filter {
@@ -116,9 +116,9 @@ impl Evictions {
         });
         let matching: Vec<Value> = matching.collect();
         match matching.as_slice() {
-            [] => Ok(Verdict::Free),
-            [budget] if is_exempt(budget, pod) => Ok(Verdict::Free),
-            [budget] => Ok(Verdict::Ask(metadata::text(budget, "name").to_owned())),
+            [] => Ok(BudgetMatch::Free),
+            [budget] if is_exempt(budget, pod) => Ok(BudgetMatch::Free),
+            [budget] => Ok(BudgetMatch::Ask(metadata::text(budget, "name").to_owned())),
             _ => {
                 let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
                 let mut status = Status::internal("");
@@ -128,7 +128,7 @@ impl Evictions {
         }
     }
 
-    /// Counts one disruption of the budget, or refuses.
+    /// Records one disruption in the PodDisruptionBudget, or rejects the eviction.
     async fn take_allowance(
         &self,
         cx: &RequestCx,
@@ -142,8 +142,8 @@ impl Evictions {
         let transform = |old: Option<&Value>| {
             let old = old.ok_or_else(|| target.not_found())?;
             let object = spend(old, pod.name, &now).map_err(|refusal| match refusal {
-                Refusal::Busy(cause, retry) => too_many(cause, retry),
-                Refusal::Forbidden(why) => Status::forbidden(&row.gvr, name, why),
+                Rejection::Busy(cause, retry) => too_many(cause, retry),
+                Rejection::Forbidden(why) => Status::forbidden(&row.gvr, name, why),
             })?;
             Ok(DesiredObject { object, kind: WriteKind::Update })
         };
@@ -151,10 +151,11 @@ impl Evictions {
         self.writer.update(cx, &target, Part::Status, false, &query, &transform).await.map(|_| ())
     }
 
-    /// Writes into the pod why it ends; where `request` is for one version of it, then for the new one.
+    /// Records in the pod's status why it is terminating. If `request` has a resourceVersion precondition, it is
+    /// updated to the new version.
     ///
     /// # Errors
-    /// `Conflict` where the pod is of another version. Its eviction goes on where the write fails otherwise.
+    /// `Conflict` if the pod has a different version. Other write failures do not stop the eviction.
     async fn mark_disrupted(
         &self,
         cx: &RequestCx,
@@ -186,7 +187,7 @@ impl Evictions {
             }
             Err(refusal) if refusal.is(Reason::Conflict) => return Err(refusal),
             Err(error) => {
-                tracing::debug!(namespace = pod.namespace, name = pod.name, %error, "evicted pod not marked");
+                tracing::debug!(namespace = pod.namespace, name = pod.name, %error, "failed to add the disruption condition to an evicted pod");
             }
             Ok(_) => {}
         }
@@ -200,7 +201,7 @@ fn created() -> Status {
     done
 }
 
-/// Whether a pod that is not ready may go although the budget has nothing to spare.
+/// Whether a pod that is not ready may be evicted although no disruptions are allowed.
 fn is_exempt(budget: &Value, pod: &Value) -> bool {
     let conditions = at(pod, &["status", "conditions"]).and_then(Value::as_array);
     let ready = |c: &&Value| c.get("type").is_some_and(|t| t == "Ready");
@@ -217,33 +218,33 @@ fn count(budget: &Value, key: &str) -> i64 {
     at(budget, &["status", key]).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// Why a budget says no.
+/// Why a PodDisruptionBudget rejects an eviction.
 #[derive(Debug)]
-enum Refusal {
-    /// Not now: the cause, and the seconds after which to ask again.
+enum Rejection {
+    /// A temporary rejection, with the cause and the seconds after which to retry.
     Busy(String, i32),
     Forbidden(&'static str),
 }
 
-/// The budget after the eviction of one more pod.
-fn spend(budget: &Value, pod: &str, now: &str) -> Result<Value, Refusal> {
+/// Returns the PodDisruptionBudget with one more eviction recorded.
+fn spend(budget: &Value, pod: &str, now: &str) -> Result<Value, Rejection> {
     let name = metadata::text(budget, "name");
     let generation = at(budget, &["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(0);
     if count(budget, "observedGeneration") < generation {
         let cause = format!("The disruption budget {name} is still being processed by the server.");
-        return Err(Refusal::Busy(cause, 10));
+        return Err(Rejection::Busy(cause, 10));
     }
     let allowed = count(budget, "disruptionsAllowed");
     if allowed < 0 {
-        return Err(Refusal::Forbidden("pdb disruptions allowed is negative"));
+        return Err(Rejection::Forbidden("pdb disruptions allowed is negative"));
     }
     let disrupted = at(budget, &["status", "disruptedPods"]).and_then(Value::as_object);
     if disrupted.is_some_and(|d| d.len() > MAX_DISRUPTED) {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
-        return Err(Refusal::Forbidden(why));
+        return Err(Rejection::Forbidden(why));
     }
     if allowed == 0 {
-        return Err(Refusal::Busy(nothing_left(budget, name), 0));
+        return Err(Rejection::Busy(no_disruptions_allowed(budget, name), 0));
     }
     let mut new = budget.clone();
     if let Some(status) = new.get_mut("status").and_then(Value::as_object_mut) {
@@ -268,7 +269,7 @@ fn spend(budget: &Value, pod: &str, now: &str) -> Result<Value, Refusal> {
     Ok(new)
 }
 
-fn nothing_left(budget: &Value, name: &str) -> String {
+fn no_disruptions_allowed(budget: &Value, name: &str) -> String {
     let conditions = at(budget, &["status", "conditions"]).and_then(Value::as_array);
     let failed =
         conditions.into_iter().flatten().find(|c| c.get("reason").is_some_and(|r| r == "SyncFailed"));
@@ -288,7 +289,7 @@ fn nothing_left(budget: &Value, name: &str) -> String {
 }
 
 fn too_many(cause: String, retry: i32) -> Status {
-    let mut status = Status::failure(Reason::TooManyRequests, REFUSAL);
+    let mut status = Status::failure(Reason::TooManyRequests, VIOLATION_MESSAGE);
     let cause = Cause { reason: "DisruptionBudget".to_owned(), message: cause, field: String::new() };
     let details = Details { causes: vec![cause], retry_after_seconds: retry, ..Details::default() };
     status.details = Some(Box::new(details));

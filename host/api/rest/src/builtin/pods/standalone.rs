@@ -1,24 +1,40 @@
 //! Defaults and validation for a pod that does not pass through the API: a static pod.
 
 use orlop_admission::{metadata, schema};
+use orlop_apimachinery::schema::DecodeError;
 use orlop_apimachinery::{Status, UserInfo};
 use orlop_registry::{Context, constraints, limits};
 use serde_json::Value;
 
-/// Decodes, defaults and validates a pod as a create request would, without admission. Returns its unknown fields,
-/// which are removed.
+/// Why the API server would reject a pod.
+#[derive(Debug, thiserror::Error)]
+pub enum PodValidationError {
+    /// The registry has no resource for pods.
+    #[error("the API server does not serve pods")]
+    NotServed,
+    /// The manifest does not match the Pod schema.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    /// Defaulting or validation failed with this status.
+    #[error("{}", .0.message)]
+    Rejected(Status),
+}
+
+/// Decodes, defaults and validates a pod as a create request would, without admission. Removes unknown fields and
+/// returns them.
 ///
 /// # Errors
-/// The message with which the API server would refuse it.
-pub fn validate_pod(pod: &mut Value) -> Result<Vec<String>, String> {
-    let row = orlop_registry::find("", "v1", "pods").ok_or("pods are not served")?;
-    let invalid =
-        |pod: &Value, errors| Status::invalid("", "Pod", metadata::text(pod, "name"), errors).message;
-    let unknown = schema::normalize(&row.gvk().into(), pod).map_err(|error| error.to_string())?;
-    schema::defaults(row, pod).map_err(|status| status.message)?;
+/// The reason why the API server would reject the pod.
+pub fn validate_pod(pod: &mut Value) -> Result<Vec<String>, PodValidationError> {
+    let row = orlop_registry::find("", "v1", "pods").ok_or(PodValidationError::NotServed)?;
+    let invalid = |pod: &Value, errors| {
+        PodValidationError::Rejected(Status::invalid("", "Pod", metadata::text(pod, "name"), errors))
+    };
+    let unknown = schema::normalize(&row.gvk().into(), pod)?;
+    schema::defaults(row, pod).map_err(PodValidationError::Rejected)?;
     row.strategy.default(pod);
     limits::check(row, pod, None).map_err(|errors| invalid(pod, errors))?;
-    // On a copy: the API server does this again with the mirror pod.
+    // Work on a copy, because the API server repeats this for the mirror pod.
     let mut created = pod.clone();
     let cx = Context { now: jiff::Timestamp::now(), user: &UserInfo::default(), random: 0 };
     row.strategy.prepare_for_create(&cx, &mut created);
@@ -43,9 +59,9 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_gets_the_defaults_and_the_verdict_of_the_api() {
+    fn a_pod_is_defaulted_and_validated_as_by_the_api() {
         let mut numbers = pod("resources", json!({"limits": {"cpu": 0.5}}));
-        assert_eq!(validate_pod(&mut numbers), Ok(Vec::new()));
+        assert_eq!(validate_pod(&mut numbers).unwrap(), Vec::<String>::new());
         assert_eq!(numbers["spec"]["containers"][0]["resources"]["requests"]["cpu"], "500m");
         assert_eq!(validate_pod(&mut pod("unknown", json!(1))).unwrap().len(), 1);
         for (field, value) in [

@@ -1,6 +1,7 @@
-//! A pod has the zone and the region of its node as labels, so that it can read them by the downward API.
+//! Copies a node's zone and region labels to its pods, which can read them through the downward API.
 //!
-//! What upstream's admission plugin PodTopologyLabels does. Thousands of pods a second get a node, so no plugin is asked.
+//! This is upstream's PodTopologyLabels admission plugin. It runs natively because thousands of pods are bound per
+//! second.
 
 use orlop_admission::metadata;
 use orlop_apimachinery::Status;
@@ -8,10 +9,10 @@ use orlop_cacher::cache::{Labels, WatchCache};
 use orlop_registry::{Resource, at, find};
 use serde_json::{Map, Value};
 
-/// In the order of labels.
+/// Sorted by key.
 const LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
 
-/// Where a node is; nothing for one that is not known.
+/// Returns the topology labels of a node. An unknown node has none.
 pub(crate) fn topology(cache: &WatchCache, node: &str) -> Labels {
     let nodes = find("", "v1", "nodes").and_then(|row| cache.cacher(row));
     let Some(node) = nodes.and_then(|nodes| nodes.get(node)) else { return Labels::new() };
@@ -19,7 +20,7 @@ pub(crate) fn topology(cache: &WatchCache, node: &str) -> Labels {
     LABELS.iter().filter_map(label).collect()
 }
 
-/// Labels a new pod that has its node already.
+/// Labels a new pod that already has a node name.
 pub(crate) fn label_with_topology(
     cache: &WatchCache,
     row: &Resource,

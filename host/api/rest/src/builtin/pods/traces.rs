@@ -1,4 +1,5 @@
-//! The trace of a pod from its creation until it is Ready, as the master that took it sees it in its cache. Its node adds the rest.
+//! Traces a pod from creation until it is Ready, as seen in the cache of the master that created it. The node adds the
+//! remaining spans.
 
 use crate::builtin::census::{Pod, condition, is_true};
 use orlop_apimachinery::{Object, ObjectMeta};
@@ -7,13 +8,13 @@ use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::LazyLock;
 
-/// A pod is given up when so many have come after it.
+/// A trace is abandoned once this many newer ones have started.
 const MAX_OPEN: usize = 16_384;
 
 pub(crate) static POD_TRACES: LazyLock<PodTraces> = LazyLock::new(PodTraces::default);
 
 struct PodTrace {
-    /// The part that goes on. It ends before the whole.
+    /// The span of the current phase. It ends before the overall span.
     part: Span,
     whole: Span,
     is_stored: bool,
@@ -26,15 +27,15 @@ struct Open {
     order: VecDeque<Box<str>>,
 }
 
-/// The pods that are traced and not there yet.
+/// The traced pods that are not ready yet.
 #[derive(Default)]
 pub(crate) struct PodTraces(Mutex<Open>);
 
-/// A pod on its way into the store. Unless it is known to have got there, it has no trace.
+/// A pod that is being stored. Its trace is discarded unless the write is confirmed.
 pub(crate) struct Creation(Box<str>);
 
 impl PodTraces {
-    /// A new pod is about to be stored.
+    /// Starts the trace of a pod that is about to be stored.
     pub(crate) fn begin(&self, pod: &ObjectMeta) -> Option<Creation> {
         let own = Context::of_pod(&pod.uid)?;
         let mut whole = Span::root(own, "Pod");
@@ -50,12 +51,12 @@ impl PodTraces {
         if open.order.len() > MAX_OPEN
             && let Some(mut trace) = open.order.pop_front().and_then(|uid| open.by_uid.remove(&uid))
         {
-            trace.whole.fail("given up: too many pods came after it");
+            trace.whole.fail("trace abandoned: too many newer pods");
         }
         Some(Creation(pod.uid.clone()))
     }
 
-    /// The cache has a pod as `state` says, or no more.
+    /// Records the new `state` of a cached pod. `None` means that it was deleted.
     pub(crate) fn observe(&self, pod: &Object, state: Option<&Pod<'_>>) {
         if !traces::is_enabled() {
             return;
@@ -73,8 +74,8 @@ impl PodTraces {
         let failure = match state.map(|state| state.phase) {
             _ if condition(pod, "Ready").is_some_and(is_true) => None,
             Some("Succeeded") => None,
-            Some("Failed") => Some("it failed before it was ready"),
-            None => Some("it was deleted before it was ready"),
+            Some("Failed") => Some("the pod failed before it was ready"),
+            None => Some("the pod was deleted before it was ready"),
             Some(_) => return,
         };
         if let Some((mut trace, why)) = open.by_uid.remove(pod.uid()).zip(failure) {
@@ -85,7 +86,7 @@ impl PodTraces {
 }
 
 impl Creation {
-    /// The store has taken the pod.
+    /// Confirms that the pod was stored.
     pub(crate) fn done(mut self) {
         self.0 = Box::default();
     }

@@ -1,9 +1,10 @@
-//! Cluster addresses and node ports of Services.
+//! Allocates cluster IPs and node ports for Services.
 //!
-//! What is taken is what the stored Services say; the allocator follows them, whichever master wrote them. A reservation
-//! that is not kept is returned when it is dropped, so a refused write leaks nothing.
+//! The stored Services define what is allocated. The allocator follows them, regardless of which master wrote them. A
+//! reservation is released on drop unless it is kept, so a rejected write leaks nothing.
 //!
-//! The store has the last word (`claims`): where another master was quicker, the write is tried again with others.
+//! The store is authoritative (see `claims`): if another master allocated a value first, the write is retried with
+//! different values.
 
 mod addresses;
 mod claims;
@@ -23,27 +24,27 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// First and last node port.
+/// The first and last node port.
 pub(crate) const NODE_PORTS: (u16, u16) = (30_000, 32_767);
 
-/// Transport and number.
+/// A protocol and a port number.
 type Port = (Box<str>, u16);
 
 #[derive(Default)]
 struct Taken {
-    /// Address and the uid of the Service that has it.
+    /// Maps each IP to the UID of the Service that holds it.
     ips: HashMap<IpAddr, Box<str>>,
     ports: HashMap<Port, Box<str>>,
 }
 
 impl Taken {
-    /// What a Service has.
+    /// Records the allocations of a Service.
     fn note(&mut self, holding: Holding, owner: &str) {
         self.ips.extend(holding.ips.into_iter().map(|ip| (ip, owner.into())));
         self.ports.extend(holding.ports.into_iter().map(|port| (port, owner.into())));
     }
 
-    /// What a Service had, as far as nobody else has it by now.
+    /// Releases the former allocations of a Service, except those that now belong to another one.
     fn forget(&mut self, holding: &Holding, owner: &str) {
         for ip in &holding.ips {
             if self.ips.get(ip).is_some_and(|o| o.as_ref() == owner) {
@@ -58,20 +59,20 @@ impl Taken {
     }
 }
 
-/// Hands out addresses and ports. Cheap to clone.
+/// Allocates cluster IPs and node ports. Cheap to clone.
 #[derive(Clone)]
 pub struct ServiceAllocator {
     ranges: Ranges,
     taken: Arc<Mutex<Taken>>,
 }
 
-/// What a write has been given; returned on drop unless kept.
+/// The values allocated for a write. They are released on drop unless kept.
 #[must_use]
 pub(crate) struct Reservation {
     allocator: ServiceAllocator,
     ips: Vec<IpAddr>,
     ports: Vec<Port>,
-    /// Given back when the write is kept: what the old state had and the new one has not.
+    /// The IPs that the old Service had and the new one does not. They are released when the reservation is kept.
     freed_ips: Vec<IpAddr>,
     freed_ports: Vec<Port>,
     owner: Box<str>,
@@ -79,7 +80,7 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    /// The write was stored.
+    /// Keeps the allocations because the write was stored.
     pub(crate) fn keep(mut self) {
         self.kept = true;
     }
@@ -106,7 +107,7 @@ impl Drop for Reservation {
     }
 }
 
-/// What a Service has, read from the object.
+/// The allocations of a Service, read from the object.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Holding {
     ips: Vec<IpAddr>,
@@ -152,12 +153,13 @@ impl ServiceAllocator {
         Self { ranges: Ranges::new(network), taken: Arc::default() }
     }
 
-    /// The address network of the settings.
+    /// Returns the configured Service CIDR.
     pub const fn network(&self) -> ServiceNetwork {
         self.ranges.own
     }
 
-    /// An allocator that follows the Services and ServiceCIDRs in `cache`; call it before the cache is loaded.
+    /// Creates an allocator that follows the Services and ServiceCIDRs in `cache`. Call this before the cache is
+    /// loaded.
     pub fn follow(network: ServiceNetwork, cache: &WatchCache) -> Self {
         let allocator = Self::new(network);
         allocator.ranges.follow(cache);
@@ -182,7 +184,7 @@ impl ServiceAllocator {
         allocator
     }
 
-    /// Gives back what a removed Service had.
+    /// Releases the allocations of a deleted Service.
     pub fn release(&self, row: &Resource, service: &Value) {
         if row.allocation != Allocation::Service {
             return;
@@ -190,11 +192,10 @@ impl ServiceAllocator {
         self.taken.lock().forget(&Holding::of(service), orlop_admission::metadata::text(service, "uid"));
     }
 
-    /// Fills in what the object asks for and reserves it. Does nothing for types without
-    /// allocation.
+    /// Reserves the values that the object needs and writes them into it. Does nothing for types without allocations.
     ///
     /// # Errors
-    /// 422 in upstream's words where an address or a port is taken or out of range.
+    /// 422 with upstream's message if an IP or a port is already allocated or out of range.
     pub(crate) fn reserve(
         &self,
         row: &Resource,
@@ -226,7 +227,7 @@ impl ServiceAllocator {
         Ok(reservation)
     }
 
-    /// A load balancer that sends only to nodes with endpoints asks each node at a port of its own.
+    /// Allocates the health check node port, on which a load balancer probes each node for local endpoints.
     fn fill_health_port(
         &self,
         reservation: &mut Reservation,
@@ -244,7 +245,7 @@ impl ServiceAllocator {
                 return Err(field::invalid(
                     &field::Path::new("spec.healthCheckNodePort"),
                     port,
-                    &format!("must be a free port of the range {low}-{high}"),
+                    &format!("must be a free port in the range {low}-{high}"),
                 ));
             }
             taken.ports.insert(key.clone(), reservation.owner.clone());
@@ -271,7 +272,7 @@ impl ServiceAllocator {
         let Some(ports) = spec.get_mut("ports").and_then(Value::as_array_mut) else { return Ok(()) };
         let mut taken = self.taken.lock();
         let mut mine: Vec<Port> = Vec::new();
-        // Asked-for numbers first, so that none of them is given to a port without one.
+        // Reserve the requested ports first, so that none of them is allocated dynamically.
         for (at, port) in ports.iter().enumerate() {
             let Some(asked) = number(port, "nodePort") else { continue };
             let protocol = port.get("protocol").and_then(Value::as_str).unwrap_or("TCP");
@@ -319,8 +320,8 @@ impl ServiceAllocator {
     }
 }
 
-/// A free number; one that another transport of the same Service already has where possible, as
-/// upstream gives DNS over TCP and UDP one number.
+/// Returns a free port. It prefers a number that the Service already uses for another protocol, because upstream gives
+/// DNS the same number for TCP and UDP.
 fn next_port(taken: &Taken, mine: &[Port], protocol: &str) -> Option<u16> {
     let free = |n: u16| !taken.ports.contains_key(&(protocol.into(), n));
     let (low, high) = NODE_PORTS;
@@ -348,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_writes_give_back_what_they_took() {
+    fn rejected_writes_release_their_allocations() {
         let (alloc, row) = fixture();
         let mut a = service(
             "a",
@@ -371,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn updates_keep_what_they_had_and_free_what_they_lose() {
+    fn updates_keep_used_allocations_and_release_the_rest() {
         let (alloc, row) = fixture();
         let mut old =
             service("a", json!({"type":"NodePort","ports":[{"port":80},{"port":81,"protocol":"UDP"}]}));
@@ -390,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn every_address_is_given_once_and_then_no_more() {
+    fn each_address_is_allocated_once_until_the_range_is_full() {
         let network = ServiceNetwork::parse("10.0.0.0/28").unwrap();
         let alloc = ServiceAllocator::new(network);
         let row = find("", "v1", "services").unwrap();

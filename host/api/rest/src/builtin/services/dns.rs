@@ -1,4 +1,4 @@
-//! The built-in DNS Service, which gives up its address when a user creates a Service that asks for it.
+//! The built-in DNS Service, which releases its IP when a user creates a Service that requests it.
 
 use crate::delete::DeleteRequest;
 use crate::write::Writer;
@@ -12,23 +12,23 @@ use serde_json::Value;
 
 pub const NAMESPACE: &str = "kube-system";
 
-/// Of the Service and of its EndpointSlice.
+/// The name of the Service and of its EndpointSlice.
 pub const NAME: &str = "kube-dns";
 
-/// Says that the nodes answer; they look for it.
+/// Marks the Service as served by the nodes, which look for this label.
 pub const LABEL: &str = "dns.orlop.dev/answered-by";
 
-/// Field manager of the Service.
+/// The field manager of the Service.
 pub const FIELD_MANAGER: &str = "kube-apiserver";
 
-/// Whether the nodes answer for a Service.
+/// Whether the nodes' built-in DNS server serves this Service.
 pub fn is_own(service: &Value) -> bool {
     let selector = service["spec"]["selector"].as_object();
     service["metadata"]["labels"][LABEL].is_string() && selector.is_none_or(|selector| selector.is_empty())
 }
 
-/// Deletes the built-in Service if `new`, an admitted Service that is about to be created, is in the same namespace and asks for
-/// its address, and the user may delete it. Returns whether that is so; a dry run deletes nothing.
+/// Deletes the built-in Service if `new`, an admitted Service that is about to be created, is in the same namespace and
+/// requests its IP, and the user may delete it. Returns whether these conditions hold. A dry run deletes nothing.
 ///
 /// The future is boxed because a deletion may in turn write.
 pub(crate) fn release_dns_address<'a>(

@@ -1,10 +1,11 @@
 use super::*;
+use orlop_apimachinery::ErrorChain;
 
-fn read(text: &str) -> Result<Policy, String> {
+fn read(text: &str) -> Result<Policy, ConfigurationError> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("policy.yaml");
     std::fs::write(&path, text).unwrap();
-    Policy::read(&path).map_err(|e| e.to_string())
+    Policy::read(&path)
 }
 
 const POLICY: &str = "
@@ -21,7 +22,7 @@ rules:
 ";
 
 #[test]
-fn the_first_rule_that_matches_counts() {
+fn the_first_matching_rule_applies() {
     let policy = read(POLICY).unwrap();
     let user = UserInfo::new("jane", ["devs"]);
     let level = |user: &UserInfo, a: Attributes<'_>| policy.apply(Some(user), &a).map(|a| a.level);
@@ -45,10 +46,10 @@ fn the_first_rule_that_matches_counts() {
 }
 
 #[test]
-fn what_makes_no_sense_is_told_with_its_place() {
+fn invalid_policies_are_reported_with_the_field_path() {
     let of = |rules: &str| {
         let text = format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{rules}]}}");
-        let error = read(&text).err().unwrap();
+        let error = read(&text).err().map(|e| ErrorChain(&e).to_string()).unwrap();
         error.split_once(".yaml: ").unwrap().1.to_owned()
     };
     assert_eq!(of(""), "loaded illegal policy with 0 rules");
@@ -68,6 +69,6 @@ fn what_makes_no_sense_is_told_with_its_place() {
         stage.starts_with("rules[0].omitStages[0]: Invalid value: \"Now\": allowed stages are Req"),
         "{stage}"
     );
-    let other = read("{apiVersion: v1, kind: Policy}").err().unwrap();
+    let other = read("{apiVersion: v1, kind: Policy}").err().map(|e| ErrorChain(&e).to_string()).unwrap();
     assert!(other.contains("must be a Policy of audit.k8s.io/v1"), "{other}");
 }

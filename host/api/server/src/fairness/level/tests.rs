@@ -14,7 +14,7 @@ fn level(seats: usize, queues: i64, length: i64) -> Arc<Level> {
 }
 
 #[test]
-fn hands_have_no_card_twice() {
+fn a_hand_has_no_duplicate_queues() {
     for flow in [0, 1, 77, u64::MAX, 0x1234_5678_9abc_def0] {
         let hand = deal(flow, 64, 6);
         assert_eq!(hand.iter().collect::<BTreeSet<_>>().len(), 6, "{hand:?}");
@@ -25,12 +25,12 @@ fn hands_have_no_card_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_floods_waits_behind_himself() {
+async fn a_flooding_flow_only_delays_itself() {
     let level = level(1, 2, 100);
     let first = Level::enter(&level, 0, 1, LONG).await.unwrap();
     let order = Arc::new(Mutex::new(Vec::new()));
     let mut tasks = Vec::new();
-    // Nine of one flow, then one of another.
+    // Nine requests of one flow, then one of another.
     for flow in [0, 0, 0, 0, 0, 0, 0, 0, 0, 1] {
         let (level, order) = (level.clone(), order.clone());
         tasks.push(tokio::spawn(async move {
@@ -50,31 +50,31 @@ async fn who_floods_waits_behind_himself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_goes_leaves_nothing_behind() {
+async fn cancelled_requests_release_seats_and_queue_slots() {
     let level = level(2, 1, 2);
     let seats = Level::enter(&level, 0, 2, LONG).await.unwrap();
     let refused = Level::enter(&level, 0, 1, Duration::from_secs(1)).await;
-    assert_eq!(refused.err(), Some(Refused::TimeOut));
+    assert_eq!(refused.err(), Some(Rejection::TimeOut));
     let mut waiting = Box::pin(Level::enter(&level, 0, 1, LONG));
     assert!(futures::poll!(&mut waiting).is_pending());
     let other = Box::pin(Level::enter(&level, 0, 1, LONG));
     let mut other = other;
     assert!(futures::poll!(&mut other).is_pending());
-    assert_eq!(Level::enter(&level, 0, 1, LONG).await.err(), Some(Refused::QueueFull));
+    assert_eq!(Level::enter(&level, 0, 1, LONG).await.err(), Some(Rejection::QueueFull));
     drop(waiting);
     level.with(|state| assert_eq!((state.taken, state.waiting), (2, 1)));
     drop(seats);
-    // It has its seat, and goes before it knows.
+    // The request has been granted a seat, and is cancelled before it notices.
     level.with(|state| assert_eq!((state.taken, state.waiting), (1, 0)));
     drop(other);
     level.with(|state| assert_eq!((state.taken, state.waiting), (0, 0)));
 }
 
 #[tokio::test]
-async fn without_queues_a_full_level_refuses() {
+async fn a_full_level_without_queues_rejects_requests() {
     let level = level(1, 0, 0);
     let seat = Level::enter(&level, 0, 5, LONG).await.unwrap();
-    assert_eq!(Level::enter(&level, 0, 1, LONG).await.err(), Some(Refused::ConcurrencyLimit));
+    assert_eq!(Level::enter(&level, 0, 1, LONG).await.err(), Some(Rejection::ConcurrencyLimit));
     drop(seat);
     assert!(Level::enter(&level, 0, 1, LONG).await.is_ok());
 }

@@ -1,4 +1,4 @@
-//! Webhooks that cannot be asked, or answer with something else.
+//! Webhooks that are unreachable or return invalid responses.
 
 use super::*;
 use orlop_admission::webhook_client::HookClient;
@@ -12,7 +12,7 @@ fn plain(code: u16, body: impl Into<Bytes>) -> Reply {
 }
 
 #[test]
-fn failures_are_named_in_upstreams_words_or_passed_over() {
+fn failures_are_reported_with_upstream_messages_or_ignored() {
     run(async {
         let f = start().await;
         let mock = mock(|path, request| match path {
@@ -24,7 +24,7 @@ fn failures_are_named_in_upstreams_words_or_passed_over() {
             _ => allow(request),
         })
         .await;
-        // A place of our own at which nobody listens.
+        // A port that this test owns and does not listen on.
         let nobody = tokio::net::TcpSocket::new_v4().unwrap();
         nobody.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
         let nobody = (nobody.local_addr().unwrap(), nobody);
@@ -34,7 +34,7 @@ fn failures_are_named_in_upstreams_words_or_passed_over() {
             ("/broken", "failed to call webhook: an error on the server (\"out of cheese\") has prevented the request from succeeding".to_owned()),
             ("/missing", "failed to call webhook: the server could not find the requested resource".to_owned()),
             ("/moved", "failed to call webhook: the server responded with the status code 302 but did not return more information".to_owned()),
-            ("/large", format!("failed to call webhook: Post \"{large}\": the answer is larger than 8388608 bytes")),
+            ("/large", format!("failed to call webhook: Post \"{large}\": the response is larger than 8388608 bytes")),
             ("/other", "received invalid webhook response: expected response.uid=".to_owned()),
             ("/closed", format!("failed to call webhook: Post \"{closed}\": dial tcp {}: connect: connection refused", nobody.0)),
         ];
@@ -55,15 +55,15 @@ fn failures_are_named_in_upstreams_words_or_passed_over() {
             f.delete(&format!("{MAPS}/m"), None).await.ok();
             f.delete(&format!("{VALIDATING}/a"), None).await.ok();
         }
-        assert!(mock.asked().len() >= 10, "each was asked, and nobody elsewhere");
+        assert!(mock.asked().len() >= 10, "each webhook was called, and no other path");
     });
 }
 
 #[test]
-fn all_are_asked_at_once_and_none_longer_than_its_time() {
+fn webhooks_are_called_concurrently_and_time_out() {
     run(async {
         let f = start().await;
-        // Takes a connection, and says nothing.
+        // Accepts a connection and never responds.
         let silent = TcpListener::bind((IpAddr::from([127, 0, 0, 1]), 0)).await.unwrap();
         let address = silent.local_addr().unwrap();
         let mock = mock(|_, request| allow(request)).await;
@@ -87,14 +87,14 @@ fn all_are_asked_at_once_and_none_longer_than_its_time() {
     });
 }
 
-/// The client of a Service; what the API allows as an endpoint is looked at elsewhere.
+/// Returns the client for a Service. Other tests cover which endpoints the API allows.
 fn of_service(bundle: &str) -> HookClient {
     let service = json!({"namespace": "shop", "name": "hooks", "path": "/check", "port": 443});
     HookClient::read(&json!({"service": service, "caBundle": bundle})).unwrap()
 }
 
 #[test]
-fn a_service_shows_a_certificate_for_its_name() {
+fn a_service_must_present_a_certificate_for_its_name() {
     run(async {
         let f = start().await;
         let good = mock_of(certificates(&["hooks.shop.svc"], None), |_, request| allow(request)).await;
@@ -105,17 +105,17 @@ fn a_service_shows_a_certificate_for_its_name() {
         };
         assert_eq!(ask(&good, &good.bundle).await.unwrap(), 200);
         assert_eq!(
-            ask(&good, &other.bundle).await.unwrap_err(),
+            ask(&good, &other.bundle).await.unwrap_err().to_string(),
             "tls: failed to verify certificate: x509: certificate signed by unknown authority"
         );
         assert_eq!(
-            ask(&other, &other.bundle).await.unwrap_err(),
+            ask(&other, &other.bundle).await.unwrap_err().to_string(),
             "tls: failed to verify certificate: x509: certificate is valid for hooks.other.svc, not hooks.shop.svc"
         );
     });
 }
 
-/// What `openssl req -x509` makes: a CA that signs itself and is shown as it is.
+/// The output of `openssl req -x509`: a self-signed CA that is also the serving certificate.
 #[test]
 fn a_certificate_that_is_its_own_bundle_is_trusted() {
     run(async {
@@ -142,7 +142,7 @@ fn no_endpoint_leads_to_the_master_itself() {
         f.post("/api/v1/namespaces/default/services", &service).await.ok();
         let slice = json!({"metadata": {"name": "hooks", "labels": {"kubernetes.io/service-name": "hooks"}},
             "addressType": "IPv4", "ports": [{"port": mock.address.port()}], "endpoints": [{"addresses": ["127.0.0.1"]}]});
-        // Whether it is stored or refused: nobody is led there.
+        // Whether the endpoint is stored or rejected, no request is sent to it.
         f.post("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", &slice).await;
         let mut hook = mock.hook("/a", &["CREATE"], &["configmaps"]);
         hook["clientConfig"] =

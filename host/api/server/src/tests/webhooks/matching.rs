@@ -1,4 +1,4 @@
-//! Which requests are shown, and in which form.
+//! Which requests webhooks receive, and in which version.
 
 use super::*;
 use crate::tests::streams::{WEBSOCKET, bound_pod};
@@ -19,7 +19,7 @@ fn selectors_choose_among_what_rules_match() {
         assert_eq!(count(), 0);
         f.post(MAPS, &config_map("labelled", json!({"watch": "yes"}), "1")).await.ok();
         assert_eq!(count(), 1);
-        // The labels that it had count as well.
+        // The labels of the old object match as well.
         let unlabelled = json!({"metadata": {"labels": null}});
         f.patch(&format!("{MAPS}/labelled"), "merge-patch+json", &unlabelled).await.ok();
         assert_eq!(count(), 1);
@@ -31,14 +31,14 @@ fn selectors_choose_among_what_rules_match() {
         assert_eq!(count(), 1);
         f.post("/api/v1/namespaces", &json!({"metadata": {"name": "b"}})).await.ok();
         assert_eq!(count(), 0);
-        // What lives in no namespace is selected by all of them.
+        // Cluster-scoped objects match every namespace selector.
         f.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}})).await.ok();
         assert_eq!(count(), 1);
     });
 }
 
 #[test]
-fn equivalent_versions_are_shown_as_the_rules_name_them() {
+fn equivalent_versions_are_converted_to_the_version_in_the_rule() {
     run(async {
         let f = start().await;
         let schema =
@@ -88,7 +88,7 @@ fn equivalent_versions_are_shown_as_the_rules_name_them() {
 }
 
 #[test]
-fn connections_are_refused_with_what_they_ask_for_in_sight() {
+fn connect_requests_can_be_denied_based_on_their_options() {
     run(async {
         let f = start().await;
         bound_pod(&f).await;
@@ -105,7 +105,7 @@ fn connections_are_refused_with_what_they_ask_for_in_sight() {
 }
 
 #[test]
-fn a_subresource_is_shown_as_what_is_sent_to_it() {
+fn a_subresource_is_reviewed_as_the_object_sent_to_it() {
     run(async {
         let f = start().await;
         f.post(DEPLOYMENTS, &deployment("d")).await.ok();

@@ -1,4 +1,4 @@
-//! What webhooks change.
+//! Mutating webhooks.
 
 use super::*;
 use crate::tests::admission::Defaults;
@@ -14,7 +14,7 @@ fn label(request: &Value, name: &str) -> Reply {
 }
 
 #[test]
-fn changes_are_made_in_the_order_of_names_and_completed() {
+fn mutations_run_in_name_order_and_are_defaulted() {
     run(async {
         let f = start().await;
         f.server.set_admission(Arc::new(Defaults));
@@ -31,7 +31,7 @@ fn changes_are_made_in_the_order_of_names_and_completed() {
         configure(&f, MUTATING, "a", json!([mock.hook("/first", &["CREATE"], &["pods"])])).await;
         let made = f.post(PODS, &pod("p")).await.ok();
         let asked = mock.asked();
-        // Plugins come before webhooks, and each webhook sees what the one before it made, with its defaults.
+        // Plugins run before webhooks, and each webhook sees the defaulted result of the previous one.
         assert_eq!(asked[0]["object"]["spec"]["containers"][0]["resources"]["limits"]["memory"], "64Mi");
         assert_eq!(
             asked[1]["object"]["spec"]["containers"][1]["terminationMessagePath"],
@@ -47,7 +47,7 @@ fn changes_are_made_in_the_order_of_names_and_completed() {
 }
 
 #[test]
-fn whoever_asks_for_it_is_asked_again_after_a_later_change() {
+fn a_webhook_can_request_reinvocation_after_a_later_change() {
     run(async {
         let f = start().await;
         let mock = mock(|path, request| match path {
@@ -71,7 +71,7 @@ fn whoever_asks_for_it_is_asked_again_after_a_later_change() {
 }
 
 #[test]
-fn equal_pods_are_each_shown() {
+fn identical_pods_are_each_sent_to_the_webhook() {
     run(async {
         let f = start().await;
         f.server.set_admission(Arc::new(Defaults));
@@ -95,7 +95,7 @@ fn equal_pods_are_each_shown() {
 }
 
 #[test]
-fn a_patch_has_its_bounds() {
+fn invalid_patches_are_rejected() {
     run(async {
         let f = start().await;
         let mock = mock(|path, request| {
@@ -120,7 +120,7 @@ fn a_patch_has_its_bounds() {
         ] {
             f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
             let mut hook = mock.hook(path, &[operation], &["configmaps"]);
-            // It was called, and answered: no policy forgives what it did.
+            // The webhook was called and responded, so the failure policy does not cover its invalid patch.
             hook["failurePolicy"] = "Ignore".into();
             configure(&f, MUTATING, "a", json!([hook])).await;
             let message = if operation == "DELETE" {

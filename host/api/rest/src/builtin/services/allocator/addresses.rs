@@ -1,4 +1,4 @@
-//! The families of a Service, and a cluster address of each.
+//! Chooses the IP families of a Service and allocates a cluster IP for each.
 
 use super::{Holding, Reservation, ServiceAllocator};
 use orlop_apimachinery::field::{Path, invalid};
@@ -8,6 +8,17 @@ use std::net::IpAddr;
 
 const FAMILIES: [&str; 2] = ["IPv4", "IPv6"];
 
+/// Why a cluster IP cannot be allocated. The messages match upstream.
+#[derive(Debug, thiserror::Error)]
+enum AllocationError {
+    #[error("range is full")]
+    Full,
+    #[error("the provided IP ({ip}) is not in the valid range. The range of valid IPs is {ranges}")]
+    OutOfRange { ip: String, ranges: String },
+    #[error("provided IP is already allocated")]
+    Allocated,
+}
+
 pub(super) const fn family(ip: IpAddr) -> &'static str {
     if ip.is_ipv4() { "IPv4" } else { "IPv6" }
 }
@@ -16,7 +27,8 @@ fn texts(list: &Value) -> Vec<&str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).filter(|text| !text.is_empty()).collect()
 }
 
-/// The families in their order. `offers` says which the cluster has; `was_dual`, whether a second one may be left over.
+/// Returns the Service's IP families in order. `offers` reports which families the cluster has. `was_dual` is set if a
+/// second family may be left over from the old Service.
 fn families<'a>(
     spec: &'a Value,
     asked: &[&str],
@@ -82,7 +94,7 @@ impl ServiceAllocator {
             return Ok(());
         };
         let before = old.map_or(&Value::Null, |old| &old["spec"]);
-        // What was stored stays valid, whatever has become of the ranges.
+        // Stored families stay valid even if the CIDRs have changed.
         if old.is_some()
             && ["type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"]
                 .iter()
@@ -95,7 +107,7 @@ impl ServiceAllocator {
             asked.extend(spec["clusterIP"].as_str().filter(|text| !text.is_empty()));
         }
         let is_headless = asked.first() == Some(&"None");
-        // A Service without address and pods is only a name, which may stand for anything.
+        // A headless Service without a selector is only a DNS name, which may resolve to any family.
         let has_ipv6 = is_headless && spec.get("selector").is_none()
             || self.ranges.usable().iter().any(|range| range.first().is_ipv6());
         let families = families(
@@ -116,7 +128,7 @@ impl ServiceAllocator {
                 }
                 (Some(ip), _) => Ok(*ip),
                 (None, Some(text)) => self.take_ip(reservation, text),
-                (None, None) => self.next_ip(reservation, family).ok_or_else(|| "range is full".to_owned()),
+                (None, None) => self.next_ip(reservation, family).ok_or(AllocationError::Full),
             };
             let which = asked.get(i).map_or_else(|| i.to_string(), ToString::to_string);
             let ip = ip.map_err(|why| {
@@ -136,29 +148,26 @@ impl ServiceAllocator {
         Ok(())
     }
 
-    fn take_ip(&self, reservation: &mut Reservation, asked: &str) -> Result<IpAddr, String> {
+    fn take_ip(&self, reservation: &mut Reservation, asked: &str) -> Result<IpAddr, AllocationError> {
         let usable = self.ranges.usable();
-        // `default/kubernetes` has its place whatever becomes of the range.
+        // The IP of `default/kubernetes` stays usable even if its CIDR is removed.
         let is_usable = |ip: &IpAddr| {
             *ip == self.ranges.own.first() || usable.iter().any(|network| network.contains(*ip))
         };
         let Some(ip) = asked.parse().ok().filter(is_usable) else {
             let ranges = usable.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "the provided IP ({asked}) is not in the valid range. The range of valid IPs is {ranges}"
-            ));
+            return Err(AllocationError::OutOfRange { ip: asked.to_owned(), ranges });
         };
         let mut taken = self.taken.lock();
         if taken.ips.contains_key(&ip) {
-            return Err("provided IP is already allocated".to_owned());
+            return Err(AllocationError::Allocated);
         }
         taken.ips.insert(ip, reservation.owner.clone());
         reservation.ips.push(ip);
         Ok(ip)
     }
 
-    /// Dynamic addresses come from the upper part of a network, so that asked-for ones seldom
-    /// collide with them.
+    /// Allocates from the upper part of a CIDR, so that dynamic IPs rarely collide with requested ones.
     fn next_ip(&self, reservation: &mut Reservation, of: &str) -> Option<IpAddr> {
         let mut taken = self.taken.lock();
         let free =

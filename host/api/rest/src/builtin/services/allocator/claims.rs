@@ -1,7 +1,7 @@
-//! What Services have, as keys of the store: an IPAddress for each cluster address, a key for each node port.
+//! Records allocations in the store: an IPAddress for each cluster IP and a key for each node port.
 //!
-//! They are written in the transaction that writes the Service and want to be new there. So two masters never hand out the
-//! same, whatever their memories say.
+//! The keys are written in the same transaction as the Service and must not exist yet. Two masters therefore never
+//! allocate the same value, even if their in-memory state is stale.
 
 use super::{Holding, Port, Reservation};
 use crate::hooks::Reserved;
@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-/// Storage prefix of IPAddresses.
+/// The storage prefix of IPAddresses.
 const ADDRESSES: &str = "ipaddresses";
-/// Beside the objects: node ports are none.
+/// The storage prefix of node ports. They are not API objects, so it is outside the registry.
 const PORTS: &str = "/orlop/nodeports/";
-/// Writes in one transaction of a repair.
+/// The number of writes in one repair transaction.
 const BATCH: usize = 100;
 
 fn address_key(ip: IpAddr) -> Bytes {
@@ -31,7 +31,7 @@ fn port_key((protocol, number): &Port) -> Bytes {
     Bytes::from(format!("{PORTS}{protocol}/{number}"))
 }
 
-/// The IPAddress of a Service, as upstream's allocator makes it.
+/// Builds the IPAddress of a Service as upstream's allocator does.
 fn address(ip: IpAddr, service: &Value) -> Result<Bytes, StorageError> {
     let text = |key| orlop_admission::metadata::text(service, key);
     storage::encode(&json!({
@@ -55,7 +55,7 @@ fn claim(claims: &mut Claims, key: Bytes, value: Bytes) {
     claims.ops.push(Op::Put { key, value });
 }
 
-/// What the write of `service` takes and gives back.
+/// Returns the keys that the write of `service` claims and releases.
 fn claims(reservation: &Reservation, service: &Value) -> Result<Claims, StorageError> {
     let mut claims = Claims::default();
     for ip in &reservation.ips {
@@ -70,7 +70,7 @@ fn claims(reservation: &Reservation, service: &Value) -> Result<Claims, StorageE
     Ok(claims)
 }
 
-/// What goes with a Service.
+/// Returns the operations that delete the keys of a Service.
 pub(crate) fn release_operations(service: &Value) -> Vec<Op> {
     let had = Holding::of(service);
     let keys = had.ips.into_iter().map(address_key).chain(had.ports.iter().map(port_key));
@@ -87,7 +87,8 @@ impl Reserved for Reservation {
     }
 }
 
-/// Gives every Service of the state at `revision` its keys, and removes those of none: older releases wrote no such keys.
+/// Creates the missing keys of every Service at `revision` and removes orphaned keys. Older releases did not write
+/// these keys.
 pub async fn repair(store: &dyn Store, services: &[Value], revision: u64) -> Result<(), StoreError> {
     let mut there = HashMap::new();
     for start in [Bytes::from_static(PORTS.as_bytes()), storage::key(ADDRESSES, "", "")] {

@@ -1,5 +1,5 @@
-//! The ranges that Services take their addresses from: the one of the settings, which every server makes a ServiceCIDR of,
-//! and what others are stored.
+//! The CIDRs that cluster IPs are allocated from: the configured one, which every server publishes as a ServiceCIDR,
+//! and all other stored ServiceCIDRs.
 
 use ipnet::{IpAdd, IpNet};
 use orlop_cacher::cache::WatchCache;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Network of the cluster addresses.
+/// A validated CIDR for cluster IPs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceNetwork(IpNet);
 
@@ -18,19 +18,20 @@ impl ServiceNetwork {
     /// `10.96.0.0/16`
     pub const DEFAULT: Self = Self(IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 0)), 16));
 
-    /// `10.96.0.0/16`; at least four addresses. `None` where the text is no such network.
+    /// Parses a CIDR such as `10.96.0.0/16`. Returns `None` if it is invalid, has fewer than four addresses, or has a
+    /// prefix shorter than 8 bits.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let range = text.parse::<IpNet>().ok()?.trunc();
         (8..=range.max_prefix_len() - 2).contains(&range.prefix_len()).then_some(Self(range))
     }
 
-    /// Number of addresses that are handed out unasked, network and broadcast included.
+    /// Returns the number of addresses that dynamic allocation covers, including the network and broadcast addresses.
     pub(super) fn size(self) -> u32 {
         1 << (self.0.max_prefix_len() - self.0.prefix_len()).min(24)
     }
 
-    /// The first usable address: that of `default/kubernetes`.
+    /// Returns the first usable address, which belongs to `default/kubernetes`.
     #[must_use]
     pub fn first(self) -> IpAddr {
         self.at(1)
@@ -54,17 +55,17 @@ impl std::fmt::Display for ServiceNetwork {
     }
 }
 
-/// What each stored ServiceCIDR has to give.
+/// The usable CIDRs of each stored ServiceCIDR.
 type Stored = Arc<RwLock<BTreeMap<String, Vec<ServiceNetwork>>>>;
 
-/// All ranges. Cheap to clone.
+/// All Service CIDRs. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Ranges {
     pub(super) own: ServiceNetwork,
     stored: Stored,
 }
 
-/// Nothing new comes from a range that is being deleted.
+/// Returns the CIDRs of a ServiceCIDR, or none if it is not ready or is being deleted.
 fn offered(range: &Value) -> Vec<ServiceNetwork> {
     let conditions = range.pointer("/status/conditions").and_then(Value::as_array);
     let is_off = !orlop_admission::metadata::text(range, "deletionTimestamp").is_empty()
@@ -78,7 +79,7 @@ impl Ranges {
         Self { own, stored: Arc::default() }
     }
 
-    /// Keeps to the ServiceCIDRs in `cache`.
+    /// Follows the ServiceCIDRs in `cache`.
     pub(super) fn follow(&self, cache: &WatchCache) {
         let row = find("networking.k8s.io", "v1", "servicecidrs");
         let Some(cacher) = row.and_then(|row| cache.cacher(row)) else { return };
@@ -94,7 +95,7 @@ impl Ranges {
         }));
     }
 
-    /// The ranges with addresses to give, the one of the settings first.
+    /// Returns the CIDRs to allocate from, with the configured one first.
     pub(super) fn usable(&self) -> Vec<ServiceNetwork> {
         let stored = self.stored.read();
         if stored.is_empty() {
@@ -112,7 +113,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_range_gives_addresses_as_long_as_it_is_ready() {
+    fn a_service_cidr_is_usable_while_it_is_ready() {
         let ready = |status: &str| json!({"conditions": [{"type": "Ready", "status": status}]});
         let range = |meta: Value, status: Value| json!({"metadata": meta, "spec": {"cidrs": ["10.1.0.0/24", "fd00::/108"]}, "status": status});
         let expected = ["10.1.0.0/24", "fd00::/108"].map(|text| ServiceNetwork::parse(text).unwrap());
