@@ -1,4 +1,4 @@
-//! Bindings: what they change of a pod, what not, and when they are refused.
+//! Bindings: which fields of a pod they change, and when they are rejected.
 
 use super::*;
 
@@ -22,7 +22,7 @@ async fn bind(f: &Fixture, body: &Value) -> TestResponse {
 }
 
 #[test]
-fn a_binding_gives_a_node_and_nobody_owns_it() {
+fn a_binding_sets_the_node_without_a_field_manager() {
     run(async {
         let f = start().await;
         let made = f.post(PODS, &pod("p")).await.ok();
@@ -47,7 +47,7 @@ fn a_binding_gives_a_node_and_nobody_owns_it() {
 }
 
 #[test]
-fn a_binding_replaces_what_was_said_of_waiting() {
+fn a_binding_replaces_the_pending_status() {
     run(async {
         let f = start().await;
         f.post(PODS, &pod("p")).await.ok();
@@ -66,7 +66,7 @@ fn a_binding_replaces_what_was_said_of_waiting() {
 }
 
 #[test]
-fn a_pod_is_bound_once_and_only_as_it_is_meant() {
+fn a_pod_is_bound_once_and_only_by_a_valid_binding() {
     run(async {
         let f = start().await;
         let made = f.post(PODS, &pod("p")).await.ok();
@@ -96,7 +96,7 @@ fn a_pod_is_bound_once_and_only_as_it_is_meant() {
 }
 
 #[test]
-fn of_bindings_at_once_one_wins() {
+fn only_one_concurrent_binding_succeeds() {
     run(async {
         let f = start().await;
         f.post(PODS, &pod("p")).await.ok();
@@ -111,7 +111,7 @@ fn of_bindings_at_once_one_wins() {
 }
 
 #[test]
-fn a_pod_knows_the_zone_of_its_node() {
+fn a_pod_gets_the_zone_label_of_its_node() {
     run(async {
         let f = start().await;
         let labels = json!({"topology.kubernetes.io/zone": "z1", "kubernetes.io/os": "linux"});
