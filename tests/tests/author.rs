@@ -246,7 +246,7 @@ fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> 
     let history = author.works(&["history", "disk-tier"])?;
     ensure!(active(&history) == Some(2), "two revisions, the second active:\n{history}");
     let back = author.works(&["rollback", "disk-tier"])?;
-    says(&back, "revision 1 runs")?;
+    says(&back, "revision 1 is active")?;
     let history = author.works(&["history", "disk-tier"])?;
     ensure!(active(&history) == Some(1), "the first is active again:\n{history}");
     says(&author.works(&["rollback", "disk-tier"])?, "is disabled, because it has no earlier revision")?;

@@ -199,7 +199,7 @@ fn adoption(machines: &Machines, provider: &Provider, api: &https::Server) -> Re
     let plugin = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin", "metadata": { "name": "hetzner" }, "spec": {
         "source": { "builtin": "cloud-hetzner" }, "config": { "location": "fsn1", "network": NETWORK }, "endpoints": [endpoint] } });
     machines.apply(0, &plugin.to_string())?;
-    says(machines, "describe plugin hetzner", "the Secret kube-system/hetzner is not there")?;
+    says(machines, "describe plugin hetzner", "the Secret kube-system/hetzner: it does not exist")?;
     kubectl(
         machines,
         &format!(

@@ -165,7 +165,7 @@ async function byCertificate() {
   writeFileSync("admin.pem", `${cert}\n${key}`);
   const from = (site) => ask("api/user", "", "--cert", "admin.pem", "-H", `Sec-Fetch-Site: ${site}`);
   assert.match(await from("same-origin"), /^200/);
-  assert.match(await from("same-site"), /^403.*another site/);
+  assert.match(await from("same-site"), /^403.*cross-site/);
 }
 
 async function byIssuer(token) {

@@ -193,7 +193,7 @@ fn a_cluster_moves_to_an_etcd_and_back() -> Result<()> {
     refused(&machines, 0, "server", "pass --etcd-servers")?;
     machines.serving = vec![flag.clone()];
     machines.restart(&[0])?;
-    refused(&machines, 1, &format!("server --runtime=runc {flag}"), "holds a cluster below /orlop/ already")?;
+    refused(&machines, 1, &format!("server --runtime=runc {flag}"), "already holds a cluster under /orlop/")?;
     machines.join_master(1)?;
     runs_a_pod(&machines, 1, "second")?;
 
