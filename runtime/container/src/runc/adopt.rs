@@ -138,7 +138,10 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     for (cgroup, id) in strays {
         tracing::info!(container = %id, "removing a container without a usable record");
         let cgroup = cgroup.unwrap_or_else(|| find_cgroup(inner, &id, &sandboxes));
-        if let Err(error) = container::clear(inner, &id, &cgroup) {
+        // Killing the container makes a live shim write its exit file, which can make the removal of the directory fail.
+        // The shim creates that file once and renames it, so at most two attempts collide with it.
+        let clear = || container::clear(inner, &id, &cgroup);
+        if let Err(error) = clear().or_else(|_| clear()).or_else(|_| clear()) {
             tracing::warn!(container = %id, %error, "cannot remove the container");
         }
     }

@@ -112,8 +112,8 @@ mod tests {
             ("http://10.0.0.1:6443", "must be https"),
             ("https://user:word@m:6443", "only a host"),
             ("https://m:6443/?a=b", "only a host"),
-            ("https://m:0", "1 to 65535"),
-            ("https://m:70000", "1 to 65535"),
+            ("https://m:0", "between 1 and 65535"),
+            ("https://m:70000", "between 1 and 65535"),
             ("https://a_b\u{e4}:1", "not a valid URL"),
             ("", "not a valid URL"),
         ] {

@@ -198,10 +198,10 @@ mod tests {
         assert!(error_status(410, None, gone.to_string().as_bytes()).is(Reason::Expired));
         let page = error_status(503, Some(3), b"<html>no backend</html>\n");
         assert!(page.is(Reason::ServiceUnavailable));
-        assert!(page.message.ends_with("code 503: <html>no backend</html>"), "{page}");
+        assert!(page.message.ends_with("status 503: <html>no backend</html>"), "{page}");
         assert_eq!(page.details.unwrap().retry_after_seconds, 3);
         let silent = error_status(500, None, br#"{"status":"Failure","reason":"Odd"}"#);
-        assert!(silent.message.ends_with("code 500: Odd"), "{silent}");
+        assert!(silent.message.ends_with("status 500: Odd"), "{silent}");
         assert!(error_status(404, None, b"404 page not found").is(Reason::NotFound));
         assert!(error_status(500, None, &[0xff; 5000]).message.len() < 5000);
     }

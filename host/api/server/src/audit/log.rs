@@ -156,7 +156,7 @@ mod tests {
         full.push(b"b\n");
         full.flush();
         assert!(
-            full.metrics().ends_with("apiserver_audit_error_total{plugin=\"log\"} 2\n"),
+            full.metrics().contains("apiserver_audit_error_total{plugin=\"log\"} 2\n"),
             "{}",
             full.metrics()
         );

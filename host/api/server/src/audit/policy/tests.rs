@@ -70,5 +70,5 @@ fn invalid_policies_are_reported_with_the_field_path() {
         "{stage}"
     );
     let other = read("{apiVersion: v1, kind: Policy}").err().map(|e| ErrorChain(&e).to_string()).unwrap();
-    assert!(other.contains("must be a Policy of audit.k8s.io/v1"), "{other}");
+    assert!(other.contains("expected a Policy of audit.k8s.io/v1"), "{other}");
 }
