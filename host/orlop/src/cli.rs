@@ -30,6 +30,7 @@ pub(crate) mod telemetry;
 pub(crate) mod token;
 pub(crate) mod upgrade;
 pub(crate) mod version;
+pub(crate) mod why;
 
 use crate::cidrs::{PodCidrs, ServiceCidrs};
 use anyhow::Result;
@@ -68,6 +69,8 @@ pub(crate) enum Command {
     Dashboard(dashboard::DashboardArgs),
     /// Diagnose problems in a cluster and suggest fixes
     Doctor(doctor::DoctorArgs),
+    /// Explain why a pod is pending, why it is on its node, or why it is not running
+    Why(why::WhyArgs),
     /// Create, change and remove a cluster over SSH
     Cluster(cluster::ClusterArgs),
     /// Upgrade the hosts of a cluster over SSH, one at a time

@@ -57,6 +57,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Man { directory } => Ok(clap_mangen::generate_to(cli::help::command(), directory)?),
         cli::Command::Dashboard(args) => cli::dashboard::run(&args),
         cli::Command::Doctor(args) => return cli::doctor::run(&args),
+        cli::Command::Why(args) => cli::why::run(&args),
         cli::Command::Cluster(args) => cli::cluster::run(&args),
         cli::Command::Upgrade(args) => cli::upgrade::run(&args),
         cli::Command::Certs(args) => cli::certs::run(args),

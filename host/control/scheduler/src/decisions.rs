@@ -3,6 +3,14 @@
 //! A decision stores only a few nodes and the log a fixed number of pods, so neither time nor memory grows with the
 //! cluster. Nothing is recorded until [`Decisions::keep`] is called.
 
+mod state;
+
+pub(crate) use state::truncated;
+pub use state::{
+    Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection, SchedulingState, Shortage,
+    Wait,
+};
+
 use crate::inbox::Inbox;
 use crate::pod::Uid;
 use parking_lot::Mutex;
@@ -115,8 +123,17 @@ pub struct Question {
     pub containing: String,
     /// The number of nodes to skip.
     pub offset: usize,
-    /// The maximum number of nodes to return.
+    /// The maximum number of nodes to return. With 0, only the pod's state is returned.
     pub limit: usize,
+}
+
+/// The result of a [`Question`].
+#[derive(Debug)]
+pub struct Answer {
+    /// What the scheduler is doing with the pod.
+    pub state: SchedulingState,
+    /// The results for the selected nodes as if the pod were unscheduled, unless the limit was 0.
+    pub verdicts: Option<Result<Verdicts, ExplainError>>,
 }
 
 /// The scheduler cannot explain a pod's placement right now.
@@ -137,7 +154,7 @@ pub enum ExplainError {
 }
 
 /// A query and the channel for its result.
-pub(crate) type PendingQuery = (Question, oneshot::Sender<Result<Verdicts, ExplainError>>);
+pub(crate) type PendingQuery = (Question, oneshot::Sender<Answer>);
 
 #[derive(Default)]
 struct DecisionLog {
@@ -222,12 +239,11 @@ impl Decisions {
         self.0.inbox.lock().is_some()
     }
 
-    /// Evaluates a pod against the current cluster as if it were unscheduled, without side effects. Queries are
-    /// serialized and limited to ten per second.
+    /// Queries the scheduler about a pod, without side effects. Queries are serialized and limited to ten per second.
     ///
     /// # Errors
-    /// See [`ExplainError`].
-    pub async fn ask(&self, question: Question) -> Result<Verdicts, ExplainError> {
+    /// [`ExplainError::NotRunning`]
+    pub async fn ask(&self, question: Question) -> Result<Answer, ExplainError> {
         let mut turn = self.0.turn.lock().await;
         if let Some(next) = *turn {
             tokio::time::sleep_until(next).await;
@@ -237,7 +253,7 @@ impl Decisions {
         self.0.inbox.lock().as_ref().ok_or(ExplainError::NotRunning)?.ask((question, sender));
         let answer = answer.await.map_err(|_| ExplainError::NotRunning)?;
         *turn = Some(tokio::time::Instant::now() + QUERY_INTERVAL);
-        answer
+        Ok(answer)
     }
 }
 

@@ -1,82 +1,95 @@
 //! Explains scheduling decisions. The master that scheduled a pod has the recorded decision, and the master that runs
-//! the scheduler now can replay it.
+//! the scheduler now knows the pod's state and can replay the decision.
+//!
+//! A user needs permission to get the pod. Without permission to list Nodes, the user sees amounts and counts, but no
+//! node other than the pod's own, and only the plugins' reasons that the pod's condition also reports.
 
-use crate::{Options, UserRequest, status, unavailable};
-use bytes::Bytes;
+mod explanation;
+mod fit;
+mod masters;
+mod placement;
+mod related;
+mod runtime;
+mod scheduling;
+#[cfg(test)]
+mod tests;
+
+pub use explanation::{Explanation, explain_from_status};
+
+use crate::{Options, UserRequest, status};
+use explanation::SchedulerView;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use http::Method;
+use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::{Gvr, Status};
-use orlop_client::{HttpsClient, HttpsConfig, ResourceRef, ServerAddress};
-use orlop_scheduler::decisions::Question;
-use rustls::pki_types::ServerName;
+use orlop_client::ResourceRef;
+use orlop_scheduler::decisions::{Question, SchedulingState};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 static PODS: Gvr = Gvr::new("", "v1", "pods");
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
 /// The number of nodes in one page of a replay.
 const PAGE: usize = 25;
-/// The timeout for a request to another master.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a query to this master's scheduler, including the wait for earlier queries.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum length of a node name, in bytes.
 const MAX_NAME: usize = 253;
 
-/// `?namespace&pod` returns `recorded`. `&now[&node][&offset]` adds `now` or `error`. With `&here`, other masters are
-/// not queried.
+/// `?namespace&pod` returns the pod's [`Explanation`].
+pub(crate) async fn why(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+    Ok(answer(user_request, options).await?["why"].take())
+}
+
+/// `?namespace&pod` returns `recorded` and `why`. `&now[&node][&offset]` adds `now` or `error`.
+///
+/// Masters query each other with `&here`. Then other masters are not queried, and `why` is omitted; `&state` adds the
+/// scheduler's `state` instead.
 pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
     let (namespace, name, node) =
         (user_request.text("namespace"), user_request.text("pod"), user_request.text("node"));
     let is_name = |text: &str| {
         text.len() <= MAX_NAME && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
     };
-    if name.is_empty() || ![namespace, name, node].into_iter().all(is_name) {
+    if namespace.is_empty() || name.is_empty() {
+        return Err(Status::bad_request("the query parameters namespace and pod are required"));
+    }
+    if ![namespace, name, node].into_iter().all(is_name) {
         return Err(Status::bad_request(
             "namespace, pod and node can contain only letters, digits, `-` and `.`",
         ));
     }
-    let pod = user_request.client().get(ResourceRef::new(&PODS, namespace, name)).await.map_err(status)?;
+    let client = user_request.client();
+    let pod = client.get(ResourceRef::new(&PODS, namespace, name)).await.map_err(status)?.to_value();
     let sees_nodes = user_request.may_list(&NODES, "").await;
-    let (wants_now, offset) =
-        (sees_nodes && user_request.request.query.contains_key("now"), user_request.number("offset")?);
-
-    let is_here = options.decisions.is_here();
-    let mut recorded = options.decisions.of(pod.uid());
-    let mut answer = json!({"schedules": is_here});
-    if wants_now && is_here {
-        let question =
-            Question { uid: pod.uid().to_owned(), containing: node.to_owned(), offset, limit: PAGE };
-        match options.decisions.ask(question).await {
-            Ok(verdicts) => answer["now"] = verdicts.to_json(),
-            Err(why) => answer["error"] = why.to_string().into(),
-        }
-    }
-    let is_whole = |answer: &Value, recorded: &[Value]| {
-        answer["schedules"] == true && (wants_now || !recorded.is_empty())
+    let has = |parameter: &str| user_request.request.query.contains_key(parameter);
+    let query = Query {
+        pod: &pod,
+        state: if has("here") { sees_nodes && has("state") } else { scheduling::is_pending(&pod) },
+        question: Question {
+            uid: text(&pod, "/metadata/uid").to_owned(),
+            containing: node.to_owned(),
+            offset: user_request.number("offset")?,
+            limit: if sees_nodes && has("now") { PAGE } else { 0 },
+        },
     };
-    if !is_whole(&answer, &recorded) && !user_request.request.query.contains_key("here") {
-        let now = if wants_now { format!("&now&node={node}&offset={offset}") } else { String::new() };
-        let path = format!("/dashboard/api/decisions?here&namespace={namespace}&pod={name}{now}");
-        // The list includes this master, which responds like the others.
-        let mut others: FuturesUnordered<_> =
-            masters(user_request).await.into_iter().map(|master| ask(options, master, &path)).collect();
-        while let Some(theirs) = others.next().await {
-            let Ok(mut theirs) = theirs else { continue };
-            for decision in theirs["recorded"].as_array().into_iter().flatten() {
-                if !recorded.iter().any(|known| known["id"] == decision["id"]) {
-                    recorded.push(decision.clone());
-                }
-            }
-            if theirs["schedules"] == true {
-                answer = theirs.take();
-            }
-            if is_whole(&answer, &recorded) {
-                break;
-            }
-        }
+
+    let mut recorded = options.decisions.of(&query.question.uid);
+    let mut answer = query.ask_here(options).await;
+    if !has("here") {
+        query.ask_others(user_request, options, &mut answer, &mut recorded).await;
     }
     recorded.sort_by(|a, b| a["time"].as_str().cmp(&b["time"].as_str()));
+    for decision in &mut recorded {
+        decision["bound"] = query.is_binding(decision).into();
+    }
+    if !has("here") {
+        let state = answer.as_object_mut().and_then(|fields| fields.remove("state"));
+        let state = state.and_then(|state| SchedulingState::deserialize(state).ok());
+        let view = SchedulerView { state, recorded: &recorded, sees_nodes };
+        answer["why"] = json!(explanation::explain(&*client, &pod, &view).await);
+    }
     if !sees_nodes {
         for decision in &mut recorded {
             let chosen = decision["node"].clone();
@@ -90,32 +103,91 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) ->
     Ok(answer)
 }
 
-async fn masters(user_request: &UserRequest<'_>) -> Vec<ServerAddress> {
-    let found = user_request.own_client().get(ResourceRef::new(&ENDPOINTS, "default", "kubernetes")).await;
-    let endpoints = found.map(|object| object.to_value()).unwrap_or_default();
-    let subset = &endpoints["subsets"][0];
-    let port = subset["ports"][0]["port"].as_u64().and_then(|port| u16::try_from(port).ok());
-    let address = |one: &Value| Some(ServerAddress::new(one["ip"].as_str()?.parse().ok()?, port?));
-    subset["addresses"].as_array().into_iter().flatten().take(16).filter_map(address).collect()
+/// What a request needs from the masters.
+struct Query<'a> {
+    pod: &'a Value,
+    /// Whether it needs the pod's state in the scheduler.
+    state: bool,
+    question: Question,
 }
 
-async fn ask(options: &Options, master: ServerAddress, path: &str) -> Result<Value, Status> {
-    let own = HttpsConfig::from_kubeconfig(&options.kubeconfig, None, "orlop-dashboard");
-    let cancel = options.cancel.child_token();
-    let _closes = cancel.clone().drop_guard();
-    let client = HttpsClient::new(HttpsConfig {
-        servers: vec![master],
-        // Only masters have a certificate for this name, so a forged endpoint cannot respond.
-        server_name: ServerName::try_from("kubernetes.default.svc").ok(),
-        retry_timeout: Duration::from_secs(1),
-        tracker: options.tasks.clone(),
-        cancel,
-        ..own.map_err(|e| unavailable(e.to_string()))?
-    });
-    let client = client.map_err(|e| unavailable(e.to_string()))?;
-    let answer = tokio::time::timeout(TIMEOUT, client.raw(Method::GET, path, Bytes::new())).await;
-    let answer = answer.map_err(|e| unavailable(e.to_string()))?.map_err(status)?;
-    let fields: serde_json::Map<String, Value> =
-        serde_json::from_slice(&answer).map_err(|e| unavailable(e.to_string()))?;
-    Ok(fields.into())
+impl Query<'_> {
+    const fn replays(&self) -> bool {
+        self.question.limit > 0
+    }
+
+    /// Returns whether a recorded decision led to the pod's binding.
+    fn is_binding(&self, decision: &Value) -> bool {
+        decision["node"] == text(self.pod, "/spec/nodeName") && decision["message"].is_null()
+    }
+
+    async fn ask_here(&self, options: &Options) -> Value {
+        let is_here = options.decisions.is_here();
+        let mut answer = json!({"schedules": is_here, "uid": self.question.uid});
+        if !is_here || !(self.state || self.replays()) {
+            return answer;
+        }
+        match tokio::time::timeout(QUERY_TIMEOUT, options.decisions.ask(self.question.clone())).await {
+            Ok(Ok(result)) => {
+                if self.state {
+                    answer["state"] = json!(result.state);
+                }
+                match result.verdicts {
+                    Some(Ok(verdicts)) => answer["now"] = verdicts.to_json(),
+                    Some(Err(error)) => answer["error"] = error.to_string().into(),
+                    None => {}
+                }
+            }
+            Ok(Err(error)) => answer["error"] = error.to_string().into(),
+            Err(_) => answer["error"] = "the scheduler is busy; try again".into(),
+        }
+        answer
+    }
+
+    /// Adds the decisions of other masters, and takes the answer of the one that runs the scheduler.
+    async fn ask_others(
+        &self,
+        user_request: &UserRequest<'_>,
+        options: &Options,
+        answer: &mut Value,
+        recorded: &mut Vec<Value>,
+    ) {
+        let is_complete = |answer: &Value, recorded: &[Value]| {
+            answer["schedules"] == true
+                && (self.state || self.replays() || recorded.iter().any(|decision| self.is_binding(decision)))
+        };
+        if is_complete(answer, recorded) {
+            return;
+        }
+        let (namespace, name) = (text(self.pod, "/metadata/namespace"), text(self.pod, "/metadata/name"));
+        let mut path = format!("/dashboard/api/decisions?here&namespace={namespace}&pod={name}");
+        if self.state {
+            path.push_str("&state");
+        }
+        if self.replays() {
+            path.push_str(&format!("&now&node={}&offset={}", self.question.containing, self.question.offset));
+        }
+        // The list includes this master, which responds like the others.
+        let addresses = masters::addresses(user_request).await;
+        let mut others: FuturesUnordered<_> =
+            addresses.into_iter().map(|master| masters::ask(options, master, &path)).collect();
+        while let Some(theirs) = others.next().await {
+            let Ok(mut theirs) = theirs else { continue };
+            // The pod may have been replaced by another with the same name. Older masters send no UID.
+            if theirs["uid"].as_str().is_some_and(|uid| uid != self.question.uid) {
+                continue;
+            }
+            for decision in theirs["recorded"].as_array().into_iter().flatten() {
+                if !recorded.iter().any(|known| known["id"] == decision["id"]) {
+                    recorded.push(decision.clone());
+                }
+            }
+            if theirs["schedules"] == true {
+                *answer = theirs.take();
+            }
+            if is_complete(answer, recorded) {
+                break;
+            }
+        }
+    }
 }

@@ -11,6 +11,8 @@ mod overview;
 mod replay;
 mod search;
 
+pub use decisions::{Explanation, explain_from_status};
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
@@ -150,6 +152,7 @@ impl Pages for Dashboard {
                 search::answer(&user_request).await
             }
             (&Method::GET, "decisions") => decisions::answer(&user_request, &self.options).await,
+            (&Method::GET, "why") => decisions::why(&user_request, &self.options).await,
             (&Method::POST, "replay") => {
                 let _turn = self.replays.acquire().await;
                 replay::answer(&user_request, &self.options).await

@@ -1,7 +1,12 @@
 //! Records decisions, and answers queries about pods without side effects.
 
+mod diagnosis;
+
+use super::pods::GATED;
 use super::{Engine, State};
-use crate::decisions::{Decision, Decisions, ExplainError, Question, Verdicts};
+use crate::decisions::{
+    Answer, Decision, Decisions, ExplainError, Nomination, Question, SchedulingState, Verdicts, truncated,
+};
 use crate::pod::Uid;
 use crate::profile::Failed;
 use crate::table::Slot;
@@ -39,11 +44,50 @@ impl Engine {
         );
     }
 
+    /// Answers a query about a pod. It changes no placement and requests no action.
+    pub fn answer(&mut self, question: &Question, now: Instant) -> Answer {
+        let state = self.scheduling_state(&question.uid.as_str().into(), now);
+        Answer { state, verdicts: (question.limit > 0).then(|| self.replay(question, now)) }
+    }
+
+    fn scheduling_state(&mut self, uid: &Uid, now: Instant) -> SchedulingState {
+        let Some(pod) = self.pods.get(uid) else { return SchedulingState::Unknown };
+        match pod.state {
+            State::Foreign => SchedulingState::Ignored,
+            State::Assumed(slot) | State::Bound(slot) => {
+                let node = self.table.name(slot).map(ToString::to_string).unwrap_or_default();
+                match self.waits(uid, now) {
+                    waits if waits.is_empty() => SchedulingState::Bound { node },
+                    waits => SchedulingState::Waiting { node, waits },
+                }
+            }
+            State::Waiting => {
+                if let Some(message) = pod.has_gates.then_some(GATED).or(pod.gated.as_deref()) {
+                    return SchedulingState::Gated { message: truncated(message) };
+                }
+                let Some((at, def)) = pod.class.clone() else { return SchedulingState::Unknown };
+                let nomination = self.nomination(uid, pod.priority);
+                match self.diagnose(uid, at, &def, now) {
+                    Ok(diagnosis) => SchedulingState::Queued { diagnosis, nomination },
+                    Err(Failed { plugin, message }) => {
+                        SchedulingState::Failing { plugin, message: truncated(&message) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn nomination(&self, uid: &Uid, priority: i32) -> Option<Nomination> {
+        let node = self.nominated.node_of(uid)?;
+        let on_node = self.table.slot(node).and_then(|slot| self.on_node.get(slot as usize));
+        let pods = on_node.into_iter().flatten().filter_map(|other| self.pods.get(other));
+        let victims =
+            pods.filter(|pod| pod.priority < priority && (pod.evicting || pod.object.is_being_deleted()));
+        Some(Nomination { node: node.to_string(), terminating: victims.map(|_| 1).sum() })
+    }
+
     /// Evaluates a pod against the current cluster as if it were unscheduled. Nominated pods are ignored.
-    ///
-    /// # Errors
-    /// See [`ExplainError`].
-    pub fn answer(&mut self, question: &Question, now: Instant) -> Result<Verdicts, ExplainError> {
+    fn replay(&mut self, question: &Question, now: Instant) -> Result<Verdicts, ExplainError> {
         let object = self.pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?.object.clone();
         let mut facts = self.facts(&object);
         if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {

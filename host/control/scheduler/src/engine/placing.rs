@@ -6,6 +6,7 @@
 mod binding;
 mod exchange;
 mod requeue;
+mod waits;
 
 pub(super) use exchange::Moves;
 
@@ -37,9 +38,11 @@ enum Stage {
     Bind,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Pending {
     deadline: Instant,
+    /// The plugin's reason for the wait.
+    message: String,
     /// The plugin instance that was called. A later instance does not know the pod.
     instance: u64,
 }
@@ -236,10 +239,10 @@ impl Engine {
             };
             match verdict {
                 Verdict::Allow => {}
-                Verdict::Wait { timeout, .. } => {
+                Verdict::Wait { timeout, message } => {
                     let instance = self.profiles.get(record.profile).map_or(0, |p| p.instance(plugin));
                     let deadline = now + timeout.min(MAX_WAIT);
-                    pending.insert(plugin, Pending { deadline, instance });
+                    pending.insert(plugin, Pending { deadline, message, instance });
                 }
                 Verdict::Reject { message } => return Some(Cause::Rejected(plugin, message)),
             }

@@ -11,6 +11,8 @@ use std::time::Instant;
 
 /// The plugin whose PreFilter restricts the candidate nodes by name.
 const NAMES_NODES: &str = "NodeAffinity";
+/// Its reason for the other nodes.
+const NOT_NAMED: &str = "node(s) didn't satisfy plugin(s) [NodeAffinity]";
 
 impl Profile {
     /// Explains why an evaluated class fits on no node. As in Kubernetes, a node counts for the first plugin that
@@ -57,15 +59,14 @@ impl Profile {
         if names_nodes(&class.pod)
             && let Some((loaded, answers)) = filters.find(|(p, _)| p.descriptor.name == NAMES_NODES)
         {
-            let text = format!("node(s) didn't satisfy plugin(s) [{NAMES_NODES}]");
             let rejected = left.iter().copied().filter(|slot| !bit(&answers.mask, *slot as usize));
-            let out = loaded.rejects_by(&text, (id, &class.key), rejected.collect(), (table, now))?;
+            let out = loaded.rejects_by(NOT_NAMED, (id, &class.key), rejected.collect(), (table, now))?;
             if !out.is_empty() {
                 left.retain(|slot| out.binary_search(slot).is_err());
                 unfit.events = unfit.events.or(loaded.descriptor.events);
                 unfit.unresolvable += u32::try_from(out.len()).unwrap_or(u32::MAX);
                 out.iter().for_each(|slot| put_bit(&mut unfit.resolvable, *slot as usize, false));
-                counts.insert(text, u32::try_from(out.len()).unwrap_or(u32::MAX));
+                counts.insert(NOT_NAMED.to_owned(), u32::try_from(out.len()).unwrap_or(u32::MAX));
             }
         }
         for (loaded, answers) in plugins.iter_mut().zip(&class.answers).filter(|(_, a)| a.filters) {
@@ -87,6 +88,35 @@ impl Profile {
         let unfit = Arc::new(unfit);
         class.unfit = Some(unfit.clone());
         Ok(unfit)
+    }
+
+    /// Returns the reasons of all plugins, with their positions, for each node that an evaluated class does not fit. The
+    /// first plugin of a node is the one for which [`Profile::explain`] counts it.
+    ///
+    /// # Errors
+    /// [`Failed`] if a plugin failed.
+    pub(crate) fn all_reasons(
+        &mut self,
+        id: u32,
+        table: &NodeTable,
+        now: Instant,
+    ) -> Result<BTreeMap<Slot, Vec<(usize, Reason)>>, Failed> {
+        let mut all: BTreeMap<Slot, Vec<(usize, Reason)>> = BTreeMap::new();
+        let Some(class) = self.classes.get(&id) else { return Ok(all) };
+        let mut rows = Vec::new();
+        for (plugin, answers) in class.answers.iter().enumerate().filter(|(_, a)| a.filters) {
+            let is_rejected = |slot: &Slot| table.is_live(*slot) && !bit(&answers.mask, *slot as usize);
+            rows.extend((0..table.slots()).filter(is_rejected).map(|slot| (slot, plugin)));
+        }
+        let names_nodes = names_nodes(&class.pod);
+        for ((slot, plugin), reasons) in rows.iter().zip(self.reasons_of(id, &rows, table, now)?) {
+            let of_node = all.entry(*slot).or_default();
+            for reason in reasons {
+                let is_first = names_nodes && reason.text == NOT_NAMED;
+                of_node.insert(if is_first { 0 } else { of_node.len() }, (*plugin, reason));
+            }
+        }
+        Ok(all)
     }
 
     /// Returns why each row's plugin rejects it for an evaluated class, or no reasons if it passes.

@@ -1,10 +1,12 @@
 //! Checks explanations against the reference on random clusters.
 
+mod states;
+
 use crate::batched::profile;
 use crate::cluster::{cases, node, pod};
 use crate::engine::{add_node, add_pod, bindings, named, no_periodic_retry};
 use crate::reference::State;
-use orlop_scheduler::decisions::Question;
+use orlop_scheduler::decisions::{Question, SchedulingState};
 use orlop_scheduler::{Decisions, Engine};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -70,7 +72,22 @@ proptest! {
                 state.placed.insert(name.clone(), (node, pod));
             }
             let question = Question { uid, limit: 200, ..Question::default() };
-            let answer = engine.answer(&question, now).unwrap().to_json();
+            let answer = engine.answer(&question, now);
+            if let Some(message) = decision["message"].as_str() {
+                let SchedulingState::Queued { diagnosis, .. } = &answer.state else { panic!("{answer:?}") };
+                prop_assert_eq!(diagnosis.feasible, 0);
+                let mut reasons: Vec<String> =
+                    diagnosis.reasons.iter().map(|it| format!("{} {}", it.nodes, it.rejection.reason)).collect();
+                reasons.sort();
+                let histogram = format!("available: {}.", reasons.join(", "));
+                prop_assert!(diagnosis.large_enough.is_none() || message.contains(&histogram), "{message} {histogram}");
+                for reason in diagnosis.reasons.iter().map(|it| &it.rejection) {
+                    prop_assert_eq!(reason.shortage.is_some(), reason.plugin == "NodeResourcesFit");
+                }
+            } else {
+                prop_assert!(matches!(answer.state, SchedulingState::Bound { .. }), "{answer:?}");
+            }
+            let answer = answer.verdicts.unwrap().unwrap().to_json();
             prop_assert_eq!(totals(&answer), wanted, "the pod does not stand in its own way");
             let mut cells = items(&answer, "rows").iter().flat_map(|row| items(row, "cells"));
             prop_assert!(cells.all(|cell| (cell["passes"] == false) == cell["reason"].is_string()));

@@ -43,7 +43,10 @@ impl Engine {
             record.plugins = record.plugins.iter().filter_map(|plugin| place(*plugin)).collect();
             match &mut record.stage {
                 Stage::Permit(pending) => {
-                    *pending = pending.iter().filter_map(|(at, p)| Some((place(*at)?, *p))).collect();
+                    *pending = std::mem::take(pending)
+                        .into_iter()
+                        .filter_map(|(at, p)| Some((place(at)?, p)))
+                        .collect();
                 }
                 Stage::PreBindWrites(plugin, _) | Stage::PreBindWaits(plugin, ..) => {
                     *plugin = place(*plugin).unwrap_or(usize::MAX);

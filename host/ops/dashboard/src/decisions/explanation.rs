@@ -1,0 +1,134 @@
+//! The answer to "why is this pod in this state?", as `orlop why` and the dashboard show it.
+
+use super::fit::Fit;
+use super::placement::Placement;
+use super::related::Event;
+use super::{PODS, placement, related, runtime, scheduling};
+use orlop_apimachinery::json::pointer::{items, text};
+use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_scheduler::decisions::{SchedulingState, Wait};
+use serde::Serialize;
+use serde_json::Value;
+
+/// A pod's state in one word.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) enum State {
+    /// The pod has no node, and neither the scheduler nor the pod's status gives a reason.
+    #[default]
+    Unknown,
+    OtherScheduler,
+    Gated,
+    /// It waits for its next attempt.
+    Queued,
+    Unschedulable,
+    /// It waits for the victims of its preemption to terminate.
+    Nominated,
+    SchedulerError,
+    /// Nodes fit, but its last attempt failed.
+    Retrying,
+    /// It waits in Permit or PreBind.
+    Waiting,
+    Binding,
+    NotRunning,
+    NotReady,
+    Running,
+    Succeeded,
+    Failed,
+    Terminating,
+}
+
+/// Explains a pod's state to one user. It serializes to the output of `orlop why -o json`.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Explanation {
+    pub(super) namespace: String,
+    pub(super) pod: String,
+    pub(super) state: State,
+    pub(super) summary: String,
+    pub(super) details: Vec<String>,
+    /// What the user can do.
+    pub(super) hints: Vec<String>,
+    /// The pod's node, or the one that is reserved or nominated for it.
+    pub(super) node: Option<String>,
+    pub(super) sees_nodes: bool,
+    pub(super) fit: Option<Fit>,
+    pub(super) waiting: Vec<Wait>,
+    pub(super) placement: Option<Placement>,
+    pub(super) events: Vec<Event>,
+}
+
+impl Explanation {
+    pub(super) fn conclude(&mut self, state: State, summary: impl Into<String>) {
+        (self.state, self.summary) = (state, summary.into());
+    }
+}
+
+/// What the masters know about a pod, before it is reduced to what the user may see.
+#[derive(Default)]
+pub(super) struct SchedulerView<'a> {
+    /// `None` if no scheduler was queried, or none responded.
+    pub(super) state: Option<SchedulingState>,
+    /// The recorded decisions, oldest first.
+    pub(super) recorded: &'a [Value],
+    /// Whether the user may list Nodes.
+    pub(super) sees_nodes: bool,
+}
+
+/// Explains a pod from its status and Events alone, for an API server that does not serve explanations.
+///
+/// # Errors
+/// The pod cannot be read.
+pub async fn explain_from_status(
+    client: &dyn ApiClient,
+    namespace: &str,
+    name: &str,
+) -> Result<Explanation, ApiError> {
+    let pod = client.get(ResourceRef::new(&PODS, namespace, name)).await?.to_value();
+    Ok(explain(client, &pod, &SchedulerView::default()).await)
+}
+
+/// `client` acts as the user.
+pub(super) async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) -> Explanation {
+    let mut explanation = of_pod(pod, view);
+    related::add(client, pod, &mut explanation).await;
+    explanation
+}
+
+/// Builds the part of an explanation that needs no other objects.
+pub(super) fn of_pod(pod: &Value, view: &SchedulerView<'_>) -> Explanation {
+    let mut explanation = Explanation {
+        namespace: text(pod, "/metadata/namespace").to_owned(),
+        pod: text(pod, "/metadata/name").to_owned(),
+        node: Some(text(pod, "/spec/nodeName").to_owned()).filter(|node| !node.is_empty()),
+        sees_nodes: view.sees_nodes,
+        ..Explanation::default()
+    };
+    if scheduling::is_pending(pod) {
+        scheduling::explain(pod, view, &mut explanation);
+    } else {
+        runtime::explain(pod, &mut explanation);
+        placement::explain(pod, view, &mut explanation);
+    }
+    explanation
+}
+
+/// Returns a condition of a Pod or Node, or null.
+pub(super) fn condition<'v>(object: &'v Value, kind: &str) -> &'v Value {
+    items(object, "/status/conditions").find(|condition| condition["type"] == kind).unwrap_or(&Value::Null)
+}
+
+/// Formats a number with its noun, such as `2 nodes`.
+pub(super) fn counted(number: impl Into<i64>, noun: &str) -> String {
+    match number.into() {
+        1 => format!("1 {noun}"),
+        number => format!("{number} {noun}s"),
+    }
+}
+
+/// Ends a sentence with another component's message, which may be empty or have its own full stop.
+pub(super) fn sentence(start: &str, message: &str) -> String {
+    match message.trim().trim_end_matches('.') {
+        "" => format!("{start}."),
+        message => format!("{start}: {message}."),
+    }
+}

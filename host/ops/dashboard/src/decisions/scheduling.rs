@@ -1,0 +1,168 @@
+//! Explains a pod that has no node yet.
+
+use super::explanation::{Explanation, SchedulerView, State, condition, counted, sentence};
+use super::fit;
+use orlop_apimachinery::duration::GoDuration;
+use orlop_apimachinery::json::pointer::{items, text};
+use orlop_scheduler::decisions::{Diagnosis, ExtensionPoint, Nomination, SchedulingState, Wait};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Returns whether the pod still needs a node.
+pub(super) fn is_pending(pod: &Value) -> bool {
+    text(pod, "/spec/nodeName").is_empty()
+        && text(pod, "/metadata/deletionTimestamp").is_empty()
+        && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+}
+
+pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
+    let gates: Vec<&str> = items(pod, "/spec/schedulingGates").map(|gate| text(gate, "/name")).collect();
+    if !gates.is_empty() {
+        explanation.conclude(State::Gated, sentence("The pod has scheduling gates", &gates.join(", ")));
+        let hint = "The controller or user that added a gate must remove it from `spec.schedulingGates`.";
+        return explanation.hints.push(hint.to_owned());
+    }
+    let Some(state) = &view.state else { return from_status(pod, explanation) };
+    match state {
+        SchedulingState::Unknown => {
+            explanation.conclude(State::Queued, "The scheduler has not seen the pod yet.")
+        }
+        SchedulingState::Ignored => other_scheduler(pod, explanation),
+        SchedulingState::Gated { message } => {
+            explanation.conclude(State::Gated, sentence("A plugin keeps the pod out of the queue", message));
+        }
+        SchedulingState::Queued { diagnosis, nomination } => {
+            queued(pod, view, diagnosis, nomination.as_ref(), explanation);
+        }
+        SchedulingState::Failing { plugin, message } => {
+            let start = format!("The required plugin {plugin} fails for this pod");
+            explanation.conclude(State::SchedulerError, sentence(&start, message));
+            let hint = "An administrator can see the plugin's state with `orlop plugin list`.";
+            explanation.hints.push(hint.to_owned());
+        }
+        SchedulingState::Waiting { node, waits } => {
+            let plugins: Vec<&str> = waits.iter().map(|wait| wait.plugin.as_str()).collect();
+            let summary = format!(
+                "Node {node} is reserved, but the pod is not bound: it waits for {}.",
+                plugins.join(" and ")
+            );
+            explanation.conclude(State::Waiting, summary);
+            explanation.details.extend(waits.iter().map(describe_wait));
+            explanation.node = Some(node.clone());
+            explanation.waiting.clone_from(waits);
+        }
+        SchedulingState::Bound { node } => {
+            explanation.conclude(State::Binding, format!("The pod is being bound to node {node}."));
+            explanation.node = Some(node.clone());
+        }
+    }
+}
+
+fn describe_wait(wait: &Wait) -> String {
+    let duration = |seconds| GoDuration::from(Duration::from_secs(seconds));
+    let Wait { plugin, extension_point, message, .. } = wait;
+    let held =
+        format!("{plugin} has held the pod in {extension_point:?} for {}", duration(wait.waited_seconds));
+    match (extension_point, wait.remaining_seconds.map(duration)) {
+        (_, None) => format!("{held}, while its writes are in progress."),
+        (ExtensionPoint::Permit, Some(left)) => {
+            format!(
+                "{} The pod returns to the queue if it is not allowed within {left}.",
+                sentence(&held, message)
+            )
+        }
+        (ExtensionPoint::PreBind, Some(left)) => {
+            sentence(&format!("{held}. Unless it finishes within {left}, the attempt will fail"), message)
+        }
+    }
+}
+
+fn other_scheduler(pod: &Value, explanation: &mut Explanation) {
+    let name = text(pod, "/spec/schedulerName");
+    let summary =
+        format!("The pod uses the scheduler {name:?}, which is not one of Orlop's scheduler profiles.");
+    explanation.conclude(State::OtherScheduler, summary);
+    match text(condition(pod, "PodScheduled"), "/message") {
+        "" => explanation.details.push("No scheduler has reported on the pod.".to_owned()),
+        message => explanation.details.push(sentence("The last report on the pod", message)),
+    }
+    explanation.hints.push(
+        "Check that this scheduler is running, or create the pod again with another `spec.schedulerName`."
+            .to_owned(),
+    );
+}
+
+fn queued(
+    pod: &Value,
+    view: &SchedulerView<'_>,
+    diagnosis: &Diagnosis,
+    nomination: Option<&Nomination>,
+    explanation: &mut Explanation,
+) {
+    explanation.fit = Some(fit::Fit::new(diagnosis, view.sees_nodes));
+    explanation.node = nomination.map(|nomination| nomination.node.clone());
+    let scheduled = condition(pod, "PodScheduled");
+    if diagnosis.feasible > 0 {
+        let fits = format!("The pod fits on {} of {}", diagnosis.feasible, counted(diagnosis.nodes, "node"));
+        let undone = view.recorded.last().filter(|decision| decision["node"].is_string());
+        let error = (scheduled["reason"] == "SchedulerError").then(|| text(scheduled, "/message"));
+        match undone.and_then(|decision| decision["message"].as_str()).or(error) {
+            Some(message) => {
+                // Upstream reports a rejection after the choice of a node as if that were the only node.
+                let message = message.strip_prefix("0/1 nodes are available: 1 ").unwrap_or(message);
+                let start = format!("{fits}, but its last attempt failed");
+                explanation.conclude(State::Retrying, sentence(&start, message));
+            }
+            None => {
+                explanation.conclude(State::Queued, format!("{fits}, and waits for its turn in the queue."))
+            }
+        }
+    } else if let Some(Nomination { node, terminating: victims @ 1.. }) = nomination {
+        let victims = counted(*victims, "lower-priority pod");
+        let summary =
+            format!("Node {node} is nominated for the pod, which waits for {victims} to terminate there.");
+        explanation.conclude(State::Nominated, summary);
+    } else {
+        fit::explain(pod, diagnosis, explanation);
+        if let Some(Nomination { node, .. }) = nomination {
+            explanation
+                .details
+                .push(format!("Node {node} is nominated for the pod, but does not fit it now."));
+        }
+        if diagnosis.resolvable > 0
+            && let Some((_, result)) = text(scheduled, "/message").split_once("preemption: ")
+        {
+            let result = result.split_once(" nodes are available: ").map_or(result, |(_, reasons)| reasons);
+            explanation.details.push(sentence("Preemption did not free a node", result));
+        }
+    }
+}
+
+/// Explains a pod without the scheduler's help.
+fn from_status(pod: &Value, explanation: &mut Explanation) {
+    let scheduled = condition(pod, "PodScheduled");
+    let (message, nominated) = (text(scheduled, "/message"), text(pod, "/status/nominatedNodeName"));
+    match text(scheduled, "/reason") {
+        _ if !nominated.is_empty() => {
+            let summary = format!("Node {nominated} is nominated for the pod, which is not bound yet.");
+            explanation.conclude(State::Nominated, summary);
+            explanation.node = Some(nominated.to_owned());
+        }
+        "Unschedulable" => {
+            explanation.conclude(State::Unschedulable, sentence("The last attempt failed", message))
+        }
+        "SchedulerError" => {
+            explanation.conclude(State::SchedulerError, sentence("The last attempt failed", message))
+        }
+        _ => {
+            let summary =
+                format!("The scheduler {:?} has not reported on the pod.", text(pod, "/spec/schedulerName"));
+            explanation.conclude(State::Unknown, summary);
+        }
+    }
+    explanation.details.push(
+        "This is based only on the pod's status, because Orlop's scheduler could not be queried. It is busy or not \
+         running, or a master has its dashboard disabled or runs an older version."
+            .to_owned(),
+    );
+}

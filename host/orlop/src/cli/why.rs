@@ -1,0 +1,119 @@
+//! `orlop why`: explains a pod's state.
+
+mod text;
+
+use super::{ApiAccess, block_on};
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use http::Method;
+use orlop_apimachinery::Reason;
+use orlop_client::{ApiError, HttpsClient};
+use serde_json::Value;
+use std::io::Write;
+
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Requires permission to get the pod. Other nodes are named only if you may list Nodes."
+)]
+pub(crate) struct WhyArgs {
+    /// Name of the pod, optionally with the prefix `pod/`
+    #[arg(value_name = "POD")]
+    pod: String,
+    /// Namespace of the pod [default: the namespace of the kubeconfig's current context]
+    #[arg(long, short)]
+    namespace: Option<String>,
+    /// Output format
+    #[arg(long, short, value_name = "FORMAT", default_value = "text")]
+    output: Format,
+    #[command(flatten)]
+    api: ApiAccess,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+enum Format {
+    Text,
+    Json,
+}
+
+pub(crate) fn run(args: &WhyArgs) -> Result<()> {
+    let name = pod_name(&args.pod)?;
+    let explanation = block_on(async {
+        let kubeconfigs = args.api.kubeconfigs();
+        let namespace = match &args.namespace {
+            Some(namespace) => namespace.clone(),
+            None => kubeconfigs.config().await?.default_namespace,
+        };
+        check_name("namespace", &namespace)?;
+        fetch(&kubeconfigs.https_client().await?, &namespace, name).await
+    })?;
+    let output = match args.output {
+        Format::Text => text::render(&explanation, jiff::Timestamp::now()),
+        Format::Json => serde_json::to_string_pretty(&explanation)? + "\n",
+    };
+    match std::io::stdout().write_all(output.as_bytes()) {
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+/// Accepts `NAME`, and `pod/NAME` as kubectl prints it.
+fn pod_name(argument: &str) -> Result<&str> {
+    let name = match argument.split_once('/') {
+        None => argument,
+        Some(("po" | "pod" | "pods", name)) => name,
+        Some(_) => bail!("{argument:?} is not a pod; pass NAME or pod/NAME, and set the namespace with -n"),
+    };
+    check_name("pod", name)?;
+    Ok(name)
+}
+
+fn check_name(kind: &str, name: &str) -> Result<()> {
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    ensure!(
+        name.len() <= 253
+            && name.starts_with(is_alphanumeric)
+            && name.chars().all(|c| is_alphanumeric(c) || "-.".contains(c)),
+        "invalid {kind} name {name:?}: use at most 253 lowercase letters, digits, `-` and `.`, starting with a letter \
+         or digit"
+    );
+    Ok(())
+}
+
+async fn fetch(client: &HttpsClient, namespace: &str, name: &str) -> Result<Value> {
+    let path = format!("/dashboard/api/why?namespace={namespace}&pod={name}");
+    let failed = |error: ApiError| {
+        if error.is_not_found() {
+            anyhow::anyhow!("pod {name} does not exist in namespace {namespace}; set the namespace with -n")
+        } else {
+            anyhow::Error::from(error).context(format!("cannot explain pod {namespace}/{name}"))
+        }
+    };
+    match client.raw(Method::GET, &path, Bytes::new()).await {
+        Ok(body) => {
+            let explanation =
+                serde_json::from_slice(&body).ok().filter(|it: &Value| it["summary"].is_string());
+            explanation.with_context(|| format!("the server's response to {path} is not an explanation"))
+        }
+        // The server may lack this path. If the error is about the pod instead, reading the pod repeats it.
+        Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {
+            let explanation = orlop_dashboard::explain_from_status(client, namespace, name).await;
+            Ok(serde_json::to_value(explanation.map_err(failed)?)?)
+        }
+        Err(error) => Err(failed(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_pod_names_are_accepted() {
+        for argument in ["web-1.a", "pod/web-1.a", "pods/web-1.a"] {
+            assert_eq!(pod_name(argument).unwrap(), "web-1.a");
+        }
+        for argument in ["", "pod/", "deployment/web", "team/web", "pod/a/b", "..", "a&here", "a b", "Web"] {
+            assert!(pod_name(argument).is_err(), "{argument}");
+        }
+    }
+}
