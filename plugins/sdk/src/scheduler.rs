@@ -40,12 +40,14 @@ mod batch;
 pub mod column;
 mod delta;
 pub mod dictionary;
+pub mod gpu;
 pub mod lanes;
 mod mirror;
 pub mod node_selector;
 mod objects;
 mod per_node;
 mod placing;
+mod rebalancing;
 pub mod testing;
 mod topology;
 pub mod volumes;
@@ -58,6 +60,7 @@ pub use mirror::{Mirror, Replaced, Taint, each_bit, narrow, pack, set_bit, test_
 pub use objects::{ObjectChange, Objects};
 pub use per_node::{Node, NodePlugin, PerNode, Preparation};
 pub use placing::{Binder, CandidatePods, Decision, Placement, Verdict};
+pub use rebalancing::{Proposal, RebalanceSettings};
 pub use topology::{NO_DOMAIN, Topology, pod_changes};
 
 #[cfg(target_family = "wasm")]

@@ -10,6 +10,7 @@
 mod calls;
 mod check;
 mod placing;
+mod rebalancing;
 mod world;
 
 pub use calls::prepared;
@@ -21,3 +22,4 @@ pub use world::v2::exports::orlop::scheduler::plugin::{
     Delta, Dictionary, Explanation, ListColumn, Prepared, Reason, S64Column, Synced, U32Column,
 };
 pub use world::v2::exports::orlop::scheduler::preemption::Pods;
+pub use world::v2::exports::orlop::scheduler::rebalancing::{Limits as RebalanceLimits, Proposal};

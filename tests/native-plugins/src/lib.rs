@@ -4,7 +4,8 @@
 
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    PluginFactory, Prepared, Reason, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    PluginFactory, Prepared, Proposal, Reason, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced,
+    Verdict,
 };
 use orlop_sdk::scheduler as sdk;
 use orlop_sdk::scheduler::{BatchPlugin, PerNode};
@@ -25,7 +26,7 @@ macro_rules! builtin {
     };
 }
 
-fn builtins() -> [(&'static str, Make); 20] {
+fn builtins() -> [(&'static str, Make); 22] {
     [
         builtin!("scheduling-gates", orlop_plugin_scheduling_gates::SchedulingGates),
         builtin!("priority-sort", orlop_plugin_priority_sort::PrioritySort),
@@ -50,6 +51,8 @@ fn builtins() -> [(&'static str, Make); 20] {
         builtin!("image-locality", orlop_plugin_image_locality::ImageLocality),
         builtin!("default-binder", orlop_plugin_default_binder::DefaultBinder),
         builtin!("node-declared-features", orlop_plugin_node_declared_features::NodeDeclaredFeatures),
+        builtin!("node-load", orlop_plugin_node_load::NodeLoad),
+        builtin!("rebalancer", orlop_plugin_rebalancer::Rebalancer),
     ]
 }
 
@@ -294,5 +297,21 @@ impl SchedulerPlugin for Native {
 
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         Ok(self.plugin.choose(&json(pod), &candidates(victims)))
+    }
+
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        let sdk::RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run } =
+            self.plugin.rebalance_settings();
+        Ok(RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run })
+    }
+
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        Ok(self.plugin.movable(&json(pod)))
+    }
+
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        let Proposal { source, target, source_score, target_score, rejected_by } = proposal.clone();
+        let proposal = sdk::Proposal { source, target, source_score, target_score, rejected_by };
+        Ok(self.plugin.approve_move(&json(pod), &proposal))
     }
 }

@@ -15,10 +15,10 @@ pub use file::{Reader, RecordingError, open, write_entry, write_header};
 pub(crate) use scheduler::{
     bound, decisions, eligible, explanation, mask, numbers, permitted, pre_bound, prepared, stale, synced,
 };
-pub use scheduler::{failure_of, perform};
+pub use scheduler::{consent, failure_of, perform, rebalance_settings};
 pub use wire::{
-    AdmissionRequest, CandidatePods, Delta, Dictionary, ListColumn, ObjectChange, Placement, S64Column,
-    U32Column, bits, unpack_bits,
+    AdmissionRequest, CandidatePods, Delta, Dictionary, ListColumn, ObjectChange, Placement, Proposal,
+    S64Column, U32Column, bits, unpack_bits,
 };
 
 use serde::{Deserialize, Serialize};

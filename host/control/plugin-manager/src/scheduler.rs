@@ -212,8 +212,10 @@ fn start(
 /// Returns the baseline for a candidate without an active revision.
 fn absence(candidate: &Candidate) -> Result<Absent, PluginError> {
     let plugin = &candidate.plugin;
-    let descriptor = sections::descriptor(plugin.manifest())
+    let mut descriptor = sections::descriptor(plugin.manifest())
         .map_err(|error| PluginError::Refused { message: error.to_string() })?;
+    // A plugin that is not active yet neither moves pods nor keeps other plugins from moving them.
+    descriptor.hooks.0 &= !Hooks::REBALANCE.0;
     Ok(Absent::new(descriptor, Record::of(plugin).user))
 }
 

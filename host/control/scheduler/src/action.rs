@@ -70,6 +70,18 @@ pub enum Action {
         /// The message of the event.
         message: Arc<str>,
     },
+    /// Evicts a running pod through the Eviction API and emits an event, so that its replacement runs on a better node.
+    /// A failure is reported to [`Engine::rebalance_failed`](crate::Engine::rebalance_failed).
+    Rebalance {
+        /// The pod.
+        pod: PodRef,
+        /// Its node.
+        from: Arc<str>,
+        /// The node for its replacement.
+        to: Arc<str>,
+        /// The message of the event.
+        message: Arc<str>,
+    },
     /// Performs a plugin's writes in order, as the plugin's user. The result is reported to
     /// [`Engine::written`](crate::Engine::written).
     Write {
@@ -90,9 +102,9 @@ pub enum Action {
         pod: PodRef,
         /// Whether the event's type is Normal rather than Warning.
         normal: bool,
-        /// `Scheduled`, `FailedScheduling` or `Preempted`.
+        /// `Scheduled`, `FailedScheduling`, `Preempted` or `RebalanceDryRun`.
         reason: &'static str,
-        /// `Binding`, `Scheduling` or `Preempting`.
+        /// `Binding`, `Scheduling`, `Preempting` or `Rebalancing`.
         action: &'static str,
         /// The message for the user.
         message: Arc<str>,

@@ -119,6 +119,23 @@ impl Executor {
                     recorder.record(&pod, true, "Preempted", "Preempting", &message);
                 });
             }
+            Action::Rebalance { pod, from, to, message } => {
+                let recorder = self.recorder.clone();
+                self.tracker.spawn(async move {
+                    let evicted = create_eviction(client.as_ref(), &pod).await;
+                    drop(permit);
+                    let (namespace, name) = (&*pod.namespace, &*pod.name);
+                    if let Err(error) = evicted {
+                        tracing::warn!(namespace, name, %error, "pod could not be evicted for rebalancing");
+                        let message = format!("Could not evict the pod to move it to node {to}: {error}");
+                        recorder.record(&pod, false, "FailedRebalance", "Rebalancing", &message);
+                        inbox.report(Report::NotRebalanced(pod.uid));
+                        return;
+                    }
+                    tracing::info!(namespace, name, %from, %to, "pod evicted for rebalancing");
+                    recorder.record(&pod, true, "Rebalanced", "Rebalancing", &message);
+                });
+            }
             Action::Event { .. } => {}
         }
     }
@@ -185,6 +202,18 @@ async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Res
         Err(error) if gone(&error) => Ok(()),
         deleted => deleted,
     }
+}
+
+/// Evicts a pod through the Eviction API, which enforces PodDisruptionBudgets.
+async fn create_eviction(client: &dyn ApiClient, pod: &PodRef) -> Result<(), ApiError> {
+    let body = json!({
+        "apiVersion": "policy/v1",
+        "kind": "Eviction",
+        "metadata": {"namespace": pod.namespace, "name": pod.name},
+        "deleteOptions": {"preconditions": {"uid": pod.uid}},
+    });
+    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("eviction");
+    client.create(at, bytes_of(&body), &WriteOptions::default()).await.map(drop)
 }
 
 async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str) -> BindResult {

@@ -16,6 +16,9 @@ impl ColumnSet {
     /// The columns whose cells are lists.
     pub const LISTS: Self = Self(((1 << EXTENDED) - 1) & !((1 << (S64 + U32)) - 1));
 
+    /// The `usage.*` columns.
+    pub const USAGE: Self = Self((((1 << S64) - 1) & !((1 << USAGE_CPU) - 1)) | 1 << USAGE_KNOWN);
+
     /// The set of one column.
     #[must_use]
     pub const fn one(index: usize) -> Self {
@@ -48,13 +51,13 @@ impl ColumnSet {
 }
 
 /// Number of s64 columns with fixed numbers; they are the first indexes.
-pub const S64: usize = 10;
+pub const S64: usize = 15;
 /// Number of u32 columns; they follow.
-pub const U32: usize = 4;
+pub const U32: usize = 5;
 /// Number of list columns that are the same for every plugin; they follow.
 pub const LISTS: usize = 5;
 /// Index of `node.declared-features`.
-pub const FEATURES: usize = 18;
+pub const FEATURES: usize = 24;
 /// Index of `node.pods`, whose cells differ from plugin to plugin.
 pub const PODS: usize = S64 + U32 + LISTS;
 /// Index that stands for all columns of extended resources.
@@ -82,22 +85,34 @@ pub const REQUESTED_PODS: usize = 7;
 pub const NONZERO_CPU: usize = 8;
 /// Index of `requested.nonzero-memory`.
 pub const NONZERO_MEMORY: usize = 9;
+/// Index of `usage.cpu`.
+pub const USAGE_CPU: usize = 10;
+/// Index of `usage.memory`.
+pub const USAGE_MEMORY: usize = 11;
+/// Index of `usage.unmeasured-cpu`.
+pub const UNMEASURED_CPU: usize = 12;
+/// Index of `usage.unmeasured-memory`.
+pub const UNMEASURED_MEMORY: usize = 13;
+/// Index of `usage.unmeasured-pods`.
+pub const UNMEASURED_PODS: usize = 14;
 /// Index of `node.name`.
-pub const NAME: usize = 10;
+pub const NAME: usize = 15;
 /// Index of `node.unschedulable`.
-pub const UNSCHEDULABLE: usize = 11;
+pub const UNSCHEDULABLE: usize = 16;
 /// Index of `node.taints`.
-pub const TAINTS: usize = 12;
+pub const TAINTS: usize = 17;
 /// Index of `node.zone`.
-pub const ZONE: usize = 13;
+pub const ZONE: usize = 18;
+/// Index of `usage.known`.
+pub const USAGE_KNOWN: usize = 19;
 /// Index of `node.labels`.
-pub const LABELS: usize = 14;
+pub const LABELS: usize = 20;
 /// Index of `node.images`.
-pub const IMAGES: usize = 15;
+pub const IMAGES: usize = 21;
 /// Index of `node.image-sizes`.
-pub const IMAGE_SIZES: usize = 16;
+pub const IMAGE_SIZES: usize = 22;
 /// Index of `node.host-ports`.
-pub const HOST_PORTS: usize = 17;
+pub const HOST_PORTS: usize = 23;
 
 /// Name in manifests and number on the wire, by index.
 pub const TABLE: [(&str, u32); COLUMNS] = [
@@ -111,10 +126,16 @@ pub const TABLE: [(&str, u32); COLUMNS] = [
     ("requested.pods", 8),
     ("requested.nonzero-cpu", 9),
     ("requested.nonzero-memory", 10),
+    ("usage.cpu", 11),
+    ("usage.memory", 12),
+    ("usage.unmeasured-cpu", 13),
+    ("usage.unmeasured-memory", 14),
+    ("usage.unmeasured-pods", 15),
     ("node.name", 32),
     ("node.unschedulable", 33),
     ("node.taints", 34),
     ("node.zone", 35),
+    ("usage.known", 36),
     ("node.labels", 64),
     ("node.images", 65),
     ("node.image-sizes", 66),

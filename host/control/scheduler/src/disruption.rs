@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets, as used by preemption.
+//! PodDisruptionBudgets, as used by preemption and rebalancing.
 
 use crate::action::Key;
 use orlop_apimachinery::Object;
@@ -10,6 +10,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 struct Budget {
     selector: Selector,
+    /// Whether the selector is empty, which the Eviction API takes to select all pods.
+    selects_all: bool,
     /// `status.disruptionsAllowed`
     allowed: i64,
     /// `status.disruptedPods`, whose evictions are already counted.
@@ -49,6 +51,7 @@ impl Budgets {
         let disrupted = value.pointer("/status/disruptedPods").and_then(Value::as_object);
         let budget = Budget {
             selector,
+            selects_all: value.pointer("/spec/selector").is_some_and(|s| s.is_object() && is_empty(s)),
             allowed: value.pointer("/status/disruptionsAllowed").and_then(Value::as_i64).unwrap_or(0),
             disrupted: disrupted.into_iter().flatten().map(|(name, _)| name.as_str().into()).collect(),
         };
@@ -74,6 +77,25 @@ impl Budgets {
             violated |= *left < 0;
         }
         violated
+    }
+
+    /// Whether the Eviction API would evict the ready pod `pod` after the ready pods `earlier`.
+    pub(crate) fn allow_eviction(&self, pod: &Object, earlier: &[Arc<Object>]) -> bool {
+        let selects = |budget: &Budget, other: &Object| {
+            other.namespace() == pod.namespace()
+                && (budget.selects_all || budget.selector.matches(&other.meta().labels))
+        };
+        let budgets = self.by_namespace.get(pod.namespace()).into_iter().flat_map(BTreeMap::values);
+        let mut budgets = budgets.filter(|budget| selects(budget, pod));
+        match (budgets.next(), budgets.next()) {
+            (None, _) => true,
+            (Some(budget), None) => {
+                let used = earlier.iter().filter(|other| selects(budget, other)).count();
+                usize::try_from(budget.allowed).is_ok_and(|allowed| used < allowed)
+            }
+            // The API rejects the eviction of a pod with several budgets.
+            (Some(_), Some(_)) => false,
+        }
     }
 }
 

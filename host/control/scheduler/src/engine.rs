@@ -14,7 +14,9 @@ mod placing;
 mod pods;
 mod preempting;
 mod reasons;
+mod rebalancing;
 mod siblings;
+mod usage;
 
 use crate::action::Key;
 pub use crate::action::{Action, BindResult, PodRef};
@@ -27,6 +29,7 @@ use crate::pod::{ScheduledCondition, Uid};
 use crate::profile::{ClassDef, Profile};
 use crate::queue::{Backoff, Queue};
 use crate::surroundings::Surroundings;
+pub use crate::table::NodeUsage;
 use crate::table::{Footprint, NodeFacts, NodeTable, Slot};
 use hints::Hints;
 use orlop_apimachinery::Object;
@@ -35,6 +38,7 @@ use siblings::Siblings;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
+pub use usage::WARM_UP;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -118,6 +122,9 @@ pub struct Engine {
     in_flight: usize,
     actions: Vec<Action>,
     decisions: Decisions,
+    usage: usage::Usage,
+    /// One for each profile that has a plugin with the `rebalance` hook.
+    rebalancers: Vec<rebalancing::Rebalancer>,
 }
 
 impl Engine {
@@ -145,8 +152,11 @@ impl Engine {
             in_flight: 0,
             actions: Vec::new(),
             decisions: Decisions::default(),
+            usage: usage::Usage::default(),
+            rebalancers: Vec::new(),
         };
         this.update_table_inputs();
+        this.update_rebalancers();
         this
     }
 
@@ -242,6 +252,8 @@ impl Engine {
         self.failed_preemptions.clear();
         self.queue.set_backoff(backoff);
         self.update_table_inputs();
+        self.update_rebalancers();
+        self.fill_new_rebalancers(now);
         let mut unplaced: Vec<Uid> = self
             .pods
             .iter()
@@ -269,6 +281,7 @@ impl Engine {
             }
             None => {
                 self.table.remove_node(name);
+                self.rebalancers.iter_mut().for_each(|rebalancer| rebalancer.node_deleted(name));
                 self.hints.note(EventSet::NODE_DELETE);
             }
         }
@@ -283,12 +296,14 @@ impl Engine {
     /// Returns when there may next be work even if no change arrives.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
-        self.queue.next_wakeup().into_iter().chain(self.placing.next_deadline()).min()
+        let rebalancing = self.rebalancers.iter().filter_map(rebalancing::Rebalancer::next_wakeup);
+        self.queue.next_wakeup().into_iter().chain(self.placing.next_deadline()).chain(rebalancing).min()
     }
 
-    /// Passes the plugins' placed-pod fields and watches to the table.
+    /// Passes the plugins' placed-pod fields, watches and need for measurements to the table.
     fn update_table_inputs(&mut self) {
         self.update_watches();
+        self.update_usage_tracking();
         self.siblings = Siblings::of(&self.profiles);
         self.surroundings.read(
             reads(&self.profiles, "computed.namespaceLabels"),
@@ -332,6 +347,7 @@ impl Engine {
         let priority = pod.priority;
         self.table.remove_pod(slot, &pod.footprint);
         self.untrack_on_node(uid, slot, priority);
+        self.usage.remove(uid, &mut self.table);
     }
 }
 

@@ -5,6 +5,9 @@
 //! them sequentially.
 
 mod parts;
+mod rebalancing;
+
+pub use rebalancing::{Proposal, RebalanceSettings};
 
 use crate::columns::{self, ColumnSet};
 use serde::Deserialize;
@@ -106,6 +109,8 @@ impl EventSet {
     /// Set with [`Self::POD_DELETE`] if a real pod left rather than a nomination, so preemption on its node may now
     /// succeed. Manifests have no name for it.
     pub const POD_LEFT: Self = Self(1 << 12);
+    /// A node's measured usage changed.
+    pub const NODE_USAGE: Self = Self(1 << 13);
     /// Every event.
     pub const ALL: Self = Self(u32::MAX);
 
@@ -135,6 +140,7 @@ impl EventSet {
             "node/update-taints" => Self::NODE_TAINTS,
             "node/update-images" => Self::NODE_IMAGES,
             "node/update-declared-features" => Self::NODE_FEATURES,
+            "node/update-usage" => Self::NODE_USAGE,
             "node/delete" => Self::NODE_DELETE,
             "pod/add" => Self::POD_ADD,
             "pod/delete" => Self::POD_DELETE,
@@ -172,9 +178,11 @@ impl Hooks {
     pub const POST_BIND: Self = Self(1 << 9);
     /// PostFilter, that is preemption.
     pub const POST_FILTER: Self = Self(1 << 10);
+    /// Moves running pods to better nodes.
+    pub const REBALANCE: Self = Self(1 << 11);
 
     /// Name in manifests, and bit.
-    pub const TABLE: [(&'static str, Self); 11] = [
+    pub const TABLE: [(&'static str, Self); 12] = [
         ("filter", Self::FILTER),
         ("score", Self::SCORE),
         ("overlay", Self::OVERLAY),
@@ -186,6 +194,7 @@ impl Hooks {
         ("bind", Self::BIND),
         ("post-bind", Self::POST_BIND),
         ("post-filter", Self::POST_FILTER),
+        ("rebalance", Self::REBALANCE),
     ];
 
     /// Returns the union.
@@ -755,6 +764,23 @@ pub trait SchedulerPlugin: Send {
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         let _ = (pod, victims);
         Err(undeclared("post-filter"))
+    }
+
+    /// Returns the limits on rebalancing. This and the next two methods require [`Hooks::REBALANCE`].
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        Err(undeclared("rebalance"))
+    }
+
+    /// Whether a running pod may move. The inner error is the plugin's reason why it stays.
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        let _ = pod;
+        Err(undeclared("rebalance"))
+    }
+
+    /// Whether a move is worth an eviction. The inner error is the plugin's reason why the pod stays.
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        let _ = (pod, proposal);
+        Err(undeclared("rebalance"))
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::action::WriteError;
 use crate::decisions::PendingQuery;
 use crate::engine::BindResult;
+use crate::node_metrics::Measurements;
 use crate::objects::WatchKey;
 use crate::plan::Plan;
 use crate::pod::Uid;
@@ -50,6 +51,8 @@ pub(crate) enum Report {
     Written(Uid, u64, Result<(), WriteError>),
     /// The first pod could not be evicted for the second.
     NotEvicted(Uid, Uid),
+    /// The pod could not be evicted for rebalancing.
+    NotRebalanced(Uid),
 }
 
 /// Everything that came in.
@@ -61,6 +64,8 @@ pub(crate) struct Batch {
     watched: HashMap<Arc<WatchKey>, Coalesced>,
     /// Watches that restarted, whose previous objects must be dropped.
     pub(crate) begun: Vec<Arc<WatchKey>>,
+    /// The latest measurements of all nodes.
+    pub(crate) usage: Option<Measurements>,
     /// The results of actions.
     pub(crate) reports: Vec<Report>,
     /// The profiles to install.
@@ -78,6 +83,7 @@ impl Batch {
             && self.surroundings.is_empty()
             && self.watched.is_empty()
             && self.begun.is_empty()
+            && self.usage.is_none()
             && self.reports.is_empty()
             && self.profiles.is_none()
             && self.questions.is_empty()
@@ -144,6 +150,10 @@ impl Inbox {
     pub(crate) fn watched(&self, watch: &Arc<WatchKey>, object: &Object, state: Option<Arc<Object>>) {
         let key = (object.namespace().into(), object.name().into());
         self.put(|b| b.watched.entry(watch.clone()).or_default().put(key, state));
+    }
+
+    pub(crate) fn usage(&self, measurements: Measurements) {
+        self.put(|b| b.usage = Some(measurements));
     }
 
     pub(crate) fn report(&self, report: Report) {

@@ -14,6 +14,7 @@ struct Metrics {
     needed: Histogram,
     victims: Histogram,
     pending: GaugeVec,
+    rebalanced: IntCounterVec,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
@@ -48,6 +49,11 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
             &exponential(1.0, 2.0, 7),
         ),
         pending: gauges("scheduler_pending_pods", "Number of pending pods.", &["queue"]),
+        rebalanced: counters(
+            "scheduler_rebalance_decisions_total",
+            "Number of rebalancing decisions about running pods.",
+            by,
+        ),
     }
 });
 
@@ -93,6 +99,10 @@ impl Attempts {
 
 pub(crate) fn preempts(victims: usize) {
     METRICS.victims.observe(victims as f64);
+}
+
+pub(crate) fn rebalanced(profile: &str, result: &str) {
+    METRICS.rebalanced.with_label_values(&[profile, result]).inc();
 }
 
 /// Records the values of [`crate::queue::Queue::depths`].

@@ -304,12 +304,14 @@ impl Scheduler {
         if self.options.config_file.is_some() {
             tracker.spawn(self.clone().watch_file(inner.clone()));
         }
+        let (reads_usage, wanted) = watch::channel(false);
+        tracker.spawn(crate::node_metrics::follow(self.options.client.clone(), inbox.clone(), wanted));
         let (ended, end) = oneshot::channel();
         let thread_inbox = inbox.clone();
         std::thread::Builder::new()
             .name("scheduler".to_owned())
             .spawn(move || {
-                drive(engine, &thread_inbox, &sender);
+                drive(engine, &thread_inbox, &sender, &reads_usage);
                 crate::metrics::pending([0; 4]);
                 _ = ended.send(());
             })
@@ -384,7 +386,12 @@ fn node_informer(client: Arc<dyn ApiClient>, inbox: Arc<Inbox>) -> Informer {
 }
 
 /// The scheduling thread.
-fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>) {
+fn drive(
+    mut engine: Engine,
+    inbox: &Inbox,
+    actions: &mpsc::Sender<Vec<Action>>,
+    reads_usage: &watch::Sender<bool>,
+) {
     let mut until = Some(Instant::now());
     loop {
         let batch = inbox.take(until);
@@ -392,11 +399,18 @@ fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>)
             return;
         }
         apply_batch(&mut engine, batch);
+        if *reads_usage.borrow() != engine.reads_usage() {
+            reads_usage.send_replace(engine.reads_usage());
+        }
         let mut idle = false;
         for _ in 0..CYCLES_PER_ROUND {
             let now = Instant::now();
             if engine.in_flight() >= MAX_IN_FLIGHT || !engine.cycle(now) {
                 idle = true;
+                break;
+            }
+            // New pods must not wait for a rebalancing pass.
+            if engine.is_rebalancing() && !engine.queue().has_active() {
                 break;
             }
         }
@@ -446,11 +460,21 @@ fn apply_batch(engine: &mut Engine, mut batch: Batch) {
     for ((namespace, name), object) in batch.pods() {
         engine.pod(&namespace, &name, object.as_ref(), now);
     }
+    if let Some(measurements) = batch.usage.take() {
+        for slot in 0..engine.table().slots() {
+            if let Some(node) = engine.table().name(slot).cloned()
+                && !measurements.late.contains(&*node)
+            {
+                engine.node_usage(&node, measurements.nodes.get(&*node).copied(), measurements.at);
+            }
+        }
+    }
     for report in std::mem::take(&mut batch.reports) {
         match report {
             Report::Bound(uid, node, result) => engine.bound(&uid, &node, result, now),
             Report::Written(uid, ticket, result) => engine.written(&uid, ticket, result, now),
             Report::NotEvicted(victim, by) => engine.eviction_failed(&victim, &by, now),
+            Report::NotRebalanced(uid) => engine.rebalance_failed(&uid, now),
         }
     }
     for (question, answer) in batch.questions.into_iter().filter(|(_, answer)| !answer.is_closed()) {

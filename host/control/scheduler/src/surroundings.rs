@@ -114,6 +114,8 @@ pub struct Surroundings {
     owners: HashMap<String, HashMap<Owner, Value>>,
     /// The controllers that were looked up for any pod, whether or not they exist.
     sought: HashMap<String, HashSet<Owner>>,
+    /// The controllers that are being deleted or whose pod template names a node, with their namespaces.
+    immovable: HashSet<(String, Owner)>,
 }
 
 impl Surroundings {
@@ -158,8 +160,14 @@ impl Surroundings {
             }
             _ => {
                 let gone = value.is_none();
-                let selector = value.and_then(selector);
                 let owner = (kind, name.to_owned());
+                let node = value.as_ref().and_then(|v| v.pointer("/spec/template/spec/nodeName")?.as_str());
+                if node.is_some_and(|node| !node.is_empty()) || object.is_some_and(Object::is_being_deleted) {
+                    self.immovable.insert((namespace.to_owned(), owner.clone()));
+                } else if !self.immovable.is_empty() {
+                    self.immovable.remove(&(namespace.to_owned(), owner.clone()));
+                }
+                let selector = value.and_then(selector);
                 let owners = self.owners.entry(namespace.to_owned()).or_default();
                 let before = match &selector {
                     Some(selector) => owners.insert(owner.clone(), selector.clone()),
@@ -180,6 +188,14 @@ impl Surroundings {
                     .flatten()
             }
         }
+    }
+
+    /// Whether the pod's controller is known not to create a replacement for the scheduler to place.
+    pub(crate) fn is_immovable(&self, pod: &Object) -> bool {
+        let Some(owner) = pod.controller_ref() else { return true };
+        Surrounding::of_owner(&owner.api_version, &owner.kind).is_some_and(|kind| {
+            self.immovable.contains(&(pod.namespace().to_owned(), (kind, owner.name.to_string())))
+        })
     }
 
     /// Adds the fields that plugins read to a pod's `computed` fields.

@@ -15,12 +15,14 @@ mod delta;
 mod footprint;
 mod node;
 mod overlay;
+mod usage;
 
 pub use changes::Cursor;
 pub use delta::MirrorState;
 pub use footprint::Footprint;
 pub use node::NodeFacts;
 pub use overlay::PodChange;
+pub use usage::NodeUsage;
 
 use crate::columns::{self, COLUMNS, ColumnSet, LISTS, S64, U32, dictionary};
 use crate::framework::EventSet;
@@ -229,6 +231,7 @@ impl NodeTable {
             self.put_s64(index, slot, 0, &mut ignored);
         }
         self.set_extended_allocatable(slot, &[], &mut ignored);
+        self.put_usage(slot, None, &mut ignored);
         for index in columns::NAME..=columns::ZONE {
             self.put_u32(index, slot, 0, &mut ignored);
         }

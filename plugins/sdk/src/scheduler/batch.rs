@@ -1,8 +1,8 @@
 //! The batch interface.
 
 use super::{
-    Binder, CandidatePods, Decision, Delta, Explanation, ObjectChange, Placement, Prepared, Stale, Synced,
-    Verdict,
+    Binder, CandidatePods, Decision, Delta, Explanation, ObjectChange, Placement, Prepared, Proposal,
+    RebalanceSettings, Stale, Synced, Verdict,
 };
 use crate::controller::Write;
 use serde_json::Value;
@@ -215,5 +215,28 @@ pub trait BatchPlugin: 'static {
     fn choose(&mut self, pod: &Value, victims: &CandidatePods) -> u32 {
         let _ = (pod, victims);
         0
+    }
+
+    /// The `rebalance` hook: returns the limits on rebalancing, which must depend only on the arguments.
+    fn rebalance_settings(&mut self) -> RebalanceSettings {
+        RebalanceSettings::default()
+    }
+
+    /// The `rebalance` hook: decides whether the host looks for a better node for a running pod.
+    ///
+    /// # Errors
+    /// The reason why the pod stays.
+    fn movable(&mut self, pod: &Value) -> Result<(), String> {
+        let _ = pod;
+        Err("the plugin does not move pods".to_owned())
+    }
+
+    /// The `rebalance` hook: decides whether a move is worth an eviction. The mirror does not include the pod.
+    ///
+    /// # Errors
+    /// The reason why the pod stays.
+    fn approve_move(&mut self, pod: &Value, proposal: &Proposal) -> Result<(), String> {
+        let _ = (pod, proposal);
+        Err("the plugin does not move pods".to_owned())
     }
 }

@@ -28,10 +28,16 @@ pub mod exports {
                 /// | 8 | `requested.pods` | s64 | number of pods placed there |
                 /// | 9 | `requested.nonzero-cpu` | s64 | as 5; containers without a request count 100 |
                 /// | 10 | `requested.nonzero-memory` | s64 | as 6; containers without a request count 200 MiB |
+                /// | 11 | `usage.cpu` | s64 | measured milli-CPU of the whole node; 0 if unknown |
+                /// | 12 | `usage.memory` | s64 | measured working set of the whole node in bytes; 0 if unknown |
+                /// | 13 | `usage.unmeasured-cpu` | s64 | as 9, for the pods that are too new to be part of the measurement |
+                /// | 14 | `usage.unmeasured-memory` | s64 | as 10, for the same pods |
+                /// | 15 | `usage.unmeasured-pods` | s64 | number of these pods |
                 /// | 32 | `node.name` | u32 | entry of dictionary 1 |
                 /// | 33 | `node.unschedulable` | u32 | 1 if `spec.unschedulable` is true, otherwise 0 |
                 /// | 34 | `node.taints` | u32 | entry of dictionary 3 |
                 /// | 35 | `node.zone` | u32 | entry of dictionary 4 |
+                /// | 36 | `usage.known` | u32 | 1 if the node has a recent measurement, otherwise 0 |
                 /// | 64 | `node.labels` | list | entries of dictionary 2, ascending |
                 /// | 65 | `node.images` | list | entries of dictionary 5, one per name of each image |
                 /// | 66 | `node.image-sizes` | list | bytes, in the order of column 65 |
@@ -43,6 +49,11 @@ pub mod exports {
                 ///
                 /// `extended` in the manifest selects all columns from 256 on. Such a column appears when a node first offers the
                 /// resource or a pod first requests it, and is 0 for nodes without it.
+                ///
+                /// The host reads `metrics.k8s.io` only while an enabled plugin declares a `usage` column. A pod is *unmeasured* from
+                /// its placement until the first measurement that is taken at least 60 s after it started. While the host evaluates
+                /// moving a pod, it subtracts the pod from columns 13 to 15, which can then be negative. `overlay.filter` receives the
+                /// `usage` columns unchanged.
                 #[derive(Clone)]
                 pub struct S64Column {
                     pub column: u32,
@@ -2459,6 +2470,281 @@ pub mod exports {
                 static mut _RET_AREA: _RetArea =
                     _RetArea([::core::mem::MaybeUninit::uninit(); 3 * ::core::mem::size_of::<*const u8>()]);
             }
+            /// Moves running pods to better nodes. The host evaluates a pod with the profile's filter and score plugins as if it were
+            /// not placed, and evicts it through the Eviction API. The plugin decides which pods may move and what gain is enough. If
+            /// several plugins in a profile have this hook, all must agree, and the strictest value of each setting applies.
+            ///
+            /// Whatever the plugin returns, the host moves only a ready pod that a controller will recreate, and only to a feasible
+            /// node. It never moves a DaemonSet pod, a static pod or a pod that opts out, and never violates a PodDisruptionBudget.
+            /// The replacement of a moved pod is moved again only for at least twice the gain.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod rebalancing {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() =
+                    super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                /// The limits on rebalancing.
+                #[repr(C)]
+                #[derive(Clone, Copy)]
+                pub struct Limits {
+                    /// The time from a change in the cluster to the next pass, and between passes. From 1 to 86,400.
+                    pub interval_seconds: u32,
+                    /// How long a pod must have been ready. At most 2,592,000 (30 days).
+                    pub min_age_seconds: u32,
+                    /// The maximum number of pods that one pass examines. From 1 to 10,000.
+                    pub max_pods: u32,
+                    /// The maximum number of pods that one pass evicts. From 1 to 50.
+                    pub max_evictions: u32,
+                    /// Report each move as an Event instead of evicting the pod.
+                    pub dry_run: bool,
+                }
+                impl ::core::fmt::Debug for Limits {
+                    fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                        f.debug_struct("Limits")
+                            .field("interval-seconds", &self.interval_seconds)
+                            .field("min-age-seconds", &self.min_age_seconds)
+                            .field("max-pods", &self.max_pods)
+                            .field("max-evictions", &self.max_evictions)
+                            .field("dry-run", &self.dry_run)
+                            .finish()
+                    }
+                }
+                /// A better node for a pod. Scores are the weighted sums over the profile's score plugins.
+                #[derive(Clone)]
+                pub struct Proposal {
+                    /// The slot of the pod's node.
+                    pub source: u32,
+                    /// The slot of the best feasible node.
+                    pub target: u32,
+                    /// 0 if `rejected-by` is not empty. Otherwise it is less than `target-score`.
+                    pub source_score: i64,
+                    pub target_score: i64,
+                    /// The filter plugins that would no longer place the pod on its node.
+                    pub rejected_by: _rt::Vec<_rt::String>,
+                }
+                impl ::core::fmt::Debug for Proposal {
+                    fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                        f.debug_struct("Proposal")
+                            .field("source", &self.source)
+                            .field("target", &self.target)
+                            .field("source-score", &self.source_score)
+                            .field("target-score", &self.target_score)
+                            .field("rejected-by", &self.rejected_by)
+                            .finish()
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_settings_cabi<T_: Guest>() -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        let result0 = { T_::settings() };
+                        let ptr1 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        let Limits {
+                            interval_seconds: interval_seconds2,
+                            min_age_seconds: min_age_seconds2,
+                            max_pods: max_pods2,
+                            max_evictions: max_evictions2,
+                            dry_run: dry_run2,
+                        } = result0;
+                        *ptr1.add(0).cast::<i32>() = _rt::as_i32(interval_seconds2);
+                        *ptr1.add(4).cast::<i32>() = _rt::as_i32(min_age_seconds2);
+                        *ptr1.add(8).cast::<i32>() = _rt::as_i32(max_pods2);
+                        *ptr1.add(12).cast::<i32>() = _rt::as_i32(max_evictions2);
+                        *ptr1.add(16).cast::<u8>() = (match dry_run2 {
+                            true => 1,
+                            false => 0,
+                        }) as u8;
+                        ptr1
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_movable_cabi<T_: Guest>(arg0: *mut u8, arg1: usize) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        let result1 = {
+                            let len0 = arg1;
+                            T_::movable(<_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                arg0.cast(),
+                                len0,
+                                len0,
+                            )))
+                        };
+                        let ptr2 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result1 {
+                            Ok(_) => {
+                                *ptr2.add(0).cast::<u8>() = (0i32) as u8;
+                            }
+                            Err(e) => {
+                                *ptr2.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec3 = (e.into_bytes()).into_boxed_slice();
+                                let ptr3 = vec3.as_ptr().cast::<u8>();
+                                let len3 = vec3.len();
+                                ::core::mem::forget(vec3);
+                                *ptr2.add(2 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
+                                *ptr2.add(::core::mem::size_of::<*const u8>()).cast::<*mut u8>() =
+                                    ptr3.cast_mut();
+                            }
+                        };
+                        ptr2
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_movable<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {}
+                            _ => {
+                                let l1 = *arg0.add(::core::mem::size_of::<*const u8>()).cast::<*mut u8>();
+                                let l2 = *arg0.add(2 * ::core::mem::size_of::<*const u8>()).cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                        }
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_approve_move_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                    arg2: i32,
+                    arg3: i32,
+                    arg4: i64,
+                    arg5: i64,
+                    arg6: *mut u8,
+                    arg7: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        let result5 = {
+                            let len0 = arg1;
+                            let base4 = arg6;
+                            let len4 = arg7;
+                            let mut result4 = _rt::Vec::with_capacity(len4);
+                            for i in 0..len4 {
+                                let base = base4.add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                let e4 = {
+                                    let l1 = *base.add(0).cast::<*mut u8>();
+                                    let l2 = *base.add(::core::mem::size_of::<*const u8>()).cast::<usize>();
+                                    let len3 = l2;
+                                    let bytes3 = _rt::Vec::from_raw_parts(l1.cast(), len3, len3);
+                                    _rt::string_lift(bytes3)
+                                };
+                                result4.push(e4);
+                            }
+                            _rt::cabi_dealloc(
+                                base4,
+                                len4 * (2 * ::core::mem::size_of::<*const u8>()),
+                                ::core::mem::size_of::<*const u8>(),
+                            );
+                            T_::approve_move(
+                                <_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                    arg0.cast(),
+                                    len0,
+                                    len0,
+                                )),
+                                Proposal {
+                                    source: arg2 as u32,
+                                    target: arg3 as u32,
+                                    source_score: arg4,
+                                    target_score: arg5,
+                                    rejected_by: result4,
+                                },
+                            )
+                        };
+                        let ptr6 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result5 {
+                            Ok(_) => {
+                                *ptr6.add(0).cast::<u8>() = (0i32) as u8;
+                            }
+                            Err(e) => {
+                                *ptr6.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec7 = (e.into_bytes()).into_boxed_slice();
+                                let ptr7 = vec7.as_ptr().cast::<u8>();
+                                let len7 = vec7.len();
+                                ::core::mem::forget(vec7);
+                                *ptr6.add(2 * ::core::mem::size_of::<*const u8>()).cast::<usize>() = len7;
+                                *ptr6.add(::core::mem::size_of::<*const u8>()).cast::<*mut u8>() =
+                                    ptr7.cast_mut();
+                            }
+                        };
+                        ptr6
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_approve_move<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {}
+                            _ => {
+                                let l1 = *arg0.add(::core::mem::size_of::<*const u8>()).cast::<*mut u8>();
+                                let l2 = *arg0.add(2 * ::core::mem::size_of::<*const u8>()).cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                        }
+                    }
+                }
+                pub trait Guest {
+                    /// Called before the first pass, and again after the profile changes. The result must depend only on the configuration.
+                    #[allow(async_fn_in_trait)]
+                    fn settings() -> Limits;
+                    /// Returns whether the pod may move, or the reason why it stays. `pod` is JSON with the declared fields.
+                    #[allow(async_fn_in_trait)]
+                    fn movable(pod: _rt::Vec<u8>) -> ::core::result::Result<(), _rt::String>;
+                    /// Returns whether a move is worth an eviction, or the reason why the pod stays. The mirror does not include the pod. It
+                    /// can be called twice for one move, and an approved move is not always made.
+                    #[allow(async_fn_in_trait)]
+                    fn approve_move(
+                        pod: _rt::Vec<u8>,
+                        proposal: Proposal,
+                    ) -> ::core::result::Result<(), _rt::String>;
+                }
+                #[doc(hidden)]
+                #[macro_export]
+                macro_rules! __export_orlop_scheduler_rebalancing_2_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:scheduler/rebalancing@2.0.0#settings")] unsafe extern "C"
+                        fn export_settings() -> * mut u8 { unsafe { $($path_to_types)*::
+                        _export_settings_cabi::<$ty > () } } #[unsafe (export_name =
+                        "orlop:scheduler/rebalancing@2.0.0#movable")] unsafe extern "C"
+                        fn export_movable(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
+                        unsafe { $($path_to_types)*:: _export_movable_cabi::<$ty > (arg0,
+                        arg1) } } #[unsafe (export_name =
+                        "cabi_post_orlop:scheduler/rebalancing@2.0.0#movable")] unsafe
+                        extern "C" fn _post_return_movable(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_movable::<$ty > (arg0) } }
+                        #[unsafe (export_name =
+                        "orlop:scheduler/rebalancing@2.0.0#approve-move")] unsafe extern
+                        "C" fn export_approve_move(arg0 : * mut u8, arg1 : usize, arg2 :
+                        i32, arg3 : i32, arg4 : i64, arg5 : i64, arg6 : * mut u8, arg7 :
+                        usize,) -> * mut u8 { unsafe { $($path_to_types)*::
+                        _export_approve_move_cabi::<$ty > (arg0, arg1, arg2, arg3, arg4,
+                        arg5, arg6, arg7) } } #[unsafe (export_name =
+                        "cabi_post_orlop:scheduler/rebalancing@2.0.0#approve-move")]
+                        unsafe extern "C" fn _post_return_approve_move(arg0 : * mut u8,)
+                        { unsafe { $($path_to_types)*:: __post_return_approve_move::<$ty
+                        > (arg0) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub use __export_orlop_scheduler_rebalancing_2_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea([::core::mem::MaybeUninit<u8>; 16 + 1 * ::core::mem::size_of::<*const u8>()]);
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 16 + 1 * ::core::mem::size_of::<*const u8>()],
+                );
+            }
         }
     }
 }
@@ -2625,13 +2911,16 @@ macro_rules! __export_scheduler_impl {
         $($path_to_types_root)*::
         exports::orlop::scheduler::preemption::__export_orlop_scheduler_preemption_2_0_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::orlop::scheduler::preemption);
+        $($path_to_types_root)*::
+        exports::orlop::scheduler::rebalancing::__export_orlop_scheduler_rebalancing_2_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::scheduler::rebalancing);
         const _ : () = { #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
         "component-type:wit-bindgen:0.61.1:orlop:sdk-scheduler:scheduler:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1808] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 2095] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x90\x0d\x01A\x02\x01\
-A\x0d\x01B-\x01px\x01r\x02\x06columny\x06values\0\x04\0\x0as64-column\x03\0\x01\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xaf\x0f\x01A\x02\x01\
+A\x0f\x01B-\x01px\x01r\x02\x06columny\x06values\0\x04\0\x0as64-column\x03\0\x01\x01\
 py\x01r\x02\x06columny\x06values\x03\x04\0\x0au32-column\x03\0\x04\x01pw\x01r\x03\
 \x06columny\x07offsets\x03\x06values\x06\x04\0\x0blist-column\x03\0\x07\x01ps\x01\
 r\x03\x0adictionaryy\x05firsty\x07entries\x09\x04\0\x0adictionary\x03\0\x0a\x01p\
@@ -2669,9 +2958,15 @@ started\x02\x09violating\x03\x0bterminating\x03\x04\0\x04pods\x03\0\x04\x01j\x01
 y\x01s\x01@\x03\x03pod\x03\x05nodesy\x0bterminating\x7f\0\x06\x04\0\x08eligible\x01\
 \x07\x01@\x02\x03pod\x03\x04pods\x05\0\0\x04\0\x07victims\x01\x08\x01@\x02\x03po\
 d\x03\x07victims\x05\0y\x04\0\x06choose\x01\x09\x04\0\x20orlop:scheduler/preempt\
-ion@2.0.0\x05\x06\x04\0\x1dorlop:sdk-scheduler/scheduler\x04\0\x0b\x0f\x01\0\x09\
-scheduler\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.\
-258.3\x10wit-bindgen-rust\x060.61.1";
+ion@2.0.0\x05\x06\x01B\x0d\x01r\x05\x10interval-secondsy\x0fmin-age-secondsy\x08\
+max-podsy\x0dmax-evictionsy\x07dry-run\x7f\x04\0\x06limits\x03\0\0\x01ps\x01r\x05\
+\x06sourcey\x06targety\x0csource-scorex\x0ctarget-scorex\x0brejected-by\x02\x04\0\
+\x08proposal\x03\0\x03\x01@\0\0\x01\x04\0\x08settings\x01\x05\x01p}\x01j\0\x01s\x01\
+@\x01\x03pod\x06\0\x07\x04\0\x07movable\x01\x08\x01@\x02\x03pod\x06\x08proposal\x04\
+\0\x07\x04\0\x0capprove-move\x01\x09\x04\0!orlop:scheduler/rebalancing@2.0.0\x05\
+\x07\x04\0\x1dorlop:sdk-scheduler/scheduler\x04\0\x0b\x0f\x01\0\x09scheduler\x03\
+\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
+bindgen-rust\x060.61.1";
         };
     };
 }

@@ -20,6 +20,16 @@ pub const REQUESTED_PODS: u32 = 8;
 pub const NONZERO_CPU: u32 = 9;
 /// Requested memory in bytes, counting 200 MiB for each container without a request.
 pub const NONZERO_MEMORY: u32 = 10;
+/// The measured CPU usage of the whole node in millicores, or 0 unless [`USAGE_KNOWN`].
+pub const USAGE_CPU: u32 = 11;
+/// The measured working set of the whole node in bytes, or 0 unless [`USAGE_KNOWN`].
+pub const USAGE_MEMORY: u32 = 12;
+/// As [`NONZERO_CPU`], for the pods that are too new to be part of the measurement.
+pub const UNMEASURED_CPU: u32 = 13;
+/// As [`NONZERO_MEMORY`], for the pods that are too new to be part of the measurement.
+pub const UNMEASURED_MEMORY: u32 = 14;
+/// The number of pods that are too new to be part of the measurement.
+pub const UNMEASURED_PODS: u32 = 15;
 /// Entry of [`super::dictionary::NAMES`].
 pub const NAME: u32 = 32;
 /// 1 if the node is unschedulable.
@@ -28,6 +38,8 @@ pub const UNSCHEDULABLE: u32 = 33;
 pub const TAINTS: u32 = 34;
 /// Entry of [`super::dictionary::ZONES`].
 pub const ZONE: u32 = 35;
+/// 1 if the node has a recent measurement.
+pub const USAGE_KNOWN: u32 = 36;
 /// Entries of [`super::dictionary::LABELS`].
 pub const LABELS: u32 = 64;
 /// Entries of [`super::dictionary::IMAGES`].

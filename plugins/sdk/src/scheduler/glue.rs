@@ -1,11 +1,11 @@
 //! Adapts [`BatchPlugin`] to the generated exports.
 
 use super::bindings::exports::orlop::scheduler::{
-    objects, overlay, placing, plugin as wit, preemption, queue,
+    objects, overlay, placing, plugin as wit, preemption, queue, rebalancing,
 };
 use super::{
     BatchPlugin, Binder, CandidatePods, Decision, Delta, DictionaryDelta, ListCells, ObjectChange, Placement,
-    Verdict,
+    Proposal, RebalanceSettings, Verdict,
 };
 use crate::controller::Write;
 use crate::lifecycle::bindings::exports::orlop::types::lifecycle;
@@ -149,6 +149,24 @@ impl<P: BatchPlugin> preemption::Guest for Glue<P> {
 
     fn choose(pod: Vec<u8>, victims: preemption::Pods) -> u32 {
         with(|plugin| plugin.choose(&json(&pod), &candidates(victims)))
+    }
+}
+
+impl<P: BatchPlugin> rebalancing::Guest for Glue<P> {
+    fn settings() -> rebalancing::Limits {
+        let RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run } =
+            with(|plugin| plugin.rebalance_settings());
+        rebalancing::Limits { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run }
+    }
+
+    fn movable(pod: Vec<u8>) -> Result<(), String> {
+        with(|plugin| plugin.movable(&json(&pod)))
+    }
+
+    fn approve_move(pod: Vec<u8>, proposal: rebalancing::Proposal) -> Result<(), String> {
+        let rebalancing::Proposal { source, target, source_score, target_score, rejected_by } = proposal;
+        let proposal = Proposal { source, target, source_score, target_score, rejected_by };
+        with(|plugin| plugin.approve_move(&json(&pod), &proposal))
     }
 }
 

@@ -60,7 +60,7 @@ const MAX_WATCHES: usize = 32;
 const HOOKS_1: [&str; 2] = ["filter", "score"];
 
 /// Hooks of 2.0.
-const HOOKS_2: [&str; 11] = [
+const HOOKS_2: [&str; 12] = [
     "filter",
     "score",
     "overlay",
@@ -72,6 +72,7 @@ const HOOKS_2: [&str; 11] = [
     "bind",
     "post-bind",
     "post-filter",
+    "rebalance",
 ];
 
 impl SchedulerManifest {
@@ -131,6 +132,7 @@ impl SchedulerManifest {
             ("scheduler.watches", !self.watches.is_empty()),
             ("scheduler.normalize: wholeSet", self.normalize == "wholeSet"),
             ("scheduler.columns: node.pods", self.columns.iter().any(|column| column == "node.pods")),
+            ("scheduler.columns: usage.*", self.columns.iter().any(|column| column.starts_with("usage."))),
             (
                 "scheduler.columns: node.declared-features",
                 self.columns.iter().any(|column| column == "node.declared-features"),

@@ -26,7 +26,7 @@ pub(super) mod v2 {
 }
 
 use v1::exports::orlop::scheduler::plugin as plugin_v1;
-use v2::exports::orlop::scheduler::{objects, overlay, placing, plugin, preemption, queue};
+use v2::exports::orlop::scheduler::{objects, overlay, placing, plugin, preemption, queue, rebalancing};
 
 const PLUGIN_1: &str = "orlop:scheduler/plugin@1.0.0";
 const PLUGIN_2: &str = "orlop:scheduler/plugin@2.0.0";
@@ -45,6 +45,7 @@ pub struct SchedulerWorld {
     pub(super) queue: Option<queue::Guest>,
     pub(super) placing: Option<placing::Guest>,
     pub(super) preemption: Option<preemption::Guest>,
+    pub(super) rebalancing: Option<rebalancing::Guest>,
     /// The number of slots in the node table at the last `sync`.
     pub(super) slots: usize,
     /// Classes that are prepared and not released.
@@ -63,7 +64,7 @@ fn exports<T>(pre: &InstancePre<T>, interface: &str) -> bool {
 fn optional(
     pre: &InstancePre<HostState>,
     manifest: &Manifest,
-) -> [(&'static str, wasmtime::Result<()>, Option<String>); 5] {
+) -> [(&'static str, wasmtime::Result<()>, Option<String>); 6] {
     let section = manifest.scheduler.as_ref();
     let hook = |names: &[&str]| {
         let hooks = section.map(|s| s.hooks.as_slice()).unwrap_or_default();
@@ -81,6 +82,7 @@ fn optional(
             hook(&["reserve", "permit", "pre-bind", "bind", "post-bind"]),
         ),
         ("preemption", preemption::GuestIndices::new(pre).map(drop), hook(&["post-filter"])),
+        ("rebalancing", rebalancing::GuestIndices::new(pre).map(drop), hook(&["rebalance"])),
     ]
 }
 
@@ -140,6 +142,7 @@ impl World for SchedulerWorld {
             queue: find!(pre, queue),
             placing: find!(pre, placing),
             preemption: find!(pre, preemption),
+            rebalancing: find!(pre, rebalancing),
             slots: 0,
             classes: HashSet::new(),
         })

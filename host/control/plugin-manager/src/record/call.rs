@@ -1,6 +1,6 @@
 //! Calls and their outcomes.
 
-use super::wire::{AdmissionRequest, CandidatePods, Delta, ObjectChange, Placement};
+use super::wire::{AdmissionRequest, CandidatePods, Delta, ObjectChange, Placement, Proposal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -148,6 +148,20 @@ pub enum Call {
         /// The victims on the candidate nodes.
         victims: CandidatePods,
     },
+    /// Returns the limits on rebalancing.
+    RebalanceSettings,
+    /// Whether a running pod may move.
+    Movable {
+        /// JSON.
+        pod: String,
+    },
+    /// Whether a move is worth an eviction.
+    ApproveMove {
+        /// JSON.
+        pod: String,
+        /// The move.
+        proposal: Proposal,
+    },
     /// A controller reconciles keys.
     Reconcile {
         /// JSON, as in `orlop:controller`.
@@ -192,6 +206,9 @@ impl Call {
             Self::Eligible { .. } => "eligible",
             Self::Victims { .. } => "victims",
             Self::Choose { .. } => "choose",
+            Self::RebalanceSettings => "rebalance-settings",
+            Self::Movable { .. } => "movable",
+            Self::ApproveMove { .. } => "approve-move",
             Self::Reconcile { .. } => "reconcile",
             Self::Mutate { .. } => "mutate",
             Self::Validate { .. } => "validate",

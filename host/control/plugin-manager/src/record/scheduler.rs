@@ -3,8 +3,8 @@
 use super::call::{Call, Failure, Outcome};
 use super::wire::{bits, unpack_bits};
 use orlop_scheduler::framework::{
-    Binder, Decision, Explanation, PluginError, Prepared, Reason, Rows, SchedulerPlugin, Stale, Synced,
-    Verdict,
+    Binder, Decision, Explanation, PluginError, Prepared, Reason, RebalanceSettings, Rows, SchedulerPlugin,
+    Stale, Synced, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -41,6 +41,11 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
         Call::Victims { pod, pods } => of(plugin.victims(pod.as_bytes(), &pods.into()), numbers),
         Call::Choose { pod, victims } => {
             of(plugin.choose(pod.as_bytes(), &victims.into()), |chosen| json!(chosen))
+        }
+        Call::RebalanceSettings => of(plugin.rebalance_settings(), rebalance_settings),
+        Call::Movable { pod } => of(plugin.movable(pod.as_bytes()), consent),
+        Call::ApproveMove { pod, proposal } => {
+            of(plugin.approve_move(pod.as_bytes(), &proposal.into()), consent)
         }
         Call::Reconcile { .. } | Call::Mutate { .. } | Call::Validate { .. } => Outcome::Failure(Failure {
             reason: "Incompatible".to_owned(),
@@ -166,4 +171,22 @@ pub(crate) fn eligible(answer: Result<u32, String>) -> Value {
         Ok(nodes) => json!({ "nodes": nodes }),
         Err(message) => json!({ "never": message }),
     }
+}
+
+/// Serializes a plugin's limits on rebalancing.
+#[must_use]
+pub fn rebalance_settings(settings: RebalanceSettings) -> Value {
+    json!({
+        "intervalSeconds": settings.interval_seconds,
+        "minAgeSeconds": settings.min_age_seconds,
+        "maxPods": settings.max_pods,
+        "maxEvictions": settings.max_evictions,
+        "dryRun": settings.dry_run,
+    })
+}
+
+/// Serializes whether a pod may move.
+#[must_use]
+pub fn consent(answer: Result<(), String>) -> Value {
+    answer.map_or_else(|reason| json!({ "stays": reason }), |()| json!(true))
 }

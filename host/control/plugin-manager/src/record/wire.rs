@@ -283,6 +283,36 @@ impl From<&CandidatePods> for host::CandidatePods {
     }
 }
 
+/// See [`host::Proposal`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Proposal {
+    /// The slot of the pod's node.
+    pub source: u32,
+    /// The slot of the better node.
+    pub target: u32,
+    /// The score of the pod's node.
+    pub source_score: i64,
+    /// The score of the better node.
+    pub target_score: i64,
+    /// The filter plugins that reject the pod's node.
+    pub rejected_by: Vec<String>,
+}
+
+impl From<&host::Proposal> for Proposal {
+    fn from(p: &host::Proposal) -> Self {
+        let host::Proposal { source, target, source_score, target_score, rejected_by } = p.clone();
+        Self { source, target, source_score, target_score, rejected_by }
+    }
+}
+
+impl From<&Proposal> for host::Proposal {
+    fn from(p: &Proposal) -> Self {
+        let Proposal { source, target, source_score, target_score, rejected_by } = p.clone();
+        Self { source, target, source_score, target_score, rejected_by }
+    }
+}
+
 /// A request as an admission plugin saw it. Objects are JSON text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -10,12 +10,12 @@ mod skip_cache;
 mod tests;
 
 pub use convert::convert_error;
-use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta};
+use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, with_proposal};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    Prepared, Reason, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Prepared, Proposal, Reason, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use skip_cache::SkipCache;
 use std::time::{Duration, Instant};
@@ -326,5 +326,17 @@ impl SchedulerPlugin for WasmPlugin {
 
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         self.answer(|i| i.choose(pod, &pods(victims)))
+    }
+
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        self.call(Instance::rebalance_settings).map(convert::rebalance_settings)
+    }
+
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        self.answer(|i| i.movable(pod))
+    }
+
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        self.answer(|i| with_proposal(proposal, |proposal| i.approve_move(pod, proposal)))
     }
 }

@@ -42,6 +42,8 @@ pub(super) fn resolve(sets: &FilePlugins, path: &str, known: &[String]) -> Resul
         (Hooks::PRE_BIND, at(&sets.pre_bind)),
         (Hooks::BIND, at(&sets.bind)),
         (Hooks::POST_BIND, at(&sets.post_bind)),
+        // KubeSchedulerConfiguration has no such extension point, so only `multiPoint` enables it.
+        (Hooks::REBALANCE, multi.iter().map(|plugin| plugin.name.clone()).collect()),
     ];
     let mut order = filters.clone();
     let others = multi.iter().map(|p| &p.name).chain(points.iter().flat_map(|(_, names)| names));
@@ -67,9 +69,10 @@ pub(super) fn resolve(sets: &FilePlugins, path: &str, known: &[String]) -> Resul
             plugins.push((name.clone(), hooks, weight(name)));
         }
     }
-    let orders = points.into_iter().filter(|(_, names)| {
+    let orders = points.into_iter().filter(|(hook, names)| {
         let mut rest = order.iter();
-        !names.iter().all(|name| rest.any(|other| other == name))
+        // All plugins must agree on a move, so their order does not matter.
+        *hook != Hooks::REBALANCE && !names.iter().all(|name| rest.any(|other| other == name))
     });
     Ok(Points { plugins, orders: orders.collect() })
 }

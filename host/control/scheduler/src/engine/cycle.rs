@@ -13,11 +13,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl Engine {
-    /// Schedules the next pod. Returns `false` if no pod is ready.
+    /// Schedules the next pod, or if none is ready, takes one step of rebalancing. Returns `false` if there was nothing
+    /// to do.
     pub fn cycle(&mut self, now: Instant) -> bool {
         self.expire(now);
         self.take_hints(now);
-        let Some(uid) = self.queue.pop(now) else { return false };
+        let Some(uid) = self.queue.pop(now) else { return self.rebalance(now) };
         if !self.pods.contains_key(&uid) {
             self.queue.remove(&uid);
             return true;
@@ -66,16 +67,19 @@ impl Engine {
 
     /// Returns the best node for a pod of an evaluated class, taking nominated pods into account.
     fn pick(&mut self, uid: &Uid, at: usize, id: u32, now: Instant) -> Result<Option<Slot>, Failed> {
-        let Self { profiles, table, nominated, pods, .. } = self;
+        let Self { profiles, table, nominated, pods, rebalancers, .. } = self;
         let Some(profile) = profiles.get_mut(at) else { return Ok(None) };
         let Some(class) = profile.class(id) else { return Ok(None) };
         let draw = draw(self.seed, uid);
-        if nominated.is_empty() {
-            return Ok(class.choose(draw));
-        }
         let fits = |slot: Slot| bit(class.feasible(), slot as usize);
+        // The replacement of a rebalanced pod goes to the node for which that pod was evicted.
+        let target = rebalancers.iter().find_map(|rebalancer| rebalancer.target_of(uid));
+        let target = target.and_then(|node| table.slot(node)).filter(|slot| fits(*slot));
+        if nominated.is_empty() {
+            return Ok(target.or_else(|| class.choose(draw)));
+        }
         let own = nominated.node_of(uid).and_then(|node| table.slot(node)).filter(|slot| fits(*slot));
-        let Some(best) = own.or_else(|| class.choose(draw)) else { return Ok(None) };
+        let Some(best) = own.or(target).or_else(|| class.choose(draw)) else { return Ok(None) };
         let priority = pods.get(uid).map_or(0, |pod| pod.priority);
         let rows = reserved((&*table, nominated, pods), (uid, priority), fits);
         if rows.is_empty() {
@@ -87,7 +91,7 @@ impl Engine {
         if !held.contains(&best) {
             return Ok(Some(best));
         }
-        Ok(profile.class(id).and_then(|class| choose_other(class, &held, draw)))
+        Ok(profile.class(id).and_then(|class| choose_among(class, |slot| !held.contains(&slot), draw)))
     }
 
     fn unfit(
@@ -158,6 +162,7 @@ impl Engine {
         let priority = pod.priority;
         self.table.add_pod_at(slot, &pod.footprint);
         self.track_on_node(uid, slot, priority);
+        self.track_usage(uid, now);
         self.remove_nomination(uid);
         let plugins = self.profiles.get(at).map_or_else(Vec::new, |profile| profile.placing(id));
         if plugins.is_empty() {
@@ -210,14 +215,14 @@ impl Engine {
     }
 }
 
-/// Returns the best node that is not in `held`. `draw` breaks ties.
-fn choose_other(class: &Class, held: &[Slot], draw: u64) -> Option<Slot> {
+/// Returns the best feasible node that is `allowed`. `draw` breaks ties.
+pub(super) fn choose_among(class: &Class, allowed: impl Fn(Slot) -> bool, draw: u64) -> Option<Slot> {
     let slots = (0_u32..).zip(class.feasible()).flat_map(|(block, word)| {
         let word = *word;
         (0..64_u32).filter(move |at| word >> at & 1 == 1).map(move |at| block * 64 + at)
     });
     let mut best: Vec<Slot> = Vec::new();
-    for slot in slots.filter(|slot| !held.contains(slot)) {
+    for slot in slots.filter(|slot| allowed(*slot)) {
         match best.first().map(|b| class.total(*b).cmp(&class.total(slot))) {
             Some(std::cmp::Ordering::Greater) => {}
             Some(std::cmp::Ordering::Equal) => best.push(slot),

@@ -41,16 +41,18 @@ impl Engine {
         {
             self.forget(known, now);
         }
-        if let (Some(object), Some(uid)) = (object, uid)
-            && !self.confirm(&uid, object, now)
-        {
-            let is_new = !self.pods.contains_key(&uid);
-            if let Some(parsed) = self.siblings.find(object).filter(|_| is_new) {
-                self.by_key.insert(key, uid.clone());
-                self.enter(&uid, object, parsed, now);
-            } else {
-                self.read(key, &uid, object, now);
+        if let (Some(object), Some(uid)) = (object, uid) {
+            if !self.confirm(&uid, object, now) {
+                let is_new = !self.pods.contains_key(&uid);
+                if let Some(parsed) = self.siblings.find(object).filter(|_| is_new) {
+                    self.by_key.insert(key, uid.clone());
+                    self.enter(&uid, object, parsed, now);
+                } else {
+                    self.read(key, &uid, object, now);
+                }
             }
+            self.track_usage(&uid, now);
+            self.track_workload(&uid, now);
         }
         self.settle(now);
     }
@@ -97,6 +99,8 @@ impl Engine {
         if self.by_key.get(&pod.key) == Some(uid) {
             self.by_key.remove(&pod.key);
         }
+        self.usage.remove(uid, &mut self.table);
+        self.rebalancers.iter_mut().for_each(|rebalancer| rebalancer.pod_deleted(uid, now));
         self.queue.remove(uid);
         self.remove_nomination(uid);
         if let State::Assumed(slot) | State::Bound(slot) = pod.state {

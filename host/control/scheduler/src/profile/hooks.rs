@@ -1,5 +1,7 @@
 //! Calls of hooks that are not about classes.
 
+mod rebalance;
+
 use super::{ClassDef, Profile};
 use crate::framework::{Descriptor, Hooks, PluginError, SchedulerPlugin};
 use crate::table::NodeTable;

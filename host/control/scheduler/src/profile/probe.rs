@@ -6,7 +6,7 @@
 use super::evaluate::question;
 use super::loaded::Loaded;
 use crate::class::{Answers, bit};
-use crate::framework::{CandidatePods, Hooks, Placement, PluginError, Rows};
+use crate::framework::{CandidatePods, Hooks, Placement, PluginError, Proposal, Rows};
 use crate::pod::PodFacts;
 use crate::table::NodeTable;
 use serde_json::{Value, json};
@@ -77,6 +77,13 @@ impl Loaded {
             };
             answered(plugin.victims(&fields, &one))?;
             answered(plugin.choose(&fields, &one))?;
+        }
+        if hooks.has(Hooks::REBALANCE)
+            && matches!(answered(plugin.movable(&fields))?, Some(Ok(())))
+            && let Some(slot) = first_node(table)
+        {
+            let proposal = Proposal { source: slot, target: slot, target_score: 100, ..Proposal::default() };
+            answered(plugin.approve_move(&fields, &proposal))?;
         }
         if self.judges() && !self.exercise_class(pod, table)? {
             return Ok(());

@@ -191,6 +191,7 @@ pub(crate) fn summarize(actions: &[Action]) -> Vec<String> {
         Action::Nominate { pod, node } => Some(format!("nominate {} for {node}", pod.name)),
         Action::Withdraw { pod } => Some(format!("withdraw {}", pod.name)),
         Action::Evict { pod, by, .. } => Some(format!("evict {} for {by}", pod.name)),
+        Action::Rebalance { pod, to, .. } => Some(format!("move {} to {to}", pod.name)),
         Action::Write { pod, plugin, writes, .. } => {
             let writes: Vec<_> = writes.iter().map(|w| String::from_utf8_lossy(w)).collect();
             Some(format!("write {} of {plugin}: {}", pod.name, writes.join(" ")))

@@ -5,7 +5,7 @@
 //! revisions may disagree on that. Calls that the deciding revision skips are answered here.
 //!
 //! Both revisions reserve every pod, but only the deciding one is called for permits and writes. The active revision
-//! orders the queue, because sort keys of two revisions are not comparable.
+//! orders the queue, because sort keys of two revisions are not comparable, and sets the limits on rebalancing.
 
 mod placing;
 
@@ -13,7 +13,7 @@ use super::{Open, SyncState, entries, implied_mask, implied_scores, or_rejected}
 use crate::comparison::Comparison;
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    Prepared, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -437,6 +437,18 @@ impl SchedulerPlugin for Canary {
 
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         self.of_pod(pod, |plugin| plugin.choose(pod, victims))
+    }
+
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        self.active.rebalance_settings()
+    }
+
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        self.of_pod(pod, |plugin| plugin.movable(pod))
+    }
+
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        self.of_pod(pod, |plugin| plugin.approve_move(pod, proposal))
     }
 }
 

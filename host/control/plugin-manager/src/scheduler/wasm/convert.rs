@@ -3,7 +3,8 @@
 
 use orlop_plugin::scheduler as wit;
 use orlop_scheduler::framework::{
-    CandidatePods, Decision, Delta, ObjectChange, Placement, PluginError, Rows, Stale, Verdict,
+    CandidatePods, Decision, Delta, ObjectChange, Placement, PluginError, Proposal, RebalanceSettings, Rows,
+    Stale, Verdict,
 };
 use std::time::Duration;
 
@@ -86,6 +87,18 @@ pub(super) fn pods(pods: &CandidatePods) -> wit::Pods<'_> {
         violating: &pods.violating,
         terminating: &pods.terminating,
     }
+}
+
+/// Calls `f` with the proposal as it goes to the plugin.
+pub(super) fn with_proposal<R>(proposal: &Proposal, f: impl FnOnce(&wit::Proposal<'_>) -> R) -> R {
+    let Proposal { source, target, source_score, target_score, ref rejected_by } = *proposal;
+    let rejected_by: Vec<&str> = rejected_by.iter().map(String::as_str).collect();
+    f(&wit::Proposal { source, target, source_score, target_score, rejected_by: &rejected_by })
+}
+
+pub(super) const fn rebalance_settings(limits: wit::RebalanceLimits) -> RebalanceSettings {
+    let wit::RebalanceLimits { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run } = limits;
+    RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run }
 }
 
 pub(super) fn stale(classes: Vec<u32>) -> Stale {
