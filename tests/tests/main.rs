@@ -16,4 +16,5 @@ mod services;
 mod telemetry;
 mod traffic;
 mod tutorial;
+mod why;
 mod workloads;

@@ -27,6 +27,8 @@ pub const MAX_PODS: usize = 20_000;
 const MAX_PER_POD: usize = 3;
 /// The minimum interval between two queries.
 const QUERY_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum interval after a slow query.
+const MAX_QUERY_INTERVAL: Duration = Duration::from_secs(1);
 /// The bit in a score cell that means that the plugin rejects the node.
 pub(crate) const REJECTS: u8 = 0x80;
 
@@ -240,6 +242,7 @@ impl Decisions {
     }
 
     /// Queries the scheduler about a pod, without side effects. Queries are serialized and limited to ten per second.
+    /// A slow query is followed by a longer pause, so that queries take little of the scheduler's time.
     ///
     /// # Errors
     /// [`ExplainError::NotRunning`]
@@ -248,11 +251,13 @@ impl Decisions {
         if let Some(next) = *turn {
             tokio::time::sleep_until(next).await;
         }
-        *turn = Some(tokio::time::Instant::now() + QUERY_INTERVAL);
+        let began = tokio::time::Instant::now();
+        *turn = Some(began + QUERY_INTERVAL);
         let (sender, answer) = oneshot::channel();
         self.0.inbox.lock().as_ref().ok_or(ExplainError::NotRunning)?.ask((question, sender));
         let answer = answer.await.map_err(|_| ExplainError::NotRunning)?;
-        *turn = Some(tokio::time::Instant::now() + QUERY_INTERVAL);
+        let pause = (began.elapsed() * 9).clamp(QUERY_INTERVAL, MAX_QUERY_INTERVAL);
+        *turn = Some(tokio::time::Instant::now() + pause);
         Ok(answer)
     }
 }

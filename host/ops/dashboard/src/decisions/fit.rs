@@ -65,7 +65,15 @@ pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Expl
     let Explanation { details, hints, .. } = explanation;
     if large_enough == 0 {
         details.push("No node is large enough for the pod, even if it were empty.".to_owned());
-        hints.push("Lower the pod's requests, or add a larger node.".to_owned());
+        let mut shortages = diagnosis.reasons.iter().filter_map(|it| it.rejection.shortage.as_ref());
+        hints.push(match shortages.find(|it| it.allocatable == 0 && it.name.contains('/')) {
+            Some(Shortage { name, .. }) => {
+                format!(
+                    "Check the name {name}, and that a node has this resource and runs its device plugin."
+                )
+            }
+            None => "Lower the pod's requests, or add a larger node.".to_owned(),
+        });
     } else if diagnosis.resolvable > 0 {
         details
             .push(format!("{} could fit the pod if other pods left.", counted(diagnosis.resolvable, "node")));

@@ -7,10 +7,13 @@ use serde_json::Value;
 pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
     let on_node = explanation.node.as_ref().map(|node| format!(" on node {node}")).unwrap_or_default();
     let (phase, ready) = (text(pod, "/status/phase"), condition(pod, "Ready"));
-    let mut problems = container_problems(pod, explanation).into_iter();
-    if !text(pod, "/metadata/deletionTimestamp").is_empty() {
+    let is_deleted = !text(pod, "/metadata/deletionTimestamp").is_empty();
+    // Containers are expected to be killed at the end of a pod's life.
+    let problems =
+        if is_deleted || phase == "Succeeded" { Vec::new() } else { container_problems(pod, explanation) };
+    let mut problems = problems.into_iter();
+    if is_deleted {
         terminating(pod, &on_node, explanation);
-        problems = Vec::new().into_iter();
     } else if phase == "Succeeded" {
         explanation.conclude(State::Succeeded, format!("The pod has completed{on_node}."));
     } else if phase == "Failed" {
@@ -75,7 +78,7 @@ fn terminating(pod: &Value, on_node: &str, explanation: &mut Explanation) {
     }
 }
 
-/// Describes the containers that are neither ready nor complete, causes before their consequences. Adds hints for them.
+/// Describes the containers that have or had a problem, causes before their consequences. Adds hints for them.
 fn container_problems(pod: &Value, explanation: &mut Explanation) -> Vec<String> {
     let init = items(pod, "/status/initContainerStatuses").map(|status| ("Init container", status));
     let regular = items(pod, "/status/containerStatuses").map(|status| ("Container", status));
@@ -108,6 +111,8 @@ fn container_problems(pod: &Value, explanation: &mut Explanation) -> Vec<String>
             && pod["spec"]["restartPolicy"] == "Always"
         {
             format!("{kind} {name} {}.", exit(&state["terminated"]))
+        } else if is_running(status) && last.is_object() && condition(pod, "Ready")["status"] == "True" {
+            format!("{kind} {name} was restarted.")
         } else {
             continue;
         };
@@ -119,7 +124,8 @@ fn container_problems(pod: &Value, explanation: &mut Explanation) -> Vec<String>
             explanation.hints.push(format!("Container {name} ran out of memory; raise its memory limit."));
         } else if state["terminated"].is_object() || last.is_object() || is_running(status) {
             let Explanation { namespace, pod, hints, .. } = &mut *explanation;
-            hints.push(format!("Read the log with `kubectl logs -n {namespace} {pod} -c {name}`."));
+            let previous = if is_running(status) && last.is_object() { " --previous" } else { "" };
+            hints.push(format!("Read the log with `kubectl logs -n {namespace} {pod} -c {name}{previous}`."));
         }
         problems.push(problem);
     }

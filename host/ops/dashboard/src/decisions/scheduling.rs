@@ -129,12 +129,24 @@ fn queued(
                 .details
                 .push(format!("Node {node} is nominated for the pod, but does not fit it now."));
         }
-        if diagnosis.resolvable > 0
-            && let Some((_, result)) = text(scheduled, "/message").split_once("preemption: ")
-        {
-            let result = result.split_once(" nodes are available: ").map_or(result, |(_, reasons)| reasons);
-            explanation.details.push(sentence("Preemption did not free a node", result));
+        if diagnosis.resolvable > 0 {
+            explanation.details.extend(failed_preemption(text(scheduled, "/message")));
         }
+    }
+}
+
+/// Extracts the result of preemption from the condition's message, without the nodes where it cannot help.
+fn failed_preemption(message: &str) -> Option<String> {
+    let (_, result) = message.split_once("preemption: ")?;
+    let result = result.split_once(" nodes are available: ").map_or(result, |(_, reasons)| reasons);
+    let reasons: Vec<&str> =
+        result.split(", ").filter(|it| !it.contains("Preemption is not helpful")).collect();
+    match reasons.as_slice() {
+        [] => None,
+        [only] if only.contains("No preemption victims found") => {
+            Some("Preemption found no pods of lower priority to evict.".to_owned())
+        }
+        _ => Some(sentence("Preemption did not free a node", &reasons.join(", "))),
     }
 }
 

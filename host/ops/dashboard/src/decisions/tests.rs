@@ -84,6 +84,8 @@ fn it_says_whether_waiting_can_help() {
         details(lacking(vec![shortage("cpu", 2, 1, 2)]))
             .contains("2 nodes could fit the pod if other pods left")
     );
+    let absent = pending(queued(lacking(vec![shortage("nvida.com/gpu", 1, 0, 0)])));
+    assert!(absent["hints"].to_string().contains("Check the name nvida.com/gpu"), "{absent}");
     let small = lacking(vec![shortage("cpu", 3, 1, 2)]);
     assert!(details(small.clone()).contains("No node is large enough"));
     let tainted = Diagnosis { nodes: 3, large_enough: Some(1), ..small };
@@ -199,6 +201,30 @@ fn a_pod_that_permit_rejected_is_not_reported_as_fitting() {
 }
 
 #[test]
+fn a_failed_preemption_is_summarized() {
+    let useless = "1 Preemption is not helpful for scheduling";
+    for (result, expected) in [
+        (
+            format!("0/2 nodes are available: 1 No preemption victims found for incoming pod, {useless}."),
+            "Preemption found no pods of lower priority to evict.",
+        ),
+        (
+            format!("0/2 nodes are available: 1 Insufficient cpu, {useless}."),
+            "Preemption did not free a node: 1 Insufficient cpu.",
+        ),
+        (
+            "not eligible due to preemptionPolicy=Never.".to_owned(),
+            "Preemption did not free a node: not eligible due to preemptionPolicy=Never.",
+        ),
+    ] {
+        let message = format!("0/2 nodes are available: 2 Insufficient cpu. preemption: {result}");
+        let pod = pod(json!({}), json!({"conditions": [{"type": "PodScheduled", "message": message}]}));
+        let state = queued(lacking(vec![shortage("cpu", 2, 1, 2)]));
+        assert_eq!(explain(&pod, Some(state), &[], false)["details"][1], expected);
+    }
+}
+
+#[test]
 fn without_a_scheduler_the_status_is_used() {
     let condition = json!({"type": "PodScheduled", "reason": "Unschedulable", "message": "0/1 nodes."});
     let why = explain(&pod(json!({}), json!({"conditions": [condition]})), None, &[], false);
@@ -223,7 +249,12 @@ fn a_placed_pod_is_explained_by_its_containers() {
     killed["lastState"] = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
     let mut initializing = with("Pending", waiting("PodInitializing"));
     initializing["initContainerStatuses"] = json!([running]);
+    let mut restarted = with("Running", running.clone());
+    restarted["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+    restarted["containerStatuses"][0]["ready"] = json!(true);
+    restarted["containerStatuses"][0]["lastState"] = json!({"terminated": {"exitCode": 1}});
     for (status, state, words) in [
+        (restarted, "Running", "-c c --previous"),
         (json!({"phase": "Pending"}), "NotRunning", "has not reported"),
         (with("Pending", waiting("ErrImagePull")), "NotRunning", "Container c is waiting (ErrImagePull): m."),
         (initializing, "NotRunning", "but is not running. Init container c has not finished.\""),
