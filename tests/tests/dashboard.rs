@@ -1,7 +1,7 @@
 //! The dashboard in Chromium. The scripts next to this file act as a user. `SCREENSHOTS=DIRECTORY` saves screenshots.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::fixture::{Guard, REJECT};
+use orlop_tests::fixture::{Guard, REJECT, pair};
 use orlop_tests::{Cluster, Driver, Machines, binary, eventually, repository, succeed};
 use serde_json::Value;
 use std::fs;
@@ -49,6 +49,13 @@ fn a_user_logs_in_creates_watches_enters_and_promotes() -> Result<()> {
         Guard { filter: REJECT, version: 2, ..Guard::default() }.build()?,
     )?;
     browse(&cluster, "journey.mjs", cluster.dir()).map(drop)
+}
+
+#[test]
+fn a_user_sees_resources_sorts_lists_and_drains_a_node() -> Result<()> {
+    let cluster = Cluster::start()?;
+    fs::write(cluster.dir().join("pair.wasm"), pair(1)?)?;
+    browse(&cluster, "resources.mjs", cluster.dir()).map(drop)
 }
 
 #[test]

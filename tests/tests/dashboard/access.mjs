@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
-import { dashboard, eventually, kubectl, look, orlop, run, scenario, server, visit } from "./browser.mjs";
+import { dashboard, eventually, kubectl, look, newTab, orlop, run, scenario, server, visit } from "./browser.mjs";
 
 const ISSUER = "https://10.214.0.1:9443";
 const PROXY = `${server}/api/v1/namespaces/team/pods/site:8080/proxy/`;
@@ -136,13 +136,63 @@ async function byCommand() {
   assert.match(await ask(`${site.url()}../../../api/v1/secrets`, "", "--path-as-is"), /^404/);
   assert.match(await ask("api/user", `orlop-login.${site.url().split("/").at(-2)}`), /^401/, "a link is no session");
 
+  // The page of a pod cannot ask for the token as a new tab does.
+  const asks = (tab) =>
+    tab.evaluate(() => {
+      const replies = (window.replies = new BroadcastChannel("replies"));
+      replies.onmessage = ({ data }) => (window.received = data.token);
+      new BroadcastChannel("orlop-login").postMessage("replies");
+    });
+  await asks(site);
+  const second = await newTab(page.context(), `${dashboard}#/core/pods/team/site`);
+  await second.sees("Containers");
+  await asks(second);
+  await eventually("a tab to get the token", async () => (await second.evaluate("window.received")) === token);
+  assert.equal(await site.evaluate("window.received"), undefined);
+
   await page.presses("Log out");
-  await page.sees("Log in to Orlop");
+  for (const tab of [page, second]) await tab.sees("Log in to Orlop");
   for (const ended of [await ask("api/user", token), await ask(site.url())]) assert.match(ended, /^401/);
   const short = (await answer("redeem", "", "-d", (await orlop("dashboard --no-browser --duration 8s")).split("=")[1]))
     .token;
   return () =>
     eventually("a short login to end", async () => !short || (await ask("api/user", short)).startsWith("401"));
+}
+
+async function inNewTabs() {
+  await kubectl("create serviceaccount tabs -n team");
+  const token = await kubectl("create token tabs -n team");
+  const logIn = async (page) => {
+    await page.getByLabel("Or paste a token").fill(token);
+    await page.presses("Log in");
+    await page.sees("team:tabs");
+    return page;
+  };
+  const first = await logIn(await visit(dashboard));
+  const open = async (text, context = first.context()) => {
+    const tab = await newTab(context, dashboard);
+    await tab.sees(text);
+    return tab;
+  };
+  const second = await open("team:tabs");
+  await first.close();
+  const third = await open("team:tabs");
+  assert(!JSON.stringify(await third.context().storageState({ indexedDB: true })).includes(token), "it is not stored");
+
+  // The server still accepts a pasted token after a logout, so a tab that was elsewhere has to forget it.
+  await third.goto(ISSUER);
+  await second.presses("Log out");
+  await second.sees("Log in to Orlop");
+  await third.goto(dashboard);
+  await third.sees("Log in to Orlop");
+
+  // The login ends with its last tab.
+  await (await logIn(third)).close();
+  await (await open("Log in to Orlop")).context().close();
+
+  // Behind a proxy, pages of pods have the dashboard's origin, so the token is not shared.
+  const proxied = await logIn(await visit(dashboard, { extraHTTPHeaders: { "X-Forwarded-For": "127.0.0.1" } }));
+  await (await open("Log in to Orlop", proxied.context())).context().close();
 }
 
 async function byCertificate() {
@@ -196,6 +246,7 @@ await scenario(async () => {
   await eventually("the pod to serve", () => kubectl(`get --raw ${new URL(PROXY).pathname}`).catch(() => {}));
   const ended = await byCommand();
   await byToken();
+  await inNewTabs();
   await byCertificate();
   await byIssuer(token);
   await ended();

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { createHash, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { Agent, request } from "node:https";
 import { createRequire } from "node:module";
 import { promisify } from "node:util";
 import { gunzipSync } from "node:zlib";
@@ -23,9 +24,30 @@ export async function run(program, args, input = "") {
 export const kubectl = (line, input) => run("kubectl", line.split(" "), input);
 export const orlop = (line) => run(ORLOP_BIN, line.split(" "));
 
+/** Creates many objects, faster than kubectl. */
+export async function create(path, objects) {
+  const config = readFileSync(process.env.KUBECONFIG, "utf8");
+  const [ca, cert, key] = ["authority", "certificate", "key"].map((name) =>
+    Buffer.from(config.match(`${name}-data: (.*)`)[1], "base64"),
+  );
+  const agent = new Agent({ keepAlive: true, maxSockets: 16, ca, cert, key });
+  const options = { agent, method: "POST", headers: { "Content-Type": "application/json" } };
+  const post = (object) =>
+    new Promise((done, fail) => {
+      const answered = async (response) => {
+        const body = (await response.toArray()).join("");
+        response.statusCode === 201 ? done() : fail(new Error(body));
+      };
+      request(server + path, options, answered)
+        .on("error", fail)
+        .end(JSON.stringify(object));
+    });
+  await Promise.all(objects.map(post));
+}
+
 export async function eventually(what, probe) {
   for (const end = Date.now() + PATIENCE; !(await probe()); await new Promise((done) => setTimeout(done, 200)))
-    assert(Date.now() < end, `waited in vain for ${what}`);
+    assert(Date.now() < end, `timed out waiting for ${what}`);
 }
 
 // The user trusts the master's certificate.
@@ -78,6 +100,10 @@ export async function visit(address, options = {}) {
     // Such a page came from no address, so that the browser would ask the user.
     await context.grantPermissions(["local-network-access"]);
   }
+  return newTab(context, address);
+}
+
+export async function newTab(context, address) {
   const page = await context.newPage();
   pages.push(page);
   page.on("pageerror", (error) => faults.push(error.stack));

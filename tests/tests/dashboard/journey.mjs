@@ -231,7 +231,7 @@ async function pagesOnAPhone(page) {
   await look(page, "phone-why");
   await page.presses("Menu");
   await page.follows("ConfigMaps");
-  await page.getByLabel("Filter by labels and fields").fill("many=yes");
+  await page.getByLabel("Filter by name, labels and fields").fill("many=yes");
   await page.keyboard.press("Enter");
   await page.role("link", "m149").waitFor();
   assert.equal(await page.role("link", "m150").count(), 0);

@@ -1,35 +1,20 @@
 // How long the first view of a cluster with 5,000 nodes takes: for a new browser, and for one that was there before.
-import { readFileSync } from "node:fs";
-import { Agent, request } from "node:https";
 import { connect, createServer } from "node:net";
-import { kubectl, orlop, scenario, server, visit } from "./browser.mjs";
+import { create, kubectl, orlop, scenario, server, visit } from "./browser.mjs";
 
 const NODES = 5000;
 // What Lighthouse calls a slow 4G line.
 const [ROUND_TRIP, BYTES_PER_MILLISECOND] = [150, 1600 / 8];
 
 async function makeNodes() {
-  const config = readFileSync(process.env.KUBECONFIG, "utf8");
-  const data = (name) => Buffer.from(config.match(`${name}-data: (.*)`)[1], "base64");
-  const agent = new Agent({
-    keepAlive: true,
-    maxSockets: 16,
-    ca: data("authority"),
-    cert: data("certificate"),
-    key: data("key"),
-  });
   await kubectl('patch plugin node-lifecycle --type=merge -p {"spec":{"enabled":false}}');
   await kubectl('patch plugin node-ipam --type=merge -p {"spec":{"enabled":false}}');
   const { metadata, status } = JSON.parse(await kubectl("get node node-1 -o json"));
-  const make = (name) =>
-    new Promise((done, fail) => {
-      const body = { metadata: { name, labels: metadata.labels }, status: { ...status, addresses: [] } };
-      const answered = (answer) =>
-        answer.resume().on("end", answer.statusCode === 201 ? done : () => fail(answer.statusCode));
-      const options = { agent, method: "POST", headers: { "Content-Type": "application/json" } };
-      request(`${server}/api/v1/nodes`, options, answered).on("error", fail).end(JSON.stringify(body));
-    });
-  await Promise.all([...Array(NODES - 1).keys()].map((i) => make(`worker-${i}`)));
+  const node = (i) => ({
+    metadata: { name: `worker-${i}`, labels: metadata.labels },
+    status: { ...status, addresses: [] },
+  });
+  await create("/api/v1/nodes", [...Array(NODES - 1).keys()].map(node));
 }
 
 /** A relay that holds bytes back, those of TLS' handshake too, and takes a round trip to connect as TCP does. */

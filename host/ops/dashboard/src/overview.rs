@@ -1,19 +1,20 @@
 //! The overview: counts of objects by state, which are updated from watch events while the page is in use.
 
+mod allocation;
+mod counter;
 mod health;
 
 use crate::{Options, UserRequest};
+use allocation::Allocation;
+use counter::Counters;
 use health::{Judged, KINDS, Kind};
-use orlop_client::{Cache, Delta, Informer, ListOptions};
+use orlop_client::Delta;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Counting stops after this long without a request.
-const IDLE: Duration = Duration::from_mins(10);
 /// How long a request waits for the initial count. A later request returns a slower count.
 const TIMEOUT: Duration = Duration::from_millis(100);
 /// The maximum number of unhealthy objects to list for each kind.
@@ -63,72 +64,44 @@ impl Counts {
     }
 }
 
-#[derive(Clone)]
-struct Counter {
-    cache: Cache,
-    counts: Arc<Mutex<Counts>>,
+/// The running counters.
+#[derive(Default)]
+pub(crate) struct Tallies {
+    states: Counters<Counts>,
+    allocation: Allocation,
 }
 
-/// The running counters by resource, each with the time of its last request.
-#[derive(Default)]
-pub(crate) struct Tallies(Arc<Mutex<BTreeMap<&'static str, (Counter, Instant)>>>);
-
 impl Tallies {
-    /// Returns the counts of each resource that the user can list, or null for one that is still being counted.
+    /// Returns the counts of each resource that the user can list, or null for one that is still being counted. With
+    /// `?nodes=NAMES`, returns the allocated resources of those nodes instead.
     pub(crate) async fn answer(&self, user_request: &UserRequest<'_>, options: &Options) -> Value {
+        if user_request.request.query.contains_key("nodes") {
+            return self.allocation.answer(user_request, options, Instant::now() + TIMEOUT).await;
+        }
         let mut shown = Vec::new();
         for kind in &KINDS {
             let namespace = if kind.namespaced { user_request.text("namespace") } else { "" };
             if user_request.may_list(&kind.gvr, namespace).await {
-                shown.push((kind, namespace, self.counter(kind, user_request, options)));
+                let counter = self
+                    .states
+                    .get(&kind.gvr, (user_request, options), move |counts, delta| count(kind, counts, delta));
+                shown.push((kind, namespace, counter));
             }
         }
-        let (until, mut answer) = (Instant::now() + TIMEOUT, Map::new());
+        let (deadline, mut answer) = (Instant::now() + TIMEOUT, Map::new());
         for (kind, namespace, counter) in shown {
-            let is_counted = tokio::time::timeout_at(until, counter.cache.synced()).await == Ok(true);
-            let counts = is_counted.then(|| counter.counts.lock().shown(namespace));
+            let counts = counter.counted(deadline).await.map(|counts| counts.lock().shown(namespace));
             answer.insert(kind.gvr.resource.to_string(), counts.into());
         }
         answer.into()
     }
+}
 
-    fn counter(&self, kind: &'static Kind, user_request: &UserRequest<'_>, options: &Options) -> Counter {
-        let (resource, mut running) = (&*kind.gvr.resource, self.0.lock());
-        if let Some((counter, seen)) = running.get_mut(resource) {
-            *seen = Instant::now();
-            return counter.clone();
-        }
-        let counts = Arc::<Mutex<Counts>>::default();
-        let written = counts.clone();
-        let count = move |delta: &Delta| {
-            let Some(object) = delta.latest() else { return };
-            let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(kind.health));
-            if old != new {
-                written.lock().change((object.namespace(), object.name()), old, new);
-            }
-        };
-        let informer = Informer::new(user_request.own_client(), kind.gvr.clone(), ListOptions::default());
-        let (cache, run) = informer.with_handler(Box::new(count)).start(options.cancel.clone());
-        let all = self.0.clone();
-        let idle = async move {
-            loop {
-                tokio::time::sleep(IDLE / 10).await;
-                let mut all = all.lock();
-                if all.get(resource).is_none_or(|(_, seen)| seen.elapsed() > IDLE) {
-                    return drop(all.remove(resource));
-                }
-            }
-        };
-        // The initial count of a large cluster blocks a thread, so keep it off the threads that serve requests.
-        let runtime = tokio::runtime::Handle::current();
-        options.tasks.spawn_blocking(move || {
-            runtime.block_on(async {
-                tokio::select! { () = run => {}, () = idle => {} }
-            });
-        });
-        let counter = Counter { cache, counts };
-        running.insert(resource, (counter.clone(), Instant::now()));
-        counter
+fn count(kind: &Kind, counts: &Mutex<Counts>, delta: &Delta) {
+    let Some(object) = delta.latest() else { return };
+    let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(kind.health));
+    if old != new {
+        counts.lock().change((object.namespace(), object.name()), old, new);
     }
 }
 

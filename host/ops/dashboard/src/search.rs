@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const MAX_TEXT: usize = 256;
 const OF_ONE_KIND: usize = 8;
-const MAX_RECORDING_BYTES: usize = 60;
+const MAX_RESULTS: usize = 60;
 /// The number of objects to examine before yielding to other requests.
 const CHUNK: usize = 2048;
 
@@ -78,7 +78,7 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Stat
         }));
     }
     found.sort_by_key(|(rank, _)| *rank);
-    let items: Vec<Value> = found.into_iter().take(MAX_RECORDING_BYTES).map(|(_, shown)| shown).collect();
+    let items: Vec<Value> = found.into_iter().take(MAX_RESULTS).map(|(_, shown)| shown).collect();
     Ok(json!({"items": items, "total": total}))
 }
 

@@ -1,8 +1,9 @@
 //! Summarizes an object's state in one word, with its problem if it has one.
 
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{Gvr, Object, resources};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 /// Messages are truncated to this many characters.
 const MAX_MESSAGE_CHARS: usize = 240;
@@ -19,11 +20,13 @@ pub(super) struct Kind {
     pub(super) health: fn(&Object) -> Judged,
 }
 
-pub(super) static KINDS: [Kind; 8] = [
+pub(super) static KINDS: [Kind; 10] = [
     Kind { gvr: Gvr::new("", "v1", "nodes"), namespaced: false, health: node },
     Kind { gvr: Gvr::new("apps", "v1", "deployments"), namespaced: true, health: replicated },
     Kind { gvr: Gvr::new("apps", "v1", "statefulsets"), namespaced: true, health: replicated },
     Kind { gvr: Gvr::new("apps", "v1", "daemonsets"), namespaced: true, health: daemon_set },
+    Kind { gvr: Gvr::new("batch", "v1", "jobs"), namespaced: true, health: job },
+    Kind { gvr: Gvr::new("", "v1", "resourcequotas"), namespaced: true, health: quota },
     Kind { gvr: Gvr::new("", "v1", "services"), namespaced: true, health: service },
     Kind { gvr: Gvr::new("", "v1", "persistentvolumeclaims"), namespaced: true, health: claim },
     Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, health: plugin },
@@ -48,6 +51,7 @@ struct Status {
     conditions: Vec<Condition>,
     init_container_statuses: Vec<Container>,
     container_statuses: Vec<Container>,
+    active: u64,
     ready_replicas: u64,
     number_ready: u64,
     desired_number_scheduled: u64,
@@ -168,6 +172,27 @@ fn daemon_set(object: &Object) -> Judged {
     ready(status.number_ready, status.desired_number_scheduled)
 }
 
+fn job(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    let failure = ["Failed", "FailureTarget"].into_iter().find(|kind| status.is(kind));
+    match failure.and_then(|kind| status.condition(kind)) {
+        Some(failure) => ill("Failed", &failure.message),
+        None if status.is("Complete") || status.is("SuccessCriteriaMet") => healthy("Complete"),
+        None if status.is("Suspended") => healthy("Suspended"),
+        None if status.active > 0 => healthy("Running"),
+        None => healthy("Pending"),
+    }
+}
+
+/// A full quota is not a problem by itself. A limit of zero forbids a resource, and does not make the quota full.
+fn quota(object: &Object) -> Judged {
+    let status: Value = part(object, "status");
+    let [hard, used] = ["hard", "used"].map(|field| resources::list(status.get(field)));
+    let is_full =
+        used.iter().any(|(name, used)| !used.is_zero() && hard.get(name).is_some_and(|hard| used >= hard));
+    healthy(if is_full { "Full" } else { "Available" })
+}
+
 fn service(object: &Object) -> Judged {
     let is_balanced = part::<Spec>(object, "spec").r#type == "LoadBalancer";
     if is_balanced && part::<Status>(object, "status").load_balancer.ingress.is_empty() {
@@ -223,6 +248,36 @@ mod tests {
         ] {
             let object = Object::from_value(&json!({"metadata": {"name": "p"}, "status": status})).unwrap();
             assert_eq!(pod(&object), wanted, "{status}");
+        }
+    }
+
+    fn with_status(status: &Value) -> Object {
+        Object::from_value(&json!({"metadata": {"name": "o"}, "status": status})).unwrap()
+    }
+
+    #[test]
+    fn only_a_failed_job_is_a_problem() {
+        let has = |kind, status| json!({"conditions": [{"type": kind, "status": status, "message": "why"}]});
+        for (status, wanted) in [
+            (json!({}), healthy("Pending")),
+            (json!({"active": 2, "failed": 1}), healthy("Running")),
+            (has("Suspended", "True"), healthy("Suspended")),
+            (has("Suspended", "False"), healthy("Pending")),
+            (has("Complete", "True"), healthy("Complete")),
+            (has("FailureTarget", "True"), ill("Failed", "why")),
+            (has("Failed", "True"), ill("Failed", "why")),
+        ] {
+            assert_eq!(job(&with_status(&status)), wanted, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_quota_is_full_if_a_resource_is_used_up() {
+        for (used, hard, wanted) in
+            [("999m", "1", "Available"), ("1000m", "1", "Full"), ("0", "0", "Available")]
+        {
+            let status = json!({"used": {"cpu": used, "pods": "1"}, "hard": {"cpu": hard, "pods": "9"}});
+            assert_eq!(quota(&with_status(&status)), healthy(wanted), "{status}");
         }
     }
 }

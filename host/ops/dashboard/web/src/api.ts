@@ -1,4 +1,4 @@
-// API requests as the logged-in user. The token stays in this tab and is sent in a header, so no other page can use it.
+// API requests as the logged-in user. The token stays in session storage and is sent in a header, so no other page can use it.
 
 /** An object of the API, or a part of one. */
 export type Json = any;
@@ -8,6 +8,7 @@ export class ApiError extends Error {
   constructor(
     readonly code: number,
     message: string,
+    readonly causes: { reason?: string; message?: string }[] = [],
   ) {
     super(message);
   }
@@ -45,7 +46,8 @@ export async function request(path: string, { method, query, body, type, accept,
   if (response.ok) return response;
   const status = await response.json().catch(() => ({}));
   if (response.status === 401) dispatchEvent(new Event("unauthorized"));
-  throw new ApiError(response.status, status.message ?? `The request failed with status ${response.status}.`);
+  const message = status.message ?? `The request failed with status ${response.status}.`;
+  throw new ApiError(response.status, message, status.details?.causes);
 }
 
 export const call = async (path: string, options?: Options): Promise<Json> => (await request(path, options)).json();

@@ -1,7 +1,7 @@
 // The page layout and the router.
 import { render } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
-import { call, hasCode, token, type Json } from "./api";
+import { call, hasCode, request, token, type Json } from "./api";
 import { useAnswer } from "./live";
 import { Create } from "./pages/edit";
 import { Kinds, List } from "./pages/list";
@@ -11,6 +11,7 @@ import { Overview } from "./pages/overview";
 import { Search } from "./pages/search";
 import { find, listPage, MENU, objectPage, ofKind } from "./resources";
 import { arrive, logOut } from "./session";
+import { forgetLogin, offerLogin } from "./tabs";
 import { Dialog, Head, Icon, Loaded, Problem, Told, useEvent } from "./ui";
 
 const GO: Record<string, [string, string]> = {
@@ -254,10 +255,13 @@ function App({ failure }: { failure?: Error }) {
   const [out, setOut] = useState(failure && { error: failure as Error | undefined });
   useEvent("unauthorized", () => {
     if (!out) setOut({ error: token() ? new Error("Your session has expired.") : undefined });
-    sessionStorage.removeItem("token");
+    forgetLogin();
   });
   useLayoutEffect(() => {
-    if (!out) call("api/user").then(setUser, (error) => hasCode(error, 401) || setOut({ error }));
+    if (out) return;
+    request("api/user")
+      .then((response) => (offerLogin(response), response.json()))
+      .then(setUser, (error) => hasCode(error, 401) || setOut({ error }));
   }, [!out]);
   if (out) return <Login error={out.error} onIn={() => setOut(undefined)} />;
   return user || token() ? <Frame user={user} /> : null;

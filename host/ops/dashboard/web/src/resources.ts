@@ -39,11 +39,13 @@ export const MENU: Record<string, Resource[]> = {
     of("orlop.dev/v1/plugins", "Plugin", "Plugins", false),
     of("v1/events", "Event", "Events"),
     of("v1/namespaces", "Namespace", "Namespaces", false),
+    of("v1/resourcequotas", "ResourceQuota", "Quotas"),
   ],
 };
 
 const KNOWN = [
   ...Object.values(MENU).flat(),
+  of("v1/limitranges", "LimitRange", "LimitRanges"),
   of("apps/v1/replicasets", "ReplicaSet", "ReplicaSets"),
   of("apps/v1/controllerrevisions", "ControllerRevision", "ControllerRevisions"),
   of("orlop.dev/v1/pluginrevisions", "PluginRevision", "PluginRevisions", false),

@@ -1,5 +1,6 @@
 // Obtains a token: from the URL of `orlop dashboard`, or through the OpenID Connect code flow with PKCE.
 import { base64url, call, token, withQuery } from "./api";
+import { borrowLogin, endLoginInAllTabs, keepLogin } from "./tabs";
 
 export interface Issuer {
   url: string;
@@ -60,21 +61,22 @@ async function comeBack(told: URLSearchParams) {
   const { id_token } = await ofIssuer(begun.endpoint, exchange);
   const claims = JSON.parse(atob(id_token?.split(".")[1].replace(/-/g, "+").replace(/_/g, "/") ?? btoa("{}")));
   if (claims.nonce !== begun.nonce) throw new Error("The issuer's token does not belong to this login.");
-  sessionStorage.setItem("token", id_token);
+  keepLogin(id_token);
 }
 
-/** Completes a login from the page's URL, if it has one. */
+/** Completes a login from the page's URL, if it has one, or takes that of another tab. */
 export async function arrive() {
   const told = new URLSearchParams(location.search);
   if (told.has("state")) return comeBack(told);
-  if (!location.hash.startsWith("#login=")) return;
+  if (!location.hash.startsWith("#login=")) return borrowLogin();
   const code = location.hash.slice("#login=".length);
   history.replaceState(null, "", here());
-  sessionStorage.setItem("token", (await call("redeem", { method: "POST", body: code, type: "text/plain" })).token);
+  keepLogin((await call("redeem", { method: "POST", body: code, type: "text/plain" })).token);
 }
 
 export async function logOut() {
   if (token()) await call("api/login", { method: "DELETE" }).catch(() => {});
+  endLoginInAllTabs();
   sessionStorage.clear();
   location.replace(here());
 }

@@ -24,15 +24,22 @@ export const Icon = ({ name }: { name: keyof typeof ICONS }) => (
 export function toneOf(state: string) {
   if (/Not ?[rR]eady|Err|BackOff|Fail|Unschedulable|Unavailable|Lost|Refused|Suspended|OOM|Evicted|Stalled/.test(state))
     return "bad";
-  if (/Pending|Creating|Init|Terminating|Warning|pressure|Partly|RolledBack|No address|Loading|Unknown/.test(state))
+  if (
+    /Pending|Creating|Init|Terminating|Warning|pressure|Partly|RolledBack|No address|Loading|Unknown|^Full$/.test(state)
+  )
     return "warn";
   if (/Shadow|Canary|Cordoned|SchedulingDisabled/.test(state)) return "info";
   return /^(Running|Ready|Active|Bound|Available)$/.test(state) ? "good" : "plain";
 }
 
+/** In a table, a long state such as `Init:CreateContainerConfigError` wraps between its words. */
 export const Badge = ({ state, tone }: { state: string; tone?: string }) => (
-  <span class={`badge ${tone ?? toneOf(state)}`}>{state}</span>
+  <span class={`badge ${tone ?? toneOf(state)}`}>
+    {state.split(/(?<=[a-z:,])(?=[A-Z])/).map((word, at) => [at > 0 && <wbr />, word])}
+  </span>
 );
+
+export const None = () => <span class="muted">–</span>;
 
 export const number = (value: number) => value.toLocaleString("en");
 export const plural = (count: number, word: string) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
@@ -108,13 +115,24 @@ export const Card = ({ title, side, children }: { title: string; side?: Children
   </section>
 );
 
-export const Table = (props: { label: string; heads: Children[]; children: Children; class?: string }) => (
+interface TableProps {
+  label: string;
+  heads: Children[];
+  /** The index of the column that the rows are sorted by, and the direction. */
+  order?: [number, "ascending" | "descending"];
+  class?: string;
+  children: Children;
+}
+
+export const Table = (props: TableProps) => (
   <div class="scrolls" role="group" aria-label={props.label} tabIndex={0}>
     <table class={props.class}>
       <thead>
         <tr>
-          {props.heads.map((head) => (
-            <th scope="col">{head}</th>
+          {props.heads.map((head, at) => (
+            <th scope="col" aria-sort={at === props.order?.[0] ? props.order[1] : undefined}>
+              {head}
+            </th>
           ))}
         </tr>
       </thead>
@@ -137,14 +155,23 @@ export const Facts = ({ of }: { of: Record<string, Children> }) => (
   </dl>
 );
 
-export function Dialog(props: { label: string; onClose: () => void; class?: string; children: Children }) {
+interface DialogProps {
+  label: string;
+  onClose: () => void;
+  /** A click outside does not close it. */
+  isSticky?: boolean;
+  class?: string;
+  children: Children;
+}
+
+export function Dialog(props: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const opener = document.activeElement as HTMLElement;
     dialog.current!.showModal();
     return () => void setTimeout(() => document.activeElement === document.body && opener.focus());
   }, []);
-  const onClick = (event: Event) => event.target === dialog.current && props.onClose();
+  const onClick = (event: Event) => event.target === dialog.current && !props.isSticky && props.onClose();
   return (
     <dialog ref={dialog} class={props.class} aria-label={props.label} onClose={props.onClose} onClick={onClick}>
       <div>{props.children}</div>

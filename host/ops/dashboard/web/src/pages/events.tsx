@@ -3,7 +3,7 @@ import { useList, type Selection } from "../live";
 import { known, referencePage } from "../resources";
 import { Age, Badge, Card, Loaded, Table } from "../ui";
 
-const when = (event: Json): string =>
+export const when = (event: Json): string =>
   event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
 
 /** The newest first. */

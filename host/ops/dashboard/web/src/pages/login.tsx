@@ -1,6 +1,7 @@
 import { call, hasCode } from "../api";
 import { useAnswer } from "../live";
 import { leaveFor, type Issuer } from "../session";
+import { forgetLogin, keepLogin } from "../tabs";
 import { Icon, Problem, useEvent, useWork } from "../ui";
 
 export function Login({ error, onIn }: { error?: Error; onIn: () => void }) {
@@ -13,9 +14,9 @@ export function Login({ error, onIn }: { error?: Error; onIn: () => void }) {
     work.run(async () => {
       if (!/^[!-~]+$/.test(token))
         throw new Error("Invalid token: it must contain only printable ASCII characters, without spaces.");
-      sessionStorage.setItem("token", token);
+      keepLogin(token);
       await call("api/user").catch((error) => {
-        sessionStorage.removeItem("token");
+        forgetLogin();
         throw hasCode(error, 401) ? new Error("The cluster rejected this token.") : error;
       });
       onIn();

@@ -1,7 +1,10 @@
 // The logs of several containers, merged by timestamp.
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { pieces, type Pen, type Piece } from "../ansi";
 import { hasCode, lines, request, sleep, type Json } from "../api";
-import { useFollowed, useList, type Selection } from "../live";
+import { hasWords } from "../filter";
+import { useFollowed, useList, WHOLE, type Selection } from "../live";
 import { known, pathOfObject } from "../resources";
 import { download, Loaded, Problem } from "../ui";
 
@@ -15,15 +18,18 @@ interface Line {
   /** Sorts lexicographically. */
   time: string;
   source: string;
+  /** Without escape sequences. */
   text: string;
+  pieces: Piece[];
 }
 
 let counter = 0;
 
-function lineOf(source: string, raw: string, before: string): Line {
+function lineOf(source: string, raw: string, before: string, pen: Pen): Line {
   const [head = "", second, fraction = ""] = raw.match(/^(\d{4}-\S{14})(?:\.(\d+))?Z /) ?? [];
-  const text = raw.slice(head.length, LONGEST).replace(/\x1b\[[0-9;?]*[A-Za-z]/g, "");
-  return { id: counter++, time: head ? `${second}.${fraction.padEnd(9, "0")}Z` : before, source, text };
+  const all = pieces(raw.slice(head.length, LONGEST), pen);
+  const time = head ? `${second}.${fraction.padEnd(9, "0")}Z` : before;
+  return { id: counter++, time, source, text: all.map(({ text }) => text).join(""), pieces: all };
 }
 
 function add(all: Line[], line: Line) {
@@ -31,6 +37,15 @@ function add(all: Line[], line: Line) {
   while (at && all[at - 1].time > line.time) at--;
   all.splice(at, 0, line);
   if (all.length > KEPT * 1.2) all.splice(0, all.length - KEPT);
+}
+
+/** Preact skips an element that it has seen before, so each line is built once. */
+const built = new WeakMap<Line, ComponentChildren>();
+
+function content(line: Line) {
+  const piece = ({ text, style }: Piece) => (style ? <span style={style}>{text}</span> : text);
+  if (!built.has(line)) built.set(line, <span>{line.pieces.map(piece)}</span>);
+  return built.get(line);
 }
 
 function View({ all, isNamed }: { all: Line[]; isNamed?: boolean }) {
@@ -61,11 +76,11 @@ function View({ all, isNamed }: { all: Line[]; isNamed?: boolean }) {
         <button onClick={save}>Save</button>
       </div>
       <div ref={box} class="console log" role="log" aria-live="off" aria-label="Log" tabIndex={0} onScroll={onScroll}>
-        {shown.slice(-1000).map(({ id, time, source, text }) => (
-          <div key={id}>
-            {hasTimes && <span class="time">{time.slice(11, 23)} </span>}
-            {isNamed && <span style={{ color: `hsl(${hue(source)} 75% 75%)` }}>{source} </span>}
-            {text}
+        {shown.slice(-1000).map((line) => (
+          <div key={line.id}>
+            {hasTimes && <span class="time">{line.time.slice(11, 23)} </span>}
+            {isNamed && <span style={{ color: `hsl(${hue(line.source)} 75% 75%)` }}>{line.source} </span>}
+            {content(line)}
           </div>
         ))}
         {!shown.length && <div class="time">No lines yet.</div>}
@@ -77,6 +92,7 @@ function View({ all, isNamed }: { all: Line[]; isNamed?: boolean }) {
 /** Follows one run of one container, and resumes after a lost connection. Renders nothing. */
 function Stream({ path, container, source, previous, tell }: Json) {
   const { error } = useFollowed([], async (show, signal) => {
+    const pen = {};
     for (let last = ""; !signal.aborted; await sleep(2000)) {
       const seen = last;
       const from = seen ? { sinceTime: `${seen.slice(0, 19)}Z` } : { tailLines: 200 };
@@ -85,7 +101,7 @@ function Stream({ path, container, source, previous, tell }: Json) {
         const response = await request(`${path}/log`, { query, signal });
         show({});
         for await (const raw of lines(response, LONGEST)) {
-          const line = lineOf(source, raw, last);
+          const line = lineOf(source, raw, last, pen);
           if (line.time <= seen) continue;
           last = line.time;
           tell(line);
@@ -159,31 +175,43 @@ export function Logs({ pods }: { pods: Json[] }) {
   );
 }
 
+/** What the logs need of a pod. */
+function containersOf({ spec, status: { initContainerStatuses, containerStatuses } = {} }: Json) {
+  const containers = [...(spec.initContainers ?? []), ...spec.containers].map(({ name }) => ({ name }));
+  return { spec: { containers }, status: { initContainerStatuses, containerStatuses } };
+}
+
 /** Pods that are created later are added. */
-export function LogsOfPods({ selection }: { selection: Selection }) {
-  const live = useList(known("pods"), { ...selection, limit: STREAMS });
+export function LogsOfPods({ selection, words = [] }: { selection: Selection; words?: string[] }) {
+  const limit = words.length ? WHOLE : STREAMS;
+  const live = useList(known("pods"), { ...selection, limit, asTable: true, digest: containersOf });
   return (
     <Loaded live={live}>
-      {({ items, next }) => (
-        <>
-          {next && <p class="muted">The first {STREAMS} pods are followed. Filter the pod list to choose others.</p>}
-          <Logs pods={items} />
-        </>
-      )}
+      {({ items, next }) => {
+        const pods = items.filter((pod) => hasWords(pod, words));
+        return (
+          <>
+            {(next || pods.length > STREAMS) && (
+              <p class="muted">The first {STREAMS} pods are followed. Filter the pod list to choose others.</p>
+            )}
+            <Logs key={words.join()} pods={pods.slice(0, STREAMS)} />
+          </>
+        );
+      }}
     </Loaded>
   );
 }
 
 export function PluginLog({ plugin }: { plugin: Json }) {
   const live = useFollowed<Line[]>([], async (show, signal) => {
-    const value: Line[] = [];
+    const [value, pen]: [Line[], Pen] = [[], {}];
     const response = await request(`${pathOfObject(known("plugins"), plugin)}/log`, {
       query: { follow: "true" },
       signal,
     });
     show({ value });
     for await (const raw of lines(response, LONGEST)) {
-      add(value, lineOf("", raw, value.at(-1)?.time ?? ""));
+      add(value, lineOf("", raw, value.at(-1)?.time ?? "", pen));
       show({ value });
     }
   });

@@ -4,6 +4,7 @@ import { call, patch, type Json } from "../api";
 import { useObject } from "../live";
 import { isKnown, listPage, objectPage, pathOfObject, selectorText, type Resource } from "../resources";
 import { Action, Badge, Head, Loaded } from "../ui";
+import { Drain } from "./drain";
 import { Edit } from "./edit";
 import { History } from "./history";
 import { Logs, LogsOfPods, PluginLog } from "./logs";
@@ -97,6 +98,7 @@ function Actions({ resource, object }: Shown) {
           act={cordon}
         />
       )}
+      {isKnown(resource, "nodes") && <Drain node={name} />}
       {isKnown(resource, "plugins") && <PluginActions plugin={object} />}
       <Action label="Delete" class="danger" question={`Delete the ${resource.kind} ${name}?`} act={remove}>
         <p>The objects that it owns are also deleted.</p>

@@ -5,25 +5,30 @@ import { known, listPage, objectPage } from "../resources";
 import { Card, Head, Icon, Loaded, number, plural, toneOf } from "../ui";
 import { Charts } from "./charts";
 import { Events } from "./events";
+import { Quotas } from "./quotas";
 
-const ORDER = "nodes pods deployments statefulsets daemonsets services persistentvolumeclaims plugins".split(" ");
+const ORDER =
+  "nodes pods deployments statefulsets daemonsets jobs services persistentvolumeclaims resourcequotas plugins".split(
+    " ",
+  );
 const TONES = ["good", "info", "plain", "warn", "bad"];
 
 function Tile({ name, counts }: { name: string; counts: Json }) {
   const states = Object.entries<number>(counts?.states ?? {});
-  states.sort(([a], [b]) => TONES.indexOf(toneOf(a)) - TONES.indexOf(toneOf(b)));
+  const tone = (state: string) => (name === "jobs" && state === "Suspended" ? "info" : toneOf(state));
+  states.sort(([a], [b]) => TONES.indexOf(tone(a)) - TONES.indexOf(tone(b)));
   return (
     <a class="card tile" href={listPage(known(name))}>
       <span class="muted">{known(name).title}</span>
       <strong>{counts ? number(states.reduce((sum, [, count]) => sum + count, 0)) : "…"}</strong>
       <span class="bar">
         {states.map(([state, count]) => (
-          <span class={toneOf(state)} style={{ flexGrow: count }} />
+          <span class={tone(state)} style={{ flexGrow: count }} />
         ))}
       </span>
       <span class="legend">
         {states.map(([state, count]) => (
-          <span class={toneOf(state)}>
+          <span class={tone(state)}>
             {number(count)} {state.replace("RolledBack", "rolled back").toLowerCase()}{" "}
           </span>
         ))}
@@ -100,7 +105,9 @@ export function Overview({ namespace }: { namespace: string }) {
         {(all) => (
           <>
             <Verdict all={all} isStale={!!live.error} />
-            <div class="tiles">{ORDER.map((name) => name in all && <Tile name={name} counts={all[name]} />)}</div>
+            <div class="tiles counts">
+              {ORDER.map((name) => name in all && <Tile name={name} counts={all[name]} />)}
+            </div>
             {ORDER.some((name) => all[name]?.troubled) && (
               <Card title="Needs attention">
                 <ul class="troubles">
@@ -108,6 +115,7 @@ export function Overview({ namespace }: { namespace: string }) {
                 </ul>
               </Card>
             )}
+            {namespace && <Quotas namespace={namespace} />}
             <Charts />
             <Events title="Warnings" selection={{ namespace, fields: "type=Warning", limit: 100 }} most={8} named />
           </>

@@ -2,11 +2,15 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { call, type Json } from "../api";
+import { amounts, amountText } from "../quantity";
 import { isKnown, known, listPage, objectPage, referencePage } from "../resources";
 import { Age, Badge, Card, Facts, Problem, Table, useWork } from "../ui";
 import { Events } from "./events";
+import { Fields, usePrinted } from "./fields";
 import { Paged } from "./list";
 import { podsOf, type Shown } from "./object";
+import { LimitRanges, Quota, Quotas, scopesOf } from "./quotas";
+import { NodeResources, PodResources, useMetrics } from "./usage";
 
 const isTrue = (object: Json, type: string) =>
   object.status?.conditions?.some((c: Json) => c.type === type && c.status === "True");
@@ -21,7 +25,15 @@ export function stateOf({ resource, object }: Shown): { state: string; tone?: st
     const wanted = spec.replicas ?? status.desiredNumberScheduled ?? 0;
     return { state: `${ready} of ${wanted} ready`, tone: ready >= wanted ? "good" : ready ? "warn" : "bad" };
   }
-  const waiting = status?.containerStatuses?.find((c: Json) => c.state?.waiting)?.state.waiting.reason;
+  if (isKnown(resource, "jobs")) {
+    const state = ["Failed", "Complete", "Suspended"].find((type) => isTrue(object, type));
+    return state === "Suspended"
+      ? { state, tone: "plain" }
+      : { state: state ?? (status.active ? "Running" : "Pending") };
+  }
+  const waiting = isKnown(resource, "pods")
+    ? status.containerStatuses?.find((c: Json) => c.state?.waiting)?.state.waiting.reason
+    : undefined;
   const state = waiting ?? status?.phase ?? status?.state;
   if (isKnown(resource, "pods") && state === "Running" && !isTrue(object, "Ready")) return { state: "Not ready" };
   return typeof state === "string" ? { state } : undefined;
@@ -32,7 +44,8 @@ const pairs = (map: Json = {}) => Object.entries(map).map(([key, value]) => `${k
 const link = (type: string, name?: string, namespace?: string) =>
   name && <a href={objectPage(known(type), { name, namespace })}>{name}</a>;
 
-function particulars({ resource, object }: Shown): Record<string, ComponentChildren> {
+/** Returns nothing for a type that has no summary of its own. */
+function particulars({ resource, object }: Shown): Record<string, ComponentChildren> | undefined {
   const { metadata, spec, status = {} } = object;
   const is = (...names: string[]) => isKnown(resource, ...names);
   const images = (template: Json) => chips(template.spec.containers.map((c: Json) => c.image));
@@ -53,7 +66,6 @@ function particulars({ resource, object }: Shown): Record<string, ComponentChild
       Addresses: status.addresses?.map(({ address }: Json) => address).join(", "),
       Version: status.nodeInfo?.kubeletVersion,
       System: status.nodeInfo?.osImage,
-      Allocatable: chips(pairs(status.allocatable)),
       Taints: chips(spec.taints?.map((t: Json) => `${t.key}${t.value ? `=${t.value}` : ""}:${t.effect}`)),
     };
   if (is("services"))
@@ -89,32 +101,43 @@ function particulars({ resource, object }: Shown): Record<string, ComponentChild
     return { Type: object.type, Keys: chips(Object.keys({ ...object.data, ...object.binaryData })) };
   if (is("ingresses"))
     return { Class: spec.ingressClassName, Hosts: chips(spec.rules?.map((r: Json) => r.host ?? "*")) };
-  return {};
+  if (is("resourcequotas")) return { Scopes: chips(scopesOf(object)) };
+  if (is("namespaces")) return {};
 }
 
-function Containers({ object: { spec, status = {} } }: Shown) {
+function Containers({ resource, object }: Shown) {
+  const { spec, status = {} } = object;
+  const metrics = useMetrics(resource, object);
+  const used = (container: string) =>
+    Object.entries(amounts(metrics.value?.containers.find(({ name }: Json) => name === container)?.usage)).map(
+      ([name, value]) => `${name}=${amountText(name, value)}`,
+    );
   const statuses = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
   return (
-    <Card title="Containers">
-      <Table label="Containers" heads={["Name", "State", "Restarts", "Image", "Requests", "Message"]}>
-        {[...(spec.initContainers ?? []), ...spec.containers].map(({ name, image, resources }: Json) => {
-          const { state = {}, lastState = {}, restartCount = 0 } = statuses.find((s) => s.name === name) ?? {};
-          const [now, ended] = [state.waiting ?? state.terminated, state.terminated ?? lastState.terminated];
-          return (
-            <tr>
-              <th scope="row">{name}</th>
-              <td>
-                <Badge state={state.running ? "Running" : (now?.reason ?? "Pending")} />
-              </td>
-              <td>{restartCount}</td>
-              <td>{image}</td>
-              <td>{chips(pairs(resources?.requests))}</td>
-              <td class="long">{now?.message ?? (ended && `exited with code ${ended.exitCode}`)}</td>
-            </tr>
-          );
-        })}
-      </Table>
-    </Card>
+    <>
+      <Card title="Containers">
+        <Table label="Containers" heads={["Name", "State", "Restarts", "Image", "Requests", "Used", "Message"]}>
+          {[...(spec.initContainers ?? []), ...spec.containers].map(({ name, image, resources }: Json) => {
+            const { state = {}, lastState = {}, restartCount = 0 } = statuses.find((s) => s.name === name) ?? {};
+            const [now, ended] = [state.waiting ?? state.terminated, state.terminated ?? lastState.terminated];
+            return (
+              <tr>
+                <th scope="row">{name}</th>
+                <td class="state">
+                  <Badge state={state.running ? "Running" : (now?.reason ?? "Pending")} />
+                </td>
+                <td>{restartCount}</td>
+                <td>{image}</td>
+                <td>{chips(pairs(resources?.requests))}</td>
+                <td>{chips(used(name))}</td>
+                <td class="long">{now?.message ?? (ended && `exited with code ${ended.exitCode}`)}</td>
+              </tr>
+            );
+          })}
+        </Table>
+      </Card>
+      <PodResources pod={object} metrics={metrics} />
+    </>
   );
 }
 
@@ -178,11 +201,13 @@ export const EventsOf = ({ object: { metadata } }: { object: Json }) => (
 export function Summary(shown: Shown) {
   const { resource, object } = shown;
   const { namespace, name, labels, ownerReferences, creationTimestamp } = object.metadata;
-  const conditions = Array.isArray(object.status?.conditions) ? object.status.conditions : [];
+  const conditions = Array.isArray(object.status?.conditions) ? object.status.conditions.filter(Boolean) : [];
   const isNode = isKnown(resource, "nodes");
   const pods = isNode ? { fields: `spec.nodeName=${name}` } : podsOf(shown) && { namespace, labels: podsOf(shown) };
+  const own = particulars(shown);
+  const printed = usePrinted(own ? undefined : shown);
   const facts = {
-    ...particulars(shown),
+    ...(own ?? printed),
     Age: <Age since={creationTimestamp} />,
     Owner: ownerReferences?.map((owner: Json) => (
       <a href={referencePage({ ...owner, namespace })}>
@@ -201,6 +226,14 @@ export function Summary(shown: Shown) {
         <Facts of={facts} />
       </div>
       {isKnown(resource, "pods") && <Containers {...shown} />}
+      {isNode && <NodeResources node={object} />}
+      {isKnown(resource, "resourcequotas") && (
+        <Card title="Used">
+          <Quota quota={object} />
+        </Card>
+      )}
+      {isKnown(resource, "namespaces") && [<Quotas namespace={name} />, <LimitRanges namespace={name} />]}
+      {!own && <Fields {...shown} />}
       {pods && (
         <Card title="Pods">
           <Paged resource={known("pods")} selection={pods} />

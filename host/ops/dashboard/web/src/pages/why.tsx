@@ -1,9 +1,9 @@
-// Explains a scheduling decision: each plugin's result for each node, as recorded and as replayed now.
+// Explains a pod's state and its scheduling decisions: each plugin's result for each node, as recorded and as replayed now.
 import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
 import { useAnswer, usePolled } from "../live";
 import { known, objectPage } from "../resources";
-import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
+import { Age, Badge, Card, Facts, Icon, Loaded, number, plural, Problem, Table } from "../ui";
 
 const PAGE = 25;
 const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score ?? 0) * plugins[at].weight;
@@ -90,8 +90,96 @@ function Matrix({ verdicts, chosen, label }: Json) {
   );
 }
 
+const TITLES: Record<string, string> = {
+  Unschedulable: "Why no node fits",
+  Waiting: "Waiting for a plugin",
+  Gated: "Waiting for scheduling gates",
+  Nominated: "Waiting for preemption",
+};
+
+const duration = (seconds: number) => (seconds < 120 ? `${Math.round(seconds)} s` : `${Math.round(seconds / 60)} min`);
+const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code>{part}</code> : part));
+
+/** The server writes the sentences, and omits the names of nodes that the user cannot list. */
+function Explanation({ why: { state, summary, details, hints, fit, waiting, events } }: Json) {
+  return (
+    <Card title={TITLES[state] ?? "Status"}>
+      <p class="lead">{withCode(summary)}</p>
+      {details.map((text: string) => (
+        <p>{withCode(text)}</p>
+      ))}
+      {waiting.map(({ plugin, extensionPoint, waitedSeconds, remainingSeconds }: Json) => (
+        <Facts
+          of={{
+            Plugin: plugin,
+            "Extension point": extensionPoint,
+            Waited: duration(waitedSeconds),
+            "Times out in": remainingSeconds !== null && duration(remainingSeconds),
+          }}
+        />
+      ))}
+      {fit?.reasons.length > 0 && (
+        <Table label="Reasons" heads={["Nodes", "Reason", "Plugin"]}>
+          {fit.reasons.map(({ nodes, reason, text, plugin }: Json) => (
+            <tr>
+              <td>
+                {number(nodes)} of {number(fit.nodes)}
+              </td>
+              <td class="long">
+                {reason}
+                {text && `: ${text}`}
+              </td>
+              <td>{plugin}</td>
+            </tr>
+          ))}
+        </Table>
+      )}
+      {fit?.closest.length > 0 && (
+        <Table label="Closest nodes" heads={["Closest nodes", "Reasons"]}>
+          {fit.closest.map(({ node, reasons }: Json) => (
+            <tr>
+              <th scope="row">
+                <a href={objectPage(known("nodes"), { name: node })}>{node}</a>
+              </th>
+              <td class="long">
+                {reasons.map((reason: string) => (
+                  <div>{reason}</div>
+                ))}
+              </td>
+            </tr>
+          ))}
+        </Table>
+      )}
+      {events.length > 0 && (
+        <Table label="Related Events" heads={["Last seen", "Reason", "Object", "Message"]}>
+          {events.map(({ object, reason, message, count, time }: Json) => (
+            <tr>
+              <td>
+                <Age since={time} /> {count > 1 && <span class="muted">×{count}</span>}
+              </td>
+              <td>{reason}</td>
+              <td>{object}</td>
+              <td class="long">{message}</td>
+            </tr>
+          ))}
+        </Table>
+      )}
+      {hints.map((text: string) => (
+        <p class="notice">{withCode(text)}</p>
+      ))}
+    </Card>
+  );
+}
+
 function Decision({ decision, seesNodes }: Json) {
-  const { node, time, attempts, profile, message, verdicts } = decision;
+  const { node, bound, time, attempts, profile, message, verdicts } = decision;
+  const title = !node
+    ? "No feasible node"
+    : bound
+      ? `Placed on ${node}`
+      : message
+        ? `${node} was chosen, but the pod was not bound`
+        : `${node} is reserved; the pod is not placed yet`;
   const side = (
     <span class="muted">
       <Age since={time} /> ago, by {profile}
@@ -99,11 +187,7 @@ function Decision({ decision, seesNodes }: Json) {
     </span>
   );
   return (
-    <Card
-      title={
-        !node ? "No feasible node" : message ? `${node} was chosen, but the pod was not bound` : `Placed on ${node}`
-      }
-      side={side}>
+    <Card title={title} side={side}>
       <p class="lead">{message ?? story(decision)}</p>
       <Matrix verdicts={verdicts} chosen={node} label="Recorded results" />
       {verdicts.rows.length > 0 && verdicts.rows.length < verdicts.nodes && (
@@ -182,25 +266,28 @@ function Now({ pod }: Json) {
   );
 }
 
+const isSettled = (why: Json) => ["Running", "Succeeded"].includes(why.state);
+
 export function Why({ pod }: { pod: Json }) {
   const { namespace, name } = pod.metadata;
-  const { nodeName, schedulingGates } = pod.spec;
-  const live = usePolled("api/decisions", { namespace, pod: name, on: nodeName }, () => (nodeName ? 60_000 : 3000));
-  const none = schedulingGates?.length
-    ? `The pod is waiting for its scheduling gates: ${schedulingGates.map((gate: Json) => gate.name).join(", ")}.`
-    : nodeName
-      ? "The pod was created with a node name, or was scheduled before the master last started or before the latest 20,000 pods."
-      : "No scheduler has tried the pod yet. Its Events may show why it is not in the queue.";
+  const { nodeName } = pod.spec;
+  const query = { namespace, pod: name, on: nodeName };
+  const live = usePolled("api/decisions", query, ({ why }) => (isSettled(why) ? 60_000 : 3000));
   return (
     <Loaded live={live}>
-      {({ recorded, seesNodes }) => (
+      {({ why, recorded, seesNodes }) => (
         <>
+          {/* For a healthy pod, a decision with all its nodes says the same in more detail. */}
+          {!(isSettled(why) && seesNodes && recorded.length) && <Explanation key="why" why={why} />}
           {recorded.toReversed().map((decision: Json) => (
             <Decision key={decision.id} decision={decision} seesNodes={seesNodes} />
           ))}
-          {!recorded.length && (
+          {!recorded.length && nodeName && (
             <Card title="No recorded decision">
-              <p>{none}</p>
+              <p>
+                The pod was created with a node name, or was scheduled before the master last started or before the
+                latest 20,000 pods.
+              </p>
             </Card>
           )}
           {seesNodes && <Now key="now" pod={pod} />}

@@ -1,0 +1,208 @@
+//! The allocatable resources of each node, and the requests and limits of its pods, as in `kubectl describe node`.
+
+use super::counter::Counters;
+use crate::{Options, UserRequest};
+use bytes::Bytes;
+use orlop_apimachinery::quantity::{Format, Quantity};
+use orlop_apimachinery::resources::{self, ResourceList};
+use orlop_apimachinery::{Gvr, Object};
+use orlop_client::Delta;
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+static NODES: Gvr = Gvr::new("", "v1", "nodes");
+static PODS: Gvr = Gvr::new("", "v1", "pods");
+
+/// Amounts in billionths, by field and resource name. Integers make a subtraction undo an addition exactly.
+#[derive(Default)]
+struct Sums(BTreeMap<&'static str, BTreeMap<String, i128>>);
+
+impl Sums {
+    fn add(&mut self, share: &Share, sign: i128) {
+        for (field, list) in &share.fields {
+            let sums = self.0.entry(field).or_default();
+            for (name, amount) in list {
+                let sum = sums.entry(name.clone()).or_default();
+                *sum = sum.wrapping_add(amount.nanos().wrapping_mul(sign));
+            }
+            sums.retain(|_, sum| *sum != 0);
+        }
+        self.0.retain(|_, sums| !sums.is_empty());
+    }
+
+    /// Adds the fields to a JSON object, in cores, bytes and units.
+    fn write(&self, to: &mut Value) {
+        for (field, sums) in &self.0 {
+            to[field] = sums.iter().map(|(name, sum)| (&**name, *sum as f64 / 1e9)).collect();
+        }
+    }
+}
+
+/// What one object adds to the sums of a node.
+struct Share {
+    node: String,
+    fields: Vec<(&'static str, ResourceList)>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    total: Sums,
+    nodes: BTreeMap<String, Sums>,
+}
+
+impl Ledger {
+    fn add(&mut self, share: &Share, sign: i128) {
+        self.total.add(share, sign);
+        let sums = self.nodes.entry(share.node.clone()).or_default();
+        sums.add(share, sign);
+        if sums.0.is_empty() {
+            self.nodes.remove(&share.node);
+        }
+    }
+}
+
+/// Applies a change. `text` returns the part of an object that counts, which is parsed only if it has changed.
+fn count(
+    ledger: &Mutex<Ledger>,
+    delta: &Delta,
+    text: fn(&Object) -> Option<Bytes>,
+    share: fn(&str, &Value) -> Option<Share>,
+) {
+    let texts = [&delta.old, &delta.new].map(|state| state.as_deref().and_then(text));
+    let Some(object) = delta.latest().filter(|_| texts[0] != texts[1]) else { return };
+    let [old, new] = texts.map(|text| share(object.name(), &serde_json::from_slice(&text?).ok()?));
+    let mut ledger = ledger.lock();
+    for (share, sign) in [(old, -1), (new, 1)] {
+        if let Some(share) = share {
+            ledger.add(&share, sign);
+        }
+    }
+}
+
+fn count_node(ledger: &Mutex<Ledger>, delta: &Delta) {
+    let share = |name: &str, allocatable: &Value| {
+        Some(Share {
+            node: name.to_owned(),
+            fields: vec![("allocatable", resources::list(Some(allocatable)))],
+        })
+    };
+    count(ledger, delta, |node| node.written("status.allocatable"), share);
+}
+
+/// A pod counts from its binding until it has finished or is gone.
+fn count_pod(ledger: &Mutex<Ledger>, delta: &Delta) {
+    let spec = |pod: &Object| match pod.written("status.phase").as_deref() {
+        Some(b"\"Succeeded\"" | b"\"Failed\"") => None,
+        _ => pod.part("spec"),
+    };
+    let share = |_: &str, spec: &Value| {
+        let node = spec["nodeName"].as_str().filter(|name| !name.is_empty())?.to_owned();
+        let mut requests = resources::pod_requests(spec);
+        requests.insert(resources::PODS.to_owned(), Quantity::new(1, Format::DecimalSi));
+        Some(Share { node, fields: vec![("requests", requests), ("limits", resources::pod_limits(spec))] })
+    };
+    count(ledger, delta, spec, share);
+}
+
+/// Renders the total, and the nodes in the comma-separated `names`. `*` selects all nodes.
+fn shown(nodes: &Ledger, pods: Option<&Ledger>, names: &str) -> Value {
+    let both = |node: &Sums, pods: Option<&Sums>| {
+        let mut fields = json!({});
+        std::iter::once(node).chain(pods).for_each(|sums| sums.write(&mut fields));
+        fields
+    };
+    let one = |(name, sums): (&String, &Sums)| {
+        (name.clone(), both(sums, pods.and_then(|pods| pods.nodes.get(name))))
+    };
+    let selected: Map<String, Value> = match names {
+        "*" => nodes.nodes.iter().map(one).collect(),
+        _ => names.split(',').filter_map(|name| nodes.nodes.get_key_value(name)).map(one).collect(),
+    };
+    let total = both(&nodes.total, pods.map(|pods| &pods.total));
+    json!({"total": total, "nodes": selected, "seesPods": pods.is_some()})
+}
+
+#[derive(Default)]
+pub(super) struct Allocation(Counters<Ledger>);
+
+impl Allocation {
+    /// Returns the sums, or null while they are being counted. They have no nodes unless the user can list nodes, and
+    /// no requests or limits unless the user can also list the pods of all namespaces.
+    pub(super) async fn answer(
+        &self,
+        user_request: &UserRequest<'_>,
+        options: &Options,
+        deadline: Instant,
+    ) -> Value {
+        if !user_request.may_list(&NODES, "").await {
+            return shown(&Ledger::default(), None, "");
+        }
+        let sees_pods = user_request.may_list(&PODS, "").await;
+        let nodes = self.0.get(&NODES, (user_request, options), count_node);
+        let pods = sees_pods.then(|| self.0.get(&PODS, (user_request, options), count_pod));
+        let Some(nodes) = nodes.counted(deadline).await else { return Value::Null };
+        let names = user_request.text("nodes");
+        match pods {
+            None => shown(&nodes.lock(), None, names),
+            Some(pods) => match pods.counted(deadline).await {
+                Some(pods) => shown(&nodes.lock(), Some(&pods.lock()), names),
+                None => Value::Null,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    fn delta(old: Option<&Value>, new: Option<&Value>) -> Delta {
+        let object = |value| Arc::new(Object::from_value(value).unwrap());
+        Delta { old: old.map(object), new: new.map(object) }
+    }
+
+    fn pod(node: &str, cpu: &str, phase: &str) -> Value {
+        let resources =
+            json!({"requests": {"cpu": cpu, "nvidia.com/gpu": "2"}, "limits": {"nvidia.com/gpu": "2"}});
+        let spec = json!({"nodeName": node, "containers": [{"resources": resources}]});
+        json!({"metadata": {"name": "p"}, "spec": spec, "status": {"phase": phase}})
+    }
+
+    #[test]
+    fn a_pod_counts_from_its_binding_until_it_finishes() {
+        let (nodes, pods) = (Mutex::default(), Mutex::default());
+        for name in ["a", "b"] {
+            let node = json!({"metadata": {"name": name}, "status": {"allocatable": {"cpu": "4"}}});
+            count_node(&nodes, &delta(None, Some(&node)));
+        }
+        let requests = || shown(&nodes.lock(), Some(&pods.lock()), "a")["nodes"]["a"]["requests"].take();
+        let of = |cpu: f64| json!({"cpu": cpu, "nvidia.com/gpu": 2.0, "pods": 1.0});
+        let mut before = None;
+        for (now, wanted) in [
+            (pod("", "100m", "Pending"), Value::Null),
+            (pod("a", "100m", "Pending"), of(0.1)),
+            (pod("a", "100m", "Running"), of(0.1)),
+            (pod("a", "300m", "Running"), of(0.3)),
+            (pod("a", "300m", "Succeeded"), Value::Null),
+        ] {
+            count_pod(&pods, &delta(before.as_ref(), Some(&now)));
+            assert_eq!(requests(), wanted, "{now}");
+            before = Some(now);
+        }
+        count_pod(&pods, &delta(before.as_ref(), None));
+        assert!(pods.lock().nodes.is_empty() && pods.lock().total.0.is_empty());
+
+        count_pod(&pods, &delta(None, Some(&pod("b", "1", "Running"))));
+        let all = shown(&nodes.lock(), Some(&pods.lock()), "*");
+        let limits = json!({"nvidia.com/gpu": 2.0});
+        assert_eq!(all["total"], json!({"allocatable": {"cpu": 8.0}, "requests": of(1.0), "limits": limits}));
+        assert_eq!(all["nodes"]["b"]["requests"], of(1.0));
+        assert_eq!(
+            shown(&nodes.lock(), None, "b,gone")["nodes"],
+            json!({"b": {"allocatable": {"cpu": 4.0}}})
+        );
+    }
+}
