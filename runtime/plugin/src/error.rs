@@ -10,7 +10,7 @@ pub enum PluginError {
     /// work.
     #[error("trapped: {message}")]
     Trap {
-        /// The kind of trap, and the last error that the plugin logged before it.
+        /// The plugin's own message, or the kind of trap, or both.
         message: String,
     },
     /// The call did not finish in time and was interrupted. The instance is discarded.

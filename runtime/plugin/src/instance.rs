@@ -1,6 +1,7 @@
 //! Linked plugins and their instances: deadlines, limits, logging and failure handling.
 
 use crate::compile::{Compiled, Digest, chain};
+use crate::crash::{CrashReport, cut};
 use crate::deadline::Deadline;
 use crate::error::PluginError;
 use crate::limits::{LimitExceeded, Limiter, Limits};
@@ -21,7 +22,6 @@ const LIFECYCLE: &str = "orlop:types/lifecycle@1.0.0";
 const LOG: &str = "orlop:types/log@1.0.0";
 const MAX_LOG_LINES: u32 = 64;
 const MAX_LOG_BYTES: usize = 4096;
-const MAX_TRAP_CONTEXT: usize = 1024;
 
 /// One kind of plugin: the generated bindings of its world.
 pub trait World: Sized + Send + 'static {
@@ -88,7 +88,7 @@ pub struct HostState {
     limiter: Limiter,
     plugin: Arc<str>,
     lines: u32,
-    last_error: Option<String>,
+    pub(crate) crash: CrashReport,
     observer: Option<Arc<dyn Observer>>,
     pub(crate) wasi: Option<Box<Wasi>>,
     /// Set for a cloud plugin during an operation.
@@ -123,29 +123,19 @@ impl HostState {
         self.limiter.memory()
     }
 
-    /// Appends `line` to the text that is reported if this call traps.
-    pub(crate) fn trap_context(&mut self, line: &str) {
-        let reported = self.last_error.get_or_insert_default();
-        if !reported.is_empty() {
-            reported.push_str("; ");
-        }
-        let capacity = MAX_TRAP_CONTEXT.saturating_sub(reported.len());
-        reported.push_str(cut(line, capacity));
-    }
-
     fn begin_call(&mut self) {
         if self.lines > MAX_LOG_LINES {
             tracing::warn!(plugin = %self.plugin, dropped = self.lines - MAX_LOG_LINES, "plugin logged too much");
         }
         self.lines = 0;
-        self.last_error = None;
+        self.crash.clear();
     }
 
     pub(crate) fn log(&mut self, level: u32, message: &str) {
         self.lines = self.lines.saturating_add(1);
         let message = cut(message, MAX_LOG_BYTES);
         if level == 0 {
-            self.last_error = Some(message.to_owned());
+            self.crash.log_error(message);
         }
         if self.lines > MAX_LOG_LINES {
             return;
@@ -162,14 +152,6 @@ impl HostState {
             _ => tracing::trace!(plugin, text = message, "plugin log"),
         }
     }
-}
-
-fn cut(text: &str, max: usize) -> &str {
-    let mut end = text.len().min(max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.get(..end).unwrap_or_default()
 }
 
 /// A plugin that is linked and ready to make instances of world `W`. Share it as `Arc<Plugin<W>>`.
@@ -267,7 +249,7 @@ impl<W: World> Plugin<W> {
             limiter: Limiter::new(self.options.limits),
             plugin: self.name.clone(),
             lines: 0,
-            last_error: None,
+            crash: CrashReport::default(),
             observer: self.observer.clone(),
             wasi: self.wasi.map(|time| Box::new(Wasi::new(self.digest, time))),
             https: None,
@@ -285,13 +267,17 @@ impl<W: World> Plugin<W> {
         let deadline = self.options.deadline.max(Duration::from_millis(250));
         let running = self.ticker.running();
         clock.start(&mut store, deadline);
-        let failed = |store: &Store, error: &wasmtime::Error| classify(store, deadline, error);
-        let raw = self.pre.instantiate(&mut store).map_err(|e| failed(&store, &e))?;
+        let failed = |store: &mut Store, error: &wasmtime::Error| {
+            wasi::flush(store.data_mut());
+            classify(store, deadline, error)
+        };
+        let raw = self.pre.instantiate(&mut store).map_err(|e| failed(&mut store, &e))?;
         let world = W::new(&mut store, &raw, &self.manifest)
             .map_err(|e| PluginError::Incompatible { message: chain(&e) })?;
         let (init, self_test) =
             lifecycle(&mut store, &raw).map_err(|e| PluginError::Incompatible { message: chain(&e) })?;
-        let answer = init.call(&mut store, (self.options.config.clone(),)).map_err(|e| failed(&store, &e))?;
+        let answer =
+            init.call(&mut store, (self.options.config.clone(),)).map_err(|e| failed(&mut store, &e))?;
         if let (Err(message),) = answer {
             return Err(PluginError::Refused {
                 stage: "init",
@@ -459,8 +445,9 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
     if let Some(LimitExceeded { what, limit }) = error.downcast_ref() {
         return PluginError::MemoryLimit { what, limit: *limit };
     }
-    let explained = |what: &dyn std::fmt::Display| match &store.data().last_error {
-        Some(reported) => format!("{what}; it logged: {reported}"),
+    let reported = store.data().crash.message();
+    let explained = |what: &dyn std::fmt::Display| match &reported {
+        Some(reported) => format!("{reported} ({what})"),
         None => what.to_string(),
     };
     match error.downcast_ref::<Stop>() {
@@ -470,6 +457,10 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
     }
     match error.downcast_ref::<Trap>() {
         Some(Trap::Interrupt | Trap::OutOfFuel) => PluginError::Deadline { deadline },
+        // Every language aborts with this instruction, so naming it adds nothing to the guest's message.
+        Some(trap @ Trap::UnreachableCodeReached) => {
+            PluginError::Trap { message: reported.unwrap_or_else(|| trap.to_string()) }
+        }
         Some(trap) => PluginError::Trap { message: explained(trap) },
         None => PluginError::BadOutput { message: chain(error) },
     }

@@ -16,6 +16,7 @@ pub mod cloud;
 mod compile;
 mod compiler;
 pub mod controller;
+mod crash;
 mod deadline;
 mod error;
 mod instance;

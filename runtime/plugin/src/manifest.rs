@@ -266,6 +266,12 @@ impl Manifest {
         if json.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge { size: json.len() });
         }
+        // The SDK embeds the file as the author's editor saved it.
+        if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = json {
+            let message = "the text is encoded as UTF-16; save the file as UTF-8".to_owned();
+            return Err(ManifestError::Syntax { message });
+        }
+        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let mut json = serde_json::Deserializer::from_slice(json);
         let manifest: Self = serde_path_to_error::deserialize(&mut json).map_err(|error| {
             let path = error.path().to_string();

@@ -142,7 +142,7 @@ fn said(state: &mut HostState, stream: u32, line: &str) {
     // In `orlop:types/log`, level 1 is a warning and level 2 is informational.
     state.log(if stream == STDERR { 1 } else { 2 }, line);
     if stream == STDERR {
-        state.trap_context(line);
+        state.crash.print_error(line);
     }
 }
 
@@ -261,7 +261,7 @@ fn known(
         ("wasi:cli/stderr", "get-stderr") => return Ok(Answer::Handle(STDERR)),
         ("wasi:cli/exit", _) => {
             let well = !matches!(arguments.first(), Some(Val::Result(Err(_)) | Val::U8(1..)));
-            return Err(Stop::Exit(format!("it exits {}", if well { "well" } else { "with a failure" })));
+            return Err(Stop::Exit(format!("exited {}", if well { "normally" } else { "with a failure" })));
         }
         ("wasi:clocks/wall-clock", "now") => wasi.wall_clock(),
         ("wasi:clocks/wall-clock", "resolution") => record(0, 1_000_000),

@@ -130,7 +130,7 @@ fn exit_traps_and_reports_earlier_output() {
     let body = "(call $print (i32.const 2) (i32.const 128) (i32.const 5)) (call $exit (i32.const 3))";
     let error = run(&manifest(), body).1.unwrap_err();
     assert_eq!(error.reason(), "Trap");
-    assert_eq!(error.to_string(), "trapped: it exits with a failure; it logged: hello");
+    assert_eq!(error.to_string(), "trapped: hello (exited with a failure)");
 }
 
 #[test]

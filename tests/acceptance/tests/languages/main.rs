@@ -102,6 +102,37 @@ fn a_plugin_in_c_exports_more_than_the_template_does() -> Result<()> {
 }
 
 #[test]
+fn output_and_exceptions_reach_the_author_in_every_language() -> Result<()> {
+    let parent = tempfile::tempdir()?;
+    let js = r#" console.log("good", {a: 1}); [].nope.x;"#;
+    let (python, go) = ("\n    print('good'); {}['nope']", r#" println("good"); panic("nope");"#);
+    for (language, kind, file, after, code, message) in [
+        ("js", "controller", "plugin.js", "  reconcile(request) {", js, "result: TypeError: "),
+        ("js", "admission", "plugin.js", "function mutate(request) {", js, "trapped: TypeError: "),
+        ("js", "scheduler", "plugin.js", "  filter(cls, rows) {", js, "trapped: TypeError: "),
+        ("python", "controller", "plugin.py", "def plan(item):", python, "trapped: KeyError: 'nope'"),
+        ("go", "controller", "plugin.go", "func decide(of *item) plan {", go, "trapped: panic: nope"),
+    ] {
+        let name = new(parent.path(), language, kind)?;
+        let directory = parent.path().join(&name);
+        let tools = match language {
+            "js" => toolchains::node(&directory)?,
+            "go" => toolchains::golang(&directory)?,
+            _ => toolchains::python(&directory)?,
+        };
+        let source = fs::read_to_string(directory.join(file))?;
+        ensure!(source.contains(after), "{name}: {file} lacks `{after}`");
+        fs::write(directory.join(file), source.replace(after, &format!("{after}{code}")))?;
+        works(&directory, Some(&tools), &["build"])?;
+        let out = capture(&mut plugin(&directory, None, &["test", "--log"])?)?;
+        let is_explained = out.stdout.contains(message) && out.stdout.contains(&format!(" at {file}:"));
+        ensure!(is_explained && !out.stdout.contains("unreachable"), "{name}: {out:?}");
+        ensure!(out.stderr.contains(": good"), "{name}: {out:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn templates_in_go_build_and_pass_their_tests() -> Result<()> {
     let parent = tempfile::tempdir()?;
     for kind in KINDS {

@@ -207,7 +207,7 @@ fn no_import_is_called_while_the_host_allocates_memory() {
 fn exiting_traps() {
     let (answer, _) = run("(call $exit (i32.const 2))", "");
     let why = answer.unwrap_err();
-    assert!(why.contains("exits with a failure"), "{why}");
+    assert!(why.contains("exited with a failure"), "{why}");
     let (answer, _) = run("", "(call $quiet (i32.const 1)) (call $exit (i32.const 2))");
     assert!(answer.unwrap_err().contains("unreachable"));
 }

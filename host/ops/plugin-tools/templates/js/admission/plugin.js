@@ -1,23 +1,23 @@
 // {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
 
-import { fromBytes, toBytes } from "./orlop.js";
+import { fromBytes, guarded, toBytes } from "./orlop.js";
 
 const LABEL = "{{name}}";
 const NOTHING = new Uint8Array();
 
 let config = {};
 
-export const lifecycle = {
+export const lifecycle = guarded({
   init(given) {
     config = fromBytes(given); // the manifest's schema has been checked
   },
   selfTest() {},
-};
+});
 
-export const plugin = {
+export const plugin = guarded({
   mutate: (requests) => requests.map(mutate),
   validate: (requests) => requests.map(validate),
-};
+});
 
 function mutate(request) {
   if (request.object.length === 0) return allow();

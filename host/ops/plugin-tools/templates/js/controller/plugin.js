@@ -1,21 +1,21 @@
 // {{name}}: gives every namespace with the label `{{name}}` a ConfigMap `{{name}}` whose entry `value` holds the
 // label's value.
 
-import { fromBytes, toBytes } from "./orlop.js";
+import { fromBytes, guarded, toBytes } from "./orlop.js";
 
 // The label on namespaces, and the name of the ConfigMap.
 const NAME = "{{name}}";
 
-export const lifecycle = {
+export const lifecycle = guarded({
   init() {},
   selfTest() {},
-};
+});
 
-export const reconciler = {
+export const reconciler = guarded({
   reconcile(request) {
     return toBytes({ plans: fromBytes(request).items.map(plan) });
   },
-};
+});
 
 // Compares the current state with the desired state, and returns the writes that are needed. It runs again
 // whenever either object changes, so it must plan nothing once its own writes have been applied.

@@ -1,7 +1,7 @@
 // {{camel}}: a pod with the annotation `{{name}}: N` fits only nodes whose label `{{name}}` is a number of at
 // least N. A higher label, up to 100, gets a higher score.
 
-import { fromBytes } from "./orlop.js";
+import { fromBytes, guarded } from "./orlop.js";
 
 const KEY = "{{name}}";
 
@@ -22,12 +22,12 @@ let ofSlot = [];
 // The level that each class of pods requests.
 const wanted = new Map();
 
-export const lifecycle = {
+export const lifecycle = guarded({
   init() {},
   selfTest() {},
-};
+});
 
-export const plugin = {
+export const plugin = guarded({
   sync({ full, slots, rows, dictionaries, listColumns }) {
     if (full) {
       ofLabel = [];
@@ -94,7 +94,7 @@ export const plugin = {
   normalize() {
     throw new Error("normalize is not defined");
   },
-};
+});
 
 function isNumber(text) {
   return /^-?\d{1,15}$/.test(text);
