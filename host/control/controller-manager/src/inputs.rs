@@ -159,10 +159,7 @@ pub(crate) async fn gather(
         } else {
             cached(input, caches, key, gvr.as_ref(), object.as_deref(), &lists)
         };
-        let picked = (!input.fields.is_empty()).then(|| {
-            let identity = IDENTITY.iter().map(|path| (*path).to_owned());
-            Paths::new(&input.fields.iter().cloned().chain(identity).collect::<Vec<_>>())
-        });
+        let picked = (!input.fields.is_empty()).then(|| passed_paths(&input.fields));
         let texts = list.iter().map(|o| match &picked {
             Some(fields) => fields.pick(o).into(),
             None => o.bytes(),
@@ -190,6 +187,12 @@ pub(crate) async fn gather(
     json.extend_from_slice(asked.memo.to_string().as_bytes());
     json.push(b'}');
     Ok(Some(Item { json, object }))
+}
+
+/// Returns the paths that are passed for an input that declares `fields`.
+pub(crate) fn passed_paths(fields: &[String]) -> Paths {
+    let identity = IDENTITY.iter().map(|path| (*path).to_owned());
+    Paths::new(&fields.iter().cloned().chain(identity).collect::<Vec<_>>())
 }
 
 fn wants(memo: &Value, input: &str) -> bool {

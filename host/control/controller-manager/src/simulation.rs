@@ -253,5 +253,11 @@ impl ApiClient for ScriptedApi {
     }
 }
 
+/// Returns the part of an object that a controller receives in an input that declares `fields`.
+#[must_use]
+pub fn project_input(fields: &[String], object: &Object) -> serde_json::Value {
+    serde_json::from_slice(&crate::inputs::passed_paths(fields).pick(object)).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests;

@@ -173,7 +173,7 @@ impl Report {
     pub fn read(path: &std::path::Path) -> Result<Self, BenchError> {
         let not_saved = || BenchError::NotSaved { path: path.to_owned() };
         let text = std::fs::read(path).map_err(|_| not_saved())?;
-        let report: Self = serde_json::from_slice(&text).map_err(|_| not_saved())?;
+        let report: Self = crate::json_file::parse(&text).map_err(|_| not_saved())?;
         if report.format == FORMAT { Ok(report) } else { Err(not_saved()) }
     }
 

@@ -189,4 +189,20 @@ mod tests {
         project.plan.build.clear();
         assert!(matches!(build(&project).unwrap_err(), BuildError::Io { .. }));
     }
+
+    #[test]
+    fn a_project_saved_with_byte_order_marks_builds() {
+        let directory = tempfile::tempdir().unwrap();
+        let plan = r#"{"name": "t", "language": "text", "build": [], "artifact": "made.wasm"}"#;
+        project(directory.path(), &format!("\u{feff}{plan}"));
+        let (path, marked) = (directory.path().join("manifest.json"), format!("\u{feff}{MANIFEST}"));
+        fs::write(&path, &marked).unwrap();
+        // The Rust SDK embeds the file unchanged.
+        let wasm = sections::with_manifest(wat::parse_str("(module)").unwrap(), marked.as_bytes());
+        fs::write(directory.path().join("made.wasm"), wasm).unwrap();
+        assert_eq!(build(&Project::load(directory.path()).unwrap()).unwrap().1.manifest.name, "t");
+        fs::write(&path, marked.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        let error = orlop_apimachinery::ErrorChain(&Project::load(directory.path()).unwrap_err()).to_string();
+        assert!(error.contains("manifest.json") && error.contains("save the file as UTF-8"), "{error}");
+    }
 }

@@ -20,7 +20,7 @@
 //! `responses` in order. A response has `status` (default 200), `headers` and `body`, or `error`. The output shows the
 //! requests that the plugin sent next to its result.
 //!
-//! A request may have a `title`, which is copied to the output.
+//! A request may have a `title`, which is copied to the output. Objects get the API server's defaults.
 //!
 //! Anything that a host would reject appears in the output as a failure: a configuration that does not match the
 //! manifest's `configSchema`, a controller response that is not a plan, or a write (also in PreBind and Bind) for which
@@ -30,9 +30,11 @@ mod admission;
 mod changes;
 mod cloud;
 mod controller;
+mod defaults;
 mod diff;
 mod error;
-mod names;
+mod failures;
+mod objects;
 mod scheduler;
 
 pub use admission::one as admit;
@@ -40,11 +42,13 @@ pub(crate) use admission::{matches_rules, request as admission_request};
 pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;
 pub use error::InputError;
+pub use failures::{TestFailure, unexpected as unexpected_failures};
 pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
+use crate::json_file;
 use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
-use orlop_plugin::{Compiled, Kind, did_you_mean};
+use orlop_plugin::{Compiled, Kind, Manifest, did_you_mean};
 use orlop_plugin_manager::record::Failure;
 use serde_json::Value;
 use std::fs;
@@ -120,12 +124,11 @@ pub fn load(directory: &Path) -> Result<Vec<Golden>, GoldenError> {
 
 impl Golden {
     fn read(path: PathBuf) -> Result<Self, GoldenError> {
-        let text =
-            fs::read_to_string(&path).map_err(|source| GoldenError::Io { path: path.clone(), source })?;
+        let text = fs::read(&path).map_err(|source| GoldenError::Io { path: path.clone(), source })?;
         let input = if path.extension().is_some_and(|e| e == "json") {
-            serde_json::from_str(&text).map_err(InputError::Json)
+            json_file::parse(&text).map_err(InputError::Json)
         } else {
-            orlop_yaml::from_str(&text).map_err(InputError::Yaml)
+            orlop_yaml::from_slice(&text).map_err(InputError::Yaml)
         };
         match input {
             Ok(input) => Ok(Self { path, input }),
@@ -156,12 +159,12 @@ impl Golden {
     /// If the file cannot be read or parsed.
     pub fn expected(&self) -> Result<Option<Value>, GoldenError> {
         let path = self.expected_path();
-        let text = match fs::read_to_string(&path) {
+        let text = match fs::read(&path) {
             Ok(text) => text,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(GoldenError::Io { path, source }),
         };
-        serde_json::from_str(&text)
+        json_file::parse(&text)
             .map(Some)
             .map_err(|e| GoldenError::Input { path, source: Box::new(InputError::Json(e)) })
     }
@@ -187,24 +190,27 @@ impl Golden {
     /// # Errors
     /// If the input is invalid.
     pub fn run(&self, workbench: &Workbench, plugin: &Compiled) -> Result<Value, GoldenError> {
-        let malformed = |error| self.invalid(error);
-        check_fields(&self.input, plugin.manifest().kind).map_err(malformed)?;
-        names::check(&self.input, plugin.manifest(), workbench.object_check()).map_err(malformed)?;
+        let input = self.prepared(workbench, plugin.manifest())?;
         if let Err(error) = workbench.check_config(plugin.manifest(), &self.config()) {
             let message = ErrorChain(&error).to_string();
             return Ok(failure(&Failure { reason: "InvalidSpec".to_owned(), message }));
         }
         match plugin.manifest().kind {
-            Kind::Scheduler => scheduler::run(&self.input, &self.config(), workbench, plugin),
-            Kind::Controller => controller::run(&self.input, &self.config(), workbench, plugin),
-            Kind::Cloud => cloud::run(&self.input, &self.config(), workbench, plugin),
-            Kind::Admission => admission::run(&self.input, &self.config(), workbench, plugin),
+            Kind::Scheduler => scheduler::run(&input, &self.config(), workbench, plugin),
+            Kind::Controller => controller::run(&input, &self.config(), workbench, plugin),
+            Kind::Cloud => cloud::run(&input, &self.config(), workbench, plugin),
+            Kind::Admission => admission::run(&input, &self.input, &self.config(), workbench, plugin),
         }
-        .map_err(malformed)
+        .map_err(|error| self.invalid(error))
     }
 
-    pub(crate) const fn input(&self) -> &Value {
-        &self.input
+    /// Checks the input, and returns it with its objects as a cluster would pass them to the plugin.
+    pub(crate) fn prepared(&self, workbench: &Workbench, manifest: &Manifest) -> Result<Value, GoldenError> {
+        let mut input = self.input.clone();
+        check_fields(&input, manifest.kind)
+            .and_then(|()| objects::prepare(&mut input, manifest, workbench.object_check()))
+            .map_err(|error| self.invalid(error))?;
+        Ok(input)
     }
 }
 

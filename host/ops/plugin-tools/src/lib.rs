@@ -11,6 +11,7 @@ pub mod compare;
 pub mod golang;
 pub mod golden;
 pub mod host;
+pub mod json_file;
 pub mod project;
 pub mod replay;
 pub mod sections;

@@ -11,6 +11,7 @@
 //!
 //! In `build` and `artifact`, `{target}` is cargo's target directory (`CARGO_TARGET_DIR`, or `target`).
 
+use crate::json_file;
 use orlop_plugin::{Manifest, ManifestError};
 use serde::Deserialize;
 use serde_json::Value;
@@ -102,12 +103,12 @@ impl Project {
         };
         let malformed = |name: &str, source| ProjectError::Malformed { path: directory.join(name), source };
         let plan = read("orlop-plugin.json")?;
-        let plan: BuildPlan = serde_json::from_slice(&plan).map_err(|e| malformed("orlop-plugin.json", e))?;
+        let plan: BuildPlan = json_file::parse(&plan).map_err(|e| malformed("orlop-plugin.json", e))?;
         let text = read("manifest.json")?;
         let manifest = Manifest::parse(&text)
             .map_err(|source| ProjectError::Manifest { path: directory.join("manifest.json"), source })?;
         // The manifest is embedded in the module, so it is minified.
-        let compact: Value = serde_json::from_slice(&text).map_err(|e| malformed("manifest.json", e))?;
+        let compact: Value = json_file::parse(&text).map_err(|e| malformed("manifest.json", e))?;
         Ok(Self {
             directory: directory.to_owned(),
             plan,

@@ -7,7 +7,7 @@ use wit_component::StringEncoding;
 use wit_parser::{Resolve, WorldId, WorldKey};
 
 /// The interfaces of `orlop:scheduler` that its WIT declares optional.
-const OPTIONAL: [&str; 5] = ["overlay", "objects", "queue", "placing", "preemption"];
+const OPTIONAL: [&str; 6] = ["overlay", "objects", "queue", "placing", "preemption", "rebalancing"];
 
 /// Why a module cannot be completed.
 #[derive(Debug, thiserror::Error)]

@@ -78,7 +78,7 @@ struct Set {
 
 impl Set {
     fn new(workbench: &Workbench, plugin: &Compiled, test: &Golden, nodes: u32) -> Result<Self, BenchError> {
-        let input = synthetic::multiply(test.input(), nodes);
+        let input = synthetic::multiply(&test.prepared(workbench, plugin.manifest())?, nodes);
         let opened = workbench
             .open_scheduler(plugin, &test.config(), CallMode::Uncached)
             .map_err(|f| failed("init", f))?;
@@ -259,7 +259,7 @@ pub(super) fn requests(
 ) -> Result<(), BenchError> {
     let mut guest = timed.open(fast, &test.config()).map_err(|f| failed("init", f))?;
     let mut counted = metered.open(exact, &test.config()).map_err(|f| failed("init", f))?;
-    for call in calls(fast, test)? {
+    for call in calls(timed, fast, test)? {
         let hook = call.hook();
         let wire = Wire::of(&call);
         let best = shortest(|| wire.ask(&mut guest)).map_err(|e| failed(hook, e))?;
@@ -270,15 +270,16 @@ pub(super) fn requests(
     Ok(())
 }
 
-fn calls(plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
+fn calls(workbench: &Workbench, plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
     use crate::golden::{admission_request, matches_rules, reconcile_request};
     use orlop_plugin::manifest::admission::Phase;
-    let inputs = list(test.input(), "requests").map_err(|e| test.invalid(e))?;
+    let prepared = test.prepared(workbench, plugin.manifest())?;
+    let inputs = list(&prepared, "requests").map_err(|e| test.invalid(e))?;
     let mut out = Vec::new();
     for input in inputs {
         match (plugin.manifest().kind, &plugin.manifest().admission) {
             (Kind::Controller, _) => {
-                let now = test.input().get("now").cloned().unwrap_or_else(|| json!(0));
+                let now = prepared.get("now").cloned().unwrap_or_else(|| json!(0));
                 out.push(Call::Reconcile { request: reconcile_request(&now, input) });
             }
             (Kind::Admission, Some(manifest)) => {

@@ -1,17 +1,19 @@
 //! Runs admission requests through the mutating phase and then the validating phase, as the API server does.
 
-use super::{InputError, failure, list};
+use super::{InputError, defaults, failure, list, objects};
 use crate::workbench::{Guest, Workbench};
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::json_patch;
 use orlop_plugin::manifest::AdmissionManifest;
 use orlop_plugin::manifest::admission::Phase;
-use orlop_plugin::{Compiled, Kind};
+use orlop_plugin::{Compiled, Kind, PluginError};
 use orlop_plugin_manager::record::{AdmissionRequest, Call, Outcome};
 use serde_json::{Map, Value, json};
 
+/// Runs the requests of `input`. `written` is the same input without defaults.
 pub(super) fn run(
     input: &Value,
+    written: &Value,
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
@@ -23,8 +25,13 @@ pub(super) fn run(
     };
     let mut out = Vec::new();
     for (index, request) in list(input, "requests")?.iter().enumerate() {
-        let result = one(&mut guest, manifest, request)
+        let mut result = one(&mut guest, manifest, request)
             .map_err(|error| InputError::Request { index, source: Box::new(error) })?;
+        // Defaults would bury the change, so they are shown only if the patch refers to one of them.
+        let mut object = written["requests"][index]["object"].clone();
+        if result.get("patch").is_some_and(|patch| json_patch(&mut object, patch).is_ok()) {
+            result["object"] = object;
+        }
         out.push(result);
     }
     Ok(json!({ "requests": out }))
@@ -142,6 +149,16 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
             json_patch(&mut object, &verdict["patch"]).map_err(InputError::Patch)?;
             out.insert("patch".to_owned(), verdict["patch"].clone());
             out.insert("object".to_owned(), object.clone());
+            if let Some((api_version, resource)) = objects::admitted_type(input, "object")
+                && let Err(error) = defaults::apply(&api_version, &resource, &mut object)
+            {
+                let error = PluginError::bad_output(format!("the patched object is invalid: {error}"));
+                out.insert(
+                    "failure".to_owned(),
+                    json!({ "reason": error.reason(), "message": error.to_string() }),
+                );
+                return Ok(Value::Object(out));
+            }
             request.object = String::from_utf8_lossy(&manifest.project(&object)).into_owned();
         }
     }

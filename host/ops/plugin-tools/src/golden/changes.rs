@@ -1,6 +1,6 @@
 //! Applies object changes and reports which controller keys they enqueue.
 
-use super::{InputError, check_names, list};
+use super::{InputError, check_names, list, objects};
 use crate::workbench::{ObjectChange, Workbench};
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::Manifest;
@@ -82,9 +82,9 @@ pub(super) fn run(
         let (api_version, plural) = resource
             .rsplit_once('/')
             .ok_or_else(|| InputError::invalid_resource(format!("{at}.resource")))?;
-        let known = workbench.object_check()(api_version, plural, object);
-        known.map_err(|error| InputError::schema(format!("{at}.{verb}"), error))?;
-        let object = world.change(&format!("{at}.{verb}"), verb, resource, object)?;
+        let mut object = object.clone();
+        objects::one(&format!("{at}.{verb}"), (api_version, plural), &mut object, workbench.object_check())?;
+        let object = world.change(&format!("{at}.{verb}"), verb, resource, &object)?;
         let title = match text(change, "/title") {
             "" => format!("{verb} {resource} {}", text(&object, "/metadata/name")),
             title => title.to_owned(),

@@ -4,6 +4,7 @@
 
 use orlop_apimachinery::ObjectError;
 use orlop_apimachinery::patch::PatchError;
+use orlop_apimachinery::schema::DecodeError;
 use orlop_controller_manager::DeclarationError;
 use orlop_controller_manager::simulation::SimulationError;
 use orlop_plugin::Kind;
@@ -105,6 +106,15 @@ pub enum InputError {
         /// The host's error.
         #[source]
         source: Box<NameError>,
+    },
+    /// A field of an object has the wrong type or format.
+    #[error("{at}")]
+    Decode {
+        /// The object's path.
+        at: String,
+        /// The API server's error.
+        #[source]
+        source: DecodeError,
     },
     /// An object has invalid metadata.
     #[error("{at}")]

@@ -49,6 +49,7 @@ fn an_admission_plugin_receives_requests_and_its_patch_is_applied() {
     assert_eq!(first["title"], "CREATE pods/p");
     assert_eq!(first["allowed"], true);
     assert_eq!(first["object"]["spec"]["tolerations"].as_array().unwrap().len(), 2, "{first}");
+    assert_eq!(first["object"]["spec"].as_object().unwrap().len(), 1, "defaults are not shown: {first}");
     assert_eq!(out["requests"][1], json!({ "title": "CREATE nodes/x", "asked": false }));
     assert_eq!(test.run(&workbench, &plugin).unwrap(), out, "it is deterministic");
 }
@@ -256,4 +257,76 @@ fn replay_detects_a_changed_response() {
     assert_eq!(result.differences[0].number, 2);
     let lost = replay(&workbench, &plugin, [called(&outcome)].into_iter().map(Ok)).unwrap();
     assert!(!lost.is_same(), "a call of an instance that was never opened");
+}
+
+/// Returns an input as a plugin with this manifest section receives it.
+fn prepared(kind: &str, section: Value, input: Value) -> Result<Value, String> {
+    let version = if kind == "scheduler" { "2.0.0" } else { "1.0.0" };
+    let manifest = json!({ "manifestVersion": 1, "name": "m", "kind": kind,
+        "world": format!("orlop:{kind}/{kind}@{version}"), kind: section });
+    let manifest = Manifest::parse(manifest.to_string().as_bytes()).unwrap();
+    golden(input).prepared(&workbench(), &manifest).map_err(|error| ErrorChain(&error).to_string())
+}
+
+#[test]
+fn objects_get_the_defaults_of_the_api_server() {
+    let pod = json!({ "metadata": { "name": "p", "labels": { "app": "a" } }, "spec": {
+        "containers": [{ "name": "c", "resources": { "limits": { "example.com/gpu": 2, "cpu": 0.5 } } }],
+        "topologySpreadConstraints": [{ "labelSelector": {}, "matchLabelKeys": ["app"] }],
+    } });
+    let requests = |pod: &Value| pod["spec"]["containers"][0]["resources"]["requests"].clone();
+    let expected = json!({ "example.com/gpu": "2", "cpu": "500m" });
+
+    let node = json!({ "metadata": { "name": "a" }, "status": { "capacity": { "cpu": 4 } } });
+    let scheduler = |input| prepared("scheduler", json!({ "hooks": ["filter"] }), input);
+    let input = scheduler(
+        json!({ "nodes": [node], "pods": [pod], "placed": [pod], "objects": { "v1/pods": [pod] } }),
+    )
+    .unwrap();
+    for pointer in ["/pods/0", "/placed/0", "/objects/v1~1pods/0"] {
+        assert_eq!(requests(input.pointer(pointer).unwrap()), expected, "{pointer}");
+    }
+    assert_eq!(input["nodes"][0]["status"]["allocatable"], json!({ "cpu": "4" }));
+    let selector = &input["pods"][0]["spec"]["topologySpreadConstraints"][0]["labelSelector"];
+    assert_eq!(selector["matchExpressions"][0]["values"], json!(["a"]));
+    let error = scheduler(json!({ "nodes": [{ "metadata": { "labels": { "tier": 3 } } }] })).unwrap_err();
+    assert!(error.contains("nodes[0]") && error.contains("labels"), "{error}");
+
+    let all = json!({ "name": "all", "apiVersion": "v1", "resource": "pods", "by": "namespace" });
+    let mut few = all.clone();
+    (few["name"], few["fields"]) = (json!("few"), json!(["spec.restartPolicy"]));
+    let section = json!({ "name": "m", "primary": { "apiVersion": "v1", "resource": "pods" }, "watches": [],
+        "inputs": [all, few] });
+    let request = json!({ "key": { "name": "p" }, "object": pod, "inputs": { "all": [pod], "few": [pod] } });
+    let request = &prepared("controller", section, json!({ "requests": [request] })).unwrap()["requests"][0];
+    assert_eq!(
+        [requests(&request["object"]), requests(&request["inputs"]["all"][0])],
+        [expected.clone(), expected.clone()]
+    );
+    let projected = json!([{ "metadata": { "name": "p" }, "spec": { "restartPolicy": "Always" } }]);
+    assert_eq!(request["inputs"]["few"], projected);
+
+    let rule = json!({ "operations": ["UPDATE"], "apiGroups": [""], "resources": ["pods"] });
+    let request = json!({ "operation": "UPDATE", "resource": "pods", "object": pod, "oldObject": pod });
+    let section = json!({ "phases": ["validate"], "rules": [rule] });
+    let request = &prepared("admission", section, json!({ "requests": [request] })).unwrap()["requests"][0];
+    assert_eq!([requests(&request["object"]), requests(&request["oldObject"])], [expected.clone(), expected]);
+}
+
+#[test]
+fn inputs_and_expected_outputs_may_have_a_byte_order_mark() {
+    let directory = tempfile::tempdir().unwrap();
+    let text = "\u{feff}{\"config\": {\"a\": 1}}\r\n";
+    let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (name, bytes) in [("a.json", text.as_bytes()), ("b.json", &wide), ("c.yaml", &wide)] {
+        let path = directory.path().join(name);
+        fs::write(&path, bytes).unwrap();
+        fs::write(path.with_extension("expected.json"), bytes).unwrap();
+    }
+    let tests = load(directory.path()).unwrap();
+    assert_eq!(tests.len(), 3);
+    for test in tests {
+        assert_eq!(test.config(), json!({ "a": 1 }));
+        assert_eq!(test.expected().unwrap(), Some(json!({ "config": { "a": 1 } })));
+    }
 }
