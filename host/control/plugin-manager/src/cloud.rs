@@ -64,11 +64,23 @@ impl Sandbox for Wasm {
                     self.known_good.get_or_init(|| request.to_vec());
                 }
             }
-            Err(error) if self.passes_probe() => self.health.count(error, None),
-            Err(error) => _ = self.health.failed(Instant::now(), error),
+            Err(error) => {
+                self.health.count(error, subject(request).as_deref());
+                if !self.passes_probe() {
+                    self.health.blame(Instant::now());
+                }
+            }
         }
         result.map_err(SandboxError::Plugin)
     }
+}
+
+/// Describes a request by its operation, and by the name of its object if it has one.
+fn subject(request: &[u8]) -> Option<String> {
+    let request: serde_json::Value = serde_json::from_slice(request).ok()?;
+    let operation = request["operation"].as_str()?;
+    let name = ["name", "id"].iter().find_map(|field| request[field].as_str());
+    Some(name.map_or_else(|| operation.to_owned(), |name| format!("{operation} {name}")))
 }
 
 fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {

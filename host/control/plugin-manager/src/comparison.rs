@@ -11,6 +11,7 @@
 
 use super::latency::Latency;
 use super::set::ActivePlugin;
+use orlop_scheduler::framework::Descriptor;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,10 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of examples per comparison.
 const EXAMPLES: usize = 10;
+/// The hook whose results differ most often and matter least, because they need not change a pod's node.
+const SCORE: &str = "score";
+/// The maximum number of its examples.
+const SCORE_EXAMPLES: usize = 2;
 /// The maximum length of an example's text in bytes.
 const TEXT: usize = 400;
 
@@ -67,7 +72,7 @@ fn spread(key: &str) -> u64 {
 }
 
 /// An input on which the two revisions differed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Example {
     /// The input, such as `create pods default/web-1`.
     pub(crate) key: String,
@@ -85,12 +90,15 @@ pub(crate) struct Comparison {
     dropped: AtomicU64,
     /// No revision is active: the candidate is compared with its absence.
     alone: bool,
+    /// What a scheduler candidate reads, which may differ from what the active revision reads.
+    candidate_reads: Option<Descriptor>,
     /// The durations of the active revision's calls that were compared.
     pub(crate) active: Latency,
     /// The durations of the candidate's calls.
     pub(crate) candidate: Latency,
     by_hook: Mutex<BTreeMap<String, Differences>>,
-    examples: Mutex<Vec<Example>>,
+    /// By hook, or under an empty name if the adapter reports no hooks.
+    examples: Mutex<BTreeMap<String, Vec<Example>>>,
 }
 
 /// The differences at one hook.
@@ -110,6 +118,7 @@ impl Default for Comparison {
             different: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             alone: false,
+            candidate_reads: None,
             active: Latency::default(),
             candidate: Latency::default(),
             by_hook: Mutex::default(),
@@ -122,6 +131,16 @@ impl Comparison {
     /// Creates a comparison for a plugin without an active revision.
     pub(crate) fn without_active() -> Self {
         Self { alone: true, ..Self::default() }
+    }
+
+    /// Sets what a scheduler candidate reads.
+    pub(crate) fn with_candidate_reads(self, candidate_reads: Option<Descriptor>) -> Self {
+        Self { candidate_reads, ..self }
+    }
+
+    /// Returns what a scheduler candidate reads, or `None` if that is what the active revision reads.
+    pub(crate) const fn candidate_reads(&self) -> Option<&Descriptor> {
+        self.candidate_reads.as_ref()
     }
 
     /// Whether no revision is active.
@@ -153,20 +172,25 @@ impl Comparison {
                 differences.nodes += nodes;
             }
         }
-        self.differs(example);
+        self.record(hook, example);
     }
 
     /// Records different results. `example` is called only until the limit of examples is reached.
     pub(crate) fn differs(&self, example: impl FnOnce() -> Example) {
-        self.compared.fetch_add(1, Ordering::Relaxed);
-        if self.different.fetch_add(1, Ordering::Relaxed) >= EXAMPLES as u64 {
-            return;
-        }
-        let Example { key, active, candidate } = example();
+        self.record("", example);
+    }
+
+    /// Each hook has its own limit of examples, so that frequent differences at one cannot hide those at another.
+    fn record(&self, hook: &str, example: impl FnOnce() -> Example) {
+        let limit = if hook == SCORE { SCORE_EXAMPLES } else { EXAMPLES };
         let mut examples = self.examples.lock();
-        if examples.len() < EXAMPLES {
-            examples.push(Example { key: cut(key), active: cut(active), candidate: cut(candidate) });
+        if examples.get(hook).map_or(0, Vec::len) < limit {
+            let Example { key, active, candidate } = example();
+            let example = Example { key: cut(key), active: cut(active), candidate: cut(candidate) };
+            examples.entry(hook.to_owned()).or_default().push(example);
         }
+        self.compared.fetch_add(1, Ordering::Relaxed);
+        self.different.fetch_add(1, Ordering::Relaxed);
     }
 
     /// An input was not compared, because the worker lags.
@@ -191,9 +215,17 @@ impl Comparison {
         self.by_hook.lock().clone()
     }
 
-    /// Returns the first inputs with different results.
+    /// Returns the first inputs with different results, shared evenly among the hooks, with scores last.
     pub(crate) fn examples(&self) -> Vec<Example> {
-        self.examples.lock().clone()
+        let by_hook = self.examples.lock();
+        let ranked = by_hook.iter().flat_map(|(hook, examples)| {
+            examples.iter().enumerate().map(move |(rank, example)| (rank, (hook == SCORE, hook), example))
+        });
+        let mut shown: Vec<_> = ranked.collect();
+        shown.sort_by_key(|(rank, hook, _)| (*rank, *hook));
+        shown.truncate(EXAMPLES);
+        shown.sort_by_key(|(rank, hook, _)| (*hook, *rank));
+        shown.into_iter().map(|(_, _, example)| example.clone()).collect()
     }
 }
 
@@ -285,5 +317,17 @@ mod tests {
             comparison.time_active(Duration::from_micros(5));
         }
         assert_eq!((with.numbers().active.count, without.numbers().active.count), (1, 0));
+    }
+
+    #[test]
+    fn frequent_differences_do_not_hide_a_rare_one() {
+        let comparison = Comparison::default();
+        for (hook, times) in [("score", 500), ("choice", 50), ("filter", 1)] {
+            let example =
+                || Example { key: hook.to_owned(), active: String::new(), candidate: String::new() };
+            (0..times).for_each(|_| comparison.differs_at(hook, 1, example));
+        }
+        let shown: Vec<String> = comparison.examples().into_iter().map(|example| example.key).collect();
+        assert_eq!(shown, [&["choice"; 7][..], &["filter"], &["score"; 2]].concat());
     }
 }

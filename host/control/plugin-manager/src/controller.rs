@@ -1,9 +1,10 @@
 //! The adapter that provides active controller plugins to the controller manager.
 //!
-//! A candidate is called through the running controller and gets the active revision's inputs, so the manager refuses a
-//! candidate that declares other watches or inputs. For a new plugin that starts in shadow, empty plans take the place
+//! A candidate is called through the running controller and gets the active revision's keys and objects, so the manager
+//! refuses a candidate that selects other objects. It may read other [`fields`] of them. For a new plugin that starts in shadow, empty plans take the place
 //! of the active revision's.
 
+pub(crate) mod fields;
 mod probe;
 mod trial;
 
@@ -11,6 +12,7 @@ use super::access;
 use super::comparison::Candidate;
 use super::health::{Health, MemoryUse, ORDINARY_BYTES};
 use super::set::{ActivePlugin, PluginSets};
+use fields::Narrowing;
 use orlop_apimachinery::UserInfo;
 use orlop_controller_manager::plan::Response;
 use orlop_controller_manager::{
@@ -34,6 +36,7 @@ struct Linked {
     plugin: Arc<Plugin<ControllerWorld>>,
     health: Arc<Health>,
     probe: Arc<Probe>,
+    narrowing: Arc<Narrowing>,
     revision: u64,
 }
 
@@ -52,6 +55,7 @@ struct LoadedController {
     slot: Slot<ControllerWorld>,
     health: Arc<Health>,
     probe: Arc<Probe>,
+    narrowing: Arc<Narrowing>,
     memory: MemoryUse,
     revision: u64,
 }
@@ -75,10 +79,12 @@ fn convert_error(error: &PluginError) -> PluginFailure {
 }
 
 impl Linked {
-    fn new(runtime: &Runtime, active: &ActivePlugin) -> Result<Self, PluginError> {
+    /// Links a revision whose requests are built by the declaration `shared`.
+    fn new(runtime: &Runtime, active: &ActivePlugin, shared: &Declaration) -> Result<Self, LinkError> {
+        let narrowing = Arc::new(Narrowing::new(&declaration(active)?, shared));
         let plugin = Arc::new(runtime.link(&active.compiled, active.options.clone())?);
         let probe = Arc::new(Probe::new(active.manifest()));
-        Ok(Self { plugin, health: active.health.clone(), probe, revision: active.revision })
+        Ok(Self { plugin, health: active.health.clone(), probe, narrowing, revision: active.revision })
     }
 
     fn loaded(&self) -> LoadedController {
@@ -86,6 +92,7 @@ impl Linked {
             slot: Slot::new(self.plugin.clone()),
             health: self.health.clone(),
             probe: self.probe.clone(),
+            narrowing: self.narrowing.clone(),
             memory: MemoryUse::new(self.health.clone()),
             revision: self.revision,
         }
@@ -96,6 +103,8 @@ impl LoadedController {
     /// Returns the plans for a request with `items` items. A failure is blamed on the plugin only if it fails the probe
     /// too.
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
+        let narrowed = self.narrowing.apply(request);
+        let request = narrowed.as_deref().unwrap_or(request);
         let began = Instant::now();
         let answer = self.call(request, items);
         self.health.latency.add(began.elapsed());
@@ -106,10 +115,11 @@ impl LoadedController {
                 self.memory.set(self.slot.instance().map_or(0, |(i, _)| i.memory_bytes()));
             }
             Err(error) => {
+                let keys = trial::describe_keys(request);
                 if request.len() > ORDINARY_BYTES * items.max(1) {
-                    self.health.count_oversized(error, None);
+                    self.health.count_oversized(error, keys.as_deref());
                 } else {
-                    self.health.count(error, None);
+                    self.health.count(error, keys.as_deref());
                 }
                 let probe = self.probe.clone();
                 if !probe.requests().any(|(request, items)| self.call(request, items).is_ok()) {
@@ -257,7 +267,25 @@ fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
     grants.filter(|g| !g.api_groups.is_empty() && !g.resources.is_empty() && !g.verbs.is_empty()).collect()
 }
 
-/// Links the active revision, or otherwise the candidate, and reads its declaration.
+/// Reads the declaration of a revision.
+pub(crate) fn declaration(plugin: &ActivePlugin) -> Result<Declaration, LinkError> {
+    let section = plugin.manifest().controller.as_ref().ok_or(LinkError::NotAController)?;
+    Ok(Declaration::parse(&section.0)?)
+}
+
+/// Returns the declaration by which the requests for a revision and its candidate are built.
+fn shared_declaration(
+    described: &ActivePlugin,
+    candidate: Option<&ActivePlugin>,
+) -> Result<Declaration, LinkError> {
+    let mut shared = declaration(described)?;
+    if let Some(candidate) = candidate {
+        fields::widen(&mut shared, &declaration(candidate)?);
+    }
+    Ok(shared)
+}
+
+/// Links the active revision, or otherwise the candidate.
 ///
 /// # Errors
 /// Fails if the plugin was built for another host, or declares something that this host does not support.
@@ -265,12 +293,11 @@ fn spec(
     runtime: &Runtime,
     active: Option<&ActivePlugin>,
     described: &ActivePlugin,
+    declaration: Declaration,
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
 ) -> Result<ControllerSpec, LinkError> {
     let manifest = described.manifest();
-    let section = manifest.controller.as_ref().ok_or(LinkError::NotAController)?;
-    let declaration = Declaration::parse(&section.0)?;
-    let active = active.map(|a| Linked::new(runtime, a)).transpose()?;
+    let active = active.map(|a| Linked::new(runtime, a, &declaration)).transpose()?;
     let memory = described.options.limits.memory_bytes;
     let plugin = Arc::new(WasmController { declaration, active, memory, trial });
     // For a user plugin, the API server checks the actual grants, because it knows the roles.
@@ -284,7 +311,7 @@ fn spec(
 
 /// A revision could not be prepared for the controller manager.
 #[derive(Debug, thiserror::Error)]
-enum LinkError {
+pub(crate) enum LinkError {
     #[error("the manifest has no controller section")]
     NotAController,
     #[error(transparent)]
@@ -299,7 +326,8 @@ enum LinkError {
 struct Running {
     /// Identifies the active revision, or the candidate if there is none.
     revision: u64,
-    name: String,
+    /// The declaration by which its requests are built.
+    declaration: Declaration,
     trial: Arc<RwLock<Option<Arc<Trial>>>>,
 }
 
@@ -315,7 +343,7 @@ impl Running {
             return;
         }
         let trial = candidate.and_then(|candidate| {
-            let linked = Linked::new(runtime, &candidate.plugin).map_err(LinkError::from);
+            let linked = Linked::new(runtime, &candidate.plugin, &self.declaration);
             let made = linked.and_then(|l| Trial::start(candidate.clone(), l).map_err(LinkError::from));
             made.inspect_err(|error| {
                 tracing::warn!(plugin = object, %error, "failed to start the candidate of a controller plugin");
@@ -347,25 +375,32 @@ pub(crate) async fn follow(
         running.retain(|object, controller| {
             let stays = wanted.contains_key(object.as_str());
             if !stays {
-                manager.remove(&controller.name);
+                manager.remove(&controller.declaration.name);
             }
             stays
         });
         for (object, (active, described)) in wanted {
             // A candidate without an active revision keeps its revision when it is promoted, so include the role.
             let revision = described.revision * 2 + u64::from(active.is_some());
-            if running.get(object).is_none_or(|r| r.revision != revision) {
+            let shared = shared_declaration(described, candidates.get(object).map(|c| &*c.plugin));
+            let is_current =
+                |r: &Running| r.revision == revision && shared.as_ref().is_ok_and(|s| *s == r.declaration);
+            if !running.get(object).is_some_and(is_current) {
                 let trial = Arc::default();
-                match spec(&runtime, active, described, Arc::clone(&trial)) {
+                match shared.and_then(|shared| spec(&runtime, active, described, shared, Arc::clone(&trial)))
+                {
                     Ok(spec) => {
-                        let name = spec.plugin.declaration().name.clone();
-                        let made = Running { revision, name: name.clone(), trial };
+                        let declaration = spec.plugin.declaration().clone();
+                        let name = declaration.name.clone();
+                        let made = Running { revision, declaration, trial };
+                        // The candidate must not miss the keys that are reconciled at the start.
+                        made.start_trial(&runtime, object, candidates.get(object).copied());
                         if let Some(before) = running.insert(object.to_owned(), made)
-                            && before.name != name
+                            && before.declaration.name != name
                             // Another plugin may have taken the name that this one gave up.
-                            && !running.values().any(|other| other.name == before.name)
+                            && !running.values().any(|other| other.declaration.name == before.declaration.name)
                         {
-                            manager.remove(&before.name);
+                            manager.remove(&before.declaration.name);
                         }
                         manager.apply(spec);
                     }

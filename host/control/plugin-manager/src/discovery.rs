@@ -1,31 +1,37 @@
 //! Tracks the resources that the API serves.
 //!
-//! Discovery runs once, and again when CustomResourceDefinitions change.
+//! Discovery runs once, again when CustomResourceDefinitions change, and periodically while a plugin lacks a resource.
+//! A resource is served only some time after its definition changes, and an aggregated API has no definition.
 
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
 use parking_lot::RwLock;
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
-/// The delay before failed discovery is retried.
-const RETRY: Duration = Duration::from_secs(5);
+/// The delay before failed discovery is retried, and between two looks for a missing resource.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// The latest discovery result.
 #[derive(Default)]
 pub(crate) struct Discovery {
     served: RwLock<Option<HashSet<Gvr>>>,
+    /// Whether a resource was found missing since the last discovery.
+    is_wanted: AtomicBool,
 }
 
 impl Discovery {
     /// Whether the API is known not to serve a resource.
     pub(crate) fn lacks(&self, gvr: &Gvr) -> bool {
-        self.served.read().as_ref().is_some_and(|served| !served.contains(gvr))
+        let lacks = self.served.read().as_ref().is_some_and(|served| !served.contains(gvr));
+        self.is_wanted.fetch_or(lacks, Ordering::Relaxed);
+        lacks
     }
 
     /// Keeps the result up to date until `cancel` fires, and notifies `changed` of changes.
@@ -47,11 +53,14 @@ impl Discovery {
                 match client.resources().await {
                     Ok(resources) => {
                         let served = Some(resources.into_iter().map(|resource| resource.gvr).collect());
-                        if *self.served.read() != served {
+                        // The manager then asks again for the resources that are still missing.
+                        if self.is_wanted.swap(false, Ordering::Relaxed) || *self.served.read() != served {
                             *self.served.write() = served;
                             changed.notify_one();
                         }
-                        defined.notified().await;
+                        while tokio::time::timeout(RETRY, defined.notified()).await.is_err()
+                            && !self.is_wanted.load(Ordering::Relaxed)
+                        {}
                     }
                     Err(error) => {
                         tracing::warn!(%error, "the resources of the API could not be discovered, retrying");

@@ -46,6 +46,7 @@ pub mod selection;
 mod set;
 mod system;
 pub mod tap;
+mod views;
 pub mod vocabulary;
 
 pub use manager::Builtins;

@@ -53,7 +53,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -527,7 +527,8 @@ impl PluginManager {
         let (request, progress) = self.request(name, spec, kept, serial);
         self.with_entry(name, |entry| {
             entry.staged = Some(fingerprint);
-            entry.staging = Some(Staging { serial, progress: progress.clone(), generation, at_once });
+            let (progress, began) = (progress.clone(), Instant::now());
+            entry.staging = Some(Staging { serial, progress, generation, began, at_once });
         });
         let stager = self.stager.clone();
         let staging = async move { stager.stage(request, &progress).await };

@@ -64,12 +64,17 @@ pub fn unknown(manifest: &Manifest) -> Vec<String> {
     found.0
 }
 
-/// Returns the custom resources that a controller waits for. A CustomResourceDefinition may define them now or later.
-pub(crate) fn custom(manifest: &Manifest) -> Vec<Gvr> {
+/// Returns the resources that a plugin watches or looks up. The API may serve them now or later.
+pub(crate) fn resources(manifest: &Manifest) -> Vec<Gvr> {
     let declaration = manifest.controller.as_ref().and_then(|c| Declaration::parse(&c.0).ok());
-    let named = declaration.as_ref().and_then(named_resources).unwrap_or_default();
-    let is_custom = |gvr: &Gvr| vocabulary::resource(&gvr.api_version(), &gvr.resource) == Ok(Known::Foreign);
-    named.into_iter().filter(is_custom).collect()
+    let mut all = declaration.as_ref().and_then(named_resources).unwrap_or_default();
+    let watches = manifest.scheduler.iter().flat_map(|section| &section.watches);
+    all.extend(watches.map(|watch| Gvr::from_api_version(&watch.api_version, &watch.resource)));
+    let context = manifest.admission.iter().flat_map(|section| &section.context);
+    all.extend(context.map(|context| Gvr::from_api_version(&context.api_version, &context.resource)));
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// Returns the type of a built-in resource.

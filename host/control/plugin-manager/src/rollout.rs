@@ -88,8 +88,8 @@ pub(crate) enum RolloutError {
     )]
     Cloud,
     #[error(
-        "the plugin implements only {hooks}, which a single plugin handles alone, and it has no active \
-         revision to compare with; remove spec.rollout"
+        "the plugin implements only {hooks}, which cannot be compared while it has no active revision; \
+         remove spec.rollout"
     )]
     OnlyExclusiveHooks { hooks: String },
     #[error(
@@ -100,10 +100,15 @@ pub(crate) enum RolloutError {
     #[error("a {candidate} plugin cannot be compared with a {active} plugin; remove spec.rollout")]
     DifferentKind { candidate: orlop_plugin::Kind, active: orlop_plugin::Kind },
     #[error(
-        "the new revision has a different name than the active one, or declares other hooks, columns, \
-         fields or watches, so they cannot be given the same input; remove spec.rollout"
+        "`{part}` in the new revision's manifest differs from the active revision's, so the two cannot be \
+         given the same input; remove spec.rollout"
     )]
-    DifferentDeclaration,
+    DifferentDeclaration { part: &'static str },
+    #[error(
+        "`{part}` in the new revision's manifest differs from the active revision's, which only a shadow \
+         supports; remove spec.rollout.canary"
+    )]
+    DifferentCanary { part: &'static str },
     #[error(
         "the new revision may write, and the active revision writes as another user because only one of \
          them is built in; remove spec.rollout.canary"
@@ -114,11 +119,6 @@ pub(crate) enum RolloutError {
          remove spec.rollout.canary, or give the grants to both"
     )]
     DifferentGrants,
-    #[error(
-        "the new revision watches or reads other objects than the active one, so they cannot be given the \
-         same input; remove spec.rollout"
-    )]
-    DifferentInputs,
 }
 
 /// The next step for a candidate.

@@ -7,7 +7,7 @@ use orlop_scheduler::columns;
 use orlop_scheduler::framework::{Descriptor, DescriptorError};
 
 /// The valid values of `events`; see `wit/scheduler`.
-const EVENTS: [&str; 11] = [
+const EVENTS: [&str; 12] = [
     "node/add",
     "node/delete",
     "node/update-allocatable",
@@ -15,6 +15,7 @@ const EVENTS: [&str; 11] = [
     "node/update-taints",
     "node/update-images",
     "node/update-declared-features",
+    "node/update-usage",
     "pod/add",
     "pod/delete",
     "pod/update",

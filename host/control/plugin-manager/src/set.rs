@@ -68,7 +68,7 @@ impl ActivePlugin {
 
     /// Returns the hooks at which it is not called while it has no active revision.
     pub(crate) fn left_out(&self) -> Vec<&str> {
-        self.hooks().filter(|hook| EXCLUSIVE_HOOKS.contains(hook)).collect()
+        self.hooks().filter(|hook| EXCLUSIVE_HOOKS.contains(hook) || *hook == "rebalance").collect()
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -100,7 +100,7 @@ pub(crate) struct Facts {
     pub(crate) signed_by: Option<String>,
     /// The unknown names in the manifest; see [`super::manifest_names`].
     pub(crate) unknown: Vec<String>,
-    /// The custom resources that it waits for.
+    /// The resources that a custom plugin watches or looks up.
     pub(crate) custom: Vec<Gvr>,
     /// The permissions that it must be granted.
     pub(crate) needs: Vec<Permission>,

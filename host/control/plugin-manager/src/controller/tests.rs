@@ -109,9 +109,11 @@ impl Bench {
         let old = publisher(runtime, OLD);
         let candidate = Arc::new(Candidate { plugin: new, mode, comparison: Arc::default(), serial: 0 });
         let trial = Arc::default();
-        let spec = spec(runtime, active.then_some(&*old), &old, Arc::clone(&trial)).unwrap();
+        let declaration = shared_declaration(&old, Some(&candidate.plugin)).unwrap();
+        let spec =
+            spec(runtime, active.then_some(&*old), &old, declaration.clone(), Arc::clone(&trial)).unwrap();
         assert_eq!(spec.user, "system:plugin:publisher");
-        let running = Running { revision: 1, name: "publisher".into(), trial };
+        let running = Running { revision: 1, declaration, trial };
         running.start_trial(runtime, "publisher", Some(&candidate));
         Self { candidate, instance: spec.plugin.instantiate().unwrap() }
     }

@@ -126,6 +126,20 @@ fn keys(request: &[u8]) -> Vec<String> {
     items.into_iter().map(key_of).collect()
 }
 
+/// Names the keys of a request on which a plugin failed.
+pub(super) fn describe_keys(request: &[u8]) -> Option<String> {
+    const SHOWN: usize = 3;
+    let keys = keys(request);
+    Some(match keys.as_slice() {
+        [] => return None,
+        [key] => key.clone(),
+        keys => {
+            let more = if keys.len() > SHOWN { ", …" } else { "" };
+            format!("one of {}{more}", keys.get(..SHOWN).unwrap_or(keys).join(", "))
+        }
+    })
+}
+
 #[derive(Deserialize)]
 struct Answer<'a> {
     #[serde(borrow)]
@@ -239,6 +253,8 @@ mod tests {
             split.merge(plans(r#"{"plans":[{"n":2}]}"#, 1), plans(r#"{"plans":[{"n":1},{"n":3}]}"#, 2));
         let merged: Value = serde_json::from_slice(&merged).unwrap();
         assert_eq!(merged, json!({ "plans": [{ "n": 1 }, { "n": 2 }, { "n": 3 }] }));
+        assert_eq!(describe_keys(&split.candidates).unwrap(), "y");
+        assert_eq!(describe_keys(REQUEST).unwrap(), "one of a/x, y, b/z");
         assert!(super::split(REQUEST, |_| false).is_none());
         assert!(super::split(REQUEST, |_| true).unwrap().others.is_none());
         assert!(super::plans(br#"{"plans":[{}]}"#, 2).is_err());

@@ -20,6 +20,8 @@ const FIRST_RETRY: Duration = Duration::from_secs(5);
 /// The delay for the first retries after a missing permission.
 const FAST_RETRY: Duration = Duration::from_secs(2);
 const FAST_RETRIES: u32 = 60;
+/// How long an update may load before the status says so.
+const SLOW_STAGING: Duration = Duration::from_millis(400);
 const LAST_RETRY: Duration = Duration::from_secs(300);
 
 /// The state of one plugin.
@@ -97,6 +99,7 @@ pub(super) struct Staging {
     pub(super) serial: u64,
     pub(super) progress: Arc<Progress>,
     pub(super) generation: i64,
+    pub(super) began: Instant,
     /// Whether shadow and canary are skipped.
     pub(super) at_once: bool,
 }
@@ -287,7 +290,11 @@ impl Entry {
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
         if let Some(newest) = tried.or(self.active.as_ref()) {
             standing.note_unknown_names(&newest.facts.unknown);
-            standing.note_awaited_resources(&newest.facts.custom, discovery);
+            let unserved = newest.facts.custom.iter().filter(|gvr| discovery.lacks(gvr));
+            standing.note_unserved(
+                newest.manifest().kind,
+                &unserved.map(ToString::to_string).collect::<Vec<_>>(),
+            );
         }
         let refused = self.rejected.as_ref().filter(|_| standing.reason == FORBIDDEN).map(|r| &r.facts);
         let newest = refused.or(tried.or(self.active.as_ref()).map(|plugin| &plugin.facts));
@@ -295,7 +302,11 @@ impl Entry {
         if let Some(staging) = &self.staging {
             standing.stage = staging.progress.stage();
             if standing.state == State::Loading {
-                standing.message = format!("in stage {}", standing.stage.as_str());
+                standing.message = standing.stage.activity().to_owned();
+            }
+            // Most updates take milliseconds, which is not worth a write.
+            if self.generation == 0 || staging.began.elapsed() >= SLOW_STAGING {
+                standing.loading = staging.generation;
             }
         }
         standing

@@ -1,14 +1,14 @@
 //! Reports to users through the `status` of the `Plugin` object and through Events.
 
 use super::stage::Stage;
-use crate::discovery::Discovery;
 use crate::object::PLUGINS;
 use crate::set::ActivePlugin;
-use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_apimachinery::{Object, Reason};
 use orlop_client::write::Reference;
 use orlop_client::{
     ApiClient, ApiError, Cache, EventRecorder, Occurrence, PatchType, ResourceRef, WriteOptions,
 };
+use orlop_plugin::Kind;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,13 +26,16 @@ const MASTERS: usize = 16;
 /// The message of a healthy active plugin.
 const ACTIVE: &str = "active";
 
+/// The reason of the conditions about resources that the API does not serve.
+const NOT_SERVED: &str = "NotServed";
+
 /// The field manager that writes the status.
 pub(super) const MANAGER: &str = "orlop-plugin-manager";
 
 /// `status.state`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Being staged for the first time.
+    /// The requested revision is being staged. The previous one stays active.
     #[default]
     Loading,
     /// The requested revision is called, and its results are compared with the active one's.
@@ -41,6 +44,8 @@ pub(crate) enum State {
     Canary,
     /// The requested revision is active.
     Active,
+    /// The requested revision is a controller that cannot start until the API serves its resources.
+    Waiting,
     /// The requested revision was refused, and the previous one stays active.
     Refused,
     /// The requested revision failed too often or exceeded a budget, and the previous one replaced it.
@@ -59,6 +64,7 @@ impl State {
             Self::Shadow => "Shadow",
             Self::Canary => "Canary",
             Self::Active => "Active",
+            Self::Waiting => "Waiting",
             Self::Refused => "Refused",
             Self::RolledBack => "RolledBack",
             Self::Suspended => "Suspended",
@@ -92,6 +98,8 @@ pub(crate) struct PluginStatus {
     pub(crate) canary: Value,
     /// The unknown names in the manifest.
     pub(crate) unknown: String,
+    /// Which of its resources are not served, and the effect. Empty if all are.
+    pub(crate) unserved: String,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
     /// The profiles that enable it, or `None` while the scheduler does not know it.
@@ -100,6 +108,8 @@ pub(crate) struct PluginStatus {
     pub(crate) needs: Value,
     /// The object's generation, or 0 if it has not been reconciled yet.
     pub(crate) generation: i64,
+    /// The generation that is being staged, or 0.
+    pub(crate) loading: i64,
     /// Whether this master writes the plugin's status. Other masters write only their own entry.
     pub(crate) leads: bool,
 }
@@ -174,15 +184,25 @@ impl PluginStatus {
         }
     }
 
-    /// Notes that the plugin is active but idle until its resources are served.
-    pub(super) fn note_awaited_resources(&mut self, custom: &[Gvr], discovery: &Discovery) {
-        let absent: Vec<String> =
-            custom.iter().filter(|gvr| discovery.lacks(gvr)).map(ToString::to_string).collect();
-        if !absent.is_empty() && self.state == State::Active && self.message == ACTIVE {
-            self.message = format!(
-                "active, but waiting for {}: no CustomResourceDefinition defines that resource",
-                absent.join(", ")
-            );
+    /// Notes the resources that the plugin reads and the API does not serve. A controller waits for them; other plugins
+    /// are called without their objects.
+    pub(super) fn note_unserved(&mut self, kind: Kind, resources: &[String]) {
+        if resources.is_empty() {
+            return;
+        }
+        let effect = match kind {
+            Kind::Controller => "the controller cannot start",
+            _ => "the plugin receives no such objects",
+        };
+        self.unserved = format!(
+            "the API does not serve {}, so {effect}; install the CustomResourceDefinition, or correct the manifest",
+            resources.join(", ")
+        );
+        if kind == Kind::Controller && self.state == State::Active {
+            (self.state, self.reason) = (State::Waiting, NOT_SERVED);
+            self.message.clone_from(&self.unserved);
+        } else {
+            self.note_uncalled(&self.unserved.clone());
         }
     }
 
@@ -244,6 +264,20 @@ impl PluginStatus {
             ..s.clone()
         };
         bare(self) == bare(other)
+    }
+
+    /// Whether a spec is being staged on which the object's status has no verdict. Retries and restarts do not count.
+    fn is_loading(&self, object: &Object) -> bool {
+        self.loading > self.generation && self.loading.unsigned_abs() > number(object, "observedGeneration")
+    }
+
+    /// Returns the fields of the status that show the progress of a staging.
+    fn loading_fields(&self) -> Value {
+        let mut message = self.stage.activity().to_owned();
+        if !self.active_digest.is_empty() {
+            message = format!("{message}; {} stays active", self.active_digest);
+        }
+        json!({ "state": State::Loading.as_str(), "stage": self.stage.as_str(), "message": message })
     }
 
     fn ready(&self) -> &'static str {
@@ -315,7 +349,8 @@ impl Reporter {
             // Without an object there is nothing to write to; its creation will wake us.
             let Some(object) = cache.get("", name) else { continue };
             let told = self.told.get(name).filter(|told| *told.uid == *object.uid());
-            if told.is_some_and(|t| t.standing == *standing) || standing.generation == 0 {
+            let is_known = standing.generation > 0 || standing.leads && standing.is_loading(&object);
+            if told.is_some_and(|t| t.standing == *standing) || !is_known {
                 continue;
             }
             if told.is_some_and(|t| {
@@ -334,7 +369,7 @@ impl Reporter {
                 }
                 continue;
             }
-            if news && standing.leads {
+            if news && standing.leads && standing.generation > 0 {
                 self.announce(&object, standing);
             }
             let (uid, standing) = (object.uid().into(), standing.clone());
@@ -375,7 +410,13 @@ impl Reporter {
             }
             return self.patch(object, json!({ "masters": masters(object, mine) })).await;
         }
-        let status = json!({
+        let loading = standing.is_loading(object).then(|| standing.loading_fields());
+        if let Some(loading) = loading.clone().filter(|_| standing.generation == 0) {
+            // After a restart, the other fields still describe the revision that is to be restored.
+            return self.patch(object, loading).await;
+        }
+        let before = object.to_value();
+        let mut status = json!({
             "observedGeneration": standing.generation,
             "state": standing.state.as_str(),
             "stage": standing.stage.as_str(),
@@ -389,11 +430,14 @@ impl Reporter {
             "failures": standing.failures,
             "profiles": standing.profiles,
             "needs": standing.needs,
-            "shadow": standing.shadow,
-            "canary": standing.canary,
+            "shadow": replacing(&before["status"]["shadow"], &standing.shadow),
+            "canary": replacing(&before["status"]["canary"], &standing.canary),
             "masters": masters(object, mine),
             "conditions": conditions(object, standing),
         });
+        for (field, value) in loading.as_ref().and_then(Value::as_object).into_iter().flatten() {
+            status[field] = value.clone();
+        }
         self.patch(object, status).await
     }
 
@@ -412,6 +456,7 @@ impl Reporter {
             State::Shadow => "PluginShadow",
             State::Canary => "PluginCanary",
             State::Active => "PluginActivated",
+            State::Waiting => "PluginWaiting",
             State::Refused => "PluginRefused",
             State::RolledBack => "PluginRolledBack",
             State::Suspended => "PluginSuspended",
@@ -443,6 +488,18 @@ impl Reporter {
             ..Occurrence::default()
         });
     }
+}
+
+/// Returns the merge patch that replaces `old` with `new`, so that no metric of an earlier rollout remains.
+fn replacing(old: &Value, new: &Value) -> Value {
+    let mut patch = new.clone();
+    if let (Value::Object(old), Value::Object(patch)) = (old, &mut patch) {
+        for (name, old) in old {
+            let value = patch.get(name).map_or(Value::Null, |new| replacing(old, new));
+            patch.insert(name.clone(), value);
+        }
+    }
+    patch
 }
 
 /// Whether a master's entry is already up to date. Null fields are absent in the object.
@@ -477,6 +534,9 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     let mut all = vec![("Ready", standing.ready(), reason, standing.message.clone())];
     if !standing.unknown.is_empty() {
         all.push(("NamesKnown", "False", "UnknownNames", standing.unknown.clone()));
+    }
+    if !standing.unserved.is_empty() {
+        all.push(("ResourcesServed", "False", NOT_SERVED, standing.unserved.clone()));
     }
     if let Some(why) = &standing.weakened {
         all.push(("Enforcing", "False", "Weakened", why.clone()));

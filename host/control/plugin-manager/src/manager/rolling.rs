@@ -7,11 +7,14 @@ use super::revisions::ROLLED_BACK;
 use super::stage::Stage;
 use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Comparison, Mode};
+use crate::controller::{self, fields};
 use crate::object::StageError;
 use crate::rollout::{Outcome, RolloutError};
 use crate::set::ActivePlugin;
+use crate::{sections, views};
 use orlop_plugin::Kind;
 use orlop_plugin::manifest::Permission;
+use orlop_scheduler::framework::Descriptor;
 use std::sync::Arc;
 
 /// What the manager does with a candidate.
@@ -20,6 +23,33 @@ enum Step {
     Enter(Mode),
     Activate,
     Abandon(&'static str, String),
+}
+
+/// Checks that a candidate can be called with the input of the active revision.
+fn check_declarations(
+    active: &ActivePlugin,
+    candidate: &ActivePlugin,
+    has_canary: bool,
+) -> Result<(), RolloutError> {
+    let (as_shadow, as_canary) = if let (Some(a), Some(b)) = (descriptor(active), descriptor(candidate)) {
+        let differs = active.manifest().scheduler != candidate.manifest().scheduler;
+        (views::conflict(&a, &b), differs.then_some("scheduler"))
+    } else if let (Ok(a), Ok(b)) = (controller::declaration(active), controller::declaration(candidate)) {
+        (fields::conflict(&a, &b, false), fields::conflict(&a, &b, true))
+    } else {
+        (None, None)
+    };
+    match (as_shadow, as_canary) {
+        (Some(part), _) => Err(RolloutError::DifferentDeclaration { part }),
+        (None, Some(part)) if has_canary => Err(RolloutError::DifferentCanary { part }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the descriptor of a scheduler plugin.
+fn descriptor(plugin: &ActivePlugin) -> Option<Descriptor> {
+    let manifest = Some(plugin.manifest()).filter(|manifest| manifest.kind == Kind::Scheduler)?;
+    sections::descriptor(manifest).ok()
 }
 
 impl PluginManager {
@@ -48,12 +78,7 @@ impl PluginManager {
                     RolloutError::DifferentKind { candidate: kind, active: active.manifest().kind }.into()
                 );
             }
-            if kind == Kind::Scheduler
-                && (active.name(), &active.manifest().scheduler)
-                    != (plugin.name(), &plugin.manifest().scheduler)
-            {
-                return Err(RolloutError::DifferentDeclaration.into());
-            }
+            check_declarations(active, plugin, has_canary)?;
             let writes = |p: &ActivePlugin| p.hooks().any(|hook| ["pre-bind", "bind"].contains(&hook));
             if has_canary && active.builtin != plugin.builtin && writes(plugin) {
                 return Err(RolloutError::DifferentUser.into());
@@ -62,9 +87,6 @@ impl PluginManager {
             let acts = kind == Kind::Controller || writes(plugin);
             if has_canary && acts && !active.builtin && !active.grants.iter().all(holds) {
                 return Err(RolloutError::DifferentGrants.into());
-            }
-            if kind == Kind::Controller && active.manifest().controller != plugin.manifest().controller {
-                return Err(RolloutError::DifferentInputs.into());
             }
         }
         self.enter(name, plugin, mode);
@@ -77,7 +99,7 @@ impl PluginManager {
         self.with_entry(name, |entry| {
             let before = std::mem::take(&mut entry.standing);
             let comparison = match entry.active {
-                Some(_) => Comparison::default(),
+                Some(_) => Comparison::default().with_candidate_reads(descriptor(plugin)),
                 None => Comparison::without_active(),
             };
             let candidate =
@@ -154,7 +176,16 @@ impl PluginManager {
         }
         for (name, candidate, step) in steps {
             match step {
-                Step::Enter(mode) => self.enter(&name, &candidate.plugin, mode),
+                Step::Enter(mode) => {
+                    // The canary may have been added to the rollout after the candidate was admitted.
+                    let active = self.with_entry(&name, |entry| entry.active.clone());
+                    match active.map(|active| check_declarations(&active, &candidate.plugin, true)) {
+                        Some(Err(error)) => {
+                            self.abandon(&name, &candidate, "Incomparable", &error.to_string())
+                        }
+                        _ => self.enter(&name, &candidate.plugin, mode),
+                    }
+                }
                 Step::Activate => self.activate(&name, candidate.plugin.clone()),
                 Step::Abandon(reason, cause) => self.abandon(&name, &candidate, reason, &cause),
             }

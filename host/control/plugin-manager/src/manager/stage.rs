@@ -67,6 +67,16 @@ impl Stage {
             Self::Standby => "Standby",
         }
     }
+
+    /// Describes what happens in a stage before activation.
+    pub(super) const fn activity(self) -> &'static str {
+        match self {
+            Self::Fetch => "fetching the module",
+            Self::Verify => "verifying the module",
+            Self::Compile => "compiling the module",
+            _ => "starting the plugin",
+        }
+    }
 }
 
 /// The progress of a staging, which is readable during and after it.
@@ -329,7 +339,8 @@ fn verify(
     };
     let (kind, world, names) = (manifest.kind, manifest.world.clone(), Names::of(&manifest));
     let unknown = if spec.is_builtin() { Vec::new() } else { manifest_names::unknown(&manifest) };
-    let custom = manifest_names::custom(&manifest);
+    // Built-in plugins are designed to work without their optional resources.
+    let custom = if spec.is_builtin() { Vec::new() } else { manifest_names::resources(&manifest) };
     if kind != Kind::Admission && !spec.selection()?.is_everything() {
         let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
         return Err(

@@ -6,6 +6,7 @@ mod newcomers;
 mod reporting;
 mod rollback;
 mod rollouts;
+mod states;
 mod trust;
 
 use super::*;

@@ -106,5 +106,5 @@ fn custom_resources_are_not_checked() {
         "controller": controller,
     });
     let manifest = Manifest::parse(manifest.to_string().as_bytes()).unwrap();
-    assert_eq!(custom(&manifest), [Gvr::new("example.org", "v1", "websites")]);
+    assert!(resources(&manifest).contains(&Gvr::new("example.org", "v1", "websites")));
 }

@@ -26,7 +26,7 @@ async fn an_impossible_first_rollout_is_refused_with_a_reason() {
     let cluster = Cluster::start(used_api()).await;
     let (shadow, canary) = (json!({ "shadow": {} }), json!({ "canary": {} }));
     for (hooks, rollout, words) in [
-        (r#""queue-sort""#, &shadow, "implements only queue-sort, which a single plugin handles alone"),
+        (r#""queue-sort""#, &shadow, "implements only queue-sort, which cannot be compared"),
         (r#""bind", "post-filter""#, &shadow, "remove spec.rollout"),
         (
             r#""filter", "bind""#,

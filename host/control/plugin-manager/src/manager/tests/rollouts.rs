@@ -249,7 +249,13 @@ async fn a_signature_is_required_if_the_policy_says_so() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_canary_that_writes_needs_the_grants_of_the_active_revision() {
     use orlop_plugin_fixtures::controller::{ONE, clerk};
-    let cluster = Cluster::start(used_api()).await;
+    let api = used_api();
+    api.serve(vec![MemoryApi::describe(
+        &orlop_apimachinery::Gvr::new("", "v1", "configmaps"),
+        "ConfigMap",
+        true,
+    )]);
+    let cluster = Cluster::start(api).await;
     let spec = |first: &str, verbs: &[&str], rollout: Value| {
         let grants = json!([{ "apiGroups": [""], "resources": ["configmaps"], "verbs": verbs }]);
         json!({ "source": inline(&clerk(ONE, first)), "grants": grants, "rollout": rollout })

@@ -8,8 +8,8 @@ use orlop_scheduler::framework::{
     SchedulerPlugin, Stale, Synced, Verdict,
 };
 
-/// The hooks that are not declared.
-const EXCLUSIVE_HOOKS: Hooks = Hooks::QUEUE_SORT.or(Hooks::POST_FILTER).or(Hooks::BIND);
+/// The hooks that are not declared. Rebalancing has no neutral result: a baseline would either cause or veto evictions.
+const LEFT_OUT: Hooks = Hooks::QUEUE_SORT.or(Hooks::POST_FILTER).or(Hooks::BIND).or(Hooks::REBALANCE);
 
 /// The neutral baseline plugin.
 pub(in crate::scheduler) struct Absent {
@@ -22,7 +22,7 @@ pub(in crate::scheduler) struct Absent {
 impl Absent {
     /// Creates the baseline for a plugin with this descriptor.
     pub(in crate::scheduler) fn new(mut descriptor: Descriptor, user: String) -> Self {
-        descriptor.hooks = Hooks(descriptor.hooks.0 & !EXCLUSIVE_HOOKS.0);
+        descriptor.hooks = Hooks(descriptor.hooks.0 & !LEFT_OUT.0);
         Self { descriptor, user, slots: 0 }
     }
 

@@ -6,9 +6,10 @@
 use super::follower::{Answer, Follower, answer_of};
 use super::{Open, SyncState};
 use crate::comparison::Comparison;
+use crate::views::{self, View};
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Choice, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement,
-    PluginError, Prepared, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    PluginError, Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -31,6 +32,10 @@ type Task = Box<dyn FnOnce(&mut Follower) + Send>;
 /// The active revision and its shadow, as one plugin.
 pub(crate) struct Shadow {
     active: Box<dyn SchedulerPlugin>,
+    /// Declares what either revision reads. The views select the part of each.
+    descriptor: Descriptor,
+    active_view: View,
+    candidate_view: Arc<View>,
     comparison: Arc<Comparison>,
     tasks: SyncSender<(usize, Task)>,
     /// The size of the queued calls in bytes.
@@ -60,7 +65,12 @@ impl Shadow {
     ) -> std::io::Result<Self> {
         let (tasks, inbox) = sync_channel(QUEUE);
         let (waiting, lost, over) = (Arc::default(), Arc::default(), Arc::default());
+        let candidate = comparison.candidate_reads().unwrap_or_else(|| active.descriptor());
+        let descriptor = views::widen(active.descriptor(), candidate);
         let mut this = Self {
+            active_view: View::new(active.descriptor(), &descriptor),
+            candidate_view: Arc::new(View::new(candidate, &descriptor)),
+            descriptor,
             active,
             comparison: comparison.clone(),
             tasks,
@@ -109,12 +119,15 @@ impl Shadow {
         &mut self,
         what: impl FnOnce() -> String,
         is_known: bool,
-        question: impl Fn(&mut dyn SchedulerPlugin) -> Result<T, PluginError> + Send + 'static,
+        question: impl Fn(&mut dyn SchedulerPlugin, &View) -> Result<T, PluginError> + Send + 'static,
     ) -> Result<T, PluginError> {
-        let (answer, took) = timed(|| question(self.active.as_mut()));
+        let (answer, took) = timed(|| question(self.active.as_mut(), &self.active_view));
         if is_known && self.follows(true) {
             let (what, active): (String, Answer<T>) = (what(), answer_of(&answer));
-            self.send(1024, move |follower| follower.compare(&what, active, took, question));
+            let view = self.candidate_view.clone();
+            self.send(1024, move |follower| {
+                follower.compare(&what, active, took, |plugin| question(plugin, &view))
+            });
         }
         answer
     }
@@ -128,7 +141,7 @@ impl Shadow {
     ) -> Result<T, PluginError> {
         let copy = pod.to_vec();
         let what = || format!("{hook} {}", String::from_utf8_lossy(pod));
-        self.ask(what, true, move |plugin| question(plugin, &copy))
+        self.ask(what, true, move |plugin, view| question(plugin, &view.pod(&copy)))
     }
 
     /// Like [`Self::ask`], for a pod that is being placed, which the candidate may not know.
@@ -141,7 +154,7 @@ impl Shadow {
         self.newest = self.newest.max(at.pod);
         let placement = at.clone();
         let what = || format!("{hook} {}/{} on {}", at.namespace, at.name, at.node);
-        self.ask(what, at.pod > self.since, move |plugin| question(plugin, &placement))
+        self.ask(what, at.pod > self.since, move |plugin, view| question(plugin, &view.placement(&placement)))
     }
 }
 
@@ -184,7 +197,7 @@ fn timed<T>(question: impl FnOnce() -> T) -> (T, Duration) {
 
 impl SchedulerPlugin for Shadow {
     fn descriptor(&self) -> &Descriptor {
-        self.active.descriptor()
+        &self.descriptor
     }
 
     fn user(&self) -> &str {
@@ -219,7 +232,8 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
-        self.expected = self.comparison.is_without_active().then(checksum);
+        let is_unreported = self.comparison.is_without_active() || !self.active_view.has_all_columns();
+        self.expected = is_unreported.then(checksum);
     }
 
     fn follows_choices(&mut self) -> bool {
@@ -261,14 +275,21 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn sync(&mut self, delta: &Delta) -> Result<Synced, PluginError> {
-        let answer = self.active.sync(delta);
+        let mut answer = self.active.sync(&self.active_view.delta(delta));
+        if let Ok(synced) = &mut answer
+            && !self.active_view.has_all_columns()
+        {
+            synced.checksum = 0;
+        }
         let follows = self.follows(false);
         let resumes = self.sync_state == SyncState::Resuming && delta.full;
         if follows || resumes {
             self.sync_state = SyncState::Following;
             let reported = answer.as_ref().map_or(0, |synced| synced.checksum);
             let (copy, expected) = (delta.clone(), self.expected.take().unwrap_or(reported));
-            self.send(weight(delta), move |follower| follower.sync(&copy, expected));
+            let view = self.candidate_view.clone();
+            let expected = if view.has_all_columns() { expected } else { 0 };
+            self.send(weight(delta), move |follower| follower.sync(&view.delta(&copy), expected));
         }
         if resumes {
             self.since = self.newest;
@@ -280,8 +301,8 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Prepared, PluginError> {
-        let answer = self.active.prepare(class, pod);
-        let pod: Arc<[u8]> = pod.into();
+        let answer = self.active.prepare(class, &self.active_view.pod(pod));
+        let pod: Arc<[u8]> = self.candidate_view.pod(pod).into();
         self.classes.insert(class, pod.clone());
         if self.follows(false) {
             let active = super::or_rejected(match &answer {
@@ -360,9 +381,10 @@ impl SchedulerPlugin for Shadow {
     }
 
     fn overlay(&mut self, class: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
-        let (answer, took) = timed(|| self.active.overlay(class, delta));
+        let (answer, took) = timed(|| self.active.overlay(class, &self.active_view.delta(delta)));
         if self.follows(true) {
-            let (copy, active) = (delta.clone(), answer.as_ref().ok().cloned());
+            let (copy, active) =
+                (self.candidate_view.delta(delta).into_owned(), answer.as_ref().ok().cloned());
             self.send(weight(delta), move |follower| follower.overlay(class, &copy, active.as_deref(), took));
         }
         answer
@@ -372,9 +394,10 @@ impl SchedulerPlugin for Shadow {
         if self.follows(false) || self.sync_state == SyncState::Resuming {
             let copy = changes.to_vec();
             let weight = copy.iter().map(|c| c.object.len() + 128).sum();
-            self.send(weight, move |follower| follower.objects(full, &copy));
+            let view = self.candidate_view.clone();
+            self.send(weight, move |follower| follower.objects(full, &view.objects(&copy)));
         }
-        self.active.objects(full, changes)
+        self.active.objects(full, &self.active_view.objects(changes))
     }
 
     fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
@@ -426,5 +449,18 @@ impl SchedulerPlugin for Shadow {
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         let victims = victims.clone();
         self.call_for_pod("choose", pod, move |plugin, pod| plugin.choose(pod, &victims))
+    }
+
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        self.active.rebalance_settings()
+    }
+
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        self.call_for_pod("movable", pod, |plugin, pod| plugin.movable(pod))
+    }
+
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        let proposal = proposal.clone();
+        self.call_for_pod("approveMove", pod, move |plugin, pod| plugin.approve_move(pod, &proposal))
     }
 }

@@ -43,8 +43,15 @@ impl Stage {
     fn set(
         join: impl FnOnce(Box<dyn SchedulerPlugin>, Arc<Comparison>, Open) -> Box<dyn SchedulerPlugin>,
     ) -> Self {
+        Self::compared_by(Comparison::default(), join)
+    }
+
+    fn compared_by(
+        comparison: Comparison,
+        join: impl FnOnce(Box<dyn SchedulerPlugin>, Arc<Comparison>, Open) -> Box<dyn SchedulerPlugin>,
+    ) -> Self {
         let (active, candidate) = (part(0b011, 10), part(0b110, 90));
-        let (gate, comparison) = (Arc::default(), Arc::<Comparison>::default());
+        let (gate, comparison) = (Arc::default(), Arc::new(comparison));
         let open: Open = {
             let (part, gate) = (candidate.clone(), Arc::clone(&gate));
             Box::new(move || Ok(Box::new(Player::new(&part, &gate))))
@@ -150,7 +157,7 @@ fn a_shadow_gets_the_same_calls_and_decides_nothing() {
     let (verdict, _) = stage.ask(|p| p.permit(&placement(7, "x"))).unwrap();
     assert_eq!(verdict, Verdict::Allow);
     stage.until("the permit", |n| n.compared == 5 && n.different == 3);
-    assert!(stage.comparison.examples()[2].key.starts_with("permit default/pod-7 on a"));
+    assert!(stage.comparison.examples()[1].key.starts_with("permit default/pod-7 on a"));
     assert_eq!(stage.comparison.numbers().active.count, 5, "answers are timed");
 }
 
@@ -190,7 +197,12 @@ fn another_node_that_would_have_been_chosen_is_named() {
         });
         reported.unwrap();
         stage.until("the choice", |n| n.compared == compared && n.different == different);
-        stage.comparison.examples().pop().unwrap()
+        stage
+            .comparison
+            .examples()
+            .into_iter()
+            .rfind(|example| example.key.starts_with("choice"))
+            .unwrap_or_default()
     };
     tell(choice(Some(2), [9, 5, 7]), 3, 2);
     tell(choice(Some(1), [0, 0, 0]), 4, 2);
@@ -330,4 +342,27 @@ fn both_revisions_reserve_a_pod_and_one_permits_it() {
     assert_eq!(verdict, Verdict::Allow);
     assert_eq!((decisions.len(), decisions[0].pod), (1, 2));
     assert!(decisions[0].rejected.as_ref().unwrap().contains("the candidate that the pod waited for failed"));
+}
+
+#[test]
+fn a_shadow_may_read_more_than_the_active_revision() {
+    let section = json!({ "hooks": ["filter", "score", "reserve", "permit"],
+        "columns": ["node.labels", "node.name"], "podFields": ["metadata.labels", "spec.priority"] });
+    let comparison =
+        Comparison::default().with_candidate_reads(Descriptor::from_manifest("Player", &section).ok());
+    let mut stage = Stage::compared_by(comparison, |active, comparison, open| {
+        Box::new(Shadow::start(active, comparison, open).unwrap())
+    });
+    // The scheduler cannot verify a checksum that covers only some of the columns.
+    stage.active.lock().checksum = 7;
+    for (priority, compared) in [(1, 2), (2, 4)] {
+        let mut pod = labels("x");
+        pod["spec"] = json!({ "priority": priority });
+        let def = stage.profile.define(&pod);
+        let class = stage.profile.open(&def);
+        stage.profile.evaluate(class, &stage.table, Instant::now()).unwrap();
+        stage.until("each priority is a class of its own", |n| n.compared == compared);
+        assert_eq!(stage.active.lock().pod, labels("x").to_string().as_bytes());
+        assert_eq!(stage.candidate.lock().pod, pod.to_string().as_bytes());
+    }
 }

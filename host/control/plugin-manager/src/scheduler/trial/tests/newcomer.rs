@@ -101,3 +101,9 @@ fn it_is_not_called_at_exclusive_hooks() {
     assert_eq!(absent.descriptor().hooks, Hooks::FILTER.or(Hooks::PERMIT));
     assert!(!absent.required());
 }
+
+#[test]
+fn a_new_plugin_takes_no_part_in_rebalancing() {
+    let descriptor = Descriptor::from_manifest("New", &json!({ "hooks": ["filter", "rebalance"] })).unwrap();
+    assert_eq!(Absent::new(descriptor, String::new()).descriptor().hooks, Hooks::FILTER);
+}

@@ -20,6 +20,8 @@ pub(super) struct Part {
     pub(super) fails: bool,
     pub(super) checksum: u64,
     pub(super) asked: Vec<String>,
+    /// The last pod that was prepared.
+    pub(super) pod: Vec<u8>,
     pub(super) started: u32,
     /// The duration of every call.
     pub(super) pause: Duration,
@@ -75,7 +77,8 @@ impl SchedulerPlugin for Player {
         })
     }
 
-    fn prepare(&mut self, class: u32, _pod: &[u8]) -> Result<Prepared, PluginError> {
+    fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Prepared, PluginError> {
+        self.part.lock().pod = pod.to_vec();
         self.answer(format!("prepare {class}"), |part| part.prepared.clone())
     }
 
