@@ -169,6 +169,16 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     says(&author.works(&["test", "--update"])?, "updated")?;
     author.works(&["test"])?;
 
+    // An invalid configuration becomes the expected result only on request.
+    let expected = author.directory.join("tests/typo.expected.json");
+    fs::write(author.directory.join("tests/typo.yaml"), "config: {levle: 3}")?;
+    says(&author.fails(&["test", "--update"])?, "the plugin did not start: spec.config")?;
+    ensure!(!expected.exists(), "the failure was saved");
+    author.works(&["test", "--update", "--accept-failures"])?;
+    says(&author.works(&["test"])?, "typo (expects that the plugin does not start)")?;
+    fs::remove_file(expected)?;
+    fs::remove_file(author.directory.join("tests/typo.yaml"))?;
+
     // Fuel and memory are exact, and a regression fails.
     author.works(&["bench", "--nodes", "400", "--save", "bench.json"])?;
     let again = author.works(&[
@@ -257,10 +267,26 @@ fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> 
     })?;
     says(&author.fails(&["history", "nobody"])?, "plugin.orlop.dev/nobody does not exist")?;
     says(&author.fails(&["logs", "nobody"])?, "nobody")?;
-    says(&author.works(&["list"])?, "disk-tier")?;
+    list_and_delete(c, author)?;
     let tape = author.directory.join("tape.jsonl.gz");
     fs::write(&tape, "no tape")?;
     says(&author.fails(&["replay", &path(&tape)?, module])?, "is not a recording")
+}
+
+fn list_and_delete(c: &Cluster, author: &Author<'_>) -> Result<()> {
+    let table = author.works(&["list"])?;
+    ensure!(table.lines().nth(1).is_some_and(|line| line.starts_with("disk-tier ")), "{table}");
+    let text = author.works(&["list", "--custom", "-o", "json"])?;
+    let listed: serde_json::Value = serde_json::from_str(&text)?;
+    ensure!(listed["items"][0]["status"]["plugin"] == "DiskTier" && listed["items"][1].is_null(), "{text}");
+    ensure!(!text.contains("orlop.dev/module"), "the module is printed");
+
+    author.works(&["enable", "disk-tier", "--profile", "batch"])?;
+    says(&author.fails(&["delete", "node-name"])?, "is built in")?;
+    says(&author.works(&["delete", "disk-tier"])?, "removed from the profile batch")?;
+    let profile = c.kubectl(&["get", "schedulerprofile", "batch", "-o", "jsonpath={.spec}"])?;
+    ensure!(!profile.contains("DiskTier"), "{profile}");
+    says(&author.fails(&["delete", "disk-tier"])?, "does not exist")
 }
 
 fn path(path: &Path) -> Result<String> {

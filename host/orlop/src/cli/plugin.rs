@@ -8,7 +8,9 @@ mod api;
 mod audit;
 mod author;
 mod cluster;
+mod delete;
 mod inspect;
+mod list;
 mod permissions;
 mod profiles;
 mod registry;
@@ -22,6 +24,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use orlop_plugin::Kind;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum PluginCommand {
@@ -62,14 +65,18 @@ pub(crate) enum PluginCommand {
         #[arg(value_name = "REGISTRY[/PATH]")]
         place: String,
     },
-    /// List the plugins in the cluster
-    List(ListArgs),
+    /// List the plugins in the cluster, custom plugins first
+    List(list::ListArgs),
+    /// Delete a plugin and its revisions, and remove it from the scheduler profiles
+    ///
+    /// If the plugin replaces a built-in one, that is restored.
+    Delete(NameArgs),
     /// List the revisions of a plugin
     History(NameArgs),
     /// Activate a shadow or canary revision for all requests immediately
     ///
     /// This removes `spec.rollout`, so later updates take effect immediately unless they specify a rollout again.
-    Promote(NameArgs),
+    Promote(PromoteArgs),
     /// Roll a plugin back to an earlier revision immediately, or disable it if it has none
     Rollback(RollbackArgs),
     /// Show a plugin's log and Events
@@ -147,6 +154,9 @@ pub(crate) struct TestArgs {
     /// Save the actual output as the expected output; review the diff before you commit it
     #[arg(long)]
     update: bool,
+    /// With --update, also save failures as expected, such as an invalid configuration or a trap
+    #[arg(long, requires = "update")]
+    accept_failures: bool,
     /// Print the plugin's log
     #[arg(long)]
     log: bool,
@@ -222,8 +232,8 @@ pub(crate) struct ApplyArgs {
     /// Name of the Plugin object [default: the existing object of this plugin, or a name derived from the manifest]
     #[arg(long)]
     name: Option<String>,
-    /// Plugin configuration as a JSON object
-    #[arg(long, value_name = "JSON")]
+    /// Plugin configuration: a JSON object, or a JSON or YAML file (`-` for standard input) [default: the current one]
+    #[arg(long, value_name = "JSON|FILE")]
     config: Option<String>,
     /// Absolute path from which every master reads the module (`spec.source.file`), for a module too large to embed in
     /// the object
@@ -251,11 +261,24 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     shadow: bool,
     #[command(flatten)]
+    wait: WaitArgs,
+    #[command(flatten)]
     connection: Connection,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct ListArgs {
+pub(crate) struct WaitArgs {
+    /// How long to wait for the cluster to load the plugin; 0 waits without a limit
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = super::duration::duration)]
+    timeout: Duration,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PromoteArgs {
+    /// Name of the Plugin object
+    name: String,
+    #[command(flatten)]
+    wait: WaitArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -279,6 +302,8 @@ pub(crate) struct RollbackArgs {
     /// Undo a rollback and return to the revision in the object's spec
     #[arg(long)]
     undo: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -330,7 +355,8 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Record(args) => block_on(streams::record(args)),
         PluginCommand::Logs(args) => block_on(streams::logs(args)),
         PluginCommand::Apply(args) => block_on(cluster::apply(args)),
-        PluginCommand::List(args) => block_on(cluster::list(args)),
+        PluginCommand::List(args) => block_on(list::list(args)),
+        PluginCommand::Delete(args) => block_on(delete::delete(args)),
         PluginCommand::History(args) => block_on(cluster::history(args)),
         PluginCommand::Promote(args) => block_on(cluster::promote(args)),
         PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
@@ -338,6 +364,14 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
     match ended {
         Ok(Verdict::Success) => ExitCode::SUCCESS,
         Ok(Verdict::Failure) => ExitCode::from(1),
+        // The reader of the output, such as `head`, has seen enough.
+        Err(error)
+            if error
+                .downcast_ref::<std::io::Error>()
+                .is_some_and(|e| e.kind() == std::io::ErrorKind::BrokenPipe) =>
+        {
+            ExitCode::from(2)
+        }
         Err(error) => {
             eprintln!("error: {}", format_error(&error));
             ExitCode::from(2)

@@ -41,6 +41,11 @@ pub(super) fn number(object: &DynamicObject, pointer: &str) -> i64 {
     pointer::number(&object.data, pointer)
 }
 
+/// Whether a Plugin runs a module that is embedded in the binary.
+pub(super) fn is_built_in(plugin: &DynamicObject) -> bool {
+    !field(plugin, "/spec/source/builtin").is_empty()
+}
+
 pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<DynamicObject> {
     let found =
         plugins.get_opt(name).await.with_context(|| format!("cannot read plugin.orlop.dev/{name}"))?;

@@ -16,6 +16,7 @@ use orlop_plugin_tools::replay;
 use orlop_plugin_tools::template::{New, examples, find_sdk};
 use orlop_plugin_tools::workbench::Workbench;
 use serde_json::Value;
+use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 
 pub(super) fn new(args: NewArgs) -> Result<Verdict> {
@@ -43,12 +44,12 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         New { name: args.name, kind, example: args.example, language: args.lang, parent: args.parent, sdk };
     let (directory, files) = new.make()?;
     for file in files {
-        println!("{}", directory.join(file).display());
+        writeln!(stdout(), "{}", directory.join(file).display())?;
     }
     let dir = directory.display();
-    println!("\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test");
+    writeln!(stdout(), "\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test")?;
     if kind != orlop_plugin::Kind::Cloud {
-        println!("  orlop plugin bench");
+        writeln!(stdout(), "  orlop plugin bench")?;
     }
     Ok(Verdict::Success)
 }
@@ -84,7 +85,7 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
         }
         Err(error) => return Err(error).context("the host would reject this module"),
     }
-    println!("{} ({}, {})", module.display(), show::bytes(found.size as u64), found.digest);
+    writeln!(stdout(), "{} ({}, {})", module.display(), show::bytes(found.size as u64), found.digest)?;
     Ok(Verdict::Success)
 }
 
@@ -124,45 +125,71 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
     let tests = golden::load(&project.tests())?;
     let workbench = workbench()?;
     let plugin = compile(&workbench, &module(&project, &args.module)?)?;
-    let (mut passed, mut failed) = (0, 0);
+    let (mut passed, mut failed, mut has_failures) = (0, 0, false);
     for test in &tests {
         let found = test.run(&workbench, &plugin)?;
         if args.log {
-            workbench.take_log().iter().for_each(|line| eprintln!("{}: {line}", test.name()));
+            workbench
+                .take_log()
+                .iter()
+                .for_each(|line| eprintln!("{}: {}", test.name(), show::printable(line)));
         }
         let expected = test.expected()?;
         let differs = expected.as_ref().map_or(Some(String::new()), |e| difference(e, &found));
+        let failures = golden::unexpected_failures(&found, expected.as_ref());
         match (differs, args.update) {
             (None, _) => {
                 passed += 1;
-                println!("ok       {}", test.name());
+                let note = if found.get("failure").is_some() {
+                    " (expects that the plugin does not start)"
+                } else {
+                    ""
+                };
+                writeln!(stdout(), "ok       {}{note}", test.name())?;
+            }
+            (Some(_), _) if !failures.is_empty() && !args.accept_failures => {
+                (failed, has_failures) = (failed + 1, true);
+                writeln!(stdout(), "FAILED   {}", test.name())?;
+                failures.iter().try_for_each(|failure| {
+                    writeln!(stdout(), "  {}", show::printable(&failure.to_string()))
+                })?;
             }
             (Some(_), true) => {
                 test.update(&found)?;
                 passed += 1;
-                println!("updated  {}", test.name());
+                writeln!(stdout(), "updated  {}", test.name())?;
             }
             (Some(shown), false) => {
                 failed += 1;
-                println!("FAILED   {}", test.name());
+                writeln!(stdout(), "FAILED   {}", test.name())?;
                 if expected.is_none() {
-                    println!(
+                    writeln!(
+                        stdout(),
                         "  {} does not exist; run with --update to create it",
                         test.expected_path().display()
-                    );
+                    )?;
                 } else {
-                    print!("{shown}");
+                    write!(stdout(), "{shown}")?;
                 }
             }
         }
     }
-    println!("{passed} passed, {failed} failed");
+    writeln!(stdout(), "{passed} passed, {failed} failed")?;
     if failed == 0 {
         return Ok(Verdict::Success);
     }
-    println!(
-        "`-` is the expected output and `+` the actual output; if the actual output is correct, run with --update"
-    );
+    if has_failures {
+        writeln!(
+            stdout(),
+            "a failure is not saved as the expected output; if it is what you want to test, run with --update \
+             --accept-failures"
+        )?;
+    } else {
+        writeln!(
+            stdout(),
+            "`-` is the expected output and `+` the actual output; if the actual output is correct, run with --update"
+        )?;
+    }
     Ok(Verdict::Failure)
 }
 
@@ -190,7 +217,7 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
         })
         .collect();
     show::table(["HOOK", "UNITS", "NS/UNIT", "FUEL/UNIT", "US/CALL"], &rows)?;
-    println!("memory: {}", show::bytes(report.memory_bytes));
+    writeln!(stdout(), "memory: {}", show::bytes(report.memory_bytes))?;
     if let Some(file) = &args.save {
         let text = serde_json::to_string_pretty(&report)? + "\n";
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
@@ -212,16 +239,16 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
         );
     }
     for hook in report.vanished(&before) {
-        println!("GONE     {hook}: not measured in this run, so it cannot be compared");
+        writeln!(stdout(), "GONE     {hook}: not measured in this run, so it cannot be compared")?;
     }
     let tolerance = Tolerance { exact: args.tolerance, time: args.time_tolerance };
     let regressions = report.regressions(&before, tolerance);
     for r in &regressions {
         let percent = if r.before > 0.0 { (r.now / r.before - 1.0) * 100.0 } else { f64::INFINITY };
-        println!("WORSE    {}: {:.1} -> {:.1} (+{percent:.0} %)", r.what, r.before, r.now);
+        writeln!(stdout(), "WORSE    {}: {:.1} -> {:.1} (+{percent:.0} %)", r.what, r.before, r.now)?;
     }
     if regressions.is_empty() {
-        println!("no regressions");
+        writeln!(stdout(), "no regressions")?;
         return Ok(Verdict::Success);
     }
     Ok(Verdict::Failure)
@@ -239,33 +266,36 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
         .collect();
     show::table(["HOOK", "CALLS", "DIFFERENT"], &rows)?;
     for failure in &result.not_opened {
-        println!("cannot create an instance: {failure}");
+        writeln!(stdout(), "cannot create an instance: {failure}")?;
     }
     for d in &result.differences {
-        println!("call {}, {}:", d.number, d.call.hook());
-        print!("{}", difference(&as_json(&d.recorded), &as_json(&d.replayed)).unwrap_or_default());
+        writeln!(stdout(), "call {}, {}:", d.number, d.call.hook())?;
+        write!(stdout(), "{}", difference(&as_json(&d.recorded), &as_json(&d.replayed)).unwrap_or_default())?;
     }
     let (calls, different) = (result.calls(), result.different());
-    println!("{calls} calls, {different} with a different response");
+    writeln!(stdout(), "{calls} calls, {different} with a different response")?;
     if result.dropped > 0 {
-        println!(
+        writeln!(
+            stdout(),
             "note: {} calls are missing from the recording because they could not be written fast enough",
             result.dropped
-        );
+        )?;
     }
     if result.timed_out > 0 {
-        println!(
+        writeln!(
+            stdout(),
             "note: {} calls missed their deadline when they were recorded, and were not compared",
             result.timed_out
-        );
+        )?;
     }
     let digest = plugin.digest().to_string();
     if let Some(other) = result.digests.iter().find(|d| **d != digest) {
-        println!(
+        writeln!(
+            stdout(),
             "note: the recording is of {other}, but {digest} was replayed; use `orlop plugin diff` for details"
-        );
+        )?;
     } else if different > 0 {
-        println!("the same module responded differently: it is not deterministic");
+        writeln!(stdout(), "the same module responded differently: it is not deterministic")?;
     }
     Ok(if result.is_same() { Verdict::Success } else { Verdict::Failure })
 }
@@ -296,17 +326,17 @@ fn print_comparison(comparison: &Comparison) -> Result<()> {
         .collect();
     show::table(["WHAT", "DECISIONS", "DIFFERENT"], &rows)?;
     for (name, part) in comparison.parts.iter().filter(|(_, p)| p.different > 0) {
-        println!("\n{name}:");
+        writeln!(stdout(), "\n{name}:")?;
         for (what, count) in &part.totals {
-            println!("  {what}: {count}");
+            writeln!(stdout(), "  {what}: {count}")?;
         }
         for example in &part.examples {
-            println!("  {}", example.trim_end().replace('\n', "\n  "));
+            writeln!(stdout(), "  {}", example.trim_end().replace('\n', "\n  "))?;
         }
     }
-    println!("\n{} decisions, {} differ", comparison.asked(), comparison.different());
+    writeln!(stdout(), "\n{} decisions, {} differ", comparison.asked(), comparison.different())?;
     if comparison.dropped > 0 {
-        println!("note: {} calls are missing from the recording", comparison.dropped);
+        writeln!(stdout(), "note: {} calls are missing from the recording", comparison.dropped)?;
     }
     Ok(())
 }

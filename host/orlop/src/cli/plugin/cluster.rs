@@ -1,9 +1,11 @@
-//! Plugin objects of a running cluster: apply, list, history, promote, rollback.
+//! Plugin objects of a running cluster: apply, history, promote, rollback.
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, items, number, plugins, until};
+use super::api::{
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, is_built_in, items, number, plugins, until,
+};
 use super::inspect::warn;
 use super::spec::{ApplySettings, ModuleLocation, ResolvedSource, config, revise, signature};
-use super::{ApplyArgs, ListArgs, NameArgs, RollbackArgs, Verdict, show};
+use super::{ApplyArgs, NameArgs, PromoteArgs, RollbackArgs, Verdict, show};
 use super::{permissions, registry};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
@@ -13,12 +15,13 @@ use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::object::{FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
 
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 /// How long to wait for the cluster to accept or reject a change.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
-/// Extra time for each MiB of a module: one that embeds an interpreter compiles slowly on a busy host.
-const TIMEOUT_PER_MIB: Duration = Duration::from_secs(6);
+/// How long a plugin may load before its progress is shown.
+const QUIET: Duration = Duration::from_secs(2);
 /// The longest time until the cluster rechecks a plugin that lacked a permission.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -56,9 +59,8 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         wait_for_recheck(&plugins, &name).await?;
     }
     let wanted = found.digest.to_string();
-    let timeout = TIMEOUT + TIMEOUT_PER_MIB * u32::try_from(found.size >> 20).unwrap_or(0);
     let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
-    let verdict = wait(&plugins, &name, generation, timeout, is_expected).await?;
+    let verdict = wait(&plugins, &name, generation, args.wait.timeout, is_expected).await?;
     if matches!(verdict, Verdict::Failure) && kept_config {
         eprintln!("note: the previous version's configuration was kept; replace it with --config");
     }
@@ -81,7 +83,7 @@ async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str) -> Result<()
         .map(drop)
 }
 
-/// Waits until a generation is active, in a shadow or canary rollout, or rejected.
+/// Waits until a generation is active, in a shadow or canary rollout, or rejected. A `timeout` of 0 is no limit.
 pub(super) async fn wait(
     plugins: &Api<DynamicObject>,
     name: &str,
@@ -89,10 +91,20 @@ pub(super) async fn wait(
     timeout: Duration,
     is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<Verdict> {
-    let begin = Instant::now();
+    let (begin, mut shown, mut waiting_since) = (Instant::now(), String::new(), None);
     loop {
         let plugin = get(plugins, name).await?;
         let state = field(&plugin, "/status/state");
+        let message = show::printable(&field(&plugin, "/status/message"));
+        let is_late = !timeout.is_zero() && begin.elapsed() > timeout;
+        if state == "Loading"
+            && message != shown
+            && begin.elapsed() > QUIET
+            && std::io::stderr().is_terminal()
+        {
+            eprintln!("plugin.orlop.dev/{name}: {message}");
+            shown.clone_from(&message);
+        }
         if number(&plugin, "/status/observedGeneration") >= generation {
             match state.as_str() {
                 "Active" if is_expected(&plugin) => {
@@ -100,10 +112,20 @@ pub(super) async fn wait(
                         "plugin.orlop.dev/{name} is active ({})",
                         field(&plugin, "/status/activeDigest")
                     );
+                    warn_of_unserved(&plugin);
+                    return Ok(Verdict::Success);
+                }
+                // A CustomResourceDefinition that was just created is served within moments.
+                "Waiting"
+                    if is_expected(&plugin)
+                        && (is_late
+                            || waiting_since.get_or_insert_with(Instant::now).elapsed()
+                                > RECHECK_TIMEOUT) =>
+                {
+                    println!("plugin.orlop.dev/{name} is installed, but waiting: {message}");
                     return Ok(Verdict::Success);
                 }
                 "Refused" | "RolledBack" | "Suspended" | "Disabled" => {
-                    let message = field(&plugin, "/status/message");
                     eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
                     return Ok(Verdict::Failure);
                 }
@@ -113,18 +135,30 @@ pub(super) async fn wait(
                         "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status \
                          {name}`, and activate it with `orlop plugin promote {name}`"
                     );
+                    warn_of_unserved(&plugin);
                     return Ok(Verdict::Success);
                 }
                 _ => {}
             }
         }
-        if begin.elapsed() > timeout {
+        if is_late {
+            let progress = if state == "Loading" {
+                format!("is still {message}")
+            } else {
+                "has not reported a result".to_owned()
+            };
             bail!(
-                "plugin.orlop.dev/{name} was written, but the cluster did not report a result within {} s (state {state})",
-                timeout.as_secs()
+                "timed out after {timeout:?}: plugin.orlop.dev/{name} was written, and the cluster {progress}; follow it \
+                 with `orlop plugin status {name}`, or pass a longer --timeout"
             );
         }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+fn warn_of_unserved(plugin: &DynamicObject) {
+    for condition in items(plugin, "/status/conditions").iter().filter(|c| c["type"] == "ResourcesServed") {
+        eprintln!("warning: {}", show::printable(condition["message"].as_str().unwrap_or_default()));
     }
 }
 
@@ -232,18 +266,6 @@ fn kebab(name: &str) -> String {
     out
 }
 
-pub(super) async fn list(args: ListArgs) -> Result<Verdict> {
-    let plugins = plugins(&args.connection).await?.list(&ListParams::default()).await?;
-    let row = |plugin: &DynamicObject| {
-        let name = plugin.metadata.name.clone().unwrap_or_default();
-        let status = |name: &str| field(plugin, &format!("/status/{name}"));
-        [name, status("kind"), status("state"), status("failures"), status("message")]
-    };
-    let rows: Vec<[String; 5]> = plugins.items.iter().map(row).collect();
-    show::table(["NAME", "KIND", "STATE", "FAILURES", "MESSAGE"], &rows)?;
-    Ok(Verdict::Success)
-}
-
 /// Lists the revisions of a plugin, sorted by number.
 async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject>> {
     let all = api(client, "PluginRevision", "pluginrevisions");
@@ -275,7 +297,7 @@ pub(super) async fn history(args: NameArgs) -> Result<Verdict> {
     Ok(Verdict::Success)
 }
 
-pub(super) async fn promote(args: NameArgs) -> Result<Verdict> {
+pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
     let plugins = plugins(&args.connection).await?;
     let plugin = get(&plugins, &args.name).await?;
     let state = field(&plugin, "/status/state");
@@ -293,7 +315,7 @@ pub(super) async fn promote(args: NameArgs) -> Result<Verdict> {
         0 => field(p, "/status/activeDigest") != digest,
         candidate => number(p, "/status/activeRevision") == candidate,
     };
-    wait(&plugins, &args.name, generation, TIMEOUT, is_expected).await
+    wait(&plugins, &args.name, generation, args.wait.timeout, is_expected).await
 }
 
 fn is_in_rollout(state: &str) -> bool {
@@ -306,7 +328,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let plugin = get(&plugins, &args.name).await?;
     if args.undo {
         let generation = patch(&plugins, &args.name, json!({ "revision": null, "enabled": null })).await?;
-        return wait(&plugins, &args.name, generation, TIMEOUT, |_| true).await;
+        return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
     }
     let active = number(&plugin, "/status/activeRevision");
     let revisions = revisions(client, &args.name).await?;
@@ -322,8 +344,8 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
             let stages = revisions.iter().map(|r| (number(r, "/spec/revision"), field(r, "/status/stage")));
             match before(active, stages) {
                 Some(to) => to,
-                None if plugin.data.pointer("/spec/source/builtin").is_none_or(Value::is_null) => {
-                    return disable_plugin(&plugins, &args.name).await;
+                None if !is_built_in(&plugin) => {
+                    return disable_plugin(&plugins, &args.name, args.wait.timeout).await;
                 }
                 None => bail!(
                     "plugin.orlop.dev/{} is built in and has no usable revision before {active}; its \
@@ -336,9 +358,10 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
         }
     };
     let generation = patch(&plugins, &args.name, json!({ "revision": to })).await?;
-    let verdict =
-        wait(&plugins, &args.name, generation, TIMEOUT, |p| number(p, "/status/activeRevision") == to)
-            .await?;
+    let verdict = wait(&plugins, &args.name, generation, args.wait.timeout, |p| {
+        number(p, "/status/activeRevision") == to
+    })
+    .await?;
     if matches!(verdict, Verdict::Success) {
         println!(
             "revision {to} is active; undo the rollback with `orlop plugin rollback {} --undo`",
@@ -349,7 +372,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
 }
 
 /// Rolls back a plugin that has no earlier revision by disabling it.
-async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str) -> Result<Verdict> {
+async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<Verdict> {
     let generation = patch(plugins, name, json!({ "enabled": false })).await?;
     let begin = Instant::now();
     loop {
@@ -362,10 +385,9 @@ async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str) -> Result<Verd
             );
             return Ok(Verdict::Success);
         }
-        if begin.elapsed() > TIMEOUT {
+        if !timeout.is_zero() && begin.elapsed() > timeout {
             bail!(
-                "plugin.orlop.dev/{name} was set to disabled, but the cluster did not confirm that within {} s",
-                TIMEOUT.as_secs()
+                "plugin.orlop.dev/{name} was set to disabled, but the cluster did not confirm that within {timeout:?}"
             );
         }
         tokio::time::sleep(POLL).await;

@@ -31,8 +31,8 @@ pub(crate) struct EnableArgs {
     /// Weight of the plugin's score [default: the current weight, or 1]
     #[arg(long, value_parser = clap::value_parser!(i64).range(1..=1_000_000))]
     weight: Option<i64>,
-    /// Arguments for the plugin in this profile, as a JSON object [default: the current arguments]
-    #[arg(long, value_name = "JSON")]
+    /// Arguments for the plugin in this profile, as a JSON object or a JSON or YAML file [default: the current arguments]
+    #[arg(long, value_name = "JSON|FILE")]
     config: Option<String>,
 }
 
@@ -61,6 +61,31 @@ pub(super) async fn disable(target: Target) -> Result<Verdict> {
         }
     };
     change(&target, false, &edit).await
+}
+
+/// Removes every mention of a plugin from the SchedulerProfiles, and returns the names of those that had one.
+pub(super) async fn remove_everywhere(client: kube::Client, plugin: &str) -> Result<Vec<String>> {
+    // A default plugin of this name would be enabled by removing the entry that disables it.
+    if default_weight(plugin).is_some() {
+        return Ok(Vec::new());
+    }
+    let remove = |spec: &mut Value| {
+        forget(spec, plugin);
+        spec.get_mut("pluginConfig").and_then(|config| take(config, plugin));
+    };
+    let profiles = api(client, "SchedulerProfile", "schedulerprofiles");
+    let mut changed = Vec::new();
+    for profile in
+        profiles.list(&ListParams::default()).await.context("cannot list the scheduler profiles")?
+    {
+        let mut spec = profile.data["spec"].clone();
+        remove(&mut spec);
+        if let Some(name) = profile.metadata.name.filter(|_| spec != profile.data["spec"]) {
+            write(&profiles, &name, &remove).await?;
+            changed.push(name);
+        }
+    }
+    Ok(changed)
 }
 
 fn default_weight(name: &str) -> Option<i64> {

@@ -15,10 +15,15 @@ pub(super) fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> Re
     let head = head.map(str::to_owned);
     for row in std::iter::once(&head).chain(rows) {
         let cells: Vec<String> =
-            row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            row.iter().zip(widths).map(|(cell, width)| format!("{:width$}", printable(cell))).collect();
         writeln!(out, "{}", cells.join("   ").trim_end())?;
     }
     Ok(())
+}
+
+/// Replaces control characters with spaces, so that a plugin's text stays on its line and cannot control the terminal.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }
 
 /// Formats the time since an RFC 3339 timestamp as `kubectl` does.

@@ -4,7 +4,7 @@
 //! user did not specify are kept: limits, grants, the rollout and the configuration. Fields that belong to the previous
 //! version (its digest, signature, source and pinned revision) are never kept.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
@@ -12,12 +12,15 @@ use flate2::write::GzEncoder;
 use orlop_cloud::Endpoint;
 use orlop_plugin::Inspection;
 use orlop_plugin_manager::object::MODULE;
+use orlop_plugin_tools::json_file;
 use serde_json::{Value, json};
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::Path;
 
 /// The maximum size of an embedded module in base64. A request is limited to 3 MiB, including the rest of the object.
 const MAX_INLINE: usize = (3 << 20) - (64 << 10);
+/// The maximum size of a configuration file, which is that of a request.
+const MAX_CONFIG: usize = 3 << 20;
 /// The length of an ed25519 signature.
 const SIGNATURE_BYTES: usize = 64;
 
@@ -110,17 +113,41 @@ pub(super) fn revise(
     }
 }
 
-/// Parses `--config`.
+/// Parses `--config`, which is a JSON object, a JSON or YAML file, or `-` for standard input.
 ///
 /// # Errors
-/// If it is not a JSON object.
+/// If it is none of these, or does not hold an object.
 pub(super) fn config(given: &str) -> Result<Value> {
-    match serde_json::from_str(given) {
-        Ok(config @ Value::Object(_)) => Ok(config),
-        Ok(Value::Null) => Ok(json!({})),
-        Ok(_) => bail!("--config {given}: the value must be a JSON object, such as '{{\"limit\": 3}}'"),
-        Err(error) => bail!("--config {given}: invalid JSON: {error}"),
+    let config = match serde_json::from_str(given) {
+        Ok(config) => config,
+        Err(error) if given.trim_start().starts_with('{') => bail!("--config {given}: invalid JSON: {error}"),
+        Err(_) => config_file(given).with_context(|| format!("--config {given}"))?,
+    };
+    match config {
+        Value::Object(_) => Ok(config),
+        Value::Null => Ok(json!({})),
+        _ => bail!("--config {given}: the value must be a JSON object, such as '{{\"limit\": 3}}'"),
     }
+}
+
+fn config_file(path: &str) -> Result<Value> {
+    let source: Box<dyn Read> = match path {
+        "-" => Box::new(std::io::stdin()),
+        path => Box::new(std::fs::File::open(path).context("expected a JSON object or a readable file")?),
+    };
+    let mut bytes = Vec::new();
+    source.take(MAX_CONFIG as u64 + 1).read_to_end(&mut bytes).context("cannot read the file")?;
+    ensure!(bytes.len() <= MAX_CONFIG, "the file is larger than {} MiB", MAX_CONFIG >> 20);
+    let config: Value = match json_file::parse(&bytes) {
+        Ok(config) => config,
+        Err(error) if Path::new(path).extension().is_some_and(|end| end == "json") => {
+            bail!("invalid JSON: {error}")
+        }
+        Err(_) => orlop_yaml::from_slice(&bytes)?,
+    };
+    // An empty file is more likely the output of a failed command than a request to remove the configuration.
+    ensure!(!config.is_null(), "the file is empty; use '{{}}' for an empty configuration");
+    Ok(config)
 }
 
 /// Parses `--endpoint`.
@@ -158,7 +185,7 @@ pub(super) fn signature(given: &str) -> Result<String> {
     } else {
         given.to_owned()
     };
-    let text: String = text.split_ascii_whitespace().collect();
+    let text: String = text.trim_start_matches('\u{feff}').split_ascii_whitespace().collect();
     match STANDARD.decode(&text) {
         Ok(bytes) if bytes.len() == SIGNATURE_BYTES => Ok(text),
         _ => bail!(
@@ -275,6 +302,31 @@ mod tests {
             let error = config(wrong).unwrap_err().to_string();
             assert!(error.contains(expected) && error.contains(wrong), "{error}");
         }
+    }
+
+    #[test]
+    fn a_configuration_can_be_a_json_or_yaml_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let read = |name: &str, text: &str| {
+            let path = directory.path().join(name);
+            std::fs::write(&path, text).unwrap();
+            config(path.to_str().unwrap()).map_err(|error| format!("{error:#}"))
+        };
+        for (name, text) in
+            [("a.json", "\u{feff}{\"limit\": 3}\r\n"), ("a.yaml", "# why\nlimit: 3\n"), ("a", "limit: 3")]
+        {
+            assert_eq!(read(name, text), Ok(json!({ "limit": 3 })), "{name}");
+        }
+        for (name, text, expected) in [
+            ("b.json", "{\n\"limit\": }", "invalid JSON: expected value at line 2"),
+            ("b.yaml", "a: 1\n b: 2", "line 2"),
+            ("list.yaml", "- 1", "must be a JSON object"),
+            ("empty.yaml", "", "the file is empty"),
+        ] {
+            let error = read(name, text).unwrap_err();
+            assert!(error.contains(name) && error.contains(expected), "{error}");
+        }
+        assert!(format!("{:#}", config("missing.yaml").unwrap_err()).contains("a readable file"));
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! `orlop plugin status`: a one-screen summary of a plugin.
 
 use super::api::{field, get, items, plugins};
-use super::{NameArgs, Verdict, cluster, format_error, permissions};
+use super::{NameArgs, Verdict, cluster, format_error, permissions, show};
 use anyhow::Result;
+use orlop_apimachinery::json::pointer::{list, text};
 use orlop_apimachinery::selector::format_label_selector;
 use serde_json::Value;
 use std::io::Write;
@@ -13,6 +14,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     let plugin = get(&plugins, name).await?;
     let status_field = |path: &str| field(&plugin, &format!("/status/{path}"));
     let mut is_healthy = matches!(&*status_field("state"), "Active" | "Shadow" | "Canary");
+    is_healthy &= !items(&plugin, "/status/conditions").iter().any(|c| c["type"] == "ResourcesServed");
     let mut lines = vec![
         ("plugin", status_field("plugin")),
         ("kind", status_field("kind")),
@@ -51,11 +53,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
             "shadow",
             format!("revision {revision}: {differences} of {compared} decisions differ, {failures} failures"),
         ));
-        for example in items(&plugin, "/status/shadow/examples") {
-            let [key, active, candidate] =
-                ["key", "active", "candidate"].map(|f| example[f].as_str().unwrap_or_default());
-            lines.push(("", format!("{key}: {active} -> {candidate}")));
-        }
+        lines.extend(describe_differences(shadow).into_iter().map(|line| ("", line)));
     }
     if let canary @ Value::Object(_) = &plugin.data["status"]["canary"] {
         let [revision, percent, requests, failures] =
@@ -79,9 +77,64 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     }
     let mut out = std::io::stdout();
     for (label, text) in lines.iter().filter(|(_, text)| !text.is_empty()) {
-        writeln!(out, "{label:12}{text}")?;
+        writeln!(out, "{label:12}{}", show::printable(text))?;
     }
     writeln!(out)?;
     cluster::history(args).await?;
     Ok(if is_healthy { Verdict::Success } else { Verdict::Failure })
+}
+
+/// Lists the examples of a shadow, under the hook at which they occurred if it has hooks. Scores come last, because
+/// they matter only if they change the choice of a node.
+fn describe_differences(shadow: &Value) -> Vec<String> {
+    let examples = |prefix: &str, indent: &str| -> Vec<String> {
+        let fields = |example| ["/key", "/active", "/candidate"].map(|field| text(example, field));
+        let found = list(shadow, "/examples").iter().map(fields).filter(|[key, ..]| key.starts_with(prefix));
+        found.map(|[key, active, candidate]| format!("{indent}{key}: {active} -> {candidate}")).collect()
+    };
+    let mut hooks: Vec<_> = shadow["differencesAt"].as_object().into_iter().flatten().collect();
+    if hooks.is_empty() {
+        return examples("", "");
+    }
+    hooks.sort_by_key(|(hook, _)| {
+        ["filter", "", "choice", "score"].iter().position(|known| known == hook).unwrap_or(1)
+    });
+    let mut lines = Vec::new();
+    for (hook, counts) in hooks {
+        let inputs = &counts["inputs"];
+        let nodes =
+            counts["nodes"].as_u64().map(|nodes| format!(", nodes affected: {nodes}")).unwrap_or_default();
+        lines.push(match hook.as_str() {
+            "choice" => format!("choice: {inputs} of the sampled pods would have got another node, or none"),
+            hook => format!("{hook}: {inputs} of its results differ{nodes}"),
+        });
+        lines.extend(examples(&format!("{hook} "), "  "));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn differences_are_grouped_by_hook_with_scores_last() {
+        let example = |key: &str| json!({ "key": key, "active": "a", "candidate": "b" });
+        let shadow = json!({
+            "differencesAt": { "choice": { "inputs": 3 }, "filter": { "inputs": 2, "nodes": 4 }, "score": { "inputs": 90, "nodes": 270 } },
+            "examples": [example("score {}"), example("filter {}")],
+        });
+        assert_eq!(
+            describe_differences(&shadow),
+            [
+                "filter: 2 of its results differ, nodes affected: 4",
+                "  filter {}: a -> b",
+                "choice: 3 of the sampled pods would have got another node, or none",
+                "score: 90 of its results differ, nodes affected: 270",
+                "  score {}: a -> b",
+            ]
+        );
+        assert_eq!(describe_differences(&json!({ "examples": [example("shop/web")] })), ["shop/web: a -> b"]);
+    }
 }
