@@ -179,6 +179,12 @@ async function seesResources(page) {
   await page.goes("#/core/nodes");
   await kubectl("delete pod infer -n lab --grace-period=0 --force");
   await seesRow(page, "Nodes", { Name: "gpu-1", [GPU]: "0 / 8" });
+  const shared = pod("shared", podSpec("", {}, { nodeName: "gpu-1" }));
+  await apply({ ...shared, metadata: { ...shared.metadata, labels: { "orlop.dev/gpu-fraction": "0.125" } } });
+  await seesRow(page, "Nodes", { Name: "gpu-1", "GPU fractions": "0.125" });
+  await page.follows("gpu-1");
+  await seesRow(page, "Pods", { Name: "shared", "GPU fractions": "0.125" });
+  await kubectl("delete pod shared -n lab --grace-period=0 --force");
 
   // The sums of pods are shown only to those who can list the pods.
   const other = await logsIn(await tokenOf("nodes", "--verb=get,list,watch --resource=nodes"), "#/core/nodes");
@@ -219,6 +225,7 @@ async function asksWhyAsAnEditor(page) {
   await apply(paired("first"));
   await editor.goes("#/core/pods/lab/first/why");
   await editor.role("heading", "Waiting for a plugin").waitFor();
+  await editor.sees(/Pair .* in Permit/);
   await editor.sees("is reserved; the pod is not placed yet");
   assert.doesNotMatch(await editor.getByRole("main").innerText(), /Placed on/);
   await look(editor, "why-permit");

@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
 static PODS: Gvr = Gvr::new("", "v1", "pods");
+/// The label with which a pod requests a part of a GPU from the GpuPacking plugin. It is summed like a resource.
+const GPU_FRACTION: &str = "orlop.dev/gpu-fraction";
 
 /// Amounts in billionths, by field and resource name. Integers make a subtraction undo an addition exactly.
 #[derive(Default)]
@@ -63,16 +65,22 @@ impl Ledger {
     }
 }
 
-/// Applies a change. `text` returns the part of an object that counts, which is parsed only if it has changed.
+/// What counts of an object: a JSON text, and one string from its metadata.
+type Input<'a> = Option<(Bytes, &'a str)>;
+
+/// Applies a change. The input is parsed only if it has changed.
 fn count(
     ledger: &Mutex<Ledger>,
     delta: &Delta,
-    text: fn(&Object) -> Option<Bytes>,
-    share: fn(&str, &Value) -> Option<Share>,
+    input: fn(&Object) -> Input<'_>,
+    share: fn(&Value, &str) -> Option<Share>,
 ) {
-    let texts = [&delta.old, &delta.new].map(|state| state.as_deref().and_then(text));
-    let Some(object) = delta.latest().filter(|_| texts[0] != texts[1]) else { return };
-    let [old, new] = texts.map(|text| share(object.name(), &serde_json::from_slice(&text?).ok()?));
+    let inputs = [&delta.old, &delta.new].map(|state| state.as_deref().and_then(input));
+    if inputs[0] == inputs[1] {
+        return;
+    }
+    let [old, new] =
+        inputs.map(|input| input.and_then(|(json, text)| share(&serde_json::from_slice(&json).ok()?, text)));
     let mut ledger = ledger.lock();
     for (share, sign) in [(old, -1), (new, 1)] {
         if let Some(share) = share {
@@ -82,28 +90,34 @@ fn count(
 }
 
 fn count_node(ledger: &Mutex<Ledger>, delta: &Delta) {
-    let share = |name: &str, allocatable: &Value| {
+    let share = |allocatable: &Value, name: &str| {
         Some(Share {
             node: name.to_owned(),
             fields: vec![("allocatable", resources::list(Some(allocatable)))],
         })
     };
-    count(ledger, delta, |node| node.written("status.allocatable"), share);
+    count(ledger, delta, |node| Some((node.written("status.allocatable")?, node.name())), share);
 }
 
 /// A pod counts from its binding until it has finished or is gone.
 fn count_pod(ledger: &Mutex<Ledger>, delta: &Delta) {
-    let spec = |pod: &Object| match pod.written("status.phase").as_deref() {
-        Some(b"\"Succeeded\"" | b"\"Failed\"") => None,
-        _ => pod.part("spec"),
-    };
-    let share = |_: &str, spec: &Value| {
+    fn input(pod: &Object) -> Input<'_> {
+        match pod.written("status.phase").as_deref() {
+            Some(b"\"Succeeded\"" | b"\"Failed\"") => None,
+            _ => Some((pod.part("spec")?, pod.label(GPU_FRACTION).unwrap_or_default())),
+        }
+    }
+    let share = |spec: &Value, fraction: &str| {
         let node = spec["nodeName"].as_str().filter(|name| !name.is_empty())?.to_owned();
         let mut requests = resources::pod_requests(spec);
         requests.insert(resources::PODS.to_owned(), Quantity::new(1, Format::DecimalSi));
+        let fraction = Quantity::parse(fraction).ok().filter(|_| fraction.starts_with("0."));
+        requests.extend(
+            fraction.filter(|part| part.approximate() < 1.0).map(|part| (GPU_FRACTION.to_owned(), part)),
+        );
         Some(Share { node, fields: vec![("requests", requests), ("limits", resources::pod_limits(spec))] })
     };
-    count(ledger, delta, spec, share);
+    count(ledger, delta, input, share);
 }
 
 /// Renders the total, and the nodes in the comma-separated `names`. `*` selects all nodes.
@@ -169,6 +183,20 @@ mod tests {
             json!({"requests": {"cpu": cpu, "nvidia.com/gpu": "2"}, "limits": {"nvidia.com/gpu": "2"}});
         let spec = json!({"nodeName": node, "containers": [{"resources": resources}]});
         json!({"metadata": {"name": "p"}, "spec": spec, "status": {"phase": phase}})
+    }
+
+    #[test]
+    fn a_gpu_fraction_follows_its_label() {
+        let (pods, mut before) = (Mutex::<Ledger>::default(), None);
+        for (label, wanted) in
+            [("0.25", Some(250_000_000)), ("0.5", Some(500_000_000)), ("0.5k", None), ("x", None)]
+        {
+            let mut now = pod("a", "1", "Running");
+            now["metadata"]["labels"] = json!({GPU_FRACTION: label});
+            count_pod(&pods, &delta(before.as_ref(), Some(&now)));
+            assert_eq!(pods.lock().total.0["requests"].get(GPU_FRACTION).copied(), wanted, "{label}");
+            before = Some(now);
+        }
     }
 
     #[test]

@@ -85,6 +85,8 @@ export const base64url = (bytes: Uint8Array | string) =>
     .replace(/\//g, "_")
     .replace(/=/g, "");
 
+export const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
+
 const loaded: Record<string, Promise<Json>> = {};
 
 /** Loads a part of the dashboard that the first view does not need. */

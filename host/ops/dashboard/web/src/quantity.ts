@@ -21,6 +21,7 @@ export const amounts = (list?: Json): Amounts =>
 export function amountText(resource: string, value: number) {
   const short = (n: number) => n.toLocaleString("en", { maximumFractionDigits: n >= 100 ? 0 : n >= 10 ? 1 : 2 });
   if (/^(\w+\.)?cpu$/.test(resource) && value > 0 && value < 1) return `${Math.ceil(value * 1000 - 1e-6)}m`;
+  if (resource === GPU_FRACTION) return value.toLocaleString("en");
   if (!/(memory|storage|hugepages-\w+)$/.test(resource) || /^count\//.test(resource)) return short(value);
   const power = Math.min(6, Math.floor(Math.log2(Math.max(1, value)) / 10));
   return short(value / 1024 ** power) + BINARY[power];
@@ -48,6 +49,14 @@ export function podAmounts(spec: Json, field: "requests" | "limits") {
   return sum(total, Object.fromEntries(overhead));
 }
 
+/** The label with which a pod requests a part of a GPU from the GpuPacking plugin. It is shown like a resource. */
+export const GPU_FRACTION = "orlop.dev/gpu-fraction";
+
+export function podRequests({ metadata, spec }: Json) {
+  const fraction = metadata.labels?.[GPU_FRACTION];
+  return sum(podAmounts(spec, "requests"), /^0\.\d+$/.test(fraction) ? { [GPU_FRACTION]: +fraction } : {});
+}
+
 /** Whether it is an extended resource, such as `nvidia.com/gpu`. */
 export const isExtended = (name: string) => name.includes("/") && !name.includes("kubernetes.io/");
 
@@ -57,5 +66,6 @@ export function resourceNames(...lists: (Amounts | undefined)[]) {
   return [...new Set(["cpu", "memory", ...names.filter(isExtended), ...names])];
 }
 
-export const resourceTitle = (name: string) =>
-  name === "cpu" ? "CPU" : /^(memory|pods)$/.test(name) ? name[0].toUpperCase() + name.slice(1) : name;
+const TITLES = new Map(Object.entries({ cpu: "CPU", memory: "Memory", pods: "Pods", [GPU_FRACTION]: "GPU fractions" }));
+
+export const resourceTitle = (name: string) => TITLES.get(name) ?? name;

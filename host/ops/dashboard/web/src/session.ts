@@ -1,5 +1,5 @@
 // Obtains a token: from the URL of `orlop dashboard`, or through the OpenID Connect code flow with PKCE.
-import { base64url, call, token, withQuery } from "./api";
+import { base64url, call, random, token, withQuery } from "./api";
 import { borrowLogin, endLoginInAllTabs, keepLogin } from "./tabs";
 
 export interface Issuer {
@@ -8,7 +8,6 @@ export interface Issuer {
 }
 
 const here = () => location.origin + location.pathname;
-const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
 
 async function ofIssuer(url: string, body?: URLSearchParams) {
   const response = await fetch(url, { method: body ? "POST" : "GET", body }).catch(() => {

@@ -1,5 +1,6 @@
 // Passes a login to new tabs. The token stays in each tab's session storage, so it is gone when the last tab closes.
 // Only pages of this origin can use the channel and the lock, and the API server gives its origin to no other page.
+import { random } from "./api";
 
 const NAME = "orlop-login";
 /** How long a new tab waits for a busy tab's response, in milliseconds. */
@@ -15,7 +16,7 @@ let focusedAt = Date.now();
 const ended = (): string[] => localStorage.ended?.split(",") ?? [];
 
 /** `id` is the same in all tabs that share the login. */
-export function keepLogin(token: string, id: string = crypto.randomUUID()) {
+export function keepLogin(token: string, id = random()) {
   Object.assign(sessionStorage, { token, login: id });
 }
 
@@ -40,7 +41,7 @@ export function offerLogin(response: Response) {
     return;
   const held = new Promise<void>((resolve) => (release = resolve));
   // The lock tells a new tab how many responses to wait for.
-  navigator.locks.request(NAME, { mode: "shared" }, () => held).catch(() => {});
+  navigator.locks?.request(NAME, { mode: "shared" }, () => held).catch(() => {});
 }
 
 /** Takes the login of the tab that was used last, if this tab has none. */
@@ -50,7 +51,7 @@ export async function borrowLogin() {
   const locks = await navigator.locks?.query().catch(() => {});
   const count = locks?.held?.filter(({ name }) => name === NAME).length;
   if (!count) return;
-  const replies = new BroadcastChannel(crypto.randomUUID());
+  const replies = new BroadcastChannel(random());
   const offers: { token: string; id: string; focusedAt: number }[] = [];
   await new Promise<void>((resolve) => {
     replies.onmessage = ({ data }) => offers.push(data) >= count && resolve();

@@ -175,7 +175,7 @@ export function Paged({ resource, selection, words = [], isFiltered, sorting }: 
     const isListed = !isWhole || sortedBy?.name.endsWith(" used") || page.items.length <= MAX_MEASURED;
     wanted.current = {
       selection: isListed ? { ...selection, ...range } : undefined,
-      visible: items.map(({ metadata }) => metadata),
+      visible: sorted(items, keyOf, false).map(({ metadata }) => metadata),
       isSorted: !!sortedBy?.isAmount,
     };
   }

@@ -4,8 +4,10 @@ import { continueAfter, keyOf, useAnswer, useLatest, type Selection } from "../l
 import {
   amounts,
   amountText,
+  GPU_FRACTION,
   isExtended,
   podAmounts,
+  podRequests,
   resourceNames,
   resourceTitle,
   sum,
@@ -82,7 +84,7 @@ async function getUsage(resource: Resource, { selection, visible }: Wanted, sign
 }
 
 /** What a list keeps of a pod. */
-export const podDigest = ({ spec }: Json) => ({ requests: podAmounts(spec, "requests") });
+export const podDigest = (pod: Json) => ({ requests: podRequests(pod) });
 
 /** The resource columns of a list of nodes or pods. `wanted` is read when the data is requested. */
 export function useAmountColumns(resource: Resource, items: Json[], wanted: () => Wanted | undefined) {
@@ -90,7 +92,8 @@ export function useAmountColumns(resource: Resource, items: Json[], wanted: () =
   const usage = useLatest(
     () => {
       const now = arePods || areNodes ? wanted() : undefined;
-      return now?.isSorted ? { ...now, visible: now.selection?.fields ? now.visible : [] } : now;
+      // A response can change which rows are visible, and that must not cause another request.
+      return now?.isSorted && now.selection && !now.selection.fields ? { ...now, visible: [] } : now;
     },
     INTERVAL,
     (wanted, signal) => getUsage(resource, wanted, signal),
@@ -109,7 +112,7 @@ export function useAmountColumns(resource: Resource, items: Json[], wanted: () =
         : what === "allocatable"
           ? of(item)
           : (sums(item)?.requests?.[name] ?? (of(item) ? 0 : undefined));
-    const isShare = areNodes && what !== "allocatable";
+    const isShare = areNodes && what !== "allocatable" && name !== GPU_FRACTION;
     return {
       name: MEASURED.includes(name) || what === "allocatable" ? `${resourceTitle(name)} ${what}` : resourceTitle(name),
       isAmount: true,
@@ -121,7 +124,7 @@ export function useAmountColumns(resource: Resource, items: Json[], wanted: () =
     };
   };
   const requested = areNodes && seesPods === false ? "allocatable" : "requested";
-  const extended = new Set(Object.keys(total?.allocatable ?? {}));
+  const extended = new Set(Object.keys({ ...total?.allocatable, ...total?.requests }));
   if (arePods) for (const { requests } of items) for (const name in requests) extended.add(name);
   const columns = [
     ...MEASURED.flatMap((name) => [column(name, requested), column(name, "used")]),
@@ -150,7 +153,9 @@ const usageNote = (error?: Error) =>
 export function ClusterResources() {
   const { total, seesPods } = useAllocation(() => NO_NODES).value ?? {};
   if (!seesPods || !total.allocatable) return null;
-  const names = resourceNames(total.allocatable).filter((name) => MEASURED.includes(name) || isExtended(name));
+  const names = resourceNames(total.allocatable, total.requests).filter(
+    (name) => MEASURED.includes(name) || isExtended(name),
+  );
   return (
     <section class="card totals" aria-label="Requested on all nodes">
       {[...names, "pods"].map((name) => (
@@ -158,7 +163,7 @@ export function ClusterResources() {
           <span class="muted">
             {resourceTitle(name)} {name !== "pods" && "requested"}
           </span>
-          <Meter name={name} value={total.requests?.[name] ?? 0} of={total.allocatable[name] ?? 0} />
+          <Meter name={name} value={total.requests?.[name] ?? 0} of={total.allocatable[name]} />
         </div>
       ))}
     </section>
@@ -179,7 +184,7 @@ export function NodeResources({ node }: { node: Json }) {
           <tr>
             <th scope="row">{resourceTitle(name)}</th>
             <td>
-              <Meter name={name} value={seesPods ? (requests[name] ?? 0) : undefined} of={allocatable[name] ?? 0} />
+              <Meter name={name} value={seesPods ? (requests[name] ?? 0) : undefined} of={allocatable[name]} />
             </td>
             <td>
               <Meter name={name} value={used[name]} of={allocatable[name]} />
@@ -200,8 +205,9 @@ export function NodeResources({ node }: { node: Json }) {
   );
 }
 
-export function PodResources({ pod: { spec }, metrics }: { pod: Json; metrics: { value?: Json; error?: Error } }) {
-  const [requests, limits] = [podAmounts(spec, "requests"), podAmounts(spec, "limits")];
+export function PodResources({ pod, metrics }: { pod: Json; metrics: { value?: Json; error?: Error } }) {
+  const { spec } = pod;
+  const [requests, limits] = [podRequests(pod), podAmounts(spec, "limits")];
   const used: Amounts = metrics.value ? usageOf(metrics.value) : {};
   // The column is omitted if the user cannot read the node.
   const node = useAnswer([spec.nodeName], async (signal) =>

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
 import { useAnswer, usePolled } from "../live";
 import { known, objectPage } from "../resources";
-import { Age, Badge, Card, Facts, Icon, Loaded, number, plural, Problem, Table } from "../ui";
+import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
 
 const PAGE = 25;
 const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score ?? 0) * plugins[at].weight;
@@ -97,26 +97,15 @@ const TITLES: Record<string, string> = {
   Nominated: "Waiting for preemption",
 };
 
-const duration = (seconds: number) => (seconds < 120 ? `${Math.round(seconds)} s` : `${Math.round(seconds / 60)} min`);
 const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code>{part}</code> : part));
 
 /** The server writes the sentences, and omits the names of nodes that the user cannot list. */
-function Explanation({ why: { state, summary, details, hints, fit, waiting, events } }: Json) {
+function Explanation({ why: { state, summary, details, hints, fit, events } }: Json) {
   return (
     <Card title={TITLES[state] ?? "Status"}>
       <p class="lead">{withCode(summary)}</p>
       {details.map((text: string) => (
         <p>{withCode(text)}</p>
-      ))}
-      {waiting.map(({ plugin, extensionPoint, waitedSeconds, remainingSeconds }: Json) => (
-        <Facts
-          of={{
-            Plugin: plugin,
-            "Extension point": extensionPoint,
-            Waited: duration(waitedSeconds),
-            "Times out in": remainingSeconds !== null && duration(remainingSeconds),
-          }}
-        />
       ))}
       {fit?.reasons.length > 0 && (
         <Table label="Reasons" heads={["Nodes", "Reason", "Plugin"]}>
