@@ -12,6 +12,7 @@ mod life;
 mod machines;
 mod plugins;
 mod pods;
+mod rebalancing;
 mod services;
 mod telemetry;
 mod traffic;

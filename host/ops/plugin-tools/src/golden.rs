@@ -6,7 +6,9 @@
 //! Scheduler: `nodes`; `placed`, pods with `spec.nodeName`; `namespaces`, `services`, `replicationcontrollers`,
 //! `replicasets` and `statefulsets`, which feed the computed fields of pods; `objects`, the watched objects as lists by
 //! `apiVersion/resource`; and `pods`, which are evaluated in order. With `"place": true`, each pod is then placed on
-//! its best node through the placement hooks, so the next pod sees it there.
+//! its best node through the placement hooks, so the next pod sees it there. `usage` maps node names to their
+//! measured `cpu` and `memory`. `moves` are proposed to the `rebalance` hook, each with the `pod` of `placed`, the node
+//! `to`, `sourceScore`, `targetScore` and `rejectedBy`.
 //!
 //! Controller: `now`, and `requests`, each with `key`, `object` and `inputs` as in `orlop:controller`, and optionally
 //! `attempt`, `failure` and `memo`. `changes`, each with `resource` and one of `add`, `update` and `delete`, show which
@@ -224,6 +226,8 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "objects",
             "pods",
             "place",
+            "usage",
+            "moves",
             "namespaces",
             "services",
             "replicationcontrollers",

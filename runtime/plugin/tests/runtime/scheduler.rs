@@ -259,6 +259,9 @@ fn a_hook_without_its_interface_is_refused_when_it_is_linked() {
         assert!(reason == "Incompatible" && text.contains(&expected), "{text}");
         assert_eq!(refused(section, &[interface]), None);
     }
+    // A plugin that was built before `rebalancing` existed exports only the other interfaces.
+    let (_, text) = refused(r#"{"hooks": ["rebalance"]}"#, &OPTIONAL).unwrap();
+    assert!(text.contains("which needs the interface orlop:scheduler/rebalancing@2"), "{text}");
     // Interfaces that no hook needs are ignored, whether or not they are exported.
     assert_eq!(refused(r#"{"hooks": ["filter"]}"#, &[]), None);
     let first = manifest(r#"{"hooks": ["filter"]}"#).replace("scheduler-full@2.0.0", "scheduler@1.0.0");

@@ -42,8 +42,11 @@ pub(super) fn resolve(sets: &FilePlugins, path: &str, known: &[String]) -> Resul
         (Hooks::PRE_BIND, at(&sets.pre_bind)),
         (Hooks::BIND, at(&sets.bind)),
         (Hooks::POST_BIND, at(&sets.post_bind)),
-        // KubeSchedulerConfiguration has no such extension point, so only `multiPoint` enables it.
-        (Hooks::REBALANCE, multi.iter().map(|plugin| plugin.name.clone()).collect()),
+        // KubeSchedulerConfiguration has no such extension point, so only `multiPoint.enabled` enables it.
+        (
+            Hooks::REBALANCE,
+            multi.iter().map(|p| p.name.clone()).filter(|name| sets.multi_point.enables(name)).collect(),
+        ),
     ];
     let mut order = filters.clone();
     let others = multi.iter().map(|p| &p.name).chain(points.iter().flat_map(|(_, names)| names));

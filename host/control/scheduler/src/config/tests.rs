@@ -80,6 +80,7 @@ fn extension_points_have_their_own_order() {
     assert_eq!(custom.weight, 4);
     assert!(custom.hooks.has(Hooks::RESERVE) && !custom.hooks.has(Hooks::PERMIT));
     assert!(custom.hooks.has(Hooks::POST_FILTER));
+    assert!(custom.hooks.has(Hooks::REBALANCE) && !ports.has(Hooks::REBALANCE));
     assert!(!plugin(&config, "DefaultPreemption").unwrap().hooks.has(Hooks::POST_FILTER));
     let [scores, ..] = &config.profiles[0].orders[..] else { panic!("scores have their own order") };
     assert_eq!(

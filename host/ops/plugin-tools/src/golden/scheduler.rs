@@ -2,6 +2,9 @@
 //!
 //! The plugin runs alone in a profile on the host's real node table, so it receives exactly what a cluster would send.
 
+mod moves;
+mod usage;
+
 use super::{InputError, failure, list};
 use crate::workbench::{CallMode, Workbench};
 use orlop_apimachinery::Object;
@@ -56,7 +59,15 @@ impl SimulatedCluster {
     pub(crate) fn new(plugin: Box<dyn SchedulerPlugin>, input: &Value) -> Result<Self, InputError> {
         let prepared = Prepared::default();
         let tapped = Box::new(Tap::new(plugin, Box::new(prepared.clone())));
-        let profile = Profile::new("default-scheduler".to_owned(), vec![Enabled::new(tapped)]);
+        Self::build(tapped, prepared, input)
+    }
+
+    fn build(
+        plugin: Box<dyn SchedulerPlugin>,
+        prepared: Prepared,
+        input: &Value,
+    ) -> Result<Self, InputError> {
+        let profile = Profile::new("default-scheduler".to_owned(), vec![Enabled::new(plugin)]);
         let mut table = NodeTable::new();
         table.placed_mut().read(profile.placed_pod_fields().map(str::to_owned).collect());
         for (i, node) in list(input, "nodes")?.iter().enumerate() {
@@ -65,6 +76,7 @@ impl SimulatedCluster {
         let mut this = Self { profile, table, surroundings: Surroundings::default(), prepared, placed: 0 };
         this.surround(input)?;
         this.watched(input)?;
+        this.measure(input)?;
         for (i, pod) in list(input, "placed")?.iter().enumerate() {
             named(pod, "placed", i)?;
             let facts = this.facts(pod);
@@ -72,7 +84,10 @@ impl SimulatedCluster {
                 return Err(InputError::missing(format!("placed[{i}].spec.nodeName")));
             }
             let footprint = facts.footprint(&mut this.table);
-            this.table.add_pod(&facts.node, &footprint);
+            let slot = this.table.add_pod(&facts.node, &footprint);
+            if text(pod, "/status/phase") == "Pending" {
+                this.table.add_unmeasured(slot, &footprint, 1);
+            }
         }
         Ok(this)
     }
@@ -266,6 +281,7 @@ impl SimulatedCluster {
         out.insert("node".to_owned(), node.clone().into());
         let footprint = pod.footprint(&mut self.table);
         self.table.add_pod_at(slot, &footprint);
+        self.table.add_unmeasured(slot, &footprint, 1);
         self.placed += 1;
         if self.profile.skips_placing(class, 0) {
             return Value::Object(out);
@@ -301,6 +317,7 @@ impl SimulatedCluster {
                     out.insert("unreserve".to_owned(), plain(undone));
                 }
                 self.table.remove_pod(slot, &footprint);
+                self.table.add_unmeasured(slot, &footprint, -1);
             }
             if waits {
                 break;
@@ -364,5 +381,23 @@ pub(super) fn run(
         let facts = stage.facts(pod);
         out.push(stage.pod(&facts, place));
     }
-    Ok(json!({ "pods": out }))
+    if !stage.has(Hooks::REBALANCE) {
+        return match list(input, "moves")? {
+            [] => Ok(json!({ "pods": out })),
+            _ => {
+                Err(InputError::mismatch("moves", "omitted, because the manifest lacks the hook `rebalance`"))
+            }
+        };
+    }
+    // Moves start from the cluster of the input, without the pods that were placed above.
+    let mut stage = match workbench.open_scheduler(plugin, config, CallMode::Cached) {
+        Ok(opened) => SimulatedCluster::build(opened, Prepared::default(), input)?,
+        Err(error) => return Ok(failure(&error)),
+    };
+    let settings = match stage.rebalance_settings() {
+        Outcome::Answer(settings) => settings,
+        Outcome::Failure(error) => return Ok(failure(&error)),
+    };
+    out.extend(stage.moves(input)?);
+    Ok(json!({ "pods": out, "rebalanceSettings": settings }))
 }
