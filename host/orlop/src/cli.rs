@@ -24,6 +24,7 @@ pub(crate) mod request_header;
 pub(crate) mod reset;
 pub(crate) mod resources;
 pub(crate) mod runtime;
+pub(crate) mod simulate;
 pub(crate) mod store;
 pub(crate) mod supervisor;
 pub(crate) mod telemetry;
@@ -95,6 +96,8 @@ pub(crate) enum Command {
     /// Develop, install and operate WebAssembly plugins
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
+    /// Try a scheduling policy on a workload in virtual time, and compare it with others
+    Simulate(Box<simulate::SimulateArgs>),
     /// Compile a plugin from standard input into the plugin cache (used internally by the server)
     #[command(hide = true)]
     CompilePlugin {
@@ -152,6 +155,12 @@ impl ApiAccess {
     pub(crate) fn run(&self, work: impl AsyncFnOnce(HttpsClient) -> Result<()>) -> Result<()> {
         block_on(async { work(self.kubeconfigs().https_client().await?).await })
     }
+}
+
+fn history_size(text: &str) -> Result<u64> {
+    let bytes = u64::try_from(orlop_apimachinery::quantity::Quantity::parse(text)?.value()).ok();
+    let is_valid = |bytes: &u64| *bytes == 0 || (1 << 20..=1 << 30).contains(bytes);
+    bytes.filter(is_valid).ok_or_else(|| anyhow::anyhow!("the size must be 0, or from 1Mi to 1Gi"))
 }
 
 /// Runs a command's async work on the current thread.
@@ -261,6 +270,9 @@ pub(crate) struct ServerArgs {
     /// Cache directory for compiled plugins, readable only by root [default: DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
+    /// Maximum size of the scheduling history that `orlop simulate --history` replays; 0 deletes it and records nothing
+    #[arg(long, value_name = "QUANTITY", default_value = "8Mi", value_parser = history_size)]
+    pub(crate) history_size: u64,
     /// CA file (PEM) for verifying the serving certificates of kubelets. Orlop's own nodes are always
     /// verified with the cluster CA [default: kubelets are not verified]
     #[arg(long, value_name = "FILE")]

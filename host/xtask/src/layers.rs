@@ -21,6 +21,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "host/api/server",
         "host/control/controller-manager",
+        "host/control/history",
         "host/control/scheduler",
         "host/node/agent",
         "host/node/dns",
@@ -41,6 +42,7 @@ const LAYERS: &[&[&str]] = &[
         "host/trust/keys",
     ],
     &["host/control/plugin-manager", "host/ops/supervisor"],
+    &["host/ops/simulator"],
     &["host/ops/dashboard", "host/ops/plugin-tools"],
     &["host/orlop", "host/xtask"],
 ];

@@ -1,10 +1,11 @@
-//! `orlop.dev/v1`: plugins and their policies, load balancer address pools, and cloud machines.
+//! `orlop.dev/v1`: plugins and their policies, the scheduling history, load balancer address pools, and cloud machines.
 
 mod addresspools;
 mod instances;
 mod pluginrevisions;
 mod plugins;
 mod policies;
+mod schedulinghistories;
 
 use crate::row::{PluginStream, Resource, Subresource, SubresourceKind};
 
@@ -44,5 +45,13 @@ pub(crate) fn rows() -> Vec<Resource> {
             .cluster()
             .stored_at("orlop.dev/schedulerprofiles")
             .with([Subresource::status()]),
+        Resource::new(
+            GROUP,
+            "schedulinghistories",
+            "SchedulingHistory",
+            schedulinghistories::SchedulingHistories,
+        )
+        .cluster()
+        .stored_at("orlop.dev/schedulinghistories"),
     ]
 }

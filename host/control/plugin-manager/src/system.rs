@@ -47,6 +47,8 @@ pub struct Options {
     pub policy_file: Option<PathBuf>,
     /// `scheduler.yaml`; `None` or a missing file means the built-in one.
     pub scheduler_file: Option<PathBuf>,
+    /// The maximum size of the scheduling history.
+    pub history_bytes: u64,
     /// Published to every namespace.
     pub ca_certificate: String,
     /// The cluster's pod CIDR, from which each node gets a subnet.
@@ -192,7 +194,17 @@ impl PluginSystem {
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
         let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;
-        let Options { clients, tasks, cancel, scheduler_file, election, schedules, controls, .. } = options;
+        let Options {
+            clients,
+            tasks,
+            cancel,
+            scheduler_file,
+            history_bytes,
+            election,
+            schedules,
+            controls,
+            ..
+        } = options;
         let lease = |name: &str| LeaderConfig {
             namespace: "kube-system".into(),
             name: name.into(),
@@ -232,6 +244,7 @@ impl PluginSystem {
             monitor,
             manager,
             config_file: scheduler_file,
+            history_bytes,
             lease: lease("kube-scheduler"),
             tasks: tasks.clone(),
             decisions,

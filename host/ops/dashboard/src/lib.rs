@@ -7,9 +7,11 @@
 
 mod decisions;
 mod files;
+mod modules;
 mod overview;
 mod replay;
 mod search;
+mod simulate;
 
 pub use decisions::{Explanation, explain_from_status};
 
@@ -49,12 +51,14 @@ pub struct Options {
     pub issuers: Box<dyn Fn() -> Vec<Issuer> + Send + Sync>,
     /// The credentials for querying other masters about their decisions.
     pub kubeconfig: PathBuf,
-    /// The binary that runs `plugin replay`.
+    /// The binary that runs `plugin replay` and `simulate`.
     pub program: PathBuf,
     /// The modules of built-in plugins, by name.
     pub builtins: &'static [(&'static str, &'static [u8])],
     /// The directory of fetched modules.
     pub modules: PathBuf,
+    /// The directory of compiled plugins.
+    pub plugin_cache: PathBuf,
     /// Tracks the background tasks.
     pub tasks: TaskTracker,
     /// Stops the background tasks.
@@ -126,6 +130,10 @@ fn unavailable(why: impl Into<String>) -> Status {
     Status::failure(Reason::ServiceUnavailable, why.into())
 }
 
+fn internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
+}
+
 fn status(error: ApiError) -> Status {
     match error {
         ApiError::Status(status) => status,
@@ -157,6 +165,11 @@ impl Pages for Dashboard {
                 let _turn = self.replays.acquire().await;
                 replay::answer(&user_request, &self.options).await
             }
+            (&Method::POST, "simulate") => {
+                let _turn = self.replays.acquire().await;
+                simulate::answer(&user_request, &self.options).await
+            }
+            (&Method::GET, "module") => modules::answer(&user_request, &self.options).await,
             _ => Err(Status::failure(Reason::NotFound, "the dashboard has no such path")),
         }
     }

@@ -28,7 +28,7 @@ const NODE_HEADINGS: Headings = &[
     ("DNS", &["cluster-dns", "cluster-domain", "resolv-conf"]),
     ("Datastore", &["store-*", "encryption-provider-config", "etcd-*"]),
     ("Backups", &["backup-*"]),
-    ("Plugins and policies", &["policies", "plugin-cache"]),
+    ("Plugins and policies", &["policies", "plugin-cache", "history-size"]),
     ("Authentication", &["token-auth-file", "authentication-*", "oidc-*", "requestheader-*"]),
     ("Authorization", &["authorization-*"]),
     ("Audit logging", &["audit-*"]),

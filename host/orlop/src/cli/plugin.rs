@@ -20,8 +20,10 @@ mod status;
 mod streams;
 
 use super::block_on;
+pub(super) use author::compiled as compiled_cache;
 use clap::{Args, Subcommand, ValueEnum};
 use orlop_plugin::Kind;
+pub(super) use spec::config as parse_config;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

@@ -20,6 +20,7 @@ pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
         program: "/proc/self/exe".into(),
         builtins: embedded::plugins()?,
         modules: master.node.layout.plugin_modules(),
+        plugin_cache: master.args.plugin_cache.clone().unwrap_or_else(|| master.node.layout.plugin_cache()),
         tasks: master.tasks.tracker.clone(),
         cancel: master.tasks.cancel.clone(),
     };

@@ -357,6 +357,7 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
         modules: layout.plugin_modules(),
         policy_file: settings.policy("plugins.yaml"),
         scheduler_file: settings.policy("scheduler.yaml"),
+        history_bytes: settings.args.history_size,
         ca_certificate: pki.clients().ca(),
         cluster_cidr: settings.cluster.cluster_cidr.to_string(),
         reserved: [

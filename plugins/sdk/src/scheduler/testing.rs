@@ -68,6 +68,14 @@ impl Nodes {
         self
     }
 
+    /// Appends an entry to a dictionary, and returns its number.
+    pub(super) fn entry(mut self, dictionary: u32, entry: &str) -> (Self, u32) {
+        let earlier = self.delta.dictionaries.iter().filter(|d| d.dictionary == dictionary);
+        let first = u32::try_from(earlier.map(|d| d.entries.len()).sum::<usize>()).unwrap_or(u32::MAX);
+        self.delta.dictionaries.push(DictionaryDelta { dictionary, first, entries: vec![entry.to_owned()] });
+        (self, first)
+    }
+
     /// Returns the finished delta.
     #[must_use]
     pub fn delta(self) -> Delta {

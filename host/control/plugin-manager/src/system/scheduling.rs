@@ -1,4 +1,4 @@
-//! The scheduler, its plugins and its leadership.
+//! The scheduler, its plugins, its history and its leadership.
 
 use super::{PLUGIN_MANAGER, profiles};
 use crate::acceptance::Watched;
@@ -8,6 +8,7 @@ use crate::scheduler::{self, ActiveSchedulerPlugins};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
 use orlop_client::lease::{LeaderConfig, LeaderElector, Leadership};
+use orlop_history::Recorder;
 use orlop_plugin::Runtime;
 use orlop_scheduler::{Clients, Scheduler, SchedulerOptions};
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ pub(super) struct Scheduling {
     pub(super) monitor: Arc<Monitor>,
     pub(super) manager: Arc<PluginManager>,
     pub(super) config_file: Option<PathBuf>,
+    pub(super) history_bytes: u64,
     pub(super) lease: LeaderConfig,
     pub(super) tasks: TaskTracker,
     pub(super) decisions: orlop_scheduler::Decisions,
@@ -76,7 +78,8 @@ impl Scheduling {
                 self.monitor.clone(),
             )),
             config_file: self.config_file.clone(),
-            seed: rand::random(),
+            // UIDs are random, so ties are still broken at random, and a replay can break them in the same way.
+            seed: 0,
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
         let scheduler = scheduler.explaining_to(self.decisions.clone());
@@ -108,10 +111,16 @@ impl Scheduling {
                     term.cancel();
                     outcome
                 };
-                let ((), outcome) = tokio::join!(
+                let recorder = Recorder {
+                    client: self.client.clone(),
+                    max_bytes: self.history_bytes,
+                    scheduler_config: self.config_file.clone(),
+                };
+                let ((), (), outcome) = tokio::join!(
                     async {
                         tokio::select! { () = lost => {}, () = term.cancelled() => {} }
                     },
+                    recorder.run(term.clone()),
                     work
                 );
                 if let Err(error) = outcome {

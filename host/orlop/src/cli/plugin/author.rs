@@ -100,7 +100,7 @@ pub(super) fn workbench() -> Result<Workbench> {
 }
 
 /// Returns this user's cache directory for compiled plugins.
-fn compiled() -> Option<PathBuf> {
+pub(in crate::cli) fn compiled() -> Option<PathBuf> {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;
     caches.is_absolute().then(|| caches.join("orlop/plugins"))

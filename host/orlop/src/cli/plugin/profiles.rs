@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, ListParams, PostParams};
 use kube::core::DynamicObject;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
+use orlop_scheduler::profile_spec;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -39,40 +40,25 @@ pub(crate) struct EnableArgs {
 pub(super) async fn enable(args: EnableArgs) -> Result<Verdict> {
     let config = args.config.as_deref().map(spec::config).transpose()?;
     let edit = |spec: &mut Value, name: &str| {
-        let before = forget(spec, name);
-        let weight = args.weight.or(before).or(default_weight(name)).unwrap_or(1).max(1);
-        push(&mut spec["plugins"]["multiPoint"]["enabled"], json!({ "name": name, "weight": weight }));
+        profile_spec::enable(spec, name, args.weight);
         if let Some(config) = &config {
-            take(&mut spec["pluginConfig"], name);
-            push(&mut spec["pluginConfig"], json!({ "name": name, "args": config }));
+            profile_spec::configure(spec, name, config);
         }
     };
     change(&args.target, true, &edit).await
 }
 
 pub(super) async fn disable(target: Target) -> Result<Verdict> {
-    let edit = |spec: &mut Value, name: &str| {
-        forget(spec, name);
-        if let Some(config) = spec.get_mut("pluginConfig") {
-            take(config, name);
-        }
-        if default_weight(name).is_some() {
-            push(&mut spec["plugins"]["multiPoint"]["disabled"], json!({ "name": name }));
-        }
-    };
-    change(&target, false, &edit).await
+    change(&target, false, &profile_spec::disable).await
 }
 
 /// Removes every mention of a plugin from the SchedulerProfiles, and returns the names of those that had one.
 pub(super) async fn remove_everywhere(client: kube::Client, plugin: &str) -> Result<Vec<String>> {
     // A default plugin of this name would be enabled by removing the entry that disables it.
-    if default_weight(plugin).is_some() {
+    if DEFAULT_PLUGINS.iter().any(|(default, _)| *default == plugin) {
         return Ok(Vec::new());
     }
-    let remove = |spec: &mut Value| {
-        forget(spec, plugin);
-        spec.get_mut("pluginConfig").and_then(|config| take(config, plugin));
-    };
+    let remove = |spec: &mut Value| profile_spec::disable(spec, plugin);
     let profiles = api(client, "SchedulerProfile", "schedulerprofiles");
     let mut changed = Vec::new();
     for profile in
@@ -86,29 +72,6 @@ pub(super) async fn remove_everywhere(client: kube::Client, plugin: &str) -> Res
         }
     }
     Ok(changed)
-}
-
-fn default_weight(name: &str) -> Option<i64> {
-    DEFAULT_PLUGINS.iter().find(|(default, _)| *default == name).map(|(_, weight)| *weight)
-}
-
-/// Removes a plugin from all lists of a profile, and returns its previous weight.
-fn forget(spec: &mut Value, name: &str) -> Option<i64> {
-    let sets = spec.get_mut("plugins")?.as_object_mut()?.values_mut();
-    let lists = sets.filter_map(Value::as_object_mut).flat_map(|set| set.values_mut());
-    lists.filter_map(|list| take(list, name)?["weight"].as_i64()).max()
-}
-
-fn take(list: &mut Value, name: &str) -> Option<Value> {
-    let list = list.as_array_mut()?;
-    Some(list.remove(list.iter().position(|item| item["name"] == name)?))
-}
-
-fn push(list: &mut Value, item: Value) {
-    match list.as_array_mut() {
-        Some(list) => list.push(item),
-        None => *list = json!([item]),
-    }
 }
 
 async fn change(

@@ -117,7 +117,7 @@ pub(super) fn revise(
 ///
 /// # Errors
 /// If it is none of these, or does not hold an object.
-pub(super) fn config(given: &str) -> Result<Value> {
+pub(in crate::cli) fn config(given: &str) -> Result<Value> {
     let config = match serde_json::from_str(given) {
         Ok(config) => config,
         Err(error) if given.trim_start().starts_with('{') => bail!("--config {given}: invalid JSON: {error}"),

@@ -1,0 +1,297 @@
+//! The records of pods and nodes, and how they are merged.
+
+use crate::reduce;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::HashMap;
+
+/// Milliseconds since 1970-01-01T00:00:00Z.
+pub type Millis = i64;
+
+/// The size above which a pod is not recorded, so that one tenant's pods cannot quickly displace the whole history.
+const MAX_TEMPLATE_BYTES: usize = 32 << 10;
+/// The approximate size of a [`PodRecord`] as JSON.
+const RECORD_BYTES: usize = 200;
+
+/// The life of one pod, as far as it is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodRecord {
+    /// `metadata.uid`
+    pub uid: String,
+    /// `metadata.name`
+    pub name: String,
+    /// Its position in [`History::templates`].
+    pub template: usize,
+    /// When it was created, or lost its last scheduling gate.
+    pub arrived: Millis,
+    /// When it was bound, and to which node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound: Option<(Millis, String)>,
+    /// When it stopped counting for scheduling.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Millis>,
+    /// Whether it ended by itself, and was not deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completed: bool,
+    /// Whether it was created with a node, so that no scheduler saw it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pinned: bool,
+}
+
+/// The state of a node at one time.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct NodeRecord {
+    /// `metadata.name`
+    pub name: String,
+    /// When it had this state.
+    pub at: Millis,
+    /// When it was created. Its first known state stands for the time before.
+    pub created: Millis,
+    /// The recorded fields, or `None` if the node was deleted.
+    pub state: Option<Value>,
+}
+
+/// What happened in a cluster during some time. This is the format of a segment.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct History {
+    /// The newest known `scheduler.yaml`; `None` if the built-in one is in effect.
+    pub scheduler_config: Option<String>,
+    /// The times at which recording started. Changes shortly before them are missing.
+    pub starts: Vec<Millis>,
+    /// The recorded fields of pods, each distinct set once.
+    pub templates: Vec<Box<RawValue>>,
+    /// In the order in which they were first seen.
+    pub pods: Vec<PodRecord>,
+    /// Oldest first.
+    pub nodes: Vec<NodeRecord>,
+    #[serde(skip)]
+    index: Index,
+}
+
+/// Covers what was added since the history was created, and not what was deserialized.
+#[derive(Debug, Default)]
+struct Index {
+    templates: HashMap<Box<str>, usize>,
+    pods: HashMap<String, usize>,
+    bytes: usize,
+}
+
+impl History {
+    /// Returns the approximate size of what was added, as JSON.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.index.bytes
+    }
+
+    /// Merges histories, oldest first. For each event in the life of a pod, the first record of it counts.
+    pub fn merge(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut merged = Self::default();
+        for part in parts {
+            merged.scheduler_config = part.scheduler_config;
+            merged.starts.extend(part.starts);
+            merged.nodes.extend(part.nodes);
+            let templates: Vec<usize> =
+                part.templates.into_iter().map(|template| merged.intern(template)).collect();
+            for pod in part.pods {
+                let Some(template) = templates.get(pod.template).copied() else { continue };
+                merged.put(PodRecord { template, ..pod });
+            }
+        }
+        merged
+    }
+
+    fn intern(&mut self, template: Box<RawValue>) -> usize {
+        if let Some(known) = self.index.templates.get(template.get()) {
+            return *known;
+        }
+        self.index.bytes += template.get().len();
+        self.index.templates.insert(template.get().into(), self.templates.len());
+        self.templates.push(template);
+        self.templates.len() - 1
+    }
+
+    fn put(&mut self, pod: PodRecord) {
+        match self.index.pods.get(&pod.uid).and_then(|at| self.pods.get_mut(*at)) {
+            Some(known) => {
+                known.bound = known.bound.take().or(pod.bound);
+                if known.ended.is_none() {
+                    (known.ended, known.completed) = (pod.ended, pod.completed);
+                }
+            }
+            None => {
+                self.index.bytes += RECORD_BYTES;
+                self.index.pods.insert(pod.uid.clone(), self.pods.len());
+                self.pods.push(pod);
+            }
+        }
+    }
+
+    /// Adds a pod with the times that its object gives, which are whole seconds.
+    pub fn add_pod(&mut self, pod: &Object) {
+        if Stage::of(pod) != Stage::Gated {
+            self.add_record(pod, PodRecord::of(pod));
+        }
+    }
+
+    /// Adds that a pod went from one stage to another. `from` is `None` for a new pod, and `to` for a deleted one.
+    pub(crate) fn add_transition(
+        &mut self,
+        pod: &Object,
+        from: Option<Stage>,
+        to: Option<Stage>,
+        at: Millis,
+    ) {
+        let is_new = matches!(from, None | Some(Stage::Gated));
+        let mut record = if is_new || self.index.pods.contains_key(pod.uid()) {
+            // The object's own times are not needed, so it is not parsed.
+            PodRecord {
+                uid: pod.uid().to_owned(),
+                name: pod.name().to_owned(),
+                arrived: at,
+                ..PodRecord::default()
+            }
+        } else {
+            PodRecord::of(pod)
+        };
+        if from != Some(Stage::Bound) {
+            record.bound = string(pod, "spec.nodeName").map(|node| (at, node));
+            record.pinned = from.is_none() && record.bound.is_some();
+        }
+        if matches!(to, None | Some(Stage::Ended)) {
+            record.ended = Some(at);
+            record.completed = to.is_some() && !pod.is_being_deleted();
+        }
+        self.add_record(pod, record);
+    }
+
+    fn add_record(&mut self, pod: &Object, mut record: PodRecord) {
+        if !self.index.pods.contains_key(&record.uid) {
+            let template = reduce::pod_template(&pod.bytes());
+            let Some(template) = template.filter(|t| t.get().len() <= MAX_TEMPLATE_BYTES) else { return };
+            record.template = self.intern(template);
+        }
+        self.put(record);
+    }
+
+    /// Adds the state of a node at a time.
+    pub fn add_node(&mut self, node: &Object, is_deleted: bool, at: Millis) {
+        let value = node.to_unmanaged_value();
+        let created = time(&value["metadata"]["creationTimestamp"]).unwrap_or(at);
+        let state = (!is_deleted).then(|| reduce::node(&value));
+        self.index.bytes += RECORD_BYTES + state.as_ref().map_or(0, |state| state.to_string().len());
+        self.nodes.push(NodeRecord { name: node.name().to_owned(), at, created, state });
+    }
+}
+
+impl PodRecord {
+    fn of(pod: &Object) -> Self {
+        let value = pod.to_unmanaged_value();
+        let status = &value["status"];
+        let arrived = time(&value["metadata"]["creationTimestamp"]).unwrap_or_default();
+        let scheduled =
+            items(&status["conditions"]).find(|c| c["type"] == "PodScheduled" && c["status"] == "True");
+        let since = scheduled.and_then(|condition| time(&condition["lastTransitionTime"])).unwrap_or(arrived);
+        let node = Some(text(&value["spec"]["nodeName"])).filter(|node| !node.is_empty());
+        let finished =
+            items(&status["containerStatuses"]).filter_map(|c| time(&c["state"]["terminated"]["finishedAt"]));
+        let ended = (Stage::of(pod) == Stage::Ended).then(|| finished.max().unwrap_or(since).max(since));
+        Self {
+            uid: pod.uid().to_owned(),
+            name: pod.name().to_owned(),
+            template: 0,
+            arrived,
+            bound: node.map(|node| (since, node.to_owned())),
+            ended,
+            completed: ended.is_some() && !pod.is_being_deleted(),
+            pinned: pod.controller_ref().is_some_and(|owner| &*owner.kind == "Node"),
+        }
+    }
+}
+
+/// The stages of a pod that matter for scheduling.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Gated,
+    Pending,
+    Bound,
+    Ended,
+}
+
+impl Stage {
+    /// Reads the stage without parsing the pod.
+    pub(crate) fn of(pod: &Object) -> Self {
+        let is_set =
+            |path| pod.written(path).is_some_and(|text| !matches!(&*text, b"\"\"" | b"[]" | b"null"));
+        match pod.written("status.phase").as_deref() {
+            Some(b"\"Succeeded\"" | b"\"Failed\"") => Self::Ended,
+            _ if is_set("spec.nodeName") => Self::Bound,
+            _ if is_set("spec.schedulingGates") => Self::Gated,
+            _ => Self::Pending,
+        }
+    }
+}
+
+fn string(object: &Object, path: &str) -> Option<String> {
+    serde_json::from_slice(&object.written(path)?).ok().filter(|text: &String| !text.is_empty())
+}
+
+fn time(value: &Value) -> Option<Millis> {
+    Some(value.as_str()?.parse::<jiff::Timestamp>().ok()?.as_millisecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn pod(node: &str, phase: &str) -> Object {
+        Object::from_value(&json!({
+            "metadata": { "name": "p", "namespace": "lab", "uid": "u", "creationTimestamp": "1970-01-01T00:00:01Z" },
+            "spec": { "nodeName": node, "containers": [{ "name": "main" }] },
+            "status": { "phase": phase, "conditions": [
+                { "type": "PodScheduled", "status": "True", "lastTransitionTime": "1970-01-01T00:00:02Z" },
+            ] },
+        }))
+        .unwrap()
+    }
+
+    fn transition(pod: &Object, from: Option<Stage>, to: Option<Stage>, at: Millis) -> History {
+        let mut history = History::default();
+        history.add_transition(pod, from, to, at);
+        history
+    }
+
+    #[test]
+    fn segments_merge_into_one_record_with_the_exact_times() {
+        let arrived = || transition(&pod("", "Pending"), None, Some(Stage::Pending), 1_100);
+        let bound = || transition(&pod("a", "Pending"), Some(Stage::Pending), Some(Stage::Bound), 2_200);
+        let ended = || transition(&pod("a", "Succeeded"), Some(Stage::Bound), Some(Stage::Ended), 9_300);
+        // The duplicates are what a merge leaves that was interrupted before it deleted its inputs.
+        let merged = History::merge([arrived(), bound(), arrived(), bound(), ended()]);
+        let [record] = &merged.pods[..] else { panic!("{merged:?}") };
+        assert_eq!(
+            (record.arrived, record.bound.clone(), record.ended),
+            (1_100, Some((2_200, "a".into())), Some(9_300))
+        );
+        assert!(record.completed && !record.pinned);
+        assert_eq!(merged.templates.len(), 1);
+
+        // Without the older segments, the times come from the object.
+        let record = &ended().pods[0];
+        assert_eq!(
+            (record.arrived, record.bound.clone(), record.ended),
+            (1_000, Some((2_000, "a".into())), Some(9_300))
+        );
+    }
+
+    #[test]
+    fn deleted_and_pinned_pods_are_told_apart() {
+        let deleted = &transition(&pod("a", "Running"), Some(Stage::Bound), None, 5_000).pods[0];
+        assert_eq!((deleted.ended, deleted.completed), (Some(5_000), false));
+        assert!(transition(&pod("a", "Pending"), None, Some(Stage::Bound), 1_000).pods[0].pinned);
+    }
+}

@@ -1,0 +1,16 @@
+//! The scheduling history: a compact, bounded record of pods and nodes that the simulator replays.
+//!
+//! The master that schedules runs the [`Recorder`]. It writes a [`History`] of the recent changes into a new
+//! SchedulingHistory object, a *segment*. Each segment is complete in itself, so the oldest can be deleted at any time,
+//! and [`History::merge`] tolerates duplicates, so the recorder can stop at any point.
+//!
+//! Only the fields in [`reduce`] are recorded. They never include commands, environment, annotations or volumes.
+#![forbid(unsafe_code)]
+
+mod history;
+mod recorder;
+pub mod reduce;
+pub mod segment;
+
+pub use history::{History, Millis, NodeRecord, PodRecord};
+pub use recorder::Recorder;

@@ -1,0 +1,90 @@
+//! The modules of plugin revisions, for replays and simulations.
+
+use crate::{Options, UserRequest, internal, status};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_client::ResourceRef;
+use orlop_client::authorization::Attributes;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::path::PathBuf;
+
+static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
+
+/// Where this master keeps the modules that the API does not store.
+#[derive(Clone)]
+pub(crate) struct Modules {
+    builtins: &'static [(&'static str, &'static [u8])],
+    directory: PathBuf,
+}
+
+impl Modules {
+    pub(crate) fn of(options: &Options) -> Self {
+        Self { builtins: options.builtins, directory: options.modules.clone() }
+    }
+
+    /// Returns a revision's module, which is inline, built in or on disk. Blocks.
+    pub(crate) fn of_revision(&self, spec: &Value) -> Result<Vec<u8>, Status> {
+        let module = match spec["module"].as_str().filter(|text| !text.is_empty()) {
+            Some(text) => STANDARD.decode(text).ok(),
+            None => spec["digest"].as_str().and_then(|digest| self.find(digest)),
+        };
+        module.ok_or_else(|| {
+            Status::failure(Reason::NotFound, "this master no longer has the revision's module")
+        })
+    }
+
+    /// Blocks.
+    pub(crate) fn find(&self, digest: &str) -> Option<Vec<u8>> {
+        let digest =
+            digest.strip_prefix("sha256:").filter(|digest| digest.bytes().all(|b| b.is_ascii_hexdigit()))?;
+        let builtin =
+            || self.builtins.iter().find(|(_, module)| format!("{:x}", Sha256::digest(module)) == digest);
+        let fetched = std::fs::read(self.directory.join(format!("{digest}.wasm"))).ok();
+        fetched.or_else(|| builtin().map(|(_, module)| module.to_vec()))
+    }
+}
+
+/// Returns the PluginRevision in `?revision=NAME`, if the user may run it on this master.
+pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+    let revision =
+        user_request.client().get(ResourceRef::new(&REVISIONS, "", user_request.text("revision"))).await;
+    let revision = revision.map_err(status)?.to_value();
+    let recording = Attributes {
+        verb: "create",
+        group: "orlop.dev",
+        version: "v1",
+        resource: "plugins",
+        subresource: "recording",
+        name: revision["spec"]["plugin"].as_str().unwrap_or_default(),
+        ..Attributes::default()
+    };
+    if !user_request.may(recording).await {
+        return Err(Status::failure(
+            Reason::Forbidden,
+            "a replay requires the permission to create plugins/recording",
+        ));
+    }
+    if revision["status"]["stage"] == "Refused" {
+        return Err(Status::bad_request("the revision was rejected, so it cannot run on a master"));
+    }
+    Ok(revision)
+}
+
+/// `?digest=sha256:HEX`. Whoever may list revisions can already read the modules that they hold inline.
+pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+    if !user_request.may_list(&REVISIONS, "").await {
+        return Err(Status::failure(
+            Reason::Forbidden,
+            "reading a module requires the permission to list pluginrevisions",
+        ));
+    }
+    let (modules, digest) = (Modules::of(options), user_request.text("digest").to_owned());
+    let module =
+        tokio::task::spawn_blocking(move || modules.find(&digest).map(|module| STANDARD.encode(module)));
+    let module = module.await.map_err(internal)?;
+    Ok(
+        json!({ "module": module.ok_or_else(|| Status::failure(Reason::NotFound, "this master has no such module"))? }),
+    )
+}

@@ -1,0 +1,226 @@
+//! The simulated cluster: an event loop in virtual time around the scheduler's engine.
+//!
+//! It stands in for the API server, the nodes and the owners of pods. Requests take no time, and a pod runs as soon as it
+//! is bound.
+
+mod actions;
+mod jobs;
+mod nodes;
+mod objects;
+
+use crate::error::Error;
+use crate::meter::{Meter, Outcome};
+use crate::modules::FirstFailure;
+use crate::span::{DAY, HOUR, Millis, SECOND, Span};
+use crate::variant::Failure;
+use crate::workload::{NodeEvent, Workload};
+use jobs::{ActiveJob, Pod};
+use objects::Objects;
+use orlop_scheduler::Engine;
+use orlop_scheduler::pod::Uid;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// After the last event, the simulation continues until no job has started or moved for this long. It is above every
+/// timeout of the scheduler.
+const QUIET_PERIOD: Millis = HOUR;
+/// After the last event, the simulation continues for this long at most.
+const MAX_SETTLING: Millis = 30 * DAY;
+/// The number of scheduling cycles at one instant, per queued pod, above which plugins are taken to retry endlessly.
+const MAX_CYCLES_PER_POD: usize = 100;
+
+/// Something that happens at a time. At the same time, they happen in this order, and before arrivals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    /// A job completes, unless it was interrupted since this attempt started.
+    Complete {
+        job: usize,
+        attempt: u32,
+    },
+    Delete {
+        job: usize,
+    },
+    /// An entry of the workload's node events.
+    Node(usize),
+    Fail {
+        node: usize,
+    },
+    Recover {
+        node: usize,
+    },
+    /// A pod that was lost with its node is created again.
+    Replace {
+        job: usize,
+        index: u32,
+    },
+    /// A pod is bound as it was recorded.
+    Pin {
+        job: usize,
+    },
+    /// A node reports its usage.
+    Measure {
+        node: usize,
+    },
+}
+
+/// What one simulation runs.
+pub(crate) struct Setup<'a> {
+    pub(crate) workload: &'a Workload,
+    /// The workload's nodes, as the variant changed them.
+    pub(crate) nodes: &'a [NodeEvent],
+    pub(crate) outages: Vec<(&'a Failure, Vec<String>)>,
+    /// The names of the scheduler's profiles.
+    pub(crate) profiles: BTreeSet<String>,
+    /// Whether a pod that requests a fraction of a GPU gets a whole one.
+    pub(crate) rounds_up_fractions: bool,
+    pub(crate) keeps_placements: bool,
+    /// Counts the jobs that have started or are gone.
+    pub(crate) progress: &'a AtomicU64,
+}
+
+/// See the module.
+struct Cluster<'a> {
+    setup: Setup<'a>,
+    engine: Engine,
+    failure: FirstFailure,
+    meter: Meter<'a>,
+    /// The engine's time at the start. It only ever computes differences, so the value does not matter.
+    origin: Instant,
+    now: Millis,
+    /// The time of the last event, and of the last start or move of a job.
+    last_event: Millis,
+    last_progress: Millis,
+    events: BinaryHeap<Reverse<(Millis, Event)>>,
+    /// The number of jobs that have arrived.
+    arrived: usize,
+    jobs: BTreeMap<usize, ActiveJob>,
+    pods: HashMap<Uid, Pod>,
+    nodes: Vec<nodes::Node>,
+    node_numbers: HashMap<&'a str, usize>,
+    objects: Objects,
+}
+
+/// Runs a simulation to its end.
+pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Result<Outcome, Error> {
+    let mut cluster = Cluster {
+        meter: Meter::new(setup.workload, setup.rounds_up_fractions, setup.keeps_placements),
+        objects: Objects::new(&engine),
+        setup,
+        engine,
+        failure,
+        origin: Instant::now(),
+        now: 0,
+        last_event: 0,
+        last_progress: 0,
+        events: BinaryHeap::new(),
+        arrived: 0,
+        jobs: BTreeMap::new(),
+        pods: HashMap::new(),
+        nodes: Vec::new(),
+        node_numbers: HashMap::new(),
+    };
+    cluster.load_objects()?;
+    cluster.plan_nodes();
+    loop {
+        cluster.step()?;
+        match cluster.next_time() {
+            Some(time) => cluster.now = time,
+            None => return Ok(cluster.finish()),
+        }
+    }
+}
+
+impl Cluster<'_> {
+    fn instant(&self) -> Instant {
+        self.origin + Duration::from_millis(self.now)
+    }
+
+    fn at(&mut self, time: Millis, event: Event) {
+        self.events.push(Reverse((time, event)));
+    }
+
+    /// Returns the next time at which something can happen, or `None` at the end.
+    fn next_time(&self) -> Option<Millis> {
+        let arrival = self.setup.workload.jobs.get(self.arrived).map(|job| job.arrival);
+        let event = self.events.peek().map(|Reverse((time, _))| *time).into_iter().chain(arrival).min();
+        let wakeup = self
+            .engine
+            .next_wakeup()
+            .and_then(|at| Millis::try_from((at - self.origin).as_micros().div_ceil(1000)).ok());
+        // Pods are left in the queue only if plugins kept retrying them.
+        let wakeup = if self.engine.queue().has_active() { Some(self.now + SECOND) } else { wakeup };
+        let settled =
+            (self.last_progress.max(self.last_event) + QUIET_PERIOD).min(self.last_event + MAX_SETTLING);
+        let wakeup =
+            wakeup.map(|time| time.max(self.now + 1)).filter(|time| event.is_some() || *time <= settled);
+        event
+            .into_iter()
+            .chain(wakeup)
+            .min()
+            .filter(|time| self.setup.workload.horizon.is_none_or(|end| *time <= end))
+    }
+
+    /// Processes the events and arrivals of the current time, and schedules.
+    fn step(&mut self) -> Result<(), Error> {
+        while let Some(Reverse((time, event))) = self.events.peek().copied()
+            && time <= self.now
+        {
+            self.events.pop();
+            self.last_event = self.now;
+            match event {
+                Event::Complete { job, attempt } => self.complete(job, attempt),
+                Event::Delete { job } => self.delete_job(job),
+                Event::Node(event) => self.change_node(event)?,
+                Event::Fail { node } => self.set_failed(node, true)?,
+                Event::Recover { node } => self.set_failed(node, false)?,
+                Event::Replace { job, index } => self.create_pod(job, index)?,
+                Event::Pin { job } => self.pin(job)?,
+                Event::Measure { node } => self.measure(node),
+            }
+        }
+        let first = self.arrived;
+        while self.setup.workload.jobs.get(self.arrived).is_some_and(|job| job.arrival <= self.now) {
+            self.last_event = self.now;
+            self.arrive(self.arrived)?;
+            self.arrived += 1;
+        }
+        self.schedule()?;
+        if self.setup.workload.drops_unschedulable {
+            (first..self.arrived).for_each(|job| self.drop_unless_started(job));
+        }
+        Ok(())
+    }
+
+    /// Runs the engine until it has nothing to do at the current time.
+    fn schedule(&mut self) -> Result<(), Error> {
+        for _ in 0..MAX_CYCLES_PER_POD * (self.engine.queue().len() + 100) {
+            let now = self.instant();
+            self.objects.flush(&mut self.engine, now);
+            let worked = self.engine.cycle(now);
+            if let Some((plugin, message)) = self.failure.get().cloned() {
+                return Err(Error::PluginFailed { plugin, at: Span(self.now), message });
+            }
+            if !self.perform_actions()? && !worked {
+                return Ok(());
+            }
+        }
+        self.meter
+            .note("Plugins retried pods without a pause. A cluster would have kept a CPU busy with that.");
+        Ok(())
+    }
+
+    fn count_progress(&self) {
+        self.setup.progress.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn finish(mut self) -> Outcome {
+        if let Some(horizon) = self.setup.workload.horizon {
+            self.now = horizon;
+            self.meter.advance(horizon);
+        }
+        self.abandon_jobs();
+        self.meter.finish()
+    }
+}

@@ -1,0 +1,272 @@
+//! The life of jobs and their pods.
+//!
+//! A job runs while all its pods are bound. If it loses one, that pod is replaced, and the job starts again from the
+//! beginning once all are bound.
+
+use super::objects::to_object;
+use super::{Cluster, Event};
+use crate::error::Error;
+use crate::meter::{Disruption, Holding};
+use crate::span::{Millis, SECOND};
+use crate::workload::{End, GPU, Job};
+use orlop_apimachinery::Object;
+use orlop_scheduler::pod::Uid;
+use orlop_sdk::scheduler::gpu;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// The date that timestamps count from, in seconds: 2000-01-01.
+const EPOCH: i64 = 946_684_800;
+
+/// A job that has arrived and has not ended.
+pub(super) struct ActiveJob {
+    /// By index; `None` while a lost pod waits for its replacement.
+    pods: Vec<Option<Uid>>,
+    bound: u32,
+    /// The number of pods that were created for it.
+    created: u64,
+    /// The number of times that it has started.
+    attempts: u32,
+    /// When its current attempt started.
+    running_since: Option<Millis>,
+    /// Why the scheduler last rejected one of its pods.
+    pub(super) reason: Option<Arc<str>>,
+}
+
+pub(super) struct Pod {
+    pub(super) job: usize,
+    index: u32,
+    pub(super) object: Arc<Object>,
+    /// What it takes from its node, once it is bound.
+    holding: Option<Holding>,
+}
+
+/// Whether a job's times say anything about the policy. Those of pods that bypass the scheduler do not.
+fn is_measured(job: &Job) -> bool {
+    job.recorded.as_ref().is_none_or(|recorded| !recorded.is_pinned)
+}
+
+impl<'a> Cluster<'a> {
+    fn job(&self, number: usize) -> Option<&'a Job> {
+        self.setup.workload.jobs.get(number)
+    }
+
+    fn timestamp(&self) -> String {
+        jiff::Timestamp::from_second(EPOCH + (self.now / SECOND).cast_signed())
+            .unwrap_or_default()
+            .to_string()
+    }
+
+    pub(super) fn arrive(&mut self, number: usize) -> Result<(), Error> {
+        let Some(job) = self.job(number) else { return Ok(()) };
+        let recorded = job.recorded.as_deref();
+        if recorded
+            .and_then(|it| it.home.as_deref())
+            .is_some_and(|node| !self.node_numbers.contains_key(node))
+        {
+            // The variant has removed the node for which the pod exists.
+            self.count_progress();
+            return Ok(());
+        }
+        let pods = vec![None; job.pods as usize];
+        self.jobs.insert(
+            number,
+            ActiveJob { pods, bound: 0, created: 0, attempts: 0, running_since: None, reason: None },
+        );
+        if is_measured(job) {
+            self.meter.job_arrived(self.now, job);
+        }
+        (0..job.pods).try_for_each(|index| self.create_pod(number, index))?;
+        if let End::At(time) = job.end {
+            self.at(time.max(self.now + 1), Event::Delete { job: number });
+        }
+        match recorded.and_then(|recorded| Some((recorded.is_pinned, recorded.bound.as_ref()?.0))) {
+            Some((true, _)) => self.pin(number)?,
+            Some((false, time)) if self.is_foreign(number) => {
+                self.at(time.max(self.now + 1), Event::Pin { job: number })
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn first_pod(&self, job: usize) -> Option<(&Uid, &Pod)> {
+        self.pods.get_key_value(self.jobs.get(&job)?.pods.first()?.as_ref()?)
+    }
+
+    /// Whether a job belongs to a scheduler that is not simulated.
+    fn is_foreign(&self, job: usize) -> bool {
+        let name = self.first_pod(job).and_then(|(_, pod)| pod.object.written("spec.schedulerName"));
+        let name = name.and_then(|name| serde_json::from_slice::<String>(&name).ok());
+        name.is_some_and(|name| !self.setup.profiles.contains(&name))
+    }
+
+    /// Binds a recorded pod to the node that it had. If the variant does not have that node, it stays in the queue.
+    pub(super) fn pin(&mut self, number: usize) -> Result<(), Error> {
+        let recorded = self.job(number).and_then(|job| job.recorded.as_ref()?.bound.as_ref());
+        match (self.first_pod(number), recorded) {
+            (Some((uid, _)), Some((_, node))) if self.is_up(node) => self.bind(&uid.clone(), node).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates a job's pod, or a replacement for it.
+    pub(super) fn create_pod(&mut self, number: usize, index: u32) -> Result<(), Error> {
+        let created = self.timestamp();
+        let (Some(job), Some(active)) = (self.job(number), self.jobs.get_mut(&number)) else { return Ok(()) };
+        let Some(template) = self.setup.workload.templates.get(job.template) else { return Ok(()) };
+        let serial = active.created;
+        active.created += 1;
+        let (name, uid): (String, Uid) = match &job.recorded {
+            Some(recorded) if serial == 0 && !self.pods.contains_key(recorded.uid.as_str()) => {
+                (job.name.to_string(), recorded.uid.as_str().into())
+            }
+            // The number keeps names apart if a trace repeats an ID.
+            _ => (format!("{}-{number}-{serial}", job.name), format!("{number}-{serial}").into()),
+        };
+        if let Some(slot) = active.pods.get_mut(index as usize) {
+            *slot = Some(uid.clone());
+        }
+        let mut pod: Value = serde_json::from_str(&template.pod).unwrap_or_default();
+        let metadata = &mut pod["metadata"];
+        // In a replay, a pod can still run when its successor of the same name arrives.
+        let is_taken = job.recorded.is_some() && !self.objects.claim_name(&template.namespace, &name);
+        metadata["name"] = if is_taken { format!("{name}-{number}") } else { name }.into();
+        (metadata["uid"], metadata["creationTimestamp"]) = (Value::from(&*uid), created.into());
+        if job.recorded.is_none() && metadata.get("ownerReferences").is_none() {
+            metadata["ownerReferences"] = json!([{ "apiVersion": "batch/v1", "kind": "Job", "name": job.name, "uid": number.to_string(), "controller": true }]);
+        }
+        if job.pods > 1 {
+            metadata["labels"]["gang"] = format!("job-{number}").into();
+            metadata["annotations"]["gang-size"] = job.pods.to_string().into();
+        }
+        if template.gpu_fraction > 0 && self.setup.rounds_up_fractions {
+            metadata["labels"].as_object_mut().map(|labels| labels.remove(gpu::FRACTION_LABEL));
+            pod["spec"]["containers"][0]["resources"]["requests"][GPU] = "1".into();
+        }
+        pod["status"] = json!({ "phase": "Pending" });
+        let object = to_object(&pod)?;
+        self.publish_pod(&object, true);
+        self.pods.insert(uid, Pod { job: number, index, object, holding: None });
+        Ok(())
+    }
+
+    /// Binds a pod and starts it. Returns whether the pod exists and was not bound.
+    pub(super) fn bind(&mut self, uid: &Uid, node: &str) -> Result<bool, Error> {
+        let (started, now) = (self.timestamp(), self.now);
+        let Some(number) = self.node_numbers.get(node).copied().filter(|_| self.is_up(node)) else {
+            return Ok(false);
+        };
+        let Some(pod) = self.pods.get_mut(uid).filter(|pod| pod.holding.is_none()) else { return Ok(false) };
+        let (Some(job), Some(active)) = (self.setup.workload.jobs.get(pod.job), self.jobs.get_mut(&pod.job))
+        else {
+            return Ok(false);
+        };
+        let mut value = pod.object.to_value();
+        value["spec"]["nodeName"] = node.into();
+        value["status"] = json!({ "phase": "Running", "startTime": started });
+        pod.object = to_object(&value)?;
+        let device = pod.object.label(gpu::DEVICE_LABEL).and_then(|device| device.parse().ok());
+        pod.holding = Some(self.meter.pod_bound(now, job, pod.object.name(), (number, node), device));
+        active.bound += 1;
+        let (object, job_number, is_complete) = (pod.object.clone(), pod.job, active.bound == job.pods);
+        self.publish_pod(&object, true);
+        self.track_on_node(number, uid, true);
+        if is_complete {
+            self.start(job_number, job);
+        }
+        Ok(true)
+    }
+
+    fn start(&mut self, number: usize, job: &Job) {
+        let Some(active) = self.jobs.get_mut(&number) else { return };
+        active.attempts += 1;
+        active.running_since = Some(self.now);
+        let attempt = active.attempts;
+        self.last_progress = self.now;
+        if let End::After(run_time) = job.end {
+            self.at(self.now + run_time, Event::Complete { job: number, attempt });
+        }
+        if attempt == 1 {
+            self.count_progress();
+        }
+        if is_measured(job) {
+            self.meter.job_started(self.now, job, attempt == 1);
+        }
+    }
+
+    pub(super) fn complete(&mut self, number: usize, attempt: u32) {
+        let is_current = |active: &ActiveJob| active.attempts == attempt && active.running_since.is_some();
+        if let Some(job) = self.job(number).filter(|_| self.jobs.get(&number).is_some_and(is_current)) {
+            if is_measured(job) {
+                self.meter.job_completed(self.now, job);
+            }
+            self.delete_job(number);
+        }
+    }
+
+    pub(super) fn drop_unless_started(&mut self, number: usize) {
+        if self.jobs.get(&number).is_some_and(|active| active.attempts == 0) {
+            self.delete_job(number);
+        }
+    }
+
+    pub(super) fn delete_job(&mut self, number: usize) {
+        let Some(active) = self.jobs.remove(&number) else { return };
+        self.meter.advance(self.now);
+        self.account_unfinished(number, &active);
+        active.pods.iter().flatten().for_each(|uid| _ = self.delete_pod(uid));
+    }
+
+    fn account_unfinished(&mut self, number: usize, active: &ActiveJob) {
+        if active.attempts == 0 {
+            self.count_progress();
+        }
+        if self.job(number).is_some_and(is_measured) && active.running_since.is_none() {
+            let reason = active
+                .reason
+                .as_deref()
+                .unwrap_or("it waited for a plugin, or no profile has its schedulerName");
+            self.meter.job_abandoned((active.attempts == 0).then_some(reason));
+        }
+    }
+
+    fn delete_pod(&mut self, uid: &Uid) -> Option<Pod> {
+        let pod = self.pods.remove(uid)?;
+        self.publish_pod(&pod.object, false);
+        if let Some(holding) = &pod.holding {
+            self.meter.pod_released(self.now, holding);
+            self.track_on_node(holding.node, uid, false);
+        }
+        Some(pod)
+    }
+
+    /// Takes a pod from its job, which gets a replacement after `delay`.
+    pub(super) fn disrupt(&mut self, uid: &Uid, cause: Disruption, delay: Millis) -> Result<(), Error> {
+        let Some(pod) = self.delete_pod(uid) else { return Ok(()) };
+        let (Some(job), Some(active)) = (self.job(pod.job), self.jobs.get_mut(&pod.job)) else {
+            return Ok(());
+        };
+        active.bound -= u32::from(pod.holding.is_some());
+        active.pods.get_mut(pod.index as usize).map(Option::take);
+        let interrupted = active.running_since.take().filter(|_| is_measured(job));
+        self.meter.pod_disrupted(self.now, job, cause, interrupted);
+        if job.recorded.as_ref().is_some_and(|recorded| recorded.home.is_some())
+            && cause == Disruption::NodeLost
+        {
+            self.delete_job(pod.job);
+        } else if delay == 0 {
+            self.create_pod(pod.job, pod.index)?;
+        } else {
+            self.at(self.now + delay, Event::Replace { job: pod.job, index: pod.index });
+        }
+        Ok(())
+    }
+
+    /// Accounts for the jobs that have not ended when the simulation does.
+    pub(super) fn abandon_jobs(&mut self) {
+        for (number, active) in std::mem::take(&mut self.jobs) {
+            self.account_unfinished(number, &active);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! What the logs of batch systems have in common: jobs with a size, an owner and a run time.
+
+use super::InputError;
+use crate::span::{MAX_TIME, Millis};
+use crate::workload::{End, Job, NodeEvent, Workload, amounts, pod};
+use std::collections::HashMap;
+
+/// The maximum number of CPUs or nodes of one job.
+pub(super) const MAX_CPUS: i64 = 10_000_000;
+
+/// A job of a log. Its resources are totals over its nodes.
+pub(super) struct BatchJob {
+    pub(super) line: u64,
+    pub(super) id: String,
+    pub(super) owner: String,
+    /// Milliseconds since any origin.
+    pub(super) submitted: i64,
+    pub(super) run_time: Millis,
+    pub(super) nodes: i64,
+    pub(super) cpus: i64,
+    pub(super) memory: i64,
+    pub(super) gpus: i64,
+}
+
+/// Converts jobs to a workload in which each has one pod for each of its nodes, and the first arrives at time 0.
+pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Workload, InputError> {
+    let has_memory = super::nodes::largest(&nodes, "memory") > 0;
+    let mut workload = Workload::default();
+    workload.nodes = nodes;
+    let origin = jobs.iter().map(|job| job.submitted).min().unwrap_or(0);
+    let mut templates = HashMap::new();
+    for job in &jobs {
+        let arrival = job.submitted.abs_diff(origin);
+        if arrival > MAX_TIME {
+            return Err(InputError::at(job.line, "the job was submitted more than 50 years after the first"));
+        }
+        let nodes = job.nodes.max(1);
+        let memory = if has_memory { job.memory / nodes } else { 0 };
+        let (cpu, gpus) = (job.cpus.saturating_mul(1000) / nodes, job.gpus.saturating_add(nodes - 1) / nodes);
+        let template = *templates.entry((job.owner.as_str(), cpu, memory, gpus)).or_insert_with(|| {
+            workload.template(&pod(&dns_label(&job.owner), &amounts(cpu, memory, gpus), 0), None)
+        });
+        workload.jobs.push(Job {
+            name: format!("job-{}", dns_label(&job.id)).into(),
+            template,
+            pods: u32::try_from(nodes).unwrap_or(u32::MAX),
+            arrival,
+            end: End::After(job.run_time),
+            recorded: None,
+        });
+    }
+    if !has_memory && jobs.iter().any(|job| job.memory > 0) {
+        workload.notes.push("Memory requests are ignored, because no node has memory.".to_owned());
+    }
+    workload.sort();
+    Ok(workload)
+}
+
+/// Converts a name to a namespace or pod name. Letters outside ASCII are encoded, so different names stay different.
+pub(super) fn dns_label(name: &str) -> String {
+    let mut label = String::new();
+    for c in name.chars().take(63) {
+        match c {
+            _ if c.is_ascii_alphanumeric() => label.push(c.to_ascii_lowercase()),
+            _ if c.is_alphanumeric() => label.push_str(&format!("u{:x}", u32::from(c))),
+            _ => label.push('-'),
+        }
+    }
+    label.truncate(63);
+    match label.trim_matches('-') {
+        "" => "default".to_owned(),
+        label => label.to_owned(),
+    }
+}

@@ -1,0 +1,204 @@
+//! Generates the jobs of a scenario.
+
+use super::values::{Amount, Choice, Distribution, Labels, Name, Resources, check_fields};
+use crate::input::{InputError, check_size};
+use crate::span::{MAX_TIME, Span};
+use crate::workload::{ContextObject, End, Job, Workload, gpus, pod};
+use orlop_apimachinery::resources::is_extended;
+use orlop_scheduler::resources::Amounts;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU32;
+
+/// The label that holds the name of a pod's workload.
+const WORKLOAD_LABEL: &str = "app";
+
+/// An entry of `workloads`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Generator {
+    name: Name,
+    namespace: Option<Name>,
+    #[serde(default)]
+    kind: Kind,
+    count: Option<u64>,
+    #[serde(default)]
+    start: Span,
+    interval: Option<Distribution>,
+    run_time: Option<Distribution>,
+    pods: Option<NonZeroU32>,
+    requests: Resources<Choice>,
+    gpu_fraction: Option<Choice>,
+    usage: Option<Usage>,
+    #[serde(default)]
+    labels: Labels,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+    #[serde(default)]
+    spec: PodSpec,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+enum Kind {
+    /// Each arrival is a Job of its own.
+    #[default]
+    Job,
+    /// Each arrival is one more replica.
+    Deployment,
+}
+
+/// What a pod really uses. The default is its request.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Usage {
+    cpu: Option<Choice>,
+    memory: Option<Choice>,
+}
+
+/// Further fields of the pods' spec.
+#[derive(Debug, Default, Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+struct PodSpec(Map<String, Value>);
+
+impl TryFrom<Map<String, Value>> for PodSpec {
+    type Error = InputError;
+
+    fn try_from(spec: Map<String, Value>) -> Result<Self, InputError> {
+        check_fields("v1", "pods", &json!({ "spec": spec }))?;
+        let unsupported = [
+            ("containers", "set `requests`"),
+            ("nodeName", "use a nodeSelector for kubernetes.io/hostname"),
+            ("priorityClassName", "set `priority`, because admission is not simulated"),
+            ("schedulingGates", "set `start`"),
+        ];
+        match unsupported.iter().find(|(field, _)| spec.contains_key(*field)) {
+            Some((field, instead)) => {
+                Err(InputError::new(format!("spec.{field} is not supported; {instead}")))
+            }
+            None if spec.get("priority").is_some_and(|priority| i32::deserialize(priority).is_err()) => {
+                Err(InputError::new("spec.priority must be a 32-bit integer"))
+            }
+            None => Ok(Self(spec)),
+        }
+    }
+}
+
+impl Generator {
+    fn error(&self, problem: &str) -> InputError {
+        InputError::new(format!("workload {:?}: {problem}", self.name.0))
+    }
+
+    /// Checks the fields against each other. `duration` is the scenario's.
+    pub(super) fn check(&self, duration: Option<Span>) -> Result<(), InputError> {
+        if self.count.is_none() && (duration.is_none() || self.interval.is_none_or(Distribution::is_zero)) {
+            return Err(self.error("set `count`, or set `interval` and the scenario's `duration`"));
+        }
+        check_size(self.count.unwrap_or(0))?;
+        if duration.is_some_and(|duration| self.start > duration) {
+            return Err(self.error("`start` is after the scenario's `duration`"));
+        }
+        if self.kind == Kind::Deployment && self.pods.is_some() {
+            return Err(
+                self.error("the replicas of a Deployment are independent, so set `count` instead of `pods`")
+            );
+        }
+        let extended = self.requests.0.iter().filter(|(name, _)| is_extended(name));
+        if extended.flat_map(|(_, choice)| &choice.0).any(|amount| !amount.is_integer()) {
+            return Err(
+                self.error("devices are requested in whole numbers; for a part of a GPU, set `gpuFraction`")
+            );
+        }
+        let Some(fractions) = &self.gpu_fraction else { return Ok(()) };
+        if gpus(&self.requests.0.keys().map(|name| (name.clone(), 1)).collect()) > 0 {
+            return Err(self.error("a pod requests either whole GPUs or a `gpuFraction`"));
+        }
+        if fractions.0.iter().any(|fraction| !(1..1000).contains(&fraction.thousandths())) {
+            return Err(self.error("`gpuFraction` must be from 0.001 to 0.999"));
+        }
+        Ok(())
+    }
+
+    /// Adds its jobs to a workload.
+    pub(super) fn generate(
+        &self,
+        seed: u64,
+        duration: Option<Span>,
+        workload: &mut Workload,
+    ) -> Result<(), InputError> {
+        let random = &mut StdRng::seed_from_u64(seed);
+        let pods = self.pods.map_or(1, NonZeroU32::get);
+        let (mut total, mut arrival) = (workload.pods(), self.start.0);
+        let mut templates = HashMap::new();
+        for number in 0..self.count.unwrap_or(u64::MAX) {
+            if duration.is_some_and(|duration| arrival > duration.0) {
+                break;
+            }
+            if arrival > MAX_TIME {
+                return Err(self.error("its jobs would arrive over more than 50 years"));
+            }
+            total += u64::from(pods);
+            check_size(total)?;
+            let mut draw = |choice: Option<&Choice>| choice?.draw(random);
+            let requests = self
+                .requests
+                .0
+                .iter()
+                .filter_map(|(name, choice)| Some((name.clone(), draw(Some(choice))?.of(name))));
+            let requests: Amounts = requests.collect();
+            let fraction = draw(self.gpu_fraction.as_ref()).map_or(0, Amount::thousandths);
+            let mut used = |name: &str, choice: &Option<Choice>| {
+                draw(choice.as_ref())
+                    .map(|amount| amount.of(name))
+                    .or(requests.get(name).copied())
+                    .unwrap_or(0)
+            };
+            let usage =
+                self.usage.as_ref().map(|usage| (used("cpu", &usage.cpu), used("memory", &usage.memory)));
+            let template =
+                *templates.entry((requests, fraction, usage)).or_insert_with_key(|(requests, ..)| {
+                    workload.template(&self.pod(requests, u16::try_from(fraction).unwrap_or(0)), usage)
+                });
+            let end = self.run_time.and_then(|time| time.draw(random)).map_or(End::Never, End::After);
+            let name = format!("{}-{number}", self.name.0).into();
+            workload.jobs.push(Job { name, template, pods, arrival, end, recorded: None });
+            arrival += self.interval.map_or(0, |interval| interval.draw(random).unwrap_or(MAX_TIME + 1));
+        }
+        if self.kind == Kind::Deployment {
+            let object = json!({
+                "metadata": { "namespace": self.namespace(), "name": self.name.0 },
+                "spec": { "selector": { "matchLabels": { WORKLOAD_LABEL: self.app() } } },
+            });
+            workload.objects.push(ContextObject {
+                api_version: "apps/v1".into(),
+                resource: "replicasets".into(),
+                object,
+            });
+        }
+        Ok(())
+    }
+
+    fn namespace(&self) -> &str {
+        self.namespace.as_ref().map_or("default", |name| &name.0)
+    }
+
+    fn app(&self) -> &str {
+        self.labels.0.get(WORKLOAD_LABEL).unwrap_or(&self.name.0)
+    }
+
+    fn pod(&self, requests: &Amounts, gpu_fraction: u16) -> Value {
+        let mut pod = pod(self.namespace(), requests, gpu_fraction);
+        let metadata = &mut pod["metadata"];
+        metadata["labels"][WORKLOAD_LABEL] = self.app().into();
+        self.labels.0.iter().for_each(|(key, value)| metadata["labels"][key] = value.as_str().into());
+        self.annotations.iter().for_each(|(key, value)| metadata["annotations"][key] = value.as_str().into());
+        if self.kind == Kind::Deployment {
+            let (name, uid) = (&self.name.0, format!("{}/{}", self.namespace(), self.name.0));
+            metadata["ownerReferences"] = json!([{ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": name, "uid": uid, "controller": true }]);
+        }
+        self.spec.0.iter().for_each(|(field, value)| pod["spec"][field] = value.clone());
+        pod
+    }
+}

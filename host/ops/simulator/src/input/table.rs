@@ -1,0 +1,178 @@
+//! Tables with a header: delimited by any common character, or in columns of fixed width under a line of dashes.
+
+use super::InputError;
+
+const DELIMITERS: [char; 5] = ['|', ',', ';', '\t', ' '];
+/// The number of lines in which the header is searched, because titles and shell prompts can precede it.
+const MAX_PREAMBLE: usize = 50;
+
+/// A header and where it was found.
+struct Header {
+    /// The zero-based line.
+    line: usize,
+    delimiter: char,
+    names: Vec<String>,
+}
+
+/// Ignores case, spaces and punctuation.
+fn normalize(name: &str) -> String {
+    name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+}
+
+fn find_header(text: &str, columns: &[&str]) -> Option<Header> {
+    let columns: Vec<String> = columns.iter().map(|column| normalize(column)).collect();
+    let lines = text.lines().take(MAX_PREAMBLE).enumerate();
+    lines
+        .filter(|(_, line)| line.len() < 1 << 16 && !line.contains(": ") && !line.contains("sacct "))
+        .find_map(|(line, header)| {
+            DELIMITERS.into_iter().find_map(|delimiter| {
+                let names = header.split(delimiter).map(normalize);
+                let names: Vec<String> = names.filter(|name| delimiter != ' ' || !name.is_empty()).collect();
+                // A sentence in a comment is not a header, so fixed-width columns need their line of dashes.
+                let is_underlined = || text.lines().nth(line + 1).is_some_and(|next| next.starts_with("--"));
+                let is_header = names.len() > 1 && names.iter().any(|name| columns.contains(name));
+                (is_header && (delimiter != ' ' || is_underlined())).then_some(Header {
+                    line,
+                    delimiter,
+                    names,
+                })
+            })
+        })
+}
+
+/// Whether the text is a table with this column.
+pub(super) fn has_column(text: &str, column: &str) -> bool {
+    find_header(text, &[column]).is_some()
+}
+
+/// See the module.
+pub(super) struct Table<'a> {
+    text: &'a str,
+    header: Header,
+}
+
+/// A column that the table has.
+#[derive(Clone, Copy)]
+pub(super) struct Column {
+    at: usize,
+    pub(super) name: &'static str,
+}
+
+/// A row, with as many cells as the header.
+pub(super) struct Row<'a> {
+    pub(super) line: u64,
+    cells: &'a [&'a str],
+}
+
+impl<'a> Table<'a> {
+    /// Finds the header, which is the first line with one of `columns`.
+    pub(super) fn new(text: &'a str, columns: &[&str]) -> Result<Self, InputError> {
+        let missing =
+            || InputError::new(format!("there is no header line with the column {}", columns.join(" or ")));
+        Ok(Self { text, header: find_header(text, columns).ok_or_else(missing)? })
+    }
+
+    /// Returns the first of these columns that exists.
+    pub(super) fn optional(&self, names: &[&'static str]) -> Option<Column> {
+        names.iter().find_map(|name| {
+            let wanted = normalize(name);
+            Some(Column { at: self.header.names.iter().position(|other| *other == wanted)?, name })
+        })
+    }
+
+    /// Like [`Self::optional`]. `advice` completes the error.
+    pub(super) fn required(&self, names: &[&'static str], advice: &str) -> Result<Column, InputError> {
+        self.optional(names)
+            .ok_or_else(|| self.error(format!("the header has no column {}{advice}", names.join(" or "))))
+    }
+
+    /// Returns an error about the header.
+    pub(super) fn error(&self, problem: String) -> InputError {
+        InputError::at(self.header.line as u64 + 1, problem)
+    }
+
+    /// Calls `visit` for each row. Empty rows, comments and repeated headers are skipped.
+    pub(super) fn each(
+        &self,
+        mut visit: impl FnMut(&Row<'_>) -> Result<(), InputError>,
+    ) -> Result<(), InputError> {
+        let Header { line: first, delimiter, names } = &self.header;
+        let expected = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+        let mut row = |line: u64, cells: &[&str]| {
+            let is_header = cells.iter().zip(names).all(|(cell, name)| normalize(cell) == *name);
+            let is_rule = |cell: &&str| cell.bytes().all(|b| b == b'-');
+            if is_header
+                || cells.iter().all(is_rule)
+                || cells.first().is_some_and(|cell| cell.starts_with('#'))
+            {
+                return Ok(());
+            }
+            if cells.len() < expected || cells.iter().skip(names.len()).any(|cell| !cell.is_empty()) {
+                let problem = format!(
+                    "the row has {} fields and the header has {expected}; it is cut off, or a value contains {delimiter:?}",
+                    cells.len()
+                );
+                return Err(InputError::at(line, problem));
+            }
+            visit(&Row { line, cells })
+        };
+        let start: usize = self.text.split_inclusive('\n').take(first + 1).map(str::len).sum();
+        let (body, offset) = (self.text.get(start..).unwrap_or_default(), *first as u64 + 1);
+        if *delimiter == ' ' {
+            let widths: Vec<usize> =
+                body.lines().next().unwrap_or_default().split_whitespace().map(str::len).collect();
+            return body
+                .lines()
+                .zip(offset + 1..)
+                .try_for_each(|(text, line)| row(line, &split_fixed(text, &widths)));
+        }
+        let mut reader = csv::ReaderBuilder::new()
+            .delimiter(*delimiter as u8)
+            // sacct does not quote, so a quotation mark in a job's name is only a character.
+            .quoting(*delimiter != '|' || body.starts_with('"'))
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(body.as_bytes());
+        let mut record = csv::StringRecord::new();
+        while reader.read_record(&mut record).map_err(InputError::new)? {
+            let position = record.position().map_or((0, 0), |position| (position.line(), position.byte()));
+            // The reader's position is that of the empty lines before the record.
+            let rest = usize::try_from(position.1).ok().and_then(|byte| body.get(byte..)).unwrap_or_default();
+            let line = offset + position.0 + rest.bytes().take_while(|b| *b == b'\n').count() as u64;
+            row(line, &record.iter().map(str::trim).collect::<Vec<_>>())?;
+        }
+        Ok(())
+    }
+}
+
+/// Splits a line into columns of these widths, with one space between them.
+fn split_fixed<'a>(mut line: &'a str, widths: &[usize]) -> Vec<&'a str> {
+    let mut next = |width: &usize| {
+        let end = line.char_indices().nth(width + 1).map_or(line.len(), |(at, _)| at);
+        let cell;
+        (cell, line) = line.split_at(end);
+        cell.trim()
+    };
+    widths.iter().map(&mut next).collect()
+}
+
+impl Row<'_> {
+    pub(super) fn text(&self, column: Column) -> &str {
+        self.cells.get(column.at).copied().unwrap_or_default()
+    }
+
+    /// Returns an error about a cell. `expected` describes a valid value.
+    pub(super) fn error(&self, column: Column, expected: &str) -> InputError {
+        let value: String = self.text(column).chars().take(60).collect();
+        InputError::at(self.line, format!("{} is {value:?}; expected {expected}", column.name))
+    }
+
+    /// Reads a whole number from 0 to `max`. A decimal point with a single zero is accepted, as pandas writes it.
+    pub(super) fn count(&self, column: Column, max: i64) -> Result<i64, InputError> {
+        let text = self.text(column);
+        let digits = text.strip_suffix(".0").unwrap_or(text);
+        let count = digits.parse().ok().filter(|count| (0..=max).contains(count));
+        count
+            .ok_or_else(|| self.error(column, &format!("a whole number from 0 to {max}, without separators")))
+    }
+}

@@ -1,0 +1,64 @@
+//! Turns the bytes of a file into text, whatever its compression, encoding and line endings.
+
+use super::InputError;
+use crate::error::Error;
+use std::io::Read;
+use std::path::Path;
+
+/// The maximum size of a file after decompression.
+const MAX_BYTES: u64 = 1 << 30;
+/// The memory that the xz decoder may use, in KiB. `xz -9` needs 65 MiB.
+const XZ_MEMORY_KIB: u32 = 256 << 10;
+
+/// Reads a text file, which can be compressed with gzip, xz or Zstandard.
+///
+/// # Errors
+/// If it cannot be read, or is not text.
+pub fn read_file(path: &Path) -> Result<String, Error> {
+    let bytes = std::fs::File::open(path).and_then(bounded);
+    let bytes = bytes.map_err(|source| Error::Io { path: path.to_owned(), source })?;
+    decode(bytes).map_err(|error| error.in_file(path))
+}
+
+pub(super) fn decode(bytes: Vec<u8>) -> Result<String, InputError> {
+    let unpacked = match &bytes[..] {
+        [0x1f, 0x8b, ..] => bounded(flate2::read::MultiGzDecoder::new(&*bytes)),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => {
+            bounded(lzma_rust2::XzReader::new_mem_limit(&*bytes, true, XZ_MEMORY_KIB))
+        }
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => zstd::Decoder::new(&*bytes).and_then(bounded),
+        [b'P', b'K', 3, 4, ..] => {
+            return Err(InputError::new(
+                "this is a ZIP archive or a workbook; extract it, or save the sheet as CSV",
+            ));
+        }
+        _ => Ok(bytes),
+    };
+    let bytes = unpacked.map_err(|error| InputError::new(format!("cannot decompress the file: {error}")))?;
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    let mut text = match &bytes[..] {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(&bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(&bytes, u16::from_be_bytes),
+        // Anything that is not UTF-8 is taken as Latin-1. Only names and comments can be affected.
+        _ => String::from_utf8(bytes)
+            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()),
+    };
+    if text.contains('\0') {
+        return Err(InputError::new("this is not a text file"));
+    }
+    // Concatenated files have a byte order mark each, and DOS marks the end of a file.
+    if text.contains(['\u{feff}', '\u{1a}', '\r']) {
+        text = text.replace(['\u{feff}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
+    }
+    Ok(text)
+}
+
+fn bounded(reader: impl Read) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if reader.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
+        return Err(std::io::Error::other("it is larger than 1 GiB"));
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,215 @@
+//! The WebAssembly modules of scheduler plugins, in the runtime and behind the adapter that a cluster uses.
+
+use crate::error::Error;
+use crate::snapshot::ClusterPlugin;
+use orlop_apimachinery::ErrorChain;
+use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
+use orlop_plugin_manager::object::config;
+use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
+use orlop_plugin_manager::{access, sections};
+use orlop_scheduler::framework::{Descriptor, Hooks, PluginError, PluginFactory, SchedulerPlugin};
+use parking_lot::Mutex;
+use serde_json::{Map, Value};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Replaces the deadlines of plugins. It only stops endless loops, so that a busy host does not change a result.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// A module, which is compiled when a profile first uses it.
+struct Module {
+    wasm: Cow<'static, [u8]>,
+    manifest: Manifest,
+    compiled: Mutex<Option<Arc<Compiled>>>,
+}
+
+/// A set of scheduler plugins, by name. A clone shares the compiled code.
+#[derive(Clone)]
+pub struct Modules {
+    runtime: Arc<Runtime>,
+    modules: BTreeMap<String, Arc<Module>>,
+    /// The `spec.config` of Plugin objects.
+    configs: BTreeMap<String, Value>,
+    /// The plugins of a cluster whose modules are not available, with their digests.
+    missing: BTreeMap<String, String>,
+}
+
+impl Modules {
+    /// Takes the scheduler plugins among `builtins`. `cache` is a directory for compiled code; it is not used if it cannot
+    /// be created.
+    ///
+    /// # Errors
+    /// If the runtime cannot start.
+    pub fn new(
+        builtins: impl IntoIterator<Item = &'static [u8]>,
+        cache: Option<PathBuf>,
+    ) -> Result<Self, Error> {
+        let cached = Runtime::new(&RuntimeOptions { cache, ..RuntimeOptions::default() });
+        let runtime = Arc::new(cached.or_else(|_| Runtime::new(&RuntimeOptions::default()))?);
+        let mut this =
+            Self { runtime, modules: BTreeMap::new(), configs: BTreeMap::new(), missing: BTreeMap::new() };
+        for wasm in
+            builtins.into_iter().filter(|wasm| manifest_of(wasm).is_ok_and(|m| m.kind == Kind::Scheduler))
+        {
+            this.add(wasm.into(), "that is built in")?;
+        }
+        Ok(this)
+    }
+
+    /// Adds a plugin or replaces the one with the same name, and returns its name. No profile enables it yet.
+    ///
+    /// # Errors
+    /// If the file is not a scheduler plugin.
+    pub fn add_file(&mut self, path: &Path) -> Result<String, Error> {
+        let wasm = std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
+        self.add(wasm.into(), &path.display().to_string())
+    }
+
+    fn add(&mut self, wasm: Cow<'static, [u8]>, origin: &str) -> Result<String, Error> {
+        let manifest = manifest_of(&wasm).and_then(|manifest| sections::check(&manifest).map(|()| manifest));
+        let manifest = manifest.map_err(|source| Error::Module { plugin: origin.to_owned(), source })?;
+        if manifest.kind != Kind::Scheduler {
+            return Err(Error::Invalid(format!(
+                "{origin} is not a scheduler plugin; only those can be simulated"
+            )));
+        }
+        let name = manifest.name.clone();
+        self.missing.remove(&name);
+        self.modules.insert(name.clone(), Arc::new(Module { wasm, manifest, compiled: Mutex::default() }));
+        Ok(name)
+    }
+
+    /// Uses the modules and configurations of a cluster's active plugins, and returns notes about the differences.
+    pub(crate) fn adopt(&mut self, plugins: &[ClusterPlugin]) -> Result<Vec<String>, Error> {
+        let mut other_builds = 0;
+        for plugin in plugins {
+            let own = self.modules.get(&plugin.name).map(|module| Digest::of(&module.wasm).to_string());
+            match plugin.module()? {
+                Some(wasm) => _ = self.add(wasm.into(), &plugin.name)?,
+                None if own.as_ref() == Some(&plugin.digest) => {}
+                None if plugin.builtin && own.is_some() => other_builds += 1,
+                None => _ = self.missing.insert(plugin.name.clone(), plugin.digest.clone()),
+            }
+            self.configs.insert(plugin.name.clone(), plugin.config.clone());
+        }
+        let note = format!(
+            "The cluster runs another build of {other_builds} built-in plugins; this binary's are simulated."
+        );
+        Ok((other_builds > 0).then_some(note).into_iter().collect())
+    }
+
+    /// Returns the names of all plugins.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.modules
+            .keys()
+            .chain(self.missing.keys().filter(|name| !self.modules.contains_key(*name)))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn manifest(&self, name: &str) -> Option<&Manifest> {
+        self.modules.get(name).map(|module| &module.manifest)
+    }
+
+    pub(crate) fn is_builtin(&self, name: &str) -> bool {
+        self.modules.get(name).is_some_and(|module| matches!(module.wasm, Cow::Borrowed(_)))
+    }
+
+    /// Forgets the configuration from a Plugin object.
+    pub(crate) fn reset_config(&mut self, name: &str) {
+        self.configs.remove(name);
+    }
+
+    /// Returns a factory for one simulation, and the place where it reports the first failure of a plugin.
+    pub(crate) fn factory(&self) -> (impl PluginFactory + use<>, FirstFailure) {
+        let failure = FirstFailure::default();
+        (Factory { modules: self.clone(), failure: failure.clone() }, failure)
+    }
+}
+
+/// The name of a plugin that failed, and the message.
+pub(crate) type FirstFailure = Arc<OnceLock<(String, String)>>;
+
+struct Factory {
+    modules: Modules,
+    failure: FirstFailure,
+}
+
+impl PluginFactory for Factory {
+    fn names(&self) -> Vec<String> {
+        self.modules.names()
+    }
+
+    fn implements(&self, name: &str, hook: Hooks) -> bool {
+        let section =
+            self.modules.manifest(name).and_then(|manifest| serde_json::to_value(&manifest.scheduler).ok());
+        section.is_some_and(|section| {
+            Descriptor::from_manifest(name, &section).is_ok_and(|it| it.hooks.has(hook))
+        })
+    }
+
+    fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError> {
+        let Modules { runtime, modules, configs, missing } = &self.modules;
+        let refused = |message: String| PluginError::Refused { message };
+        let module = modules.get(name).filter(|_| !missing.contains_key(name)).ok_or_else(|| {
+            let digest = missing.get(name).map_or("", String::as_str);
+            refused(format!(
+                "its module {digest} is not stored in the cluster's API; pass the file with --module"
+            ))
+        })?;
+        let mut merged: Map<String, Value> =
+            configs.get(name).and_then(Value::as_object).cloned().unwrap_or_default();
+        merged.extend(args.as_object().cloned().unwrap_or_default());
+        let merged = Value::Object(merged);
+        if merged.as_object().is_some_and(|fields| !fields.is_empty()) {
+            config::check(module.manifest.config_schema.as_ref(), &merged)
+                .map_err(|e| refused(ErrorChain(&e).to_string()))?;
+        }
+        let compiled = {
+            let mut compiled = module.compiled.lock();
+            match &*compiled {
+                Some(compiled) => compiled.clone(),
+                None => compiled
+                    .insert(Arc::new(runtime.compile(&module.wasm).map_err(|e| convert_error(&e))?))
+                    .clone(),
+            }
+        };
+        let config = merged.to_string().into_bytes();
+        let options =
+            PluginOptions { config, deadline: DEADLINE, ..PluginOptions::from_manifest(&module.manifest) };
+        let plugin = runtime.link(&compiled, options).map_err(|e| convert_error(&e))?;
+        let is_builtin = self.modules.is_builtin(name);
+        let supervisor = Watcher { module: module.clone(), is_builtin, failure: self.failure.clone() };
+        Ok(Box::new(WasmPlugin::new(plugin, true, Box::new(supervisor))?))
+    }
+}
+
+/// Reports a plugin's first failure.
+struct Watcher {
+    module: Arc<Module>,
+    is_builtin: bool,
+    failure: FirstFailure,
+}
+
+impl Supervisor for Watcher {
+    fn ended(&self, outcome: Result<(), &orlop_plugin::PluginError>) {
+        if let Err(error) = outcome {
+            self.failure.get_or_init(|| (self.module.manifest.name.clone(), error.to_string()));
+        }
+    }
+
+    fn admits(&self) -> bool {
+        self.failure.get().is_none()
+    }
+
+    fn refuses(&self, write: &[u8]) -> Option<String> {
+        if self.is_builtin {
+            None
+        } else {
+            access::refused_write(&access::grants(&self.module.manifest.permissions), write)
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The comparison of the variants, as a table, JSON, HTML and CSV.
+
+mod chart;
+mod html;
+mod metrics;
+mod table;
+
+use crate::meter::Outcome;
+use metrics::Metric;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::io;
+
+/// The results of one variant, one run for each seed.
+#[derive(Debug, Serialize)]
+pub(crate) struct VariantResult {
+    pub(crate) name: String,
+    pub(crate) notes: BTreeSet<String>,
+    pub(crate) runs: Vec<Outcome>,
+}
+
+/// The results of an experiment.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub(crate) input: String,
+    /// The size of the workload with the first seed.
+    pub(crate) jobs: usize,
+    pub(crate) pods: u64,
+    pub(crate) nodes: usize,
+    pub(crate) notes: Vec<String>,
+    pub(crate) variants: Vec<VariantResult>,
+}
+
+impl Report {
+    /// Returns the report as JSON: the rows of the table in `metrics`, and every run in `variants`.
+    #[must_use]
+    pub fn json(&self) -> String {
+        #[derive(Serialize)]
+        struct Json<'a> {
+            summary: String,
+            metrics: Vec<Metric>,
+            remarks: Vec<String>,
+            #[serde(flatten)]
+            report: &'a Report,
+        }
+        let json = Json {
+            summary: self.summary(),
+            metrics: metrics::of(self),
+            remarks: self.remarks(),
+            report: self,
+        };
+        serde_json::to_string_pretty(&json).unwrap_or_default() + "\n"
+    }
+
+    /// Writes every binding as CSV.
+    ///
+    /// # Errors
+    /// If writing fails.
+    pub fn placements_csv(&self, output: impl io::Write) -> io::Result<()> {
+        let mut csv = csv::Writer::from_writer(output);
+        csv.write_record([
+            "variant",
+            "seed",
+            "namespace",
+            "pod",
+            "arrival",
+            "bound",
+            "node",
+            "gpu_device",
+            "recorded_node",
+        ])?;
+        for (variant, run) in
+            self.variants.iter().flat_map(|variant| variant.runs.iter().map(move |run| (variant, run)))
+        {
+            for placement in &run.placements {
+                csv.write_record([
+                    cell(&variant.name),
+                    run.seed.to_string(),
+                    cell(&placement.namespace),
+                    cell(&placement.pod),
+                    placement.arrival_seconds.to_string(),
+                    placement.bound_seconds.to_string(),
+                    cell(&placement.node),
+                    placement.gpu_device.map(|device| device.to_string()).unwrap_or_default(),
+                    cell(placement.recorded_node.as_deref().unwrap_or_default()),
+                ])?;
+            }
+        }
+        csv.flush()
+    }
+
+    /// Describes the workload and the runs in one sentence.
+    fn summary(&self) -> String {
+        let runs = self.variants.first().map_or(&[][..], |variant| &variant.runs);
+        let seeds = match runs {
+            [first, .., last] => format!("mean of seeds {} to {}", first.seed, last.seed),
+            _ => format!("seed {}", runs.first().map_or(0, |run| run.seed)),
+        };
+        let count = |count: u64, noun: &str| {
+            format!("{} {noun}{}", metrics::grouped(count), if count == 1 { "" } else { "s" })
+        };
+        let pods = if self.pods == self.jobs as u64 {
+            String::new()
+        } else {
+            format!(" with {}", count(self.pods, "pod"))
+        };
+        format!(
+            "{}: {}{pods} on {}, {seeds}",
+            self.input,
+            count(self.jobs as u64, "job"),
+            count(self.nodes as u64, "node")
+        )
+    }
+
+    /// Returns the notes, and for each variant why jobs never started in its first run.
+    fn remarks(&self) -> Vec<String> {
+        let mut remarks = self.notes.clone();
+        for VariantResult { name, notes, runs } in &self.variants {
+            remarks.extend(notes.iter().map(|note| format!("{name}: {note}")));
+            let reason = runs.first().and_then(|run| run.never_started_reasons.first());
+            remarks.extend(
+                reason
+                    .map(|(reason, _)| format!("{name}: The most common reason for not starting: {reason}")),
+            );
+        }
+        remarks
+    }
+}
+
+/// Keeps a spreadsheet from taking a text for a formula.
+fn cell(text: &str) -> String {
+    if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
+}

@@ -1,0 +1,282 @@
+//! Everything that a replay needs from a cluster, read through its API. It can be saved as JSON.
+
+use crate::error::Error;
+use crate::span::Span;
+use crate::workload::ContextObject;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use orlop_apimachinery::json::{items, text};
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_client::{ApiClient, ListOptions};
+use orlop_history::segment::{RESOURCE, Segment};
+use orlop_history::{History, Millis};
+use orlop_scheduler::projection::Projection;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The format that this release writes, and the newest that it reads.
+const FORMAT: u32 = 1;
+
+/// The objects that affect scheduling besides pods and nodes, each with the fields that matter.
+const SURROUNDINGS: [(&str, &str, &[&str]); 3] = [
+    ("v1", "namespaces", &["metadata.labels"]),
+    ("v1", "services", &["spec.selector"]),
+    ("policy/v1", "poddisruptionbudgets", &["spec.selector", "status.disruptionsAllowed"]),
+];
+
+/// The active revision of a scheduler plugin.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct ClusterPlugin {
+    /// The name in its manifest.
+    pub name: String,
+    /// The digest of its module.
+    pub digest: String,
+    /// Whether the module is part of the cluster's binary.
+    pub builtin: bool,
+    /// The `spec.config` of its revision.
+    pub config: Value,
+    /// The module in base64, if the API stores it.
+    pub module: Option<String>,
+}
+
+impl ClusterPlugin {
+    pub(crate) fn module(&self) -> Result<Option<Vec<u8>>, Error> {
+        let decoded = self.module.as_ref().map(|module| STANDARD.decode(module)).transpose();
+        decoded.map_err(|error| Error::Invalid(format!("the module of {} is damaged: {error}", self.name)))
+    }
+}
+
+/// See the module.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Snapshot {
+    kind: String,
+    format: u32,
+    pub(crate) from: Millis,
+    pub(crate) until: Millis,
+    pub(crate) notes: Vec<String>,
+    pub(crate) scheduler_config: Option<String>,
+    /// The accepted specs of SchedulerProfiles, by name.
+    pub(crate) profiles: BTreeMap<String, Value>,
+    /// The active scheduler plugins.
+    pub plugins: Vec<ClusterPlugin>,
+    /// The built-in plugins that are turned off.
+    pub(crate) disabled: Vec<String>,
+    pub(crate) objects: Vec<ContextObject>,
+    pub(crate) history: History,
+}
+
+/// A saved snapshot cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SnapshotError {
+    #[error("the saved history is damaged: {0}")]
+    Damaged(#[from] serde_json::Error),
+    #[error("the history was saved in format {0} by a later release; this one reads format {FORMAT}")]
+    NewerFormat(u32),
+}
+
+impl Snapshot {
+    pub(crate) const KIND: &str = "SchedulingSnapshot";
+
+    pub(crate) fn from_json(text: &str) -> Result<Self, SnapshotError> {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+        }
+        match serde_json::from_str::<Header>(text)?.format {
+            format if format > FORMAT => Err(SnapshotError::NewerFormat(format)),
+            _ => Ok(serde_json::from_str(text)?),
+        }
+    }
+
+    /// Reads the history of the `window` before `now`, and the current configuration of the scheduler.
+    ///
+    /// # Errors
+    /// If a request fails, for example for lack of permission.
+    pub async fn fetch(client: &dyn ApiClient, window: Span, now: jiff::Timestamp) -> Result<Self, Error> {
+        let (plugins, disabled) = plugins(client).await?;
+        let mut this = Self {
+            kind: Self::KIND.to_owned(),
+            format: FORMAT,
+            from: now.as_millisecond() - window.0.cast_signed(),
+            until: now.as_millisecond(),
+            notes: Vec::new(),
+            scheduler_config: None,
+            profiles: BTreeMap::new(),
+            plugins,
+            disabled,
+            objects: Vec::new(),
+            history: History::default(),
+        };
+        this.fetch_history(client).await?;
+        for profile in list(client, "orlop.dev/v1", "schedulerprofiles", &ListOptions::default()).await? {
+            let accepted = profile.to_value()["status"]["accepted"].take();
+            this.profiles.extend(accepted.is_object().then(|| (profile.name().to_owned(), accepted)));
+        }
+        for (api_version, resource, fields) in SURROUNDINGS {
+            this.fetch_objects(client, api_version, resource, &ListOptions::default(), fields).await?;
+        }
+        Ok(this)
+    }
+
+    /// Returns the arguments that the first SchedulerProfile with any has for a plugin, or null.
+    #[must_use]
+    pub fn profile_arguments(&self, plugin: &str) -> &Value {
+        let mut configs = self.profiles.values().flat_map(|spec| items(&spec["pluginConfig"]));
+        configs.find(|config| config["name"] == plugin).map_or(&Value::Null, |config| &config["args"])
+    }
+
+    /// Adds the objects that the cluster's custom plugins and these further modules watch.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn fetch_watched(
+        &mut self,
+        client: &dyn ApiClient,
+        mut modules: Vec<Vec<u8>>,
+    ) -> Result<(), Error> {
+        modules.extend(self.plugins.iter().filter_map(|plugin| plugin.module().ok()?));
+        let manifests = modules.iter().filter_map(|wasm| orlop_plugin::manifest_of(wasm).ok());
+        let watches: Vec<_> =
+            manifests.filter_map(|manifest| manifest.scheduler).flat_map(|it| it.watches).collect();
+        for watch in &watches {
+            match watch.resource.as_str() {
+                // The simulated ones are passed to the plugin instead.
+                "pods" | "nodes" => {}
+                "secrets" => {
+                    self.notes.push("A plugin watches Secrets, and sees none in a simulation.".to_owned())
+                }
+                resource => {
+                    let (namespace, label_selector) = (watch.namespace.clone(), watch.label_selector.clone());
+                    let options = ListOptions { namespace, label_selector, ..ListOptions::default() };
+                    self.fetch_objects(client, &watch.api_version, resource, &options, &[]).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Without `fields`, it keeps whole objects.
+    async fn fetch_objects(
+        &mut self,
+        client: &dyn ApiClient,
+        api_version: &str,
+        resource: &str,
+        options: &ListOptions,
+        fields: &[&str],
+    ) -> Result<(), Error> {
+        let projection =
+            Projection::new(fields.iter().copied().chain(["metadata.namespace", "metadata.name"]));
+        for object in list(client, api_version, resource, options).await? {
+            let whole = object.to_unmanaged_value();
+            let object = if fields.is_empty() { whole } else { projection.apply(&whole) };
+            self.objects.push(ContextObject {
+                api_version: api_version.to_owned(),
+                resource: resource.to_owned(),
+                object,
+            });
+        }
+        Ok(())
+    }
+
+    /// Merges the segments with the pods and nodes that exist now. Those cover what has not changed for a long time, and
+    /// the last seconds, which are not written yet.
+    async fn fetch_history(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
+        let all = ListOptions::default();
+        let mut segments = Vec::new();
+        for object in list(client, &RESOURCE.api_version(), &RESOURCE.resource, &all).await? {
+            match Segment::decode(&object) {
+                Ok(segment) => segments.push(segment),
+                Err(error) => self.notes.push(format!(
+                    "The segment {} is left out: {}.",
+                    object.name(),
+                    ErrorChain(&error)
+                )),
+            }
+        }
+        let Some(oldest) = segments.iter().map(|segment| segment.from).min() else {
+            return Err(Error::Invalid(
+                "the cluster has no scheduling history: it is less than a minute old, or runs with --history-size 0".into(),
+            ));
+        };
+        // The masters' clocks can be ahead of this host's.
+        self.until = segments.iter().map(|segment| segment.until + 1000).fold(self.until, Millis::max);
+        if oldest > self.from {
+            let length = Span(self.until.abs_diff(oldest));
+            self.notes.push(format!("The history covers only the last {length}."));
+            self.from = oldest;
+        }
+        let mut current = History::default();
+        let pods = list(client, "v1", "pods", &all).await?;
+        pods.iter().for_each(|pod| current.add_pod(pod));
+        list(client, "v1", "nodes", &all)
+            .await?
+            .iter()
+            .for_each(|node| current.add_node(node, false, self.until));
+        self.scheduler_config = segments.last().and_then(|segment| segment.history.scheduler_config.clone());
+        self.history = History::merge(segments.into_iter().map(|segment| segment.history).chain([current]));
+
+        let existing: BTreeSet<&str> = pods.iter().map(|pod| pod.uid()).collect();
+        let History { pods: records, starts, .. } = &mut self.history;
+        for pod in
+            records.iter_mut().filter(|pod| pod.ended.is_none() && !existing.contains(pod.uid.as_str()))
+        {
+            // It was deleted while nothing recorded, or a moment ago.
+            let last_seen = pod.bound.as_ref().map_or(pod.arrived, |(at, _)| *at);
+            pod.ended =
+                Some(starts.iter().copied().filter(|start| *start > last_seen).min().unwrap_or(self.until));
+        }
+        records.retain(|pod| pod.ended.is_none_or(|ended| ended > self.from));
+        Ok(())
+    }
+}
+
+/// Returns the active scheduler plugins, and the names of those that are turned off.
+async fn plugins(client: &dyn ApiClient) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
+    let all = ListOptions::default();
+    let revisions = list(client, "orlop.dev/v1", "pluginrevisions", &all).await?;
+    let revisions: Vec<Value> = revisions.iter().map(|revision| revision.to_value()["spec"].take()).collect();
+    let (mut plugins, mut disabled) = (Vec::new(), Vec::new());
+    for object in list(client, "orlop.dev/v1", "plugins", &all).await? {
+        let plugin = object.to_value();
+        let (spec, status) = (&plugin["spec"], &plugin["status"]);
+        if spec["enabled"] == false {
+            disabled.extend(status["plugin"].as_str().map(str::to_owned));
+            continue;
+        }
+        if status["kind"] != "scheduler" || text(&status["activeDigest"]).is_empty() {
+            continue;
+        }
+        let is_active = |revision: &&Value| {
+            revision["plugin"] == object.name() && revision["revision"] == status["activeRevision"]
+        };
+        let active = revisions.iter().find(is_active).unwrap_or(spec);
+        let module = [&active["module"], &active["source"]["inline"]]
+            .into_iter()
+            .map(text)
+            .find(|module| !module.is_empty());
+        plugins.push(ClusterPlugin {
+            name: text(&status["plugin"]).to_owned(),
+            digest: text(&status["activeDigest"]).to_owned(),
+            builtin: !text(&active["source"]["builtin"]).is_empty(),
+            config: active["config"].clone(),
+            module: module.map(str::to_owned),
+        });
+    }
+    Ok((plugins, disabled))
+}
+
+/// Returns the objects in the order of their names.
+async fn list(
+    client: &dyn ApiClient,
+    api_version: &str,
+    resource: &str,
+    options: &ListOptions,
+) -> Result<Vec<Arc<Object>>, Error> {
+    let list = client.list(&Gvr::from_api_version(api_version, resource), options).await;
+    let mut objects = list.map_err(|source| Error::Api { resource: resource.to_owned(), source })?.items;
+    objects.sort_by(|a, b| (a.namespace(), a.name()).cmp(&(b.namespace(), b.name())));
+    Ok(objects)
+}

@@ -1,0 +1,182 @@
+//! What is simulated: nodes, and jobs that arrive over time. Every input format is converted to this.
+
+use crate::span::Millis;
+use orlop_apimachinery::json::text;
+use orlop_scheduler::resources::{Amounts, pod_requests};
+use orlop_sdk::scheduler::gpu;
+use serde_json::{Map, Value, json};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The maximum number of pods in a workload.
+pub(crate) const MAX_PODS: u64 = 20_000_000;
+/// The maximum number of nodes in a cluster.
+pub(crate) const MAX_NODES: usize = 100_000;
+/// The resource under which traces' GPUs are offered and requested.
+pub(crate) const GPU: &str = gpu::RESOURCES[0];
+pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+/// Milli-CPU and bytes of memory.
+pub(crate) type Usage = (i64, i64);
+
+/// The pods of a job.
+#[derive(Clone, Debug)]
+pub(crate) struct Template {
+    /// A Pod without a name, as JSON. A tree would take ten times the memory.
+    pub(crate) pod: Arc<str>,
+    pub(crate) namespace: String,
+    pub(crate) requests: Amounts,
+    /// Thousandths of one GPU.
+    pub(crate) gpu_fraction: u16,
+    /// What a pod really uses, if that is known.
+    pub(crate) usage: Option<Usage>,
+}
+
+/// When a job ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// It completes this long after all its pods are bound.
+    After(Millis),
+    /// It is deleted at this time, whether or not it has started.
+    At(Millis),
+    Never,
+}
+
+/// What a cluster recorded about a pod.
+#[derive(Clone, Debug)]
+pub(crate) struct Recorded {
+    pub(crate) uid: String,
+    /// When and where it was bound.
+    pub(crate) bound: Option<(Millis, String)>,
+    /// Whether it is bound there without the scheduler.
+    pub(crate) is_pinned: bool,
+    /// The only node on which it exists, if it belongs to a DaemonSet or is static.
+    pub(crate) home: Option<String>,
+}
+
+/// Pods that run together.
+#[derive(Clone, Debug)]
+pub(crate) struct Job {
+    pub(crate) name: Box<str>,
+    pub(crate) template: usize,
+    pub(crate) pods: u32,
+    pub(crate) arrival: Millis,
+    pub(crate) end: End,
+    pub(crate) recorded: Option<Box<Recorded>>,
+}
+
+/// A node appears, changes or disappears.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeEvent {
+    pub(crate) at: Millis,
+    pub(crate) name: String,
+    /// A Node, whose name need not be set.
+    pub(crate) node: Option<Value>,
+}
+
+/// An object that plugins or the scheduler watch.
+#[derive(Clone, Debug, serde::Deserialize, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ContextObject {
+    pub(crate) api_version: String,
+    pub(crate) resource: String,
+    pub(crate) object: Value,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Workload {
+    /// In the order of time.
+    pub(crate) nodes: Vec<NodeEvent>,
+    pub(crate) templates: Vec<Template>,
+    /// In the order of arrival.
+    pub(crate) jobs: Vec<Job>,
+    pub(crate) objects: Vec<ContextObject>,
+    /// The time at which the simulation stops. Without it, it stops when nothing is left to happen.
+    pub(crate) horizon: Option<Millis>,
+    /// Whether a job that does not fit when it arrives is dropped.
+    pub(crate) drops_unschedulable: bool,
+    /// What the user should know about how the input was read.
+    pub(crate) notes: Vec<String>,
+    known_templates: HashMap<(Arc<str>, Option<Usage>), usize>,
+}
+
+impl Workload {
+    /// Returns the number of a template, and adds it if it is new.
+    pub(crate) fn template(&mut self, pod: &Value, usage: Option<Usage>) -> usize {
+        let json: Arc<str> = pod.to_string().into();
+        *self.known_templates.entry((json.clone(), usage)).or_insert_with(|| {
+            self.templates.push(Template {
+                pod: json,
+                namespace: text(&pod["metadata"]["namespace"]).to_owned(),
+                requests: pod_requests(pod).exact,
+                gpu_fraction: gpu::fraction(pod).ok().flatten().unwrap_or(0),
+                usage,
+            });
+            self.templates.len() - 1
+        })
+    }
+
+    /// Adds a note about `count` lines or records, unless there are none.
+    pub(crate) fn note_count(&mut self, count: usize, what: &str) {
+        if count > 0 {
+            self.notes.push(format!("{what}: {count}."));
+        }
+    }
+
+    /// Sorts the jobs by arrival. Jobs that arrive together keep their order.
+    pub(crate) fn sort(&mut self) {
+        self.jobs.sort_by_key(|job| job.arrival);
+    }
+
+    pub(crate) fn pods(&self) -> u64 {
+        self.jobs.iter().map(|job| u64::from(job.pods)).sum()
+    }
+}
+
+/// Returns a pod with one container. Requests of 0 are left out.
+pub(crate) fn pod(namespace: &str, requests: &Amounts, gpu_fraction: u16) -> Value {
+    let mut pod = json!({
+        "metadata": { "namespace": namespace },
+        "spec": { "containers": [{ "name": "main", "resources": { "requests": quantities(requests) } }] },
+    });
+    if gpu_fraction > 0 {
+        pod["metadata"]["labels"][gpu::FRACTION_LABEL] = format!("0.{gpu_fraction:03}").into();
+    }
+    pod
+}
+
+/// Returns a node that offers these resources. Without a limit on pods, it gets the kubelet's default.
+pub(crate) fn node(name: &str, allocatable: &Amounts) -> Value {
+    let mut allocatable = quantities(allocatable);
+    allocatable.entry("pods").or_insert("110".into());
+    json!({ "metadata": { "labels": { HOSTNAME_LABEL: name } }, "status": { "allocatable": allocatable } })
+}
+
+/// Converts amounts in the scheduler's units to a resource list.
+fn quantities(amounts: &Amounts) -> Map<String, Value> {
+    let quantity =
+        |name: &str, amount: i64| if name == "cpu" { format!("{amount}m") } else { amount.to_string() };
+    amounts
+        .iter()
+        .filter(|(_, amount)| **amount > 0)
+        .map(|(name, amount)| (name.clone(), quantity(name, *amount).into()))
+        .collect()
+}
+
+/// Returns the amounts of the three resources that traces have.
+pub(crate) fn amounts(milli_cpu: i64, memory: i64, gpus: i64) -> Amounts {
+    [("cpu", milli_cpu), ("memory", memory), (GPU, gpus)]
+        .into_iter()
+        .map(|(name, amount)| (name.to_owned(), amount))
+        .collect()
+}
+
+/// Returns the number of GPUs of any vendor in a resource list.
+pub(crate) fn gpus(amounts: &Amounts) -> i64 {
+    gpu::RESOURCES
+        .iter()
+        .filter_map(|resource| amounts.get(*resource))
+        .fold(0, |sum, count| sum.saturating_add(*count))
+}
