@@ -142,6 +142,32 @@ apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {
   await page.sees("No Boats here.");
 }
 
+/** The candidate revision rejects every node, and the active one passes every node. */
+async function simulates(page) {
+  await eventually("the first history", () => kubectl("get schedulinghistories -o name"));
+  await page.follows("Simulate");
+  assert.equal(await page.getByLabel("Change").inputValue(), "2");
+  const neverStarted = () =>
+    page
+      .getByRole("row", { name: /^never started/ })
+      .getByRole("cell")
+      .allInnerTexts();
+  const run = async (variant) => {
+    await page.presses("Simulate");
+    await page.role("columnheader", variant).or(page.getByRole("alert")).waitFor();
+    assert.deepEqual(await page.getByRole("alert").allInnerTexts(), []);
+  };
+  await run("revision 2");
+  const [baseline, candidate] = (await neverStarted()).map(Number);
+  assert(candidate > baseline, `${candidate} pods never started, and ${baseline} in the baseline`);
+  await page.sees("The rows that differ are highlighted.");
+  await look(page, "simulate");
+  await page.getByLabel("Change").selectOption("Disable the plugin");
+  await run("without");
+  assert.equal(new Set(await neverStarted()).size, 1);
+  assert.equal(await field("plugin guard", ".status.activeRevision"), "1", "a simulation changes nothing");
+}
+
 async function promotes(page) {
   for (const line of ["apply passes.wasm", "enable guard", "apply --shadow rejects.wasm"])
     await orlop(`plugin ${line}`);
@@ -169,6 +195,7 @@ async function promotes(page) {
   await page.presses("Replay");
   await page.sees("guard-2 responds differently");
   await look(page, "replay");
+  await simulates(page);
   await kubectl("delete pods -l run --grace-period=0 --force");
 
   await page.follows("Summary");

@@ -10,6 +10,7 @@ import { History } from "./history";
 import { Logs, LogsOfPods, PluginLog } from "./logs";
 import { Plugin, PluginActions } from "./plugin";
 import { Replay } from "./replay";
+import { Simulate } from "./simulate";
 import { stateOf, Summary } from "./summary";
 import { Terminal } from "./terminal";
 import { Why } from "./why";
@@ -38,6 +39,8 @@ function tabs(shown: Shown): Record<string, [string, () => ComponentChildren]> {
     }),
     ...(selection.labels && { logs: ["Logs", () => <LogsOfPods selection={selection} />] }),
     ...(isKnown(resource, ...ROLLED) && { history: ["History", () => <History {...shown} />] }),
+    ...(isPlugin &&
+      /^scheduler$/i.test(object.status?.kind) && { simulate: ["Simulate", () => <Simulate plugin={object} />] }),
     ...(isPlugin && {
       replay: ["Replay", () => <Replay plugin={object} />],
       logs: ["Log", () => <PluginLog plugin={object} />],
