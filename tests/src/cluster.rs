@@ -432,7 +432,10 @@ pub fn binary() -> Result<PathBuf> {
 }
 
 /// Compiled plugins, shared by all clusters of the tests.
-pub(crate) fn plugin_cache() -> Result<PathBuf> {
+///
+/// # Errors
+/// Fails if the test image is not built.
+pub fn plugin_cache() -> Result<PathBuf> {
     let artifacts = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
     Ok(artifacts.parent().context("the image is in no folder")?.join("plugin-cache"))
 }

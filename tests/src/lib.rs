@@ -15,7 +15,7 @@ pub mod profile;
 pub mod reloads;
 mod watched;
 
-pub use cluster::{Cluster, Driver, Options, Output, binary, capture, repository};
+pub use cluster::{Cluster, Driver, Options, Output, binary, capture, plugin_cache, repository};
 pub use fleet::Fleet;
 pub use lan::Lan;
 pub use machines::Machines;

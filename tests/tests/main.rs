@@ -14,6 +14,7 @@ mod plugins;
 mod pods;
 mod rebalancing;
 mod services;
+mod simulate;
 mod telemetry;
 mod traffic;
 mod tutorial;

@@ -1,20 +1,20 @@
 // time-to-live: a Pod with the annotation `time-to-live: SECONDS` is deleted that many seconds after it was created.
 
-import { fromBytes, toBytes } from "./orlop.js";
+import { fromBytes, guarded, toBytes } from "./orlop.js";
 
 const ANNOTATION = "time-to-live";
 
-export const lifecycle = {
+export const lifecycle = guarded({
   init() {},
   selfTest() {},
-};
+});
 
-export const reconciler = {
+export const reconciler = guarded({
   reconcile(request) {
     const { now, items } = fromBytes(request);
     return toBytes({ plans: items.map((item) => plan(item, now)) });
   },
-};
+});
 
 function plan({ key, object }, now) {
   const { annotations, creationTimestamp, deletionTimestamp, uid } = object?.metadata ?? {};

@@ -14,6 +14,7 @@ pub mod mutate;
 pub mod random;
 pub mod seeds;
 pub mod targets;
+pub mod traces;
 pub mod watch;
 
 use anyhow::{Context, Result, bail};

@@ -1,6 +1,6 @@
 //! The fuzz targets and their invariants.
 
-use crate::{dns, expressions, members, seeds, watch};
+use crate::{dns, expressions, members, seeds, traces, watch};
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
 use orlop_apimachinery::{FieldSelector, Quantity, Selector};
@@ -28,7 +28,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 15] = [
+pub const ALL: [Target; 16] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -46,6 +46,7 @@ pub const ALL: [Target; 15] = [
         run: |input| orlop_etcd::probe(input).map_err(anyhow::Error::msg),
     },
     Target { name: "members", seeds: members::seeds, run: members::run },
+    Target { name: "trace", seeds: traces::seeds, run: traces::run },
     Target { name: "dns", seeds: dns::seeds, run: dns::run },
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
 ];

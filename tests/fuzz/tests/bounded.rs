@@ -83,3 +83,8 @@ fn dns_queries() -> Result<()> {
 fn expressions() -> Result<()> {
     bounded("expression", 4_000)
 }
+
+#[test]
+fn simulator_inputs() -> Result<()> {
+    bounded("trace", 2_000)
+}

@@ -4,7 +4,7 @@
 //! SchedulingHistory object, a *segment*. Each segment is complete in itself, so the oldest can be deleted at any time,
 //! and [`History::merge`] tolerates duplicates, so the recorder can stop at any point.
 //!
-//! Only the fields in [`reduce`] are recorded. They never include commands, environment, annotations or volumes.
+//! Only the fields in [`reduce`] are recorded. They never include commands, environment or volumes.
 #![forbid(unsafe_code)]
 
 mod history;

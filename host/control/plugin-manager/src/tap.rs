@@ -3,7 +3,7 @@
 use crate::record::{self, Call, Outcome, bits, failure_of};
 use orlop_scheduler::framework::{
     Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    Prepared, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -214,5 +214,20 @@ impl SchedulerPlugin for Tap {
     fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
         let answer = self.inner.choose(pod, victims);
         self.note(answer, || Call::Choose { pod: text(pod), victims: victims.into() }, |chosen| json!(chosen))
+    }
+
+    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
+        let answer = self.inner.rebalance_settings();
+        self.note(answer, || Call::RebalanceSettings, record::rebalance_settings)
+    }
+
+    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        let answer = self.inner.movable(pod);
+        self.note(answer, || Call::Movable { pod: text(pod) }, record::consent)
+    }
+
+    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
+        let answer = self.inner.approve_move(pod, proposal);
+        self.note(answer, || Call::ApproveMove { pod: text(pod), proposal: proposal.into() }, record::consent)
     }
 }

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
+use orlop_plugin_manager::object::unpack_text;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ impl Modules {
     /// Returns a revision's module, which is inline, built in or on disk. Blocks.
     pub(crate) fn of_revision(&self, spec: &Value) -> Result<Vec<u8>, Status> {
         let module = match spec["module"].as_str().filter(|text| !text.is_empty()) {
-            Some(text) => STANDARD.decode(text).ok(),
+            Some(text) => unpack_text(text).ok(),
             None => spec["digest"].as_str().and_then(|digest| self.find(digest)),
         };
         module.ok_or_else(|| {

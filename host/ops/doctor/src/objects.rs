@@ -36,6 +36,9 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                 "plugin-refused",
                 format!("fix that and apply it again; {status} shows what runs meanwhile"),
             ),
+            "Waiting" => {
+                (Warning, "plugin-waiting", format!("install the API that it watches; {status} shows more"))
+            }
             "RolledBack" => (
                 Warning,
                 "plugin-rolled-back",

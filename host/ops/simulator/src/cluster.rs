@@ -75,6 +75,9 @@ pub(crate) struct Setup<'a> {
     pub(crate) profiles: BTreeSet<String>,
     /// Whether a pod that requests a fraction of a GPU gets a whole one.
     pub(crate) rounds_up_fractions: bool,
+    /// Whether a plugin can tell if a pod belongs to a Job. Pods without an owner are faster to schedule, because the engine
+    /// parses identical ones only once.
+    pub(crate) needs_owners: bool,
     pub(crate) keeps_placements: bool,
     /// Counts the jobs that have started or are gone.
     pub(crate) progress: &'a AtomicU64,

@@ -9,6 +9,7 @@ use crate::report::{Report, VariantResult};
 use crate::variant::Variant;
 use orlop_apimachinery::ErrorChain;
 use orlop_history::reduce::POD_FIELDS;
+use orlop_plugin::Manifest;
 use orlop_scheduler::{SchedulerConfig, SchedulerError, standalone};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -68,6 +69,7 @@ struct Prepared<'a> {
     config: Value,
     profiles: BTreeSet<String>,
     shares_gpus: bool,
+    needs_owners: bool,
     notes: BTreeSet<String>,
 }
 
@@ -101,6 +103,7 @@ impl Experiment {
         notes.splice(0..0, workload.notes.iter().cloned());
         let nodes: BTreeSet<&str> = workload.nodes.iter().map(|event| event.name.as_str()).collect();
         let (jobs, pods, nodes) = (workload.jobs.len(), workload.pods(), nodes.len());
+        let is_fill = workload.drops_unschedulable;
         drop(workload);
 
         let mut outcomes = self.run_all(&runs, progress)?.into_iter();
@@ -109,7 +112,15 @@ impl Experiment {
             notes.extend(runs.iter().flat_map(|run| run.notes.iter().cloned()));
             VariantResult { name: variant.name.clone(), notes, runs }
         });
-        Ok(Report { input: self.input.title.clone(), jobs, pods, nodes, notes, variants: variants.collect() })
+        Ok(Report {
+            input: self.input.title.clone(),
+            is_fill,
+            jobs,
+            pods,
+            nodes,
+            notes,
+            variants: variants.collect(),
+        })
     }
 
     fn check_names(&self) -> Result<(), Error> {
@@ -173,9 +184,11 @@ impl Experiment {
                 .filter(|name| is_enabled(&parsed, name))
                 .filter_map(|name| self.caveat(&modules, name)),
         );
+        let enabled = known.iter().filter(|name| is_enabled(&parsed, name));
+        let needs_owners = enabled.filter_map(|name| modules.manifest(name)).any(sees_owners);
         let shares_gpus = is_enabled(&parsed, GPU_PACKING);
         let profiles = parsed.profiles.into_iter().map(|profile| profile.scheduler_name).collect();
-        Ok(Prepared { variant, modules, config, profiles, shares_gpus, notes })
+        Ok(Prepared { variant, modules, config, profiles, shares_gpus, needs_owners, notes })
     }
 
     /// Returns the configuration in `file`, or else the cluster's or the built-in one.
@@ -214,9 +227,8 @@ impl Experiment {
         let fields = declared.pod_fields.iter().chain(&declared.placed_pod_fields).map(String::as_str);
         let missing: BTreeSet<&str> = fields.filter(|field| !is_recorded(field)).collect();
         let missing: Vec<&str> = missing.into_iter().collect();
-        (!missing.is_empty()).then(|| {
-            format!("{name} reads {}, which the history does not record in full.", missing.join(", "))
-        })
+        (!missing.is_empty())
+            .then(|| format!("{name} reads {}, which the history may not have.", missing.join(", ")))
     }
 
     fn run_all(&self, runs: &[(&Prepared<'_>, u64)], progress: &Progress) -> Result<Vec<Outcome>, Error> {
@@ -258,6 +270,7 @@ impl Experiment {
             outages: prepared.variant.outages(&nodes)?,
             profiles: prepared.profiles.clone(),
             rounds_up_fractions,
+            needs_owners: prepared.needs_owners,
             keeps_placements: self.keeps_placements,
             progress: &progress.done,
         };
@@ -269,6 +282,15 @@ impl Experiment {
         }
         Ok(outcome)
     }
+}
+
+/// Whether a plugin's decisions can depend on the owner of a pod.
+fn sees_owners(manifest: &Manifest) -> bool {
+    let Some(declared) = &manifest.scheduler else { return false };
+    let mut fields = declared.pod_fields.iter().chain(&declared.placed_pod_fields);
+    fields.any(|field| field == "metadata" || field.starts_with("metadata.ownerReferences"))
+        || declared.hooks.iter().any(|hook| hook == "rebalance")
+        || declared.watches.iter().any(|watch| watch.resource == "pods")
 }
 
 fn in_variant(variant: &Variant, error: Error) -> Error {

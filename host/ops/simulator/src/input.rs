@@ -78,6 +78,8 @@ impl Format {
             && text.chars().take(200).collect::<String>().contains(Snapshot::KIND)
         {
             Ok(Self::History)
+        } else if text.trim_start().starts_with('{') && text.contains("\"jobs\":") && text.contains("Slurm") {
+            Err(InputError::new(format!("the JSON output of sacct is not supported{}", sacct::ADVICE)))
         } else if table::has_column(text, "cpu_milli") {
             Ok(Self::Alibaba)
         } else if ["jobid", "jobidraw", "submit"].iter().any(|column| table::has_column(text, column)) {

@@ -329,8 +329,10 @@ impl<'a> Meter<'a> {
         self.gauges.waiting -= 1.0;
         let Some(reason) = reason else { return };
         self.outcome.jobs.never_started += 1;
-        // The part about preemption repeats the counts.
-        let reason = reason.split(" preemption: ").next().unwrap_or(reason);
+        // The first sentence has the counts, which the part about preemption only repeats.
+        let reason = reason.split_once(" preemption: ").map_or(reason, |(counts, _)| {
+            counts.rfind('.').and_then(|end| counts.get(..=end)).unwrap_or(counts)
+        });
         if self.reasons.len() < MAX_REASONS || self.reasons.contains_key(reason) {
             *self.reasons.entry(reason.to_owned()).or_default() += 1;
         }

@@ -27,6 +27,9 @@ pub struct Report {
     pub(crate) jobs: usize,
     pub(crate) pods: u64,
     pub(crate) nodes: usize,
+    /// Whether it is a fill experiment, in which times mean nothing.
+    #[serde(skip)]
+    pub(crate) is_fill: bool,
     pub(crate) notes: Vec<String>,
     pub(crate) variants: Vec<VariantResult>,
 }
@@ -115,14 +118,26 @@ impl Report {
     /// Returns the notes, and for each variant why jobs never started in its first run.
     fn remarks(&self) -> Vec<String> {
         let mut remarks = self.notes.clone();
-        for VariantResult { name, notes, runs } in &self.variants {
-            remarks.extend(notes.iter().map(|note| format!("{name}: {note}")));
-            let reason = runs.first().and_then(|run| run.never_started_reasons.first());
-            remarks.extend(
-                reason
-                    .map(|(reason, _)| format!("{name}: The most common reason for not starting: {reason}")),
-            );
+        let of_variant = |variant: &VariantResult| {
+            let reason = variant.runs.first().and_then(|run| run.never_started_reasons.first());
+            let reason =
+                reason.map(|(reason, _)| format!("The most common reason for not starting: {reason}"));
+            variant.notes.iter().cloned().chain(reason).collect::<Vec<_>>()
+        };
+        // Each text once, with the variants that it applies to.
+        let mut texts: Vec<(String, Vec<&str>)> = Vec::new();
+        for variant in &self.variants {
+            for text in of_variant(variant) {
+                match texts.iter_mut().find(|(known, _)| *known == text) {
+                    Some((_, names)) => names.push(&variant.name),
+                    None => texts.push((text, vec![&variant.name])),
+                }
+            }
         }
+        remarks.extend(texts.into_iter().map(|(text, names)| match names.len() == self.variants.len() {
+            true => text,
+            false => format!("[{}] {text}", names.join("; ")),
+        }));
         remarks
     }
 }

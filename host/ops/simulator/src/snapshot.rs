@@ -3,13 +3,12 @@
 use crate::error::Error;
 use crate::span::Span;
 use crate::workload::ContextObject;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{ApiClient, ListOptions};
 use orlop_history::segment::{RESOURCE, Segment};
 use orlop_history::{History, Millis};
+use orlop_plugin_manager::object::unpack_text;
 use orlop_scheduler::projection::Projection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -37,13 +36,13 @@ pub struct ClusterPlugin {
     pub builtin: bool,
     /// The `spec.config` of its revision.
     pub config: Value,
-    /// The module in base64, if the API stores it.
+    /// The module in base64, optionally compressed with gzip, if it is available.
     pub module: Option<String>,
 }
 
 impl ClusterPlugin {
     pub(crate) fn module(&self) -> Result<Option<Vec<u8>>, Error> {
-        let decoded = self.module.as_ref().map(|module| STANDARD.decode(module)).transpose();
+        let decoded = self.module.as_deref().map(unpack_text).transpose();
         decoded.map_err(|error| Error::Invalid(format!("the module of {} is damaged: {error}", self.name)))
     }
 }

@@ -46,8 +46,8 @@ impl Demand {
         popular.sort_unstable();
         let total: u32 = popular.iter().map(|(_, count)| **count).sum();
         let kind = |(request, count): &(&Request, &u32)| Kind {
-            per_cpu: 1.0 / request.cpu.max(1) as f32,
-            per_memory: 1.0 / request.memory.max(1) as f32,
+            per_cpu: reciprocal(request.cpu),
+            per_memory: reciprocal(request.memory),
             weight: **count as f32 / total as f32,
         };
         let sizes = popular.chunk_by(|a, b| a.0.milli_gpu() == b.0.milli_gpu()).filter_map(|kinds| {
@@ -64,7 +64,7 @@ impl Demand {
             return 0.0;
         }
         // The margin keeps rounding from turning an exact fit into a miss.
-        let (cpu, memory) = (node.cpu.max(0) as f32 * 1.000_01, node.memory.max(0) as f32 * 1.000_01);
+        let (cpu, memory) = (node.cpu.max(1) as f32 * 1.000_01, node.memory.max(1) as f32 * 1.000_01);
         let mut used = 0.0;
         for size in &self.sizes {
             let (slots, usable) = size.slots(node);
@@ -84,6 +84,11 @@ impl Demand {
         }
         free as f32 - used / 3.0
     }
+}
+
+/// A pod that does not request a resource is never limited by it, even on a node that has none left.
+fn reciprocal(request: i64) -> f32 {
+    if request > 0 { 1.0 / request as f32 } else { 1e9 }
 }
 
 impl Size {

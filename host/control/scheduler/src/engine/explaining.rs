@@ -93,6 +93,7 @@ impl Engine {
         if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {
             spec.remove("nodeName");
         }
+        let reads_usage = self.reads_usage();
         let Self { profiles, table, pods, .. } = self;
         let pod = pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?;
         let Some(profile) = profiles.iter_mut().find(|profile| profile.name() == facts.scheduler) else {
@@ -106,8 +107,10 @@ impl Engine {
             State::Foreign | State::Waiting => None,
         };
         own.inspect(|slot| table.remove_pod(*slot, &pod.footprint));
+        own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, -1));
         let answer = profile.evaluate(id, table, now).and_then(|()| profile.answer(id, question, table, now));
         own.inspect(|slot| table.add_pod_at(*slot, &pod.footprint));
+        own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, 1));
         answer.map_err(ExplainError::Plugin)
     }
 }

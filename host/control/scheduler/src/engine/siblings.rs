@@ -74,7 +74,7 @@ impl Siblings {
 fn sibling_hash(pod: &Object) -> u64 {
     let mut hash = DefaultHasher::new();
     let meta = pod.meta();
-    (&meta.namespace, &meta.labels, pod.part("spec").map(|spec| spec.len())).hash(&mut hash);
+    (&meta.namespace, &meta.labels, pod.part("spec")).hash(&mut hash);
     hash.finish()
 }
 

@@ -8,6 +8,10 @@ use crate::framework::{Normalize, PluginError, Prepared, Rows, SchedulerPlugin};
 use crate::table::{NodeTable, Slot};
 use std::time::Instant;
 
+/// Results are cached only for calls with at most this many rows. More rows change while other classes are placed, and
+/// then the next call is almost never answered from the cache alone.
+const MAX_REMEMBERED_ROWS: usize = 8;
+
 impl Profile {
     /// Updates a class to the current state of the table.
     ///
@@ -201,7 +205,7 @@ fn recall(loaded: &Loaded, answers: &Answers, table: &NodeTable, rows: &[Slot]) 
 
 /// Caches the results for these rows by their values.
 fn remember(loaded: &Loaded, answers: &mut Answers, table: &NodeTable, rows: &[Slot]) {
-    if !loaded.answers_by_row() {
+    if !loaded.answers_by_row() || rows.len() > MAX_REMEMBERED_ROWS {
         return;
     }
     let mut values = Vec::new();

@@ -133,7 +133,7 @@ impl<'a> Cluster<'a> {
         let is_taken = job.recorded.is_some() && !self.objects.claim_name(&template.namespace, &name);
         metadata["name"] = if is_taken { format!("{name}-{number}") } else { name }.into();
         (metadata["uid"], metadata["creationTimestamp"]) = (Value::from(&*uid), created.into());
-        if job.recorded.is_none() && metadata.get("ownerReferences").is_none() {
+        if self.setup.needs_owners && job.recorded.is_none() && metadata.get("ownerReferences").is_none() {
             metadata["ownerReferences"] = json!([{ "apiVersion": "batch/v1", "kind": "Job", "name": job.name, "uid": number.to_string(), "controller": true }]);
         }
         if job.pods > 1 {

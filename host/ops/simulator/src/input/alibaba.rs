@@ -20,6 +20,9 @@ pub(super) fn nodes(text: &str) -> Result<Vec<NodeEvent>, InputError> {
     let model = table.optional(&["model"]);
     let mut nodes = Vec::new();
     table.each(|row| {
+        if row.text(name).is_empty() {
+            return Err(row.error(name, "the name of a node"));
+        }
         let name = dns_label(row.text(name));
         let (cpu, memory) = (row.count(cpu, MAX_AMOUNT)?, row.count(memory, MAX_AMOUNT)? << 20);
         let mut allocatable = amounts(cpu, memory, row.count(gpus, MAX_GPUS)?);

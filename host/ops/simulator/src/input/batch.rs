@@ -56,7 +56,7 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
     Ok(workload)
 }
 
-/// Converts a name to a namespace or pod name. Letters outside ASCII are encoded, so different names stay different.
+/// Converts a name to a namespace or pod name. Letters outside ASCII become their code points.
 pub(super) fn dns_label(name: &str) -> String {
     let mut label = String::new();
     for c in name.chars().take(63) {

@@ -8,7 +8,7 @@ use crate::workload::{NodeEvent, Workload};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-const ADVICE: &str =
+pub(super) const ADVICE: &str =
     "; export with `sacct -a -X -P -S 2026-01-01 -o JobID,Account,Submit,Start,Elapsed,AllocTRES`";
 
 /// The columns that are used.

@@ -91,7 +91,7 @@ impl<'a> Table<'a> {
         InputError::at(self.header.line as u64 + 1, problem)
     }
 
-    /// Calls `visit` for each row. Empty rows, comments and repeated headers are skipped.
+    /// Calls `visit` for each row. Empty rows, comments, repeated headers and totals are skipped.
     pub(super) fn each(
         &self,
         mut visit: impl FnMut(&Row<'_>) -> Result<(), InputError>,
@@ -101,10 +101,9 @@ impl<'a> Table<'a> {
         let mut row = |line: u64, cells: &[&str]| {
             let is_header = cells.iter().zip(names).all(|(cell, name)| normalize(cell) == *name);
             let is_rule = |cell: &&str| cell.bytes().all(|b| b == b'-');
-            if is_header
-                || cells.iter().all(is_rule)
-                || cells.first().is_some_and(|cell| cell.starts_with('#'))
-            {
+            let first = cells.first().copied().unwrap_or_default();
+            let is_total = ["total", "totals", "sum"].iter().any(|word| first.eq_ignore_ascii_case(word));
+            if is_header || is_total || cells.iter().all(is_rule) || first.starts_with(['#', '`']) {
                 return Ok(());
             }
             if cells.len() < expected || cells.iter().skip(names.len()).any(|cell| !cell.is_empty()) {
@@ -167,12 +166,20 @@ impl Row<'_> {
         InputError::at(self.line, format!("{} is {value:?}; expected {expected}", column.name))
     }
 
-    /// Reads a whole number from 0 to `max`. A decimal point with a single zero is accepted, as pandas writes it.
+    /// Reads a whole number from 0 to `max`, also as `4000.0` or `4E+03`. `4.000` is ambiguous, and is rejected.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates, and the range is checked")]
     pub(super) fn count(&self, column: Column, max: i64) -> Result<i64, InputError> {
         let text = self.text(column);
-        let digits = text.strip_suffix(".0").unwrap_or(text);
-        let count = digits.parse().ok().filter(|count| (0..=max).contains(count));
+        let scientific =
+            || text.parse::<f64>().ok().filter(|number| text.contains(['e', 'E']) && number.fract() == 0.0);
+        let count = text
+            .strip_suffix(".0")
+            .unwrap_or(text)
+            .parse()
+            .ok()
+            .or_else(|| scientific().map(|number| number as i64));
         count
+            .filter(|count| (0..=max).contains(count))
             .ok_or_else(|| self.error(column, &format!("a whole number from 0 to {max}, without separators")))
     }
 }

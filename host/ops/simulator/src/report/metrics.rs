@@ -8,6 +8,8 @@ use serde::Serialize;
 
 /// The number of namespaces in the table. JSON has all of them.
 const MAX_NAMESPACES: usize = 8;
+const ALLOCATED: &str = "Allocated at the end";
+const FRAGMENTATION: &str = "Fragmentation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -137,8 +139,8 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
         }
     };
     per_resource("Utilisation", |resource| resource.utilisation, false);
-    per_resource("Allocated at the end", |resource| resource.allocated_at_end, true);
-    per_resource("Fragmentation", |resource| resource.fragmentation, false);
+    per_resource(ALLOCATED, |resource| resource.allocated_at_end, true);
+    per_resource(FRAGMENTATION, |resource| resource.fragmentation, false);
 
     rows.section = "Nodes".to_owned();
     rows.add("with pods, on average", Unit::Count, |run| Some(run.nodes_in_use));
@@ -152,6 +154,11 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
 
     if let Some(resource) = main_resource(first).filter(|_| first.namespaces.len() > 1) {
         add_namespaces(&mut rows, first, &resource.name);
+    }
+    if report.is_fill {
+        rows.rows.retain(|row| {
+            row.unit != Unit::Seconds && matches!(&*row.section, "Jobs" | ALLOCATED | FRAGMENTATION)
+        });
     }
     rows.rows
 }

@@ -14,7 +14,7 @@ fn on_device(text: &str, device: &str) -> Value {
     pod(1, 0, json!({ "orlop.dev/gpu-fraction": text, DEVICE_LABEL: device }))
 }
 
-/// Nodes with 32 CPUs, and the plugin that watches them.
+/// Nodes with 32 CPUs and no free memory, and the plugin that watches them.
 struct Lab {
     plugin: GpuPacking,
     /// The GPUs and the pods of each node.
@@ -51,7 +51,6 @@ impl Lab {
         let gpus: Vec<i64> = self.nodes.iter().map(|(gpus, _)| *gpus).collect();
         Nodes::new(u32::try_from(gpus.len()).unwrap())
             .s64(column::ALLOCATABLE_CPU, &vec![32_000; gpus.len()])
-            .s64(column::ALLOCATABLE_MEMORY, &vec![1 << 36; gpus.len()])
             .s64(column::REQUESTED_CPU, &requested("cpu"))
             .extended("nvidia.com/gpu", &gpus, &requested("nvidia.com/gpu"))
             .lists(column::PODS, &cells.iter().map(Vec::as_slice).collect::<Vec<_>>())
