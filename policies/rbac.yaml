@@ -138,14 +138,6 @@ rules:
   - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [patch, update, get, list, watch]}
 ---
-# What the scheduler needs beyond Kubernetes' roles: node usage for its plugins, and evictions for rebalancing.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: "system:orlop:scheduler"}
-rules:
-  - {apiGroups: [metrics.k8s.io], resources: [nodes], verbs: [list]}
-  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "system:kube-controller-manager"}
@@ -282,12 +274,6 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "system:volume-scheduler"}
 roleRef: {kind: ClusterRole, name: "system:volume-scheduler"}
-subjects: [{kind: User, name: "system:kube-scheduler"}]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: "system:orlop:scheduler"}
-roleRef: {kind: ClusterRole, name: "system:orlop:scheduler"}
 subjects: [{kind: User, name: "system:kube-scheduler"}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -16,10 +16,6 @@ workloads:
     count: 24
     requests: {cpu: 1, memory: 4Gi}
     usage: {cpu: 1500m}
-  - name: cron
-    interval: 1h
-    runTime: 1m
-    requests: {cpu: 100m}
 variants:
   - name: outage
     failures: [{zone: a, at: 2h, duration: 1h}]

@@ -84,6 +84,28 @@ fn jobs_queue_for_a_node_and_more_nodes_shorten_the_wait() -> Result<()> {
 }
 
 #[test]
+fn a_long_last_job_does_not_dilute_the_averages() -> Result<()> {
+    let [run] = Scenario::new(
+        "
+duration: 10h
+nodes: [{name: n, resources: {cpu: 4}}]
+workloads:
+  - {name: hourly, interval: 1h, runTime: 1h, requests: {cpu: 2}}
+  - {name: long, count: 1, runTime: 30d, requests: {cpu: 1}}
+",
+    )?
+    .runs("")?;
+    expect(
+        &run,
+        &[
+            ("/durationSeconds", 2_592_000.0),
+            ("/averagedSeconds", 36_000.0),
+            ("/resources/0/utilisation", 0.75),
+        ],
+    )
+}
+
+#[test]
 fn preempted_and_lost_jobs_start_again() -> Result<()> {
     let scenario = Scenario::new(
         "
@@ -228,7 +250,7 @@ fn gpu_packing_never_overcommits_a_device_and_beats_best_fit() -> Result<()> {
     let packing = |strategy| json!({ "name": strategy, "plugins": [{ "name": "GpuPacking", "weight": 1000, "config": { "strategy": strategy } }] });
     let scenario = json!({
         "nodes": [
-            { "name": "rich", "count": 20, "resources": { "cpu": 64, "nvidia.com/gpu": 4 } },
+            { "name": "rich", "count": 20, "resources": { "cpu": 96, "nvidia.com/gpu": 4 } },
             { "name": "poor", "count": 20, "resources": { "cpu": 24, "nvidia.com/gpu": 4 } },
         ],
         "workloads": ([&shared[..], &others[..]].concat()),

@@ -233,7 +233,7 @@ fn configuration_is_deserialized() {
     let within: Config = from_str("user: a\nmode: {Within: 0x10}\nlimit: ~").unwrap();
     assert_eq!((within.mode, within.limit), (Some(Mode::Within(16)), None));
     for (text, problem) in [
-        ("user: a\nlimt: 1", "yaml: line 1: unknown field `limt`"),
+        ("user: a\nlimt: 1", "yaml: line 2: unknown field `limt`"),
         ("user: a\nlimit: x", "yaml: line 2: invalid type: string \"x\", expected u32"),
         ("user: a\nuser: b", "yaml: line 2: key \"user\" already set in map"),
         ("user: a\n---\nuser: b", "yaml: line 3: there is more than one document"),

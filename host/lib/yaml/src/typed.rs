@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeOwned, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_json::Value;
+use std::cell::Cell;
 use std::fmt::Display;
 
 impl Document {
@@ -78,9 +79,17 @@ impl<'d> Place<'d> {
                     let problem = format!("key {:?} already set in map", duplicate.key);
                     return Err(Error::new(duplicate.line, problem));
                 }
-                let places = members.into_iter().map(|(key, member)| (key, Place { at: member.at, ..self }));
+                let last_key = Cell::new(at);
+                let places = members.into_iter().map(|(key, member)| {
+                    last_key.set(member.key);
+                    (key, Place { at: member.at, ..self })
+                });
                 let mut entries = de::value::MapDeserializer::new(places);
-                let value = visitor.visit_map(&mut entries)?;
+                let value = visitor.visit_map(&mut entries).map_err(|error| {
+                    // Other errors, such as a missing field, concern the whole map.
+                    let is_about_key = error.problem.starts_with("unknown field");
+                    if is_about_key { Place { at: last_key.get(), ..self }.locate(error) } else { error }
+                })?;
                 entries.end()?;
                 Ok(value)
             }

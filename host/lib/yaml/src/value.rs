@@ -34,6 +34,7 @@ impl fmt::Display for Duplicate {
 /// The value of a key.
 #[derive(Clone, Copy)]
 pub(crate) struct Member {
+    pub(crate) key: usize,
     pub(crate) at: usize,
     /// Whether the key came from a `<<` merge.
     is_merged: bool,
@@ -132,7 +133,7 @@ impl Document {
                 continue;
             }
             let name = self.key(key)?;
-            let member = Member { at: value, is_merged };
+            let member = Member { key, at: value, is_merged };
             match members.entry(name) {
                 Entry::Vacant(entry) => {
                     entry.insert(member);

@@ -102,6 +102,10 @@ pub(crate) struct Meter<'a> {
     namespaces: Vec<NamespaceState>,
     gauges: Gauges,
     timeline: Timeline,
+    /// The end of the period over which results are averaged, until it is reached.
+    period: Option<Millis>,
+    /// The length of that period, and the means of the gauges and of the fragmentation over it.
+    means: Option<(Millis, Gauges, Vec<f64>)>,
     slowdowns: (f64, u64),
     reasons: BTreeMap<String, u64>,
     keeps_placements: bool,
@@ -165,6 +169,8 @@ impl<'a> Meter<'a> {
             namespaces: names.iter().map(namespace).collect(),
             gauges: Gauges::new(resources.len()),
             timeline: Timeline::new(resources.len(), workload.jobs.last().map_or(0, |job| job.arrival)),
+            period: workload.averaging_period(),
+            means: None,
             slowdowns: (0.0, 0),
             reasons: BTreeMap::new(),
             keeps_placements,
@@ -176,7 +182,16 @@ impl<'a> Meter<'a> {
 
     /// Accounts for the time up to `now`. Every change does this first, and the last call is the end of the simulation.
     pub(crate) fn advance(&mut self, now: Millis) {
+        if let Some(period) = self.period.take_if(|period| *period <= now) {
+            self.advance(period);
+            self.means = Some(self.means_so_far());
+        }
         self.timeline.advance(now, &self.gauges, || self.shapes.fragmentation(&self.nodes));
+    }
+
+    fn means_so_far(&self) -> (Millis, Gauges, Vec<f64>) {
+        let fragmentation = self.timeline.mean_fragmentation(&self.shapes.fragmentation(&self.nodes));
+        (self.timeline.now(), self.timeline.mean(&self.gauges), fragmentation)
     }
 
     pub(crate) fn note(&mut self, note: &str) {
@@ -339,10 +354,9 @@ impl<'a> Meter<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Outcome {
+        self.period.into_iter().for_each(|period| self.advance(period));
         let end = self.timeline.now();
-        let at_end = self.shapes.fragmentation(&self.nodes);
-        let (mean, fragmentation) =
-            (self.timeline.mean(&self.gauges), self.timeline.mean_fragmentation(&at_end));
+        let (period, mean, fragmentation) = self.means.take().unwrap_or_else(|| self.means_so_far());
         let resources = self.resources.iter().enumerate().map(|(at, name)| ResourceOutcome {
             name: name.clone(),
             utilisation: mean.utilisation(at),
@@ -377,6 +391,7 @@ impl<'a> Meter<'a> {
         let has_usage = self.workload.templates.iter().any(|template| template.usage.is_some());
         Outcome {
             duration_seconds: to_seconds(end),
+            averaged_seconds: to_seconds(period),
             wait_percentiles: (0..=100).filter_map(|percent| outcome::percentile(&waits, percent)).collect(),
             wait_seconds: Waits::of(waits),
             bounded_slowdown: (self.slowdowns.1 > 0).then(|| self.slowdowns.0 / self.slowdowns.1 as f64),

@@ -95,6 +95,8 @@ pub(crate) struct Workload {
     pub(crate) objects: Vec<ContextObject>,
     /// The time at which the simulation stops. Without it, it stops when nothing is left to happen.
     pub(crate) horizon: Option<Millis>,
+    /// How long jobs can arrive, if that is specified.
+    pub(crate) duration: Option<Millis>,
     /// Whether a job that does not fit when it arrives is dropped.
     pub(crate) drops_unschedulable: bool,
     /// What the user should know about how the input was read.
@@ -128,6 +130,16 @@ impl Workload {
     /// Sorts the jobs by arrival. Jobs that arrive together keep their order.
     pub(crate) fn sort(&mut self) {
         self.jobs.sort_by_key(|job| job.arrival);
+    }
+
+    /// Returns the time over which results are averaged: while jobs arrive. That is the same for all variants, and leaves
+    /// out the tail in which a few long jobs finish. `None` means the whole simulation, which suits a history or a burst.
+    pub(crate) fn averaging_period(&self) -> Option<Millis> {
+        let run_time = |job: &Job| if let End::After(time) = job.end { u128::from(time) } else { 0 };
+        let mean_run_time = self.jobs.iter().map(run_time).sum::<u128>() / self.jobs.len().max(1) as u128;
+        let last_arrival =
+            self.jobs.last().map(|job| job.arrival).filter(|last| u128::from(*last) > mean_run_time);
+        self.duration.or(last_arrival).filter(|period| *period > 0 && self.horizon.is_none())
     }
 
     pub(crate) fn pods(&self) -> u64 {

@@ -45,7 +45,7 @@ pub(super) fn resample(mut workload: Workload, load: f64, seed: u64) -> Result<W
         workload.jobs.push(Job { arrival: number * SECOND, end: End::Never, ..job.clone() });
     }
     workload.drops_unschedulable = true;
-    workload.horizon = None;
+    workload.duration = None;
     workload.notes.push(format!(
         "Jobs never end, and arrive until they request {:.0} % of the {resource}. Those that do not fit are dropped.",
         load * 100.0

@@ -150,6 +150,7 @@ impl Scenario {
 
     pub(super) fn generate(&self, seed: u64) -> Result<Workload, InputError> {
         let mut workload = Workload::default();
+        workload.duration = self.duration.map(|duration| duration.0);
         workload.nodes.clone_from(&self.cluster);
         workload.objects = self.objects.iter().map(|manifest| manifest.0.clone()).collect();
         for (generator, position) in self.workloads.iter().zip(0_u64..) {

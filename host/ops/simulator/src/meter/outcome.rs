@@ -10,6 +10,8 @@ pub(crate) struct Outcome {
     pub(crate) seed: u64,
     /// The time of the last change.
     pub(crate) duration_seconds: f64,
+    /// The time from the start over which utilisation, fragmentation and the states of nodes are averaged.
+    pub(crate) averaged_seconds: f64,
     pub(crate) jobs: Jobs,
     /// From arrival to the first start, of the jobs that started.
     pub(crate) wait_seconds: Option<Waits>,

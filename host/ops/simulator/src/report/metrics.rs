@@ -118,6 +118,7 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
     });
     rows.add("mean bounded slowdown", Unit::Number, |run| run.bounded_slowdown);
     rows.add("simulated time", Unit::Seconds, |run| Some(run.duration_seconds));
+    rows.add("averaged over", Unit::Seconds, |run| Some(run.averaged_seconds));
 
     rows.section = "Wait time".to_owned();
     let mut wait = |name, of: fn(Waits) -> f64| rows.add(name, Unit::Seconds, |run| run.wait_seconds.map(of));
