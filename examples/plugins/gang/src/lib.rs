@@ -91,7 +91,7 @@ impl BatchPlugin for Gang {
             let waiting = self.waiting.remove(&name).unwrap_or_default();
             return (Verdict::Allow, waiting.into_iter().map(Decision::allow).collect());
         }
-        let why = format!("waiting for gang {}: {there} of {wanted} pods have a node", name.1);
+        let why = format!("waits for its gang {}: {there} of {wanted} pods have a node", name.1);
         self.waiting.entry(name).or_default().push(placement.pod);
         (Verdict::wait(self.timeout, why), Vec::new())
     }

@@ -28,7 +28,7 @@ fn the_last_pod_allows_all() {
     let mut bench = bench(&mut cluster);
     let five = Duration::from_secs(5);
     let (first, others) = place(&mut bench, &mut cluster, 1);
-    assert_eq!(first, Verdict::wait(five, "waiting for gang a: 1 of 3 pods have a node"));
+    assert_eq!(first, Verdict::wait(five, "waits for its gang a: 1 of 3 pods have a node"));
     assert_eq!(others, []);
     assert!(matches!(place(&mut bench, &mut cluster, 2).0, Verdict::Wait { .. }));
     let (last, others) = place(&mut bench, &mut cluster, 3);

@@ -66,9 +66,12 @@ impl<'d> Place<'d> {
                 }
             }
             Some((at, Kind::List(_))) => {
-                let places = self.document.inside(at).map(|at| Place { at, ..self });
-                let mut items = de::value::SeqDeserializer::new(places);
-                let value = visitor.visit_seq(&mut items)?;
+                let current = Cell::new(at);
+                let places = self.document.inside(at).map(|at| (at, Place { at, ..self }));
+                let mut items = de::value::SeqDeserializer::new(tracking(places, &current));
+                let value = visitor
+                    .visit_seq(&mut items)
+                    .map_err(|error| Place { at: current.get(), ..self }.locate(error))?;
                 items.end()?;
                 Ok(value)
             }
@@ -79,22 +82,32 @@ impl<'d> Place<'d> {
                     let problem = format!("key {:?} already set in map", duplicate.key);
                     return Err(Error::new(duplicate.line, problem));
                 }
-                let last_key = Cell::new(at);
-                let places = members.into_iter().map(|(key, member)| {
-                    last_key.set(member.key);
-                    (key, Place { at: member.at, ..self })
-                });
-                let mut entries = de::value::MapDeserializer::new(places);
-                let value = visitor.visit_map(&mut entries).map_err(|error| {
-                    // Other errors, such as a missing field, concern the whole map.
-                    let is_about_key = error.problem.starts_with("unknown field");
-                    if is_about_key { Place { at: last_key.get(), ..self }.locate(error) } else { error }
-                })?;
+                let current = Cell::new(at);
+                let places =
+                    members.into_iter().map(|(key, it)| (it.key, (key, Place { at: it.at, ..self })));
+                let mut entries = de::value::MapDeserializer::new(tracking(places, &current));
+                let value = visitor
+                    .visit_map(&mut entries)
+                    .map_err(|error| Place { at: current.get(), ..self }.locate(error))?;
                 entries.end()?;
                 Ok(value)
             }
         }
     }
+}
+
+/// Keeps `current` at the position of the item that is being read, so that an error gets its line. After the last item,
+/// it is restored, because an error such as a missing field concerns the whole collection.
+fn tracking<T>(
+    mut items: impl Iterator<Item = (usize, T)>,
+    current: &Cell<usize>,
+) -> impl Iterator<Item = T> {
+    let whole = current.get();
+    std::iter::from_fn(move || {
+        let (at, item) = items.next().unzip();
+        current.set(at.unwrap_or(whole));
+        item
+    })
 }
 
 impl<'de> IntoDeserializer<'de, Error> for Place<'_> {
