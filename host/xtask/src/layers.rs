@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/telemetry",
         "host/lib/yaml",
     ],
-    &["host/api/cel", "host/lib/grpc", "host/lib/record", "host/lib/spdy"],
+    &["host/api/batch", "host/api/cel", "host/lib/grpc", "host/lib/record", "host/lib/spdy"],
     &["host/trust/pki"],
     &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
     &["host/api/cacher"],

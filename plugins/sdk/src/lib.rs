@@ -15,6 +15,7 @@ pub mod controller;
 #[doc(hidden)]
 pub mod lifecycle;
 pub mod log;
+pub mod planner;
 pub mod scheduler;
 
 pub use orlop_apimachinery as apimachinery;

@@ -10,6 +10,7 @@ mod rebalancing;
 pub use rebalancing::{Proposal, RebalanceSettings};
 
 use crate::columns::{self, ColumnSet};
+use crate::planner::{Planner, Role};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -820,6 +821,19 @@ pub trait PluginFactory: Send + Sync + 'static {
     /// calls fail until a [`SchedulerPlugin::reset`] succeeds, so the normal failure policy applies to it.
     fn open_later(&self, name: &str, args: &Value) -> Option<Box<dyn SchedulerPlugin>> {
         let _ = (name, args);
+        None
+    }
+
+    /// Returns a value that changes whenever [`PluginFactory::open_planner`] would return a different planner, or `None`
+    /// if no planner has this role.
+    fn planner_stamp(&self, role: Role) -> Option<String> {
+        let _ = role;
+        None
+    }
+
+    /// Returns the planner with this role. It has no instance until its first pass.
+    fn open_planner(&self, role: Role) -> Option<Box<dyn Planner>> {
+        let _ = role;
         None
     }
 }

@@ -25,6 +25,7 @@ mod nominated;
 pub mod objects;
 pub mod placed_pods;
 pub mod plan;
+pub mod planner;
 pub mod pod;
 pub mod preemption;
 pub mod profile;

@@ -1,0 +1,123 @@
+//! QueuedJob: the scheduler's record of the pods that share a [`JOB_LABEL`](crate::JOB_LABEL).
+//!
+//! The scheduler creates it together with its status, and deletes it shortly after the last pod has ended.
+
+use crate::{Owner, Quantities, Span};
+use jiff::Timestamp;
+use orlop_apimachinery::Gvr;
+use serde::{Deserialize, Serialize};
+
+/// `queuedjobs`
+pub static QUEUED_JOBS: Gvr = Gvr::new("orlop.dev", "v1", "queuedjobs");
+
+/// The reasons that the host gives. The planner has its own.
+pub mod reason {
+    /// The planner has not reported on it yet.
+    pub const QUEUED: &str = "Queued";
+    /// Its queue does not exist.
+    pub const UNKNOWN_QUEUE: &str = "UnknownQueue";
+    /// Its queue is not ready.
+    pub const INVALID_QUEUE: &str = "InvalidQueue";
+    /// Its queue does not list its namespace.
+    pub const NAMESPACE_NOT_ALLOWED: &str = "NamespaceNotAllowed";
+    /// Its time limit is above the queue's maximum.
+    pub const TIME_LIMIT_TOO_LONG: &str = "TimeLimitTooLong";
+    /// Not all pods of its gang exist, or some have scheduling gates.
+    pub const WAITING_FOR_PODS: &str = "WaitingForPods";
+    /// `spec.hold` is set.
+    pub const HELD: &str = "Held";
+    /// A pod could not be bound, and it is tried again later.
+    pub const START_FAILED: &str = "StartFailed";
+    /// There is no working planner.
+    pub const PLANNER_FAILED: &str = "PlannerFailed";
+    /// It was evicted, and waits again once its owner has replaced its pods.
+    pub const EVICTED: &str = "Evicted";
+    /// It was stopped at its time limit.
+    pub const TIME_LIMIT_EXCEEDED: &str = "TimeLimitExceeded";
+}
+
+/// A QueuedJob without its metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QueuedJob {
+    /// Written by users.
+    pub spec: JobSpec,
+    /// Written by the scheduler.
+    pub status: JobStatus,
+}
+
+/// See [`QueuedJob`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobSpec {
+    /// Whether its waiting pods must not start. Running pods continue.
+    pub hold: bool,
+}
+
+/// Where a job is in its life.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobPhase {
+    /// It starts when its turn comes.
+    #[default]
+    Waiting,
+    /// It starts only after its hold is released.
+    Held,
+    /// It cannot start unless it, its queue or the cluster is changed.
+    Blocked,
+    /// At least one of its groups runs.
+    Running,
+    /// Its pods are being stopped.
+    Terminating,
+    /// It has no pods left.
+    Finished,
+}
+
+/// If several of a job's groups wait, the fields about waiting describe the oldest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobStatus {
+    /// Its BatchQueue.
+    pub queue: String,
+    /// Who is charged.
+    pub user: String,
+    /// What the user submitted.
+    pub owner: Owner,
+    /// See [`JobPhase`].
+    pub phase: JobPhase,
+    /// Why it waits or was stopped, as one word.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The same, as a sentence.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// The number of its pods that wait.
+    pub waiting_pods: u32,
+    /// The number of its pods that have a node.
+    pub running_pods: u32,
+    /// The sum of the requests of all these pods.
+    pub requests: Quantities,
+    /// How long a group may run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit: Option<Span>,
+    /// Since when it has been in the queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub submit_time: Option<Timestamp>,
+    /// Its place among all waiting groups, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<u32>,
+    /// When it is expected to start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_start_time: Option<Timestamp>,
+    /// Whether capacity is reserved for it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reserved: bool,
+    /// The time by which the reserved capacity is free, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reservation_time: Option<Timestamp>,
+    /// When its oldest running group started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<Timestamp>,
+    /// The nodes on which it runs or has a reservation; at most 32.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+}

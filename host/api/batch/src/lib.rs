@@ -1,0 +1,18 @@
+//! The API of the batch queue: its objects in `orlop.dev/v1`, and the labels and annotations that submit work to it.
+//!
+//! Admission writes a [`Submission`] on each queued pod, and the scheduler reads nothing else about its owners.
+#![forbid(unsafe_code)]
+
+mod job;
+mod queue;
+mod reservation;
+mod span;
+mod submission;
+mod usage;
+
+pub use job::{JobPhase, JobSpec, JobStatus, QUEUED_JOBS, QueuedJob, reason};
+pub use queue::{BATCH_QUEUES, BatchQueue, Budget, Period, Quantities, QueueSpec, QueueStatus};
+pub use reservation::{ADVANCE_RESERVATIONS, AdvanceReservation, ReservationSpec, Window};
+pub use span::{Span, SpanError};
+pub use submission::*;
+pub use usage::{Hours, QUEUE_USAGES, QueueUsage, UsageDay, UsageRecord, unit};

@@ -1,0 +1,99 @@
+//! BatchQueue, which is cluster-scoped.
+
+use crate::Span;
+use orlop_apimachinery::Gvr;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// `batchqueues`
+pub static BATCH_QUEUES: Gvr = Gvr::new("orlop.dev", "v1", "batchqueues");
+
+/// Quantities by resource name.
+pub type Quantities = Map<String, Value>;
+
+/// A BatchQueue without its metadata.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BatchQueue {
+    /// Written by administrators.
+    pub spec: QueueSpec,
+    /// Written by the scheduler.
+    pub status: QueueStatus,
+}
+
+/// The guarantee, limit, budgets and pause of a queue cover its descendants too.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct QueueSpec {
+    /// The name of another BatchQueue, or empty.
+    pub parent: String,
+    /// The namespaces that may submit to it; `*` stands for all.
+    pub namespaces: Vec<String>,
+    /// Its share relative to its siblings. The default is 1.
+    pub weight: Option<u32>,
+    /// What it can reclaim from other queues.
+    pub guaranteed: Quantities,
+    /// The most that it may use at a time.
+    pub limit: Quantities,
+    /// The time limit of a job that has none. The default is the parent's, and then the maximum.
+    pub default_time_limit: Option<Span>,
+    /// The longest time limit. Those of its ancestors apply too.
+    pub max_time_limit: Option<Span>,
+    /// The most that it may use in a period.
+    pub budgets: Vec<Budget>,
+    /// Whether no job may start.
+    pub paused: bool,
+}
+
+impl QueueSpec {
+    /// Whether the queue lists this namespace.
+    #[must_use]
+    pub fn admits(&self, namespace: &str) -> bool {
+        self.namespaces.iter().any(|listed| listed == "*" || listed == namespace)
+    }
+}
+
+/// A limit on the usage of one resource in each period.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Budget {
+    /// Such as `cpu` or `nvidia.com/gpu`.
+    pub resource: String,
+    /// In the [`unit`](crate::unit) of the resource.
+    pub hours: f64,
+    /// When the budget is renewed.
+    pub period: Period,
+    /// Whether each user has this budget, instead of all together.
+    pub per_user: bool,
+}
+
+/// A calendar period in UTC.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Period {
+    /// From midnight.
+    Day,
+    /// From Monday.
+    Week,
+    /// From the first of the month.
+    #[default]
+    Month,
+    /// From the first of January, April, July or October.
+    Quarter,
+    /// From the first of January.
+    Year,
+}
+
+/// The counts include the queue's descendants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct QueueStatus {
+    /// The number of groups that wait. A job that is not a gang has a group for each pod.
+    pub waiting: u64,
+    /// The number of groups that run.
+    pub running: u64,
+    /// The requests of the running groups.
+    pub allocated: Quantities,
+    /// One `metav1.Condition` of the type `Ready`. If it is False, its reason is `Cycle`, `UnknownParent`, `Invalid` or
+    /// `PlannerFailed`.
+    pub conditions: Vec<Value>,
+}

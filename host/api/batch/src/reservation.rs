@@ -1,0 +1,40 @@
+//! AdvanceReservation, which is cluster-scoped and has no status.
+
+use jiff::Timestamp;
+use orlop_apimachinery::Gvr;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// `advancereservations`
+pub static ADVANCE_RESERVATIONS: Gvr = Gvr::new("orlop.dev", "v1", "advancereservations");
+
+/// An AdvanceReservation without its metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AdvanceReservation {
+    /// Written by administrators.
+    pub spec: ReservationSpec,
+}
+
+/// Keeps whole nodes for some users during some windows. Without queues and namespaces, it is for maintenance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ReservationSpec {
+    /// A LabelSelector for the nodes. An empty one selects all.
+    pub node_selector: Value,
+    /// When the nodes are reserved.
+    pub windows: Vec<Window>,
+    /// The queues that may use the nodes, with their descendants.
+    pub queues: Vec<String>,
+    /// The namespaces whose pods may use the nodes, with or without a queue.
+    pub namespaces: Vec<String>,
+}
+
+/// A period of time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    /// When it begins.
+    pub start: Timestamp,
+    /// When it ends.
+    pub end: Timestamp,
+}

@@ -1,0 +1,94 @@
+//! How work is submitted to a queue.
+
+use crate::Span;
+use orlop_apimachinery::Object;
+use serde::{Deserialize, Serialize};
+
+/// On a pod or any of its owners: the queue. On a Namespace: the queue that all its pods must use.
+pub const QUEUE_LABEL: &str = "orlop.dev/queue";
+/// How long the pods may run, as a [`Span`].
+pub const TIME_LIMIT_ANNOTATION: &str = "orlop.dev/time-limit";
+/// The number of pods that start together.
+pub const GANG_SIZE_ANNOTATION: &str = "orlop.dev/gang-size";
+/// A node label in which all nodes of a gang must be equal.
+pub const REQUIRED_TOPOLOGY_ANNOTATION: &str = "orlop.dev/required-topology";
+/// A node label in which all nodes of a gang are equal if that is possible when it starts.
+pub const PREFERRED_TOPOLOGY_ANNOTATION: &str = "orlop.dev/preferred-topology";
+/// Set by admission on a queued pod: the name of its QueuedJob. It cannot be changed.
+pub const JOB_LABEL: &str = "orlop.dev/queued-job";
+/// Set by admission on a queued pod: its [`Submission`] as JSON. It cannot be changed.
+pub const SUBMISSION_ANNOTATION: &str = "orlop.dev/submission";
+/// The reason of the condition DisruptionTarget on a pod whose group was evicted and waits again. A Job does not count
+/// such a pod as failed.
+pub const REQUEUED_REASON: &str = "RequeuedByScheduler";
+
+/// The largest gang.
+pub const MAX_GANG_SIZE: u32 = 10_000;
+
+/// What the scheduler must know about a queued pod. Pods with the same [`JOB_LABEL`] have the same queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Submission {
+    /// The name of a BatchQueue, which may not exist.
+    pub queue: String,
+    /// Whether the namespace's label assigned the queue, which then need not list the namespace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub mandatory: bool,
+    /// Who is charged.
+    pub user: String,
+    /// What the user submitted: the outermost owner that belongs to the job, a PodGroup, or the pod itself. `uid` is empty
+    /// for a pod, and for a group that only a label defines.
+    pub owner: Owner,
+    /// The number of the job's pods that must start together. With 1, each pod starts on its own.
+    pub gang_size: u32,
+    /// How long the pods may run. Without it, the queue's default applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit: Option<Span>,
+    /// The domain that a gang stays in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topology: Option<Topology>,
+    /// Whether the pod is one of the tasks of a Job that are scheduled on their own. If it exceeds its time limit, only
+    /// it fails, and not the Job.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub task: bool,
+}
+
+/// An object in the pod's namespace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Owner {
+    /// Such as `batch/v1`.
+    pub api_version: String,
+    /// Such as `Job`.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+    /// Its UID.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub uid: String,
+}
+
+/// Keeps a gang on nodes that have the same value for a label.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Topology {
+    /// The label.
+    pub key: String,
+    /// Whether the gang waits rather than spreading over several domains.
+    pub required: bool,
+}
+
+impl Submission {
+    /// Returns the name of a pod's QueuedJob and its submission, or `None` if it is not queued.
+    #[must_use]
+    pub fn of(pod: &Object) -> Option<(&str, Self)> {
+        #[derive(Deserialize)]
+        struct Annotations {
+            #[serde(rename = "orlop.dev/submission")]
+            submission: String,
+        }
+        let job = pod.label(JOB_LABEL)?;
+        let annotations: Annotations = serde_json::from_slice(&pod.written("metadata.annotations")?).ok()?;
+        Some((job, serde_json::from_str(&annotations.submission).ok()?))
+    }
+}
