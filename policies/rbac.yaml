@@ -107,6 +107,48 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status, networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status, resourceclaimtemplates], verbs: [get, list, watch]}
 ---
+# The batch queue. Users hold and release their jobs; only the scheduler creates and deletes QueuedJobs.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:orlop:queued-job-viewer", labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
+rules:
+  - {apiGroups: [orlop.dev], resources: [queuedjobs, queuedjobs/status], verbs: [get, list, watch]}
+  - {apiGroups: [scheduling.k8s.io], resources: [podgroups], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:orlop:queued-job-editor", labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true"}}
+rules:
+  - {apiGroups: [orlop.dev], resources: [queuedjobs], verbs: [patch, update]}
+  - {apiGroups: [scheduling.k8s.io], resources: [podgroups], verbs: [create, delete, deletecollection, patch, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:orlop:queue-viewer"}
+rules:
+  - {apiGroups: [orlop.dev], resources: [advancereservations, batchqueues], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "system:orlop:queue-viewer"}
+roleRef: {kind: ClusterRole, name: "system:orlop:queue-viewer"}
+subjects: [{kind: Group, name: "system:authenticated"}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:orlop:batch-scheduler"}
+rules:
+  - {apiGroups: [orlop.dev], resources: [advancereservations, batchqueues], verbs: [get, list, watch]}
+  - {apiGroups: [orlop.dev], resources: [batchqueues/status, queuedjobs/status], verbs: [patch, update]}
+  - {apiGroups: [orlop.dev], resources: [queuedjobs, queueusages], verbs: [create, delete, get, list, patch, update, watch]}
+  - {apiGroups: [batch], resources: [jobs], verbs: [get, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "system:orlop:batch-scheduler"}
+roleRef: {kind: ClusterRole, name: "system:orlop:batch-scheduler"}
+subjects: [{kind: User, name: "system:kube-scheduler"}]
+---
 # Control plane components and node agents.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

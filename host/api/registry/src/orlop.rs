@@ -1,13 +1,30 @@
-//! `orlop.dev/v1`: plugins and their policies, the scheduling history, load balancer address pools, and cloud machines.
+//! `orlop.dev/v1`: plugins and their policies, the batch queue, the scheduling history, load balancer address pools,
+//! and cloud machines.
 
 mod addresspools;
+mod advancereservations;
+mod batchqueues;
 mod instances;
 mod pluginrevisions;
 mod plugins;
 mod policies;
+mod queuedjobs;
+mod queueusages;
 mod schedulinghistories;
+#[cfg(test)]
+mod tests;
 
 use crate::row::{PluginStream, Resource, Subresource, SubresourceKind};
+use orlop_apimachinery::field::{Path, invalid};
+use orlop_apimachinery::status::Cause;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// Rejects a top-level field that its readers could not parse as a `T`.
+fn check_readable<T: DeserializeOwned>(object: &Value, field: &str) -> Vec<Cause> {
+    let error = object.get(field).and_then(|value| T::deserialize(value).err());
+    error.map(|error| invalid(&Path::new(field), "<value>", &error.to_string())).into_iter().collect()
+}
 
 pub(crate) fn rows() -> Vec<Resource> {
     const GROUP: &str = "orlop.dev";
@@ -16,6 +33,19 @@ pub(crate) fn rows() -> Vec<Resource> {
         Resource::new(GROUP, "addresspools", "AddressPool", addresspools::AddressPools)
             .cluster()
             .stored_at("orlop.dev/addresspools")
+            .with([Subresource::status()]),
+        Resource::new(
+            GROUP,
+            "advancereservations",
+            "AdvanceReservation",
+            advancereservations::AdvanceReservations,
+        )
+        .cluster()
+        .stored_at("orlop.dev/advancereservations"),
+        Resource::new(GROUP, "batchqueues", "BatchQueue", batchqueues::BatchQueues)
+            .cluster()
+            .short(&["bq"])
+            .stored_at("orlop.dev/batchqueues")
             .with([Subresource::status()]),
         Resource::new(GROUP, "instances", "Instance", instances::Instances)
             .cluster()
@@ -41,6 +71,13 @@ pub(crate) fn rows() -> Vec<Resource> {
                 stream("recording", PluginStream::Recording, &["create"]),
                 Subresource::status(),
             ]),
+        Resource::new(GROUP, "queuedjobs", "QueuedJob", queuedjobs::QueuedJobs)
+            .short(&["qj"])
+            .stored_at("orlop.dev/queuedjobs")
+            .with([Subresource::status()]),
+        Resource::new(GROUP, "queueusages", "QueueUsage", queueusages::QueueUsages)
+            .cluster()
+            .stored_at("orlop.dev/queueusages"),
         Resource::new(GROUP, "schedulerprofiles", "SchedulerProfile", policies::Policies { only: None })
             .cluster()
             .stored_at("orlop.dev/schedulerprofiles")

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub(crate) struct PluginRevisions;
 
-const KINDS: [&str; 4] = ["admission", "cloud", "controller", "scheduler"];
+const KINDS: [&str; 5] = ["admission", "cloud", "controller", "planner", "scheduler"];
 const POLICIES: [&str; 2] = ["Fail", "Ignore"];
 
 impl Strategy for PluginRevisions {
@@ -101,7 +101,7 @@ impl Strategy for PluginRevisions {
                 ),
                 Column::new("Message", "The most recent change."),
                 AGE_COLUMN,
-                Column::new("Kind", "The kind of plugin: scheduler, controller, admission or cloud.").wide(),
+                Column::new("Kind", "The kind of plugin: scheduler, controller, admission, cloud or planner.").wide(),
                 Column::new("Digest", "Digest of the module.").wide(),
                 Column::new("Failures", "Why the revision failed, by condition.").wide(),
             ]
@@ -158,7 +158,7 @@ mod tests {
             [
                 "spec.plugin: Required value: must be the name of a Plugin",
                 "spec.revision: Invalid value: 0: must be greater than 0",
-                "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"cloud\", \"controller\", \"scheduler\"",
+                "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"cloud\", \"controller\", \"planner\", \"scheduler\"",
                 "spec.digest: Invalid value: \"sha256:1\": must be \"sha256:\" and 64 hexadecimal digits",
                 "spec.module: Invalid value: \"<bytes>\": must be a gzip-compressed module, base64-encoded",
             ]

@@ -40,7 +40,7 @@ impl Strategy for Plugins {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Kind", "The kind of plugin: scheduler, controller, admission or cloud."),
+                Column::new("Kind", "The kind of plugin: scheduler, controller, admission, cloud or planner."),
                 Column::new("State", "Whether the plugin is active, or why it is not."),
                 Column::new("Revision", "The number of the active PluginRevision.").typed("integer"),
                 Column::new("Stage", "The rollout stage of the newest revision.").wide(),
