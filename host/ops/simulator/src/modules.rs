@@ -124,14 +124,15 @@ impl Modules {
     }
 
     /// Returns a factory for one simulation, and the place where it reports the first failure of a plugin.
-    pub(crate) fn factory(&self) -> (impl PluginFactory + use<>, FirstFailure) {
+    #[must_use]
+    pub fn factory(&self) -> (impl PluginFactory + use<>, FirstFailure) {
         let failure = FirstFailure::default();
         (Factory { modules: self.clone(), failure: failure.clone() }, failure)
     }
 }
 
 /// The name of a plugin that failed, and the message.
-pub(crate) type FirstFailure = Arc<OnceLock<(String, String)>>;
+pub type FirstFailure = Arc<OnceLock<(String, String)>>;
 
 struct Factory {
     modules: Modules,

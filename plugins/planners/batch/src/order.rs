@@ -1,0 +1,269 @@
+//! Decides which waiting group is considered next.
+//!
+//! Each user offers one group, each queue chooses among its users, and each parent among its children. A queue offers its
+//! groups in order until one of them has to wait. From then on it *backfills*: it offers only groups that may fit.
+
+use crate::backlog::{Class, Line, Place};
+use crate::config::{BackfillOrder, QueueOrder};
+use crate::planner::View;
+use crate::room::Room;
+use crate::tree::{CLUSTER, QueueId};
+use crate::usage::{Load, capped};
+use orlop_sdk::planner::{DAY, Group, Time};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, btree_set};
+
+/// How many groups a user can pass over before the user has to wait for the queue to backfill.
+const MAX_PASSED: u32 = 16;
+/// After how many refusals by the host the rest of a class is left out.
+const MAX_REFUSED_IN_CLASS: u32 = 2;
+
+/// A group competing with those of other users or queues. The lowest is considered first.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) struct Rank {
+    /// Among users: the negated priority. Among queues: 0 within a guarantee, and 1 beyond it.
+    tier: i64,
+    score: f64,
+    submitted: Time,
+    id: u64,
+}
+
+impl Rank {
+    pub(crate) const fn new(tier: i64, score: f64, group: &Group) -> Self {
+        Self { tier, score, submitted: group.submitted, id: group.id }
+    }
+}
+
+/// Rates a group by the share that its user or queue would have with it. The scale is logarithmic: twice the share adds 1,
+/// and each aging interval subtracts 1.
+pub(crate) fn score(view: View, load: &Load, weight: u32, group: &Group, age: Time) -> f64 {
+    match view.config.order {
+        QueueOrder::FirstComeFirstServed => 0.0,
+        QueueOrder::FairShare => {
+            let share = load.dominant_share(&group.requests, view.cluster) / f64::from(weight.max(1));
+            share.log2() - age as f64 / view.config.aging() as f64
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Offer<'a> {
+    group: &'a Group,
+    queue: QueueId,
+    /// A position in the queue's `users`, or `None` for its pinned group.
+    user: Option<usize>,
+    age: Time,
+    is_guaranteed: bool,
+    rank: Rank,
+}
+
+fn first<'a>(offers: impl Iterator<Item = Offer<'a>>) -> Option<Offer<'a>> {
+    offers.reduce(|best, offer| if offer.rank < best.rank { offer } else { best })
+}
+
+/// The groups of a class that have not been offered yet.
+struct Rest<'a> {
+    places: btree_set::Iter<'a, Place>,
+    refused: u32,
+}
+
+/// Orders a user's classes in backfill: by priority, by predicted run time and time limit, and by the first group.
+type ClassOrder = (Reverse<i32>, Option<(Time, Time)>, Place);
+
+struct User<'a> {
+    name: &'a str,
+    line: &'a Line,
+    load: Load,
+    /// Before backfill.
+    places: btree_set::Iter<'a, Place>,
+    passed: u32,
+    /// In backfill.
+    classes: BTreeMap<ClassOrder, Rest<'a>>,
+    offer: Option<Offer<'a>>,
+}
+
+#[derive(Default)]
+struct Lane<'a> {
+    users: Vec<User<'a>>,
+    /// It holds a claim on a limit, and is offered before the groups of the users.
+    pinned: Option<Offer<'a>>,
+    is_backfilling: bool,
+    /// Of the queue's own groups, which compete with its children like a child of weight 1.
+    own_load: Load,
+    /// With its descendants.
+    load: Load,
+    /// The best offer in or below it, ranked for its parent.
+    offer: Option<Offer<'a>>,
+}
+
+/// What became of an offered group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// It starts, or preempts others.
+    Placed,
+    /// It is out of the way.
+    Skipped,
+    /// It waits, but the groups behind it keep their turn.
+    Passed,
+    /// The totals have no room for it.
+    Blocked,
+    /// The nodes have no room for it.
+    Refused,
+}
+
+pub(crate) struct Order<'a> {
+    view: View<'a>,
+    lanes: Vec<Lane<'a>>,
+    /// Whether groups were left out because the host refused similar ones.
+    pub(crate) has_left_out: bool,
+}
+
+impl<'a> Order<'a> {
+    /// `placed` are the groups that the pass has already made room for, and `pinned` those that hold a claim on a limit.
+    pub(crate) fn new(view: View<'a>, room: &Room, placed: &[&'a Group], pinned: &[&'a Group]) -> Self {
+        let View { cluster, tree, usage, backlog, .. } = view;
+        let mut order = Self { view, lanes: tree.nodes.iter().map(|_| Lane::default()).collect(), has_left_out: false };
+        for (queue, node) in tree.nodes.iter().enumerate().skip(1) {
+            let load = usage.of_queue(queue, cluster.now);
+            node.path.iter().for_each(|&above| order.lanes[above].load.add(&load, 1.0));
+            let lines = backlog.lines(&node.spec.name).filter(|_| node.paused_by.is_none());
+            let users = lines.map(|(name, line)| User {
+                name,
+                line,
+                load: usage.of_user(queue, name, cluster.now),
+                places: line.places.iter(),
+                passed: 0,
+                classes: BTreeMap::new(),
+                offer: None,
+            });
+            order.lanes[queue].users = users.collect();
+            order.lanes[queue].own_load = load;
+        }
+        placed.iter().for_each(|group| order.charge(group));
+        for group in pinned.iter().rev() {
+            let queue = tree.find(&group.queue);
+            let age = order.user_of(queue, group).map_or(0, |user| user.line.age(group, cluster.now));
+            let rank = Rank::new(i64::MIN, 0.0, group);
+            order.lanes[queue].pinned = Some(Offer { group, queue, user: None, age, is_guaranteed: false, rank });
+        }
+        for queue in (0..tree.nodes.len()).rev() {
+            (0..order.lanes[queue].users.len()).for_each(|user| order.advance(queue, user));
+            order.choose(queue, room);
+        }
+        order
+    }
+
+    /// Returns the next group, and whether its queue backfills.
+    pub(crate) fn peek(&self) -> Option<(&'a Group, bool)> {
+        self.lanes[CLUSTER].offer.map(|offer| (offer.group, self.lanes[offer.queue].is_backfilling))
+    }
+
+    /// Moves past the next group.
+    pub(crate) fn pop(&mut self, outcome: Outcome, room: &Room) {
+        let Some(Offer { group, queue, user, .. }) = self.lanes[CLUSTER].offer else { return };
+        if outcome == Outcome::Placed {
+            self.charge(group);
+        }
+        if let Some(position) = user {
+            let user = &mut self.lanes[queue].users[position];
+            user.passed += u32::from(outcome == Outcome::Passed);
+            if let Some(((priority, run_time, _), mut rest)) = user.classes.pop_first()
+                && !matches!(outcome, Outcome::Blocked | Outcome::Passed)
+                && let Some(&next) = rest.places.next()
+            {
+                rest.refused += u32::from(outcome == Outcome::Refused);
+                if rest.refused < MAX_REFUSED_IN_CLASS {
+                    user.classes.insert((priority, run_time, next), rest);
+                } else {
+                    self.has_left_out = true;
+                }
+            }
+            self.advance(queue, position);
+        } else {
+            self.lanes[queue].pinned = None;
+        }
+        self.choose_upwards(queue, room);
+    }
+
+    /// Whether a queue should begin to backfill because its users have only groups left that they passed over.
+    pub(crate) fn is_stalled(&self, queue: QueueId) -> bool {
+        let lane = &self.lanes[queue];
+        !lane.is_backfilling
+            && lane.users.iter().all(|user| user.offer.is_none())
+            && lane.users.iter().any(|user| user.passed >= MAX_PASSED)
+    }
+
+    /// From now on, a queue offers only the classes that `may_fit` accepts.
+    pub(crate) fn backfill(&mut self, queue: QueueId, room: &Room, may_fit: impl Fn(&Class) -> bool) {
+        if std::mem::replace(&mut self.lanes[queue].is_backfilling, true) {
+            return;
+        }
+        let is_shortest_first = self.view.config.backfill_order == BackfillOrder::ShortestFirst;
+        for position in 0..self.lanes[queue].users.len() {
+            let user = &mut self.lanes[queue].users[position];
+            let usual = self.view.usage.run_time(queue, user.name);
+            let entry = |class: &'a Class| {
+                let mut places = class.places.iter();
+                let first = *places.next()?;
+                // A day is a guess that matters only against the groups of other users.
+                let predicted = capped(usual, class.time_limit).unwrap_or(DAY);
+                let run_time = is_shortest_first.then_some((predicted, class.time_limit.unwrap_or(Time::MAX)));
+                Some(((first.priority, run_time, first), Rest { places, refused: 0 }))
+            };
+            user.classes = user.line.classes.values().filter(|class| may_fit(class)).filter_map(entry).collect();
+            self.advance(queue, position);
+        }
+        self.choose_upwards(queue, room);
+    }
+
+    fn user_of(&mut self, queue: QueueId, group: &Group) -> Option<&mut User<'a>> {
+        let users = &mut self.lanes[queue].users;
+        users.binary_search_by_key(&group.user.as_str(), |user| user.name).ok().map(|at| &mut users[at])
+    }
+
+    fn charge(&mut self, group: &Group) {
+        let queue = self.view.tree.find(&group.queue);
+        self.user_of(queue, group).into_iter().for_each(|user| user.load.charge(&group.requests));
+        self.lanes[queue].own_load.charge(&group.requests);
+        self.view.tree[queue].path.iter().for_each(|&above| self.lanes[above].load.charge(&group.requests));
+    }
+
+    /// Lets a user offer the next group.
+    fn advance(&mut self, queue: QueueId, position: usize) {
+        let (view, lane) = (self.view, &mut self.lanes[queue]);
+        let user = &mut lane.users[position];
+        let next = if lane.is_backfilling {
+            user.classes.first_key_value().map(|((_, run_time, place), _)| (place, *run_time))
+        } else {
+            user.places.next().filter(|_| user.passed < MAX_PASSED).map(|place| (place, None))
+        };
+        user.offer = next.and_then(|(place, run_time)| {
+            let group = view.cluster.waiting.get(&place.id)?;
+            let age = user.line.age(group, view.cluster.now);
+            // Half the run time counts as much as half the share, so that short groups cannot crowd out other users.
+            let length = run_time.map_or(0.0, |(predicted, _)| (predicted.max(1) as f64).log2());
+            let rank = Rank::new(-i64::from(group.priority), score(view, &user.load, 1, group, age) + length, group);
+            Some(Offer { group, queue, user: Some(position), age, is_guaranteed: false, rank })
+        });
+    }
+
+    fn choose_upwards(&mut self, queue: QueueId, room: &Room) {
+        self.view.tree[queue].path.iter().for_each(|&above| self.choose(above, room));
+    }
+
+    /// Lets a queue choose among the offers of its users and its children.
+    fn choose(&mut self, queue: QueueId, room: &Room) {
+        let (view, lane) = (self.view, &self.lanes[queue]);
+        let ranked = |offer: Offer<'a>, load, weight| {
+            let score = score(view, load, weight, offer.group, offer.age);
+            Offer { rank: Rank::new(i64::from(!offer.is_guaranteed), score, offer.group), ..offer }
+        };
+        let own = first(lane.pinned.into_iter().chain(lane.users.iter().filter_map(|user| user.offer)));
+        let children = view.tree[queue].children.iter().filter_map(|&child| self.lanes[child].offer);
+        let best = first(own.map(|offer| ranked(offer, &lane.own_load, 1)).into_iter().chain(children));
+        self.lanes[queue].offer = best.map(|mut offer| {
+            offer.is_guaranteed |= room.covers(queue, room.owned(queue), &offer.group.requests);
+            ranked(offer, &lane.load, view.tree[queue].spec.weight)
+        });
+    }
+}

@@ -1,0 +1,129 @@
+//! Keeps the indexes up to date, and runs passes.
+
+use crate::backlog::Backlog;
+use crate::config::Config;
+use crate::memory::{Memory, Reservation};
+use crate::pass::Pass;
+use crate::report::Reporter;
+use crate::tree::Tree;
+use crate::usage::Usage;
+use orlop_sdk::planner::{Changes, Cluster, Host, Plan, Planner, State, Time};
+
+/// The shortest interval at which groups that cannot fit are reconsidered.
+const RECONSIDER_INTERVAL: Time = 5_000;
+
+/// The built-in planner.
+#[derive(Default)]
+pub struct BatchPlanner {
+    config: Config,
+    /// `None` after the queues have changed.
+    tree: Option<Tree>,
+    backlog: Backlog,
+    usage: Usage,
+    memory: Memory,
+    reporter: Reporter,
+    /// Whether groups that could not fit may fit now.
+    is_revised: bool,
+    reconsider_after: Option<Time>,
+}
+
+/// What a pass reads but does not change.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) config: &'a Config,
+    pub(crate) tree: &'a Tree,
+    pub(crate) backlog: &'a Backlog,
+    pub(crate) usage: &'a Usage,
+}
+
+impl Planner for BatchPlanner {
+    fn new(config: &[u8]) -> Result<Self, String> {
+        Ok(Self { config: orlop_sdk::parse_config(config)?, ..Self::default() })
+    }
+
+    fn changing(&mut self, cluster: &Cluster, changes: &Changes) {
+        if changes.full {
+            *self = Self { config: self.config, ..Self::default() };
+        } else {
+            self.forget(cluster, changes);
+        }
+        if changes.queues.is_some() {
+            (self.tree, self.usage) = Default::default();
+        }
+        let is_revised = changes.queues.is_some() || changes.capacity.revision != cluster.capacity.revision;
+        self.is_revised |= is_revised;
+        if is_revised || changes.reservations.is_some() || !changes.capacity.free.fits_in(&cluster.capacity.free) {
+            self.memory.sweep.visited = 0;
+        }
+        for group in &changes.groups {
+            if group.state != State::Waiting {
+                self.tree.iter_mut().for_each(|tree| tree.insert(group));
+                continue;
+            }
+            self.backlog.insert(group);
+            self.memory.arrived.insert(group.id);
+            self.reporter.arrived(group.id);
+            let reservations = &mut self.memory.holders.reservations;
+            if group.reserved && reservations.iter().all(|reservation| reservation.group != group.id) {
+                reservations.push(Reservation::pending(group.id, changes.now));
+            }
+        }
+        changes.accounts.iter().for_each(|account| self.usage.changing(account));
+    }
+
+    async fn plan(&mut self, cluster: &Cluster, host: &Host) -> Plan {
+        let reconsider_at = self.reconsider(cluster);
+        let tree = &*self.tree.get_or_insert_with(|| Tree::new(cluster));
+        self.usage.update(cluster, tree, self.config.half_life());
+        let view = View { cluster, config: &self.config, tree, backlog: &self.backlog, usage: &self.usage };
+
+        let mut pass = Pass::new(view, host, &mut self.memory);
+        pass.run().await;
+        let statuses = if cluster.report { self.reporter.report(&mut pass).await } else { Vec::new() };
+        let (wake_at, unfit) = pass.finish();
+
+        for (id, message) in unfit {
+            cluster.waiting.get(&id).into_iter().for_each(|group| self.backlog.remove(group, None));
+            self.backlog.unfit.insert(id, message);
+        }
+        Plan { steps: Vec::new(), statuses, wake_at: wake_at.into_iter().chain(reconsider_at).min() }
+    }
+}
+
+impl BatchPlanner {
+    /// Removes the old versions of the changed groups from the indexes.
+    fn forget(&mut self, cluster: &Cluster, changes: &Changes) {
+        let changed = changes.groups.iter().map(|group| (group.id, group.state == State::Waiting));
+        for (id, still_waits) in changes.removed.iter().map(|id| (*id, false)).chain(changed) {
+            if let Some(group) = cluster.waiting.get(&id) {
+                self.backlog.remove(group, (!still_waits).then_some(changes.now));
+                self.memory.notes.remove(&id);
+                self.reporter.forget(id);
+            } else if let Some(group) = cluster.running.get(&id) {
+                self.tree.iter_mut().for_each(|tree| tree.remove(group));
+                self.memory.sweep.visited = 0;
+            }
+        }
+    }
+
+    /// Returns the groups that could not fit to their lines if they may fit now, or returns when it will do so.
+    fn reconsider(&mut self, cluster: &Cluster) -> Option<Time> {
+        if !self.is_revised {
+            return None;
+        }
+        if !self.backlog.unfit.is_empty() {
+            if self.reconsider_after.is_some_and(|after| cluster.now < after) {
+                return self.reconsider_after;
+            }
+            self.reconsider_after = Some(cluster.now + RECONSIDER_INTERVAL);
+        }
+        self.is_revised = false;
+        self.reporter.reconsider();
+        for group in std::mem::take(&mut self.backlog.unfit).keys().filter_map(|id| cluster.waiting.get(id)) {
+            self.backlog.insert(group);
+            self.reporter.arrived(group.id);
+        }
+        None
+    }
+}

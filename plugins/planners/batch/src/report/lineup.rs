@@ -1,0 +1,81 @@
+//! The order in which the waiting groups would start if each had to wait for those before it.
+
+use crate::order::{Rank, score};
+use crate::pass::Pass;
+use crate::planner::View;
+use crate::tree::{CLUSTER, QueueId};
+use crate::usage::Load;
+use orlop_sdk::planner::{Group, Time};
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy)]
+struct Entry<'a> {
+    group: &'a Group,
+    age: Time,
+    is_guaranteed: bool,
+    rank: Rank,
+}
+
+/// Returns the groups that capacity is kept for, and then the others. Those of paused queues are left out.
+pub(super) fn of<'a>(pass: &Pass<'a>) -> Vec<&'a Group> {
+    let View { cluster, backlog, .. } = pass.view;
+    let preemptors = pass.holders.preemptors.iter().map(|(id, _)| id);
+    let reserved = pass.holders.reservations.iter().map(|reservation| &reservation.group);
+    let mut seen = pass.started.clone();
+    let first = backlog.completing.iter().chain(preemptors).chain(reserved).filter(|id| seen.insert(**id));
+    let mut groups: Vec<&Group> = first.filter_map(|id| cluster.waiting.get(id)).collect();
+    groups.extend(below(pass, CLUSTER, &seen).0.iter().map(|entry| entry.group));
+    groups
+}
+
+/// Returns the order in and below a queue, and the queue's load.
+fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<u64>) -> (Vec<Entry<'a>>, Load) {
+    let View { cluster, tree, backlog, usage, .. } = pass.view;
+    let mut entries = Vec::new();
+    for (user, line) in backlog.lines(&tree[queue].spec.name).filter(|_| tree[queue].paused_by.is_none()) {
+        let from = entries.len();
+        let places = line.places.iter().filter(|place| !left_out.contains(&place.id));
+        entries.extend(places.filter_map(|place| cluster.waiting.get(&place.id)).map(|group| Entry {
+            group,
+            age: line.age(group, cluster.now),
+            is_guaranteed: false,
+            rank: Rank::new(0, 0.0, group),
+        }));
+        let load = usage.of_user(queue, user, cluster.now);
+        rank(pass.view, &mut entries[from..], load, 1, |entry| -i64::from(entry.group.priority));
+    }
+    merge(&mut entries);
+
+    let mut load = usage.of_queue(queue, cluster.now);
+    let tier = |entry: &Entry| i64::from(!entry.is_guaranteed);
+    rank(pass.view, &mut entries, load.clone(), 1, tier);
+    for &child in &tree[queue].children {
+        let (mut of_child, child_load) = below(pass, child, left_out);
+        let mut owned = pass.room.owned(child).clone();
+        for entry in &mut of_child {
+            entry.is_guaranteed |= pass.room.covers(child, &owned, &entry.group.requests);
+            owned += &entry.group.requests;
+        }
+        load.add(&child_load, 1.0);
+        rank(pass.view, &mut of_child, child_load, tree[child].spec.weight, tier);
+        entries.append(&mut of_child);
+    }
+    merge(&mut entries);
+    (entries, load)
+}
+
+/// Ranks each entry as if those before it had started. The ranks never decrease, so a merge keeps their order.
+fn rank(view: View, entries: &mut [Entry], mut load: Load, weight: u32, tier: impl Fn(&Entry) -> i64) {
+    let mut last: Option<Rank> = None;
+    for entry in entries {
+        let rank = Rank::new(tier(entry), score(view, &load, weight, entry.group, entry.age), entry.group);
+        entry.rank = last.filter(|last| *last > rank).unwrap_or(rank);
+        last = Some(entry.rank);
+        load.charge(&entry.group.requests);
+    }
+}
+
+fn merge(entries: &mut [Entry]) {
+    entries.sort_by(|a, b| a.rank.partial_cmp(&b.rank).unwrap_or(Ordering::Equal));
+}
