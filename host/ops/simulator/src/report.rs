@@ -143,6 +143,7 @@ impl Report {
 }
 
 /// Keeps a spreadsheet from taking a text for a formula.
-fn cell(text: &str) -> String {
+#[must_use]
+pub fn cell(text: &str) -> String {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
