@@ -25,6 +25,7 @@ pub mod manifest;
 mod memory;
 mod nearest;
 mod observer;
+pub mod planner;
 mod runtime;
 pub mod scheduler;
 mod ticker;

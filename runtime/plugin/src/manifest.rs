@@ -82,9 +82,15 @@ pub enum Kind {
     Admission,
     /// Calls the API of a cloud provider.
     Cloud,
+    /// Decides which queued jobs start.
+    Planner,
 }
 
 impl Kind {
+    /// All kinds.
+    pub const ALL: [Self; 5] =
+        [Self::Scheduler, Self::Controller, Self::Admission, Self::Cloud, Self::Planner];
+
     /// Returns the supported worlds of this kind, each in its newest minor version.
     #[must_use]
     pub const fn worlds(self) -> &'static [&'static str] {
@@ -97,6 +103,7 @@ impl Kind {
             Self::Controller => &["orlop:controller/controller@1.0.0"],
             Self::Admission => &["orlop:admission/admission@1.0.0"],
             Self::Cloud => &["orlop:cloud/cloud@1.0.0"],
+            Self::Planner => &["orlop:planner/planner@1.0.0"],
         }
     }
 
@@ -108,6 +115,7 @@ impl Kind {
             Self::Controller => "controller",
             Self::Admission => "admission",
             Self::Cloud => "cloud",
+            Self::Planner => "planner",
         }
     }
 }
@@ -162,7 +170,7 @@ pub struct Manifest {
     /// A one-line description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// Which of the four sections below is present.
+    /// Determines which of the sections below is present. A planner has none.
     pub kind: Kind,
     /// The world that it was built for, such as `orlop:admission/admission@1.0.0`.
     pub world: String,
@@ -224,7 +232,7 @@ impl RequestedLimits {
         let default = match kind {
             Kind::Scheduler => 20,
             Kind::Admission => 50,
-            Kind::Controller | Kind::Cloud => 1000,
+            Kind::Controller | Kind::Cloud | Kind::Planner => 1000,
         };
         Duration::from_millis(self.deadline_milliseconds.unwrap_or(default))
     }
@@ -338,13 +346,12 @@ impl Manifest {
         if let Some(section) = &self.controller {
             section.check()?;
         }
+        if matches!(self.kind, Kind::Cloud | Kind::Planner) && !self.permissions.is_empty() {
+            let message =
+                format!("must be empty, because a {} plugin does not read or write objects", self.kind);
+            return Err(field("permissions", message));
+        }
         if let Some(section) = &self.cloud {
-            if !self.permissions.is_empty() {
-                return Err(field(
-                    "permissions",
-                    "must be empty, because a cloud plugin does not read or write objects",
-                ));
-            }
             section.check()?;
         }
         if let Some(section) = &self.admission {

@@ -99,7 +99,7 @@ impl Runtime {
     pub(crate) const fn engine(&self, kind: Kind) -> &Engine {
         match kind {
             Kind::Scheduler | Kind::Admission => &self.hot,
-            Kind::Controller | Kind::Cloud => &self.background,
+            Kind::Controller | Kind::Cloud | Kind::Planner => &self.background,
         }
     }
 

@@ -109,6 +109,11 @@ fn load(input: &[u8]) -> Result<()> {
             let linked = runtime.link::<orlop_plugin::cloud::CloudWorld>(&compiled, options(&compiled));
             let _ = linked.and_then(|plugin| plugin.self_test());
         }
+        Kind::Planner => {
+            let linked = runtime.link::<orlop_plugin::planner::PlannerWorld>(&compiled, options(&compiled));
+            let _ = linked
+                .and_then(|plugin| plugin.self_test()?.exchange(br#"{"changes":{"full":true},"plan":true}"#));
+        }
         Kind::Controller => {
             let linked = runtime.link::<ControllerWorld>(&compiled, options(&compiled));
             if let Ok(plugin) = linked {

@@ -8,6 +8,7 @@
 pub mod admission;
 pub mod command;
 pub mod controller;
+pub mod planner;
 pub mod scheduler;
 
 use std::env;

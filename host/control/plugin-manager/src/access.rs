@@ -121,7 +121,7 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
             let section = manifest.admission.iter();
             section.flat_map(|s| &s.context).for_each(|c| add(&c.api_version, &c.resource));
         }
-        Kind::Cloud => {}
+        Kind::Cloud | Kind::Planner => {}
         Kind::Scheduler => {
             let section = manifest.scheduler.iter();
             section.flat_map(|s| &s.watches).for_each(|w| add(&w.api_version, &w.resource));

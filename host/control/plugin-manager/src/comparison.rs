@@ -90,6 +90,8 @@ pub(crate) struct Comparison {
     dropped: AtomicU64,
     /// No revision is active: the candidate is compared with its absence.
     alone: bool,
+    /// The object of the planner that a planner candidate is compared with.
+    baseline: Mutex<Option<String>>,
     /// What a scheduler candidate reads, which may differ from what the active revision reads.
     candidate_reads: Option<Descriptor>,
     /// The durations of the active revision's calls that were compared.
@@ -118,6 +120,7 @@ impl Default for Comparison {
             different: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             alone: false,
+            baseline: Mutex::default(),
             candidate_reads: None,
             active: Latency::default(),
             candidate: Latency::default(),
@@ -148,6 +151,16 @@ impl Comparison {
         self.alone
     }
 
+    /// Sets the object that the candidate is compared with.
+    pub(crate) fn set_baseline(&self, object: Option<String>) {
+        *self.baseline.lock() = object;
+    }
+
+    /// Returns the object that the candidate is compared with, if the adapter reports it.
+    pub(crate) fn baseline(&self) -> Option<String> {
+        self.baseline.lock().clone()
+    }
+
     /// Records the duration of an active revision's call. It is ignored if no revision is active.
     pub(crate) fn time_active(&self, took: Duration) {
         if !self.alone {
@@ -162,17 +175,32 @@ impl Comparison {
 
     /// Like [`Comparison::differs`], and also counts the hook and the number of affected nodes.
     pub(crate) fn differs_at(&self, hook: &str, nodes: u64, example: impl FnOnce() -> Example) {
-        {
-            let mut by_hook = self.by_hook.lock();
-            if !by_hook.contains_key(hook) {
-                by_hook.insert(hook.to_owned(), Differences::default());
-            }
-            if let Some(differences) = by_hook.get_mut(hook) {
-                differences.inputs += 1;
-                differences.nodes += nodes;
+        self.count_at(hook, nodes);
+        self.record(hook, example);
+    }
+
+    /// Records one input, and the aspects in which its results differ. Each aspect is reported like a hook.
+    pub(crate) fn count_aspects(&self, aspects: Vec<(&str, Option<Example>)>) {
+        let is_different = !aspects.is_empty();
+        for (aspect, example) in aspects {
+            self.count_at(aspect, 0);
+            if let Some(example) = example {
+                self.keep(aspect, || example);
             }
         }
-        self.record(hook, example);
+        self.compared.fetch_add(1, Ordering::Relaxed);
+        self.different.fetch_add(u64::from(is_different), Ordering::Relaxed);
+    }
+
+    fn count_at(&self, hook: &str, nodes: u64) {
+        let mut by_hook = self.by_hook.lock();
+        if !by_hook.contains_key(hook) {
+            by_hook.insert(hook.to_owned(), Differences::default());
+        }
+        if let Some(differences) = by_hook.get_mut(hook) {
+            differences.inputs += 1;
+            differences.nodes += nodes;
+        }
     }
 
     /// Records different results. `example` is called only until the limit of examples is reached.
@@ -180,8 +208,14 @@ impl Comparison {
         self.record("", example);
     }
 
-    /// Each hook has its own limit of examples, so that frequent differences at one cannot hide those at another.
     fn record(&self, hook: &str, example: impl FnOnce() -> Example) {
+        self.keep(hook, example);
+        self.compared.fetch_add(1, Ordering::Relaxed);
+        self.different.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Each hook has its own limit of examples, so that frequent differences at one cannot hide those at another.
+    fn keep(&self, hook: &str, example: impl FnOnce() -> Example) {
         let limit = if hook == SCORE { SCORE_EXAMPLES } else { EXAMPLES };
         let mut examples = self.examples.lock();
         if examples.get(hook).map_or(0, Vec::len) < limit {
@@ -189,8 +223,6 @@ impl Comparison {
             let example = Example { key: cut(key), active: cut(active), candidate: cut(candidate) };
             examples.entry(hook.to_owned()).or_default().push(example);
         }
-        self.compared.fetch_add(1, Ordering::Relaxed);
-        self.different.fetch_add(1, Ordering::Relaxed);
     }
 
     /// An input was not compared, because the worker lags.

@@ -113,7 +113,17 @@ impl Health {
 
     /// Records a call with a valid result.
     pub(crate) fn succeeded(&self) {
+        self.count_call();
+        self.recover();
+    }
+
+    /// Counts a call that did not fail. The breaker does not move.
+    pub(crate) fn count_call(&self) {
         self.calls.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Closes the breaker if it is open.
+    pub(crate) fn recover(&self) {
         if !self.open.load(Ordering::Acquire) {
             return;
         }

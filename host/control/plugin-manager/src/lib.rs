@@ -15,7 +15,7 @@
 //! - [`selection`]: the object and namespace selectors of admission plugins
 //! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
 //! - [`sections`]: the manifest sections of the scheduler and the controller manager
-//! - [`admission`], [`cloud`], [`controller`], [`scheduler`]: the adapters
+//! - [`admission`], [`cloud`], [`controller`], [`planner`], [`scheduler`]: the adapters
 //! - [`monitor`], [`tap`], [`record`]: logs and call recordings of running plugins
 //!
 //! The crate uses the API only through [`orlop_client::ApiClient`], so it can run beside any API server.
@@ -37,6 +37,7 @@ mod modules;
 pub mod monitor;
 mod names;
 pub mod object;
+pub mod planner;
 mod policy;
 pub mod record;
 mod rollout;

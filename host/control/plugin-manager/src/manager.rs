@@ -31,7 +31,8 @@ use super::access::Access;
 use super::discovery::Discovery;
 use super::modules::ModuleStore;
 use super::names::NameRegistry;
-use super::object::{Fetched, PLUGINS, PluginSpec, StageError};
+use super::object::{Fetched, PLUGINS, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError};
+use super::planner::Roles;
 use super::policy::PluginPolicy;
 use super::set::{ActivePlugin, PluginSet, PluginSets};
 use entry::{Entry, Staging};
@@ -44,6 +45,7 @@ use orlop_client::{
 };
 use orlop_plugin::{Kind, Runtime};
 use orlop_scheduler::EffectiveConfig;
+use orlop_scheduler::planner::Role;
 use parking_lot::Mutex;
 use report::{PluginStatus, Reporter};
 use revisions::RevisionStore;
@@ -303,6 +305,7 @@ impl PluginManager {
                 self.reconcile(&mut session, &name).await;
             }
             self.contain(&mut session).await;
+            self.reselect_planner();
             self.advance(&session);
             self.follow_leader(&mut session);
             let recorded = self.record(&session).await;
@@ -458,7 +461,12 @@ impl PluginManager {
             let mut entries = self.entries.lock();
             let entry = entries.entry(name.to_owned()).or_default();
             entry.failure_policy = spec.failure_policy();
-            entry.rollout = spec.rollout.clone().unwrap_or_default();
+            let rollout = spec.rollout.clone().unwrap_or_default();
+            if entry.standing.reason == ROLLOUT_IMPOSSIBLE && entry.rollout != rollout {
+                // The fingerprint omits the rollout, but that is why the revision was refused.
+                entry.staged = None;
+            }
+            entry.rollout = rollout;
             entry.history = spec.history();
             let same = entry.staged.as_ref() == Some(&fingerprint);
             match &mut entry.staging {
@@ -590,8 +598,22 @@ impl PluginManager {
         let awaited = self.awaited(&entries);
         self.sets.send_modify(|set| {
             let generation = set.generation + 1;
-            *set = Arc::new(PluginSet { generation, plugins, candidates, off, awaited });
+            let mut new =
+                PluginSet { generation, plugins, candidates, off, awaited, planners: Roles::default() };
+            new.planners = Roles::of(&new);
+            if let Some(comparison) = new.planners.comparison() {
+                comparison.set_baseline(new.planners.with_role(Role::Active).map(|used| used.object.clone()));
+            }
+            *set = Arc::new(new);
         });
+    }
+
+    /// Publishes a new set if a planner was suspended or has recovered.
+    fn reselect_planner(&self) {
+        let set = self.sets.borrow().clone();
+        if Roles::of(&set).revisions() != set.planners.revisions() {
+            self.publish();
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A recording of a scheduler plugin must begin with a fresh instance, because its results depend on earlier calls.
 //! [`Monitor::record`] therefore signals the scheduler to reopen its plugins, and [`Monitor::tap`] wraps the recorded
-//! one in a [`Tap`]. Admission and controller plugins keep no state between calls, so their calls are captured by the
+//! one in a [`Tap`]. The same holds for a planner. Admission and controller plugins keep no state between calls, so their calls are captured by the
 //! runtime's observer.
 //!
 //! Invariant: nothing here delays a plugin. A slow reader misses lines and is notified of that.
@@ -12,7 +12,7 @@ mod recording;
 mod streams;
 
 use crate::record::{Call, Failure, Outcome};
-use crate::tap::Tap;
+use crate::tap::{Sink, Tap};
 use bytes::Bytes;
 use log::Log;
 pub use log::LogLines;
@@ -89,12 +89,15 @@ impl Monitor {
         config: &[u8],
         opened: Box<dyn SchedulerPlugin>,
     ) -> Box<dyn SchedulerPlugin> {
-        self.listening_to(plugin).into_iter().fold(opened, |opened, recording| {
-            match recording.instance(digest, config) {
-                Some(sink) => Box::new(Tap::new(opened, Box::new(sink))),
-                None => opened,
-            }
-        })
+        let sinks = self.sinks(plugin, digest, config);
+        sinks.into_iter().fold(opened, |opened, sink| Box::new(Tap::new(opened, sink)))
+    }
+
+    /// Begins a new instance in each recording of a stateful plugin, and returns the destinations of its calls.
+    pub(crate) fn sinks(&self, plugin: &str, digest: &str, config: &[u8]) -> Vec<Box<dyn Sink>> {
+        let recordings = self.listening_to(plugin).into_iter();
+        let sinks = recordings.filter_map(|recording| recording.instance(digest, config));
+        sinks.map(|sink| -> Box<dyn Sink> { Box::new(sink) }).collect()
     }
 
     fn listening_to(&self, plugin: &str) -> Vec<Arc<Recording>> {

@@ -15,7 +15,7 @@ mod source;
 
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
-use super::rollout::Rollout;
+use super::rollout::{Rollout, RolloutError};
 use super::selection::Selection;
 use super::set::FailurePolicy;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
@@ -36,6 +36,8 @@ pub const MODULE: &str = "orlop.dev/module";
 
 /// The reason for refusing a plugin that lacks a permission.
 pub const FORBIDDEN: &str = "Forbidden";
+/// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
+pub(crate) const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
@@ -99,7 +101,7 @@ pub(crate) enum StageError {
     },
     /// The revision cannot be rolled out with shadow or canary.
     #[error(transparent)]
-    Rollout(#[from] crate::rollout::RolloutError),
+    Rollout(#[from] RolloutError),
     /// The plugin policy forbids user plugins.
     #[error("the plugin policy allows built-in plugins only (userPlugins: false)")]
     UserPluginsDisabled,
@@ -130,7 +132,7 @@ impl StageError {
             Self::Signature(_) => "SignatureRefused",
             Self::Forbidden { .. } => FORBIDDEN,
             Self::RevisionNotFound { .. } => "RevisionNotFound",
-            Self::Rollout(_) => "RolloutImpossible",
+            Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
             Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
             Self::Plugin(error) => error.reason(),
         }
@@ -143,7 +145,13 @@ impl StageError {
 
     /// Whether a retry may succeed without a change to the object.
     pub(crate) const fn is_retryable(&self) -> bool {
-        matches!(self, Self::Fetch(_) | Self::Forbidden { .. } | Self::RevisionNotFound { .. })
+        matches!(
+            self,
+            Self::Fetch(_)
+                | Self::Forbidden { .. }
+                | Self::RevisionNotFound { .. }
+                | Self::Rollout(RolloutError::SecondPlanner { .. })
+        )
     }
 }
 

@@ -88,6 +88,13 @@ pub(crate) enum RolloutError {
     )]
     Cloud,
     #[error(
+        "a planner decides for all jobs at once, so it does not support a canary; remove spec.rollout.canary, \
+         and use spec.rollout.shadow to compare it with the planner in use"
+    )]
+    PlannerCanary,
+    #[error("only one planner can be in shadow at a time; promote or delete the planner {object} first")]
+    SecondPlanner { object: String },
+    #[error(
         "the plugin implements only {hooks}, which cannot be compared while it has no active revision; \
          remove spec.rollout"
     )]

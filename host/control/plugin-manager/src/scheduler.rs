@@ -11,12 +11,14 @@ use super::health::{Health, MemoryUse};
 use super::sections;
 use super::set::{ActivePlugin, FailurePolicy, PluginSets};
 use crate::monitor::Monitor;
+use crate::planner;
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_controller_manager::Grant;
 use orlop_plugin::scheduler::SchedulerWorld;
 use orlop_plugin::{Kind, Plugin, PluginOptions, Runtime};
 use orlop_scheduler::Scheduler;
 use orlop_scheduler::framework::{Hooks, PluginError, PluginFactory, SchedulerPlugin};
+use orlop_scheduler::planner::{Planner, Role};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::collections::HashMap;
@@ -182,6 +184,17 @@ impl PluginFactory for ActiveSchedulerPlugins {
         // A trial that cannot start must not block the plugin.
         start_trial(&self.runtime, candidate, unstarted()?, args).ok().or_else(unstarted)
     }
+
+    fn planner_stamp(&self, role: Role) -> Option<String> {
+        let set = self.sets.borrow().clone();
+        let planner = set.planners.with_role(role)?;
+        let recording = if set.is_recordable(planner) { self.recording(&planner.object) } else { 0 };
+        Some(format!("revision {}, recording {recording}", planner.revision))
+    }
+
+    fn open_planner(&self, role: Role) -> Option<Box<dyn Planner>> {
+        planner::open(&self.runtime, &self.sets, &self.monitor, role)
+    }
 }
 
 /// Links a revision. The error is returned in both the runtime's and the scheduler's type.
@@ -253,6 +266,7 @@ fn start_trial(
 struct Stamp {
     active: Vec<(String, u64)>,
     candidates: Vec<Arc<Candidate>>,
+    planners: [Option<u64>; 2],
 }
 
 impl Stamp {
@@ -262,12 +276,14 @@ impl Stamp {
         Self {
             active: set.of_kind(Kind::Scheduler).map(key).collect(),
             candidates: set.candidates_of_kind(Kind::Scheduler).cloned().collect(),
+            planners: set.planners.revisions(),
         }
     }
 
     fn is(&self, other: &Self) -> bool {
         let same = |(a, b): (&Arc<Candidate>, &Arc<Candidate>)| Arc::ptr_eq(a, b);
         self.active == other.active
+            && self.planners == other.planners
             && self.candidates.len() == other.candidates.len()
             && self.candidates.iter().zip(&other.candidates).all(same)
     }
@@ -291,7 +307,8 @@ pub(crate) async fn follow(
             changed = sets.changed() => if changed.is_err() { return } else { false },
             changed = recordings.changed() => {
                 let set = sets.borrow().clone();
-                changed.is_ok() && set.of_kind(Kind::Scheduler).any(|p| monitor.records(&p.object))
+                let planners = [Role::Active, Role::Shadow].into_iter().filter_map(|role| set.planners.with_role(role));
+                changed.is_ok() && set.of_kind(Kind::Scheduler).chain(planners).any(|p| monitor.records(&p.object))
             }
         };
         let now = Stamp::of(&sets);

@@ -6,6 +6,7 @@ use super::comparison::Candidate;
 use super::health::Health;
 use super::names::Names;
 use super::object::PluginSpec;
+use super::planner::Roles;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions};
@@ -124,9 +125,16 @@ pub(crate) struct PluginSet {
     /// The policy names of mandatory admission plugins that were active before this process started and are still
     /// loading. Their rules are unknown.
     pub(crate) awaited: BTreeSet<String>,
+    /// The planners that the scheduler calls.
+    pub(crate) planners: Roles,
 }
 
 impl PluginSet {
+    /// Whether a recording of its object is of this revision, which is the case unless another one is active.
+    pub(crate) fn is_recordable(&self, plugin: &ActivePlugin) -> bool {
+        self.plugins.get(&plugin.object).is_none_or(|active| active.revision == plugin.revision)
+    }
+
     /// The plugins of one kind, in the order of their objects' names.
     pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<ActivePlugin>> {
         self.plugins.values().filter(move |p| p.manifest().kind == kind)

@@ -142,7 +142,7 @@ impl Bench<'_> {
                         worst(hook, units, 0.0, fuel);
                     })?;
                 }
-                Kind::Cloud => return Err(BenchError::Cloud),
+                Kind::Cloud | Kind::Planner => return Err(BenchError::Cloud),
                 Kind::Admission | Kind::Controller => {
                     measure::requests(&timed, &fast, &metered, &exact, test, &mut |hook, cost, fuel| {
                         worst(hook, 1, cost, fuel);

@@ -66,6 +66,8 @@ pub struct Comparison {
     pub parts: BTreeMap<String, Part>,
     /// The number of calls missing from the recording.
     pub dropped: u64,
+    /// The number of a planner's calls that were not compared, because one version had departed from the recorded pass.
+    pub skipped: u64,
 }
 
 impl Comparison {
@@ -160,8 +162,14 @@ pub fn over_recording(
                 after.open(instance, &config);
                 names.insert(instance, Names::default());
             }
-            Entry::Called { instance, call, .. } => {
-                let (a, b) = (before.perform(instance, &call), after.perform(instance, &call));
+            Entry::Called { instance, call, outcome } => {
+                let (a, b) =
+                    (before.perform(instance, &call, &outcome), after.perform(instance, &call, &outcome));
+                let Some((a, b)) = a.zip(b) else {
+                    out.skipped += 1;
+                    continue;
+                };
+                let (a, b) = (before.readable(instance, a), after.readable(instance, b));
                 let names = names.entry(instance).or_default();
                 names.learn(&call);
                 if is_decision(&call) {

@@ -200,6 +200,7 @@ impl Golden {
         match plugin.manifest().kind {
             Kind::Scheduler => scheduler::run(&input, &self.config(), workbench, plugin),
             Kind::Controller => controller::run(&input, &self.config(), workbench, plugin),
+            Kind::Planner => Err(InputError::MissingSection(Kind::Planner)),
             Kind::Cloud => cloud::run(&input, &self.config(), workbench, plugin),
             Kind::Admission => admission::run(&input, &self.input, &self.config(), workbench, plugin),
         }
@@ -236,10 +237,11 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
         ],
         Kind::Controller => &["config", "now", "requests", "objects", "changes"],
         Kind::Admission => &["config", "requests"],
+        Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "placed", "jobs"],
         Kind::Cloud => &["config", "endpoints", "requests"],
     };
     let of_requests: &[&str] = match kind {
-        Kind::Scheduler => return check_names(input, "the input", known),
+        Kind::Scheduler | Kind::Planner => return check_names(input, "the input", known),
         Kind::Controller => &["title", "key", "object", "inputs", "attempt", "failure", "memo"],
         Kind::Cloud => &["title", "operation", "fields", "responses"],
         Kind::Admission => &[

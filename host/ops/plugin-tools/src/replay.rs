@@ -1,8 +1,11 @@
 //! Replays the calls of a recording and compares the results.
 
+mod planner;
+
 use crate::workbench::{Guest, Workbench};
-use orlop_plugin::Compiled;
+use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_manager::record::{Call, Entry, Failure, Outcome, RecordingError};
+use planner::Replayer;
 use std::collections::{BTreeMap, HashMap};
 
 /// The number of differences that are kept in full.
@@ -37,6 +40,8 @@ pub struct Replay {
     /// The number of calls that missed their wall-clock deadline when they were recorded. They are replayed but not
     /// compared.
     pub timed_out: u64,
+    /// The number of a planner's calls that were not replayed, because they followed a different decision in their pass.
+    pub skipped: u64,
 }
 
 impl Replay {
@@ -63,7 +68,12 @@ impl Replay {
 pub(crate) struct Guests<'w> {
     workbench: &'w Workbench,
     plugin: &'w Compiled,
-    guests: HashMap<u64, Result<Guest, Failure>>,
+    guests: HashMap<u64, Result<Player, Failure>>,
+}
+
+enum Player {
+    Guest(Guest),
+    Planner(Box<Replayer>),
 }
 
 impl<'w> Guests<'w> {
@@ -72,21 +82,39 @@ impl<'w> Guests<'w> {
     }
 
     pub(crate) fn open(&mut self, instance: u64, config: &serde_json::Value) -> Option<Failure> {
-        let opened = self.workbench.open(self.plugin, config);
+        let opened = match self.plugin.manifest().kind {
+            Kind::Planner => {
+                let slot = self.workbench.open_slot(self.plugin, config);
+                slot.map(|slot| Player::Planner(Box::new(Replayer::new(slot))))
+            }
+            _ => self.workbench.open(self.plugin, config).map(Player::Guest),
+        };
         let failure = opened.as_ref().err().cloned();
         self.guests.insert(instance, opened);
         failure
     }
 
-    pub(crate) fn perform(&mut self, instance: u64, call: &Call) -> Outcome {
-        match self.guests.get_mut(&instance) {
-            Some(Ok(guest)) => guest.perform(call),
+    /// Makes a recorded call, or returns `None` if a planner's different decision has made it meaningless.
+    pub(crate) fn perform(&mut self, instance: u64, call: &Call, recorded: &Outcome) -> Option<Outcome> {
+        Some(match self.guests.get_mut(&instance) {
+            Some(Ok(Player::Guest(guest))) => guest.perform(call),
+            Some(Ok(Player::Planner(planner))) => planner.perform(call, recorded)?,
             Some(Err(failure)) => Outcome::Failure(failure.clone()),
             None => Outcome::Failure(Failure {
                 reason: "BadRecording".to_owned(),
                 message: format!("instance {instance} is called, but was never opened"),
             }),
+        })
+    }
+
+    /// Prepares the outcome of the latest call for display.
+    pub(crate) fn readable(&self, instance: u64, mut outcome: Outcome) -> Outcome {
+        if let (Some(Ok(Player::Planner(planner))), Outcome::Answer(response)) =
+            (self.guests.get(&instance), &mut outcome)
+        {
+            planner.name_groups(response);
         }
+        outcome
     }
 }
 
@@ -111,8 +139,11 @@ pub fn replay(
                 replay.not_opened.extend(guests.open(instance, &config));
             }
             Entry::Called { instance, call, outcome } => {
-                let replayed = guests.perform(instance, &call);
-                let number = replay.calls() + 1;
+                let Some(replayed) = guests.perform(instance, &call, &outcome) else {
+                    replay.skipped += 1;
+                    continue;
+                };
+                let number = replay.calls() + replay.skipped + 1;
                 let counts = replay.hooks.entry(call.hook()).or_default();
                 counts.0 += 1;
                 if matches!(&outcome, Outcome::Failure(f) if f.reason == "Deadline") {
@@ -120,7 +151,9 @@ pub fn replay(
                 } else if !replayed.same_as(&outcome) {
                     counts.1 += 1;
                     if replay.differences.len() < EXAMPLES {
-                        replay.differences.push(Difference { number, call, recorded: outcome, replayed });
+                        let [recorded, replayed] =
+                            [outcome, replayed].map(|it| guests.readable(instance, it));
+                        replay.differences.push(Difference { number, call, recorded, replayed });
                     }
                 }
             }

@@ -286,7 +286,7 @@ mod tests {
                         )
                     }
                     Kind::Controller => assert!(readme.contains("kubectl apply -f rbac.yaml"), "{readme}"),
-                    Kind::Admission | Kind::Cloud => {}
+                    Kind::Admission | Kind::Cloud | Kind::Planner => {}
                 }
             }
         }

@@ -4,9 +4,10 @@ use crate::golden::InputError;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
+use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{
     Compiled, Kind, Manifest, Observer, PluginError, PluginOptions, Runtime, RuntimeError, RuntimeOptions,
-    Slot,
+    Slot, World,
 };
 use orlop_plugin_manager::monitor::{answers, reconciled};
 use orlop_plugin_manager::object::config::ConfigError;
@@ -202,6 +203,7 @@ impl Workbench {
                 .map(drop),
             Kind::Admission => self.runtime.link::<AdmissionWorld>(compiled, options)?.self_test().map(drop),
             Kind::Cloud => self.runtime.link::<CloudWorld>(compiled, options)?.self_test().map(drop),
+            Kind::Planner => self.runtime.link::<PlannerWorld>(compiled, options)?.self_test().map(drop),
             Kind::Controller => {
                 self.runtime.link::<ControllerWorld>(compiled, options)?.self_test().map(drop)
             }
@@ -213,28 +215,31 @@ impl Workbench {
     /// # Errors
     /// The failure, in the form that recordings use.
     pub fn open(&self, compiled: &Compiled, config: &Value) -> Result<Guest, Failure> {
-        let options = self.options(compiled, config);
-        let failed = |e: PluginError| Failure { reason: e.reason().to_owned(), message: e.to_string() };
         match compiled.manifest().kind {
             Kind::Scheduler => {
                 Ok(Guest::Scheduler(self.open_scheduler(compiled, config, CallMode::Cached)?))
             }
-            Kind::Cloud => Err(failed(PluginError::Incompatible {
+            Kind::Cloud => Err(failure(&PluginError::Incompatible {
                 message: "the calls of a cloud plugin are neither recorded nor replayed".to_owned(),
             })),
-            Kind::Admission => {
-                let plugin = self.runtime.link(compiled, options).map_err(failed)?;
-                let mut slot = Slot::new(Arc::new(plugin));
-                slot.instance().map_err(failed)?;
-                Ok(Guest::Admission(Box::new(slot)))
-            }
-            Kind::Controller => {
-                let plugin = self.runtime.link(compiled, options).map_err(failed)?;
-                let mut slot = Slot::new(Arc::new(plugin));
-                slot.instance().map_err(failed)?;
-                Ok(Guest::Controller(Box::new(slot)))
-            }
+            Kind::Planner => Err(failure(&PluginError::Incompatible {
+                message: "the calls of a planner are meaningful only as part of a pass".to_owned(),
+            })),
+            Kind::Admission => Ok(Guest::Admission(Box::new(self.open_slot(compiled, config)?))),
+            Kind::Controller => Ok(Guest::Controller(Box::new(self.open_slot(compiled, config)?))),
         }
+    }
+
+    /// Creates an instance in a slot that replaces it after a failure.
+    pub(crate) fn open_slot<W: World>(
+        &self,
+        compiled: &Compiled,
+        config: &Value,
+    ) -> Result<Slot<W>, Failure> {
+        let plugin = self.runtime.link(compiled, self.options(compiled, config)).map_err(|e| failure(&e))?;
+        let mut slot = Slot::new(Arc::new(plugin));
+        slot.instance().map_err(|e| failure(&e))?;
+        Ok(slot)
     }
 
     /// Creates an instance of a cloud plugin.
@@ -308,12 +313,15 @@ impl Workbench {
     }
 }
 
+/// Converts a failure to the form that recordings use.
+pub(crate) fn failure(error: &PluginError) -> Failure {
+    Failure { reason: error.reason().to_owned(), message: error.to_string() }
+}
+
 impl Guest {
     /// Makes a recorded call.
     pub fn perform(&mut self, call: &Call) -> Outcome {
-        let failed = |e: PluginError| {
-            Outcome::Failure(Failure { reason: e.reason().to_owned(), message: e.to_string() })
-        };
+        let failed = |e: PluginError| Outcome::Failure(failure(&e));
         match (self, call) {
             (Self::Scheduler(plugin), call) => perform(plugin.as_mut(), call),
             (Self::Admission(slot), Call::Mutate { requests }) => {

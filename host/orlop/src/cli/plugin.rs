@@ -96,6 +96,7 @@ pub(crate) enum KindArg {
     Controller,
     Admission,
     Cloud,
+    Planner,
 }
 
 impl From<KindArg> for Kind {
@@ -105,6 +106,7 @@ impl From<KindArg> for Kind {
             KindArg::Controller => Self::Controller,
             KindArg::Admission => Self::Admission,
             KindArg::Cloud => Self::Cloud,
+            KindArg::Planner => Self::Planner,
         }
     }
 }
@@ -119,7 +121,7 @@ pub(crate) struct NewArgs {
     /// Start from a copy of a Rust example instead of a template
     #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples().into_keys()))]
     example: Option<String>,
-    /// Programming language: rust, c, js, python or go
+    /// Programming language: rust, c, js, python or go; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
     /// Directory in which to create the project

@@ -131,6 +131,9 @@ impl Rolling {
         let mut rollout_metrics = rollout_metrics(&numbers);
         rollout_metrics["revision"] = json!(candidate.plugin.number());
         rollout_metrics["failures"] = json!(self.failures());
+        if let Some(object) = candidate.comparison.baseline() {
+            rollout_metrics["comparedWith"] = json!(object);
+        }
         if candidate.comparison.is_without_active() {
             rollout_metrics["comparedWith"] = json!("nothing");
             let left_out = candidate.plugin.left_out();

@@ -51,6 +51,14 @@ impl PluginManager {
                 standing.note_uncalled(&reasons.join("; "));
             }
         }
+        if entry.kind() == Some(Kind::Planner)
+            || self.stager.names.embedded_of_kind(Kind::Planner).any(|embedded| embedded == name)
+        {
+            let set = self.sets.borrow().clone();
+            if let Some(explanation) = set.planners.explain(name, &set) {
+                standing.message = format!("{}; {explanation}", standing.message);
+            }
+        }
         if let Some(active) = entry.active.as_ref().filter(|_| entry.kind() == Some(Kind::Admission)) {
             let policy = self.policy.borrow();
             if let Some(reason) = policy.why_uncalled(active.name(), active.builtin) {

@@ -79,7 +79,11 @@ impl Leadership {
 
     /// Whether this master leads for plugins of this kind. `None` is a plugin of unknown kind.
     pub(super) fn leads_for(&self, kind: Option<Kind>) -> bool {
-        self.leads(if kind == Some(Kind::Scheduler) { SCHEDULER } else { CONTROLLERS })
+        self.leads(if matches!(kind, Some(Kind::Scheduler | Kind::Planner)) {
+            SCHEDULER
+        } else {
+            CONTROLLERS
+        })
     }
 }
 
@@ -129,6 +133,7 @@ mod tests {
         assert!(leadership.leads(SCHEDULER), "no other master leads");
         assert!(told("b", 3600, "1"));
         assert!(!leadership.leads_for(Some(Kind::Scheduler)) && leadership.leads_for(Some(Kind::Admission)));
+        assert!(!leadership.leads_for(Some(Kind::Planner)), "the scheduler calls planners");
         assert!(!told("b", 3600, "2"), "a renewal is not a change");
         assert!(told("a", 3600, "3") && leadership.leads(SCHEDULER));
         assert!(told("b", 0, "4") && leadership.leads(SCHEDULER), "its time is over");

@@ -62,6 +62,15 @@ impl PluginManager {
             return Err(RolloutError::Cloud.into());
         }
         let has_canary = self.with_entry(name, |e| e.rollout.canary.is_some());
+        if kind == Kind::Planner {
+            if has_canary {
+                return Err(RolloutError::PlannerCanary.into());
+            }
+            let set = self.sets.borrow().clone();
+            if let Some(other) = set.candidates_of_kind(kind).find(|other| other.plugin.object != name) {
+                return Err(RolloutError::SecondPlanner { object: other.plugin.object.clone() }.into());
+            }
+        }
         if kind == Kind::Scheduler && active.is_none() {
             let left_out = plugin.left_out();
             let hooks = left_out.join(", ");
@@ -100,6 +109,8 @@ impl PluginManager {
             let before = std::mem::take(&mut entry.standing);
             let comparison = match entry.active {
                 Some(_) => Comparison::default().with_candidate_reads(descriptor(plugin)),
+                // A new planner is compared with the planner in use.
+                None if plugin.manifest().kind == Kind::Planner => Comparison::default(),
                 None => Comparison::without_active(),
             };
             let candidate =
@@ -176,8 +187,11 @@ impl PluginManager {
         }
         for (name, candidate, step) in steps {
             match step {
+                // The canary may have been added to the rollout after the candidate was admitted.
+                Step::Enter(_) if candidate.plugin.manifest().kind == Kind::Planner => {
+                    self.abandon(&name, &candidate, "Incomparable", &RolloutError::PlannerCanary.to_string());
+                }
                 Step::Enter(mode) => {
-                    // The canary may have been added to the rollout after the candidate was admitted.
                     let active = self.with_entry(&name, |entry| entry.active.clone());
                     match active.map(|active| check_declarations(&active, &candidate.plugin, true)) {
                         Some(Err(error)) => {

@@ -233,9 +233,7 @@ impl PluginManager {
             return false;
         }
         let kind = report::said(object, "kind");
-        let kind = [Kind::Scheduler, Kind::Controller, Kind::Admission, Kind::Cloud]
-            .into_iter()
-            .find(|k| k.as_str() == kind);
+        let kind = Kind::ALL.into_iter().find(|k| k.as_str() == kind);
         let earlier = kind.filter(|_| active > 0).map(|kind| PreviousRevision {
             number: active,
             kind,

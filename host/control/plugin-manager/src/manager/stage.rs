@@ -397,6 +397,9 @@ fn test(
             as_world::<orlop_plugin::admission::AdmissionWorld>(runtime, compiled, options, progress)
         }
         Kind::Cloud => as_world::<orlop_plugin::cloud::CloudWorld>(runtime, compiled, options, progress),
+        Kind::Planner => {
+            as_world::<orlop_plugin::planner::PlannerWorld>(runtime, compiled, options, progress)
+        }
         Kind::Scheduler => {
             as_world::<orlop_plugin::scheduler::SchedulerWorld>(runtime, compiled, options, progress)
         }

@@ -3,6 +3,7 @@
 mod identity;
 pub(crate) mod modules;
 mod newcomers;
+mod planners;
 mod reporting;
 mod rollback;
 mod rollouts;

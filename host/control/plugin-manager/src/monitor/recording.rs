@@ -199,7 +199,7 @@ pub fn answers(verdicts: &[Verdict]) -> Outcome {
     Outcome::Answer(verdicts.iter().map(verdict).collect())
 }
 
-/// Plans of controller plugins.
+/// Responses of controllers and planners.
 pub fn reconciled(answer: &[u8]) -> Outcome {
     Outcome::Answer(serde_json::from_slice(answer).unwrap_or_else(|_| String::from_utf8_lossy(answer).into()))
 }

@@ -167,6 +167,11 @@ pub enum Call {
         /// JSON, as in `orlop:controller`.
         request: String,
     },
+    /// A planner handles one request of a pass.
+    Exchange {
+        /// JSON, as in `orlop:planner`.
+        request: String,
+    },
     /// An admission plugin may change objects.
     Mutate {
         /// The batch.
@@ -210,6 +215,7 @@ impl Call {
             Self::Movable { .. } => "movable",
             Self::ApproveMove { .. } => "approve-move",
             Self::Reconcile { .. } => "reconcile",
+            Self::Exchange { .. } => "exchange",
             Self::Mutate { .. } => "mutate",
             Self::Validate { .. } => "validate",
         }

@@ -47,10 +47,12 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
         Call::ApproveMove { pod, proposal } => {
             of(plugin.approve_move(pod.as_bytes(), &proposal.into()), consent)
         }
-        Call::Reconcile { .. } | Call::Mutate { .. } | Call::Validate { .. } => Outcome::Failure(Failure {
-            reason: "Incompatible".to_owned(),
-            message: format!("a scheduler plugin has no {}", call.hook()),
-        }),
+        Call::Reconcile { .. } | Call::Exchange { .. } | Call::Mutate { .. } | Call::Validate { .. } => {
+            Outcome::Failure(Failure {
+                reason: "Incompatible".to_owned(),
+                message: format!("a scheduler plugin has no {}", call.hook()),
+            })
+        }
     }
 }
 

@@ -111,6 +111,7 @@ pub(super) fn compare(part: &mut Part, names: &Names, call: &Call, old: &Outcome
             scores(part, names, call, rows.as_deref(), a, b)
         }
         Call::Normalize { .. } => scores(part, names, call, None, a, b),
+        Call::Exchange { .. } => part.examples.extend(crate::golden::difference(a, b)),
         _ => part.examples.push(format!("{}: {} -> {}", about(names, call), show(old), show(new))),
     }
 }

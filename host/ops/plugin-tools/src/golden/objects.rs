@@ -40,7 +40,7 @@ pub(super) fn prepare(input: &mut Value, manifest: &Manifest, check: CheckObject
                 prepare(&format!("requests[{i}]"), request, manifest, check)?;
             }
         }
-        Kind::Cloud => {}
+        Kind::Cloud | Kind::Planner => {}
     }
     for (kind, objects) in members(input, "objects") {
         let Some(resource) = kind.rsplit_once('/') else {

@@ -288,6 +288,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
             result.timed_out
         )?;
     }
+    note_skipped(result.skipped)?;
     let digest = plugin.digest().to_string();
     if let Some(other) = result.digests.iter().find(|d| **d != digest) {
         writeln!(
@@ -298,6 +299,17 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
         writeln!(stdout(), "the same module responded differently: it is not deterministic")?;
     }
     Ok(if result.is_same() { Verdict::Success } else { Verdict::Failure })
+}
+
+fn note_skipped(calls: u64) -> Result<()> {
+    if calls > 0 {
+        writeln!(
+            stdout(),
+            "note: {calls} calls were skipped, because the recorded answers do not apply after a planner decides \
+             differently; the next pass began with a new instance and the recorded state"
+        )?;
+    }
+    Ok(())
 }
 
 fn as_json(outcome: &Outcome) -> Value {
@@ -338,5 +350,5 @@ fn print_comparison(comparison: &Comparison) -> Result<()> {
     if comparison.dropped > 0 {
         writeln!(stdout(), "note: {} calls are missing from the recording", comparison.dropped)?;
     }
-    Ok(())
+    note_skipped(comparison.skipped)
 }

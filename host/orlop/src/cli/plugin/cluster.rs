@@ -64,6 +64,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     if matches!(verdict, Verdict::Failure) && kept_config {
         eprintln!("note: the previous version's configuration was kept; replace it with --config");
     }
+    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Planner && !settings.shadow {
+        // The message says which planner is in use.
+        println!("status: {}", show::printable(&field(&get(&plugins, &name).await?, "/status/message")));
+    }
     if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Scheduler {
         let known =
             until(&plugins, &name, RECHECK_TIMEOUT, |p| p.data["status"]["profiles"].is_array()).await?;

@@ -49,9 +49,13 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     if let shadow @ Value::Object(_) = &plugin.data["status"]["shadow"] {
         let [revision, differences, compared, failures] =
             ["revision", "differences", "compared", "failures"].map(|f| &shadow[f]);
+        let differ = match (&*status_field("kind"), shadow["comparedWith"].as_str()) {
+            ("planner", Some(used)) => format!("passes differ from those of {used}"),
+            _ => "decisions differ".to_owned(),
+        };
         lines.push((
             "shadow",
-            format!("revision {revision}: {differences} of {compared} decisions differ, {failures} failures"),
+            format!("revision {revision}: {differences} of {compared} {differ}, {failures} failures"),
         ));
         lines.extend(describe_differences(shadow).into_iter().map(|line| ("", line)));
     }
@@ -106,6 +110,7 @@ fn describe_differences(shadow: &Value) -> Vec<String> {
             counts["nodes"].as_u64().map(|nodes| format!(", nodes affected: {nodes}")).unwrap_or_default();
         lines.push(match hook.as_str() {
             "choice" => format!("choice: {inputs} of the sampled pods would have got another node, or none"),
+            "starts" | "evictions" | "reservations" => format!("{hook}: different in {inputs} of the passes"),
             hook => format!("{hook}: {inputs} of its results differ{nodes}"),
         });
         lines.extend(examples(&format!("{hook} "), "  "));
