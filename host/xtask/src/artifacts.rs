@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use std::thread;
 
-const KINDS: [&str; 4] = ["scheduler", "controllers", "admission", "clouds"];
+const KINDS: [&str; 5] = ["scheduler", "controllers", "admission", "clouds", "planners"];
 
 /// The directory of all artifacts.
 pub(crate) fn directory() -> PathBuf {

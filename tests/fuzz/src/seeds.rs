@@ -18,7 +18,7 @@ fn repository() -> PathBuf {
 /// If they cannot be read.
 pub fn manifests() -> Result<Vec<Vec<u8>>> {
     let mut manifests = Vec::new();
-    for kind in ["scheduler", "controllers", "admission", "clouds"] {
+    for kind in ["scheduler", "controllers", "admission", "clouds", "planners"] {
         for plugin in fs::read_dir(repository().join("plugins").join(kind))? {
             let file = plugin?.path().join("manifest.json");
             if file.exists() {
