@@ -145,20 +145,24 @@ fn test_image() -> Result<()> {
 fn guest_packages() -> Result<Vec<String>> {
     let mut all = Vec::new();
     for kind in KINDS {
-        all.extend(packages(&format!("plugins/{kind}"), "orlop-plugin-")?);
+        all.extend(packages(&format!("plugins/{kind}"))?);
     }
     all.sort();
     Ok(all)
 }
 
-/// The packages in a directory of the tree, which are named after their subdirectories.
-fn packages(directory: &str, prefix: &str) -> Result<Vec<String>> {
+/// The names of the packages in a directory of the tree.
+fn packages(directory: &str) -> Result<Vec<String>> {
     let directory = root().join(directory);
     let mut packages = Vec::new();
     for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
-        let entry = entry?;
-        if entry.path().join("Cargo.toml").is_file() {
-            packages.push(format!("{prefix}{}", entry.file_name().to_string_lossy()));
+        let manifest = entry?.path().join("Cargo.toml");
+        if manifest.is_file() {
+            let text = fs::read_to_string(&manifest)?;
+            let name = text.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+            packages.push(
+                name.with_context(|| format!("{} has no package name", manifest.display()))?.to_owned(),
+            );
         }
     }
     Ok(packages)
