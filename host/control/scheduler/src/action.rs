@@ -1,5 +1,6 @@
 //! The actions that the engine requests, and their results.
 
+use crate::batch::Publication;
 use crate::pod::Uid;
 use std::sync::Arc;
 
@@ -23,8 +24,33 @@ pub struct PodRef {
     pub scheduler: Arc<str>,
 }
 
-/// An API operation that the engine requests.
+/// The longest grace period of a pod that the batch queue stops, so that no job can keep its nodes at will.
+pub(crate) const MAX_GRACE_SECONDS: i64 = 300;
+
+/// Why the batch queue stops a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Termination {
+    /// Its group was evicted, and its replacement waits in the queue again.
+    Requeued,
+    /// Its group has reached its time limit.
+    TimeLimit {
+        /// The name of the Job that fails with it.
+        job: Option<Arc<str>>,
+    },
+}
+
+impl Termination {
+    /// The reason in the job's status and in events.
+    pub(crate) const fn reason(&self) -> &'static str {
+        match self {
+            Self::Requeued => orlop_batch::reason::EVICTED,
+            Self::TimeLimit { .. } => orlop_batch::reason::TIME_LIMIT_EXCEEDED,
+        }
+    }
+}
+
+/// An API operation that the engine requests.
+#[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Binds the pod. The result is reported to [`Engine::bound`](crate::Engine::bound).
     Bind {
@@ -37,7 +63,7 @@ pub enum Action {
     Condition {
         /// The pod.
         pod: PodRef,
-        /// `Unschedulable`, `SchedulingGated` or `SchedulerError`.
+        /// `Unschedulable`, `SchedulingGated`, `SchedulerError` or `Queued`.
         reason: &'static str,
         /// The message for the user.
         message: Arc<str>,
@@ -82,6 +108,18 @@ pub enum Action {
         /// The message of the event.
         message: Arc<str>,
     },
+    /// Sets the condition DisruptionTarget on a queued pod, deletes it and emits an event. The engine repeats the request
+    /// until it sees the deletion.
+    Terminate {
+        /// The pod.
+        pod: PodRef,
+        /// Why it is stopped.
+        cause: Termination,
+        /// The same, for the user.
+        message: Arc<str>,
+    },
+    /// Writes objects of the batch queue. The result is reported to [`Engine::published`](crate::Engine::published).
+    Publish(Vec<Publication>),
     /// Performs a plugin's writes in order, as the plugin's user. The result is reported to
     /// [`Engine::written`](crate::Engine::written).
     Write {

@@ -1,6 +1,6 @@
 //! Executes the engine's actions: bindings, plugin writes, evictions, conditions and events.
 
-use crate::action::WriteError;
+use crate::action::{MAX_GRACE_SECONDS, Termination, WriteError};
 use crate::engine::{Action, BindResult, PodRef};
 use crate::events::Recorder;
 use crate::inbox::{Inbox, Report};
@@ -22,6 +22,9 @@ use tokio_util::task::TaskTracker;
 pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// `nodes`
 pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
+
+/// `jobs`
+static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 
 /// The maximum number of concurrent binding requests.
 const CONCURRENT_BINDINGS: usize = 64;
@@ -136,6 +139,27 @@ impl Executor {
                     recorder.record(&pod, true, "Rebalanced", "Rebalancing", &message);
                 });
             }
+            Action::Terminate { pod, cause, message } => {
+                let recorder = self.recorder.clone();
+                self.tracker.spawn(async move {
+                    let stopped = terminate(client.as_ref(), &pod, &cause, &message).await;
+                    drop(permit);
+                    let (namespace, name) = (&*pod.namespace, &*pod.name);
+                    match stopped {
+                        Ok(()) => recorder.record(&pod, false, cause.reason(), "Queueing", &message),
+                        Err(error) => {
+                            tracing::warn!(namespace, name, %error, "queued pod could not be stopped")
+                        }
+                    }
+                });
+            }
+            Action::Publish(publications) => {
+                let recorder = self.recorder.clone();
+                self.tracker.spawn(async move {
+                    let failed = crate::publisher::publish(client.as_ref(), &recorder, publications).await;
+                    inbox.report(Report::Published(failed));
+                });
+            }
             Action::Event { .. } => {}
         }
     }
@@ -177,13 +201,46 @@ async fn write_all(client: &dyn ApiClient, plugin: &str, writes: &[Vec<u8>]) -> 
     Ok(())
 }
 
-/// Marks a pod as disrupted, keeping an existing transition time, and deletes it with its own grace period.
+/// Preempts a pod, with its own grace period.
 async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Result<(), ApiError> {
+    let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler);
+    disrupt(client, pod, ("PreemptionByScheduler", &message), since, i64::MAX).await
+}
+
+/// Stops a queued pod. A Job that has reached its time limit is made to fail first, so that it does not replace the pod.
+async fn terminate(
+    client: &dyn ApiClient,
+    pod: &PodRef,
+    cause: &Termination,
+    message: &str,
+) -> Result<(), ApiError> {
+    if let Termination::TimeLimit { job: Some(job) } = cause {
+        let (at, body) =
+            (ResourceRef::new(&JOBS, &pod.namespace, job), json!({"spec": {"activeDeadlineSeconds": 1}}));
+        // The pod is stopped even if a policy protects the Job.
+        if let Err(error) =
+            client.patch(at, PatchType::Merge, bytes_of(&body), &WriteOptions::default()).await
+        {
+            tracing::warn!(namespace = &*pod.namespace, name = &**job, %error, "Job could not be made to fail");
+        }
+    }
+    let reason = if *cause == Termination::Requeued { orlop_batch::REQUEUED_REASON } else { cause.reason() };
+    disrupt(client, pod, (reason, message), None, MAX_GRACE_SECONDS).await
+}
+
+/// Marks a pod as disrupted, keeping an existing transition time, and deletes it.
+async fn disrupt(
+    client: &dyn ApiClient,
+    pod: &PodRef,
+    (reason, message): (&str, &str),
+    since: Option<&str>,
+    max_grace_seconds: i64,
+) -> Result<(), ApiError> {
     let mut condition = json!({
         "type": "DisruptionTarget",
         "status": "True",
-        "reason": "PreemptionByScheduler",
-        "message": format!("{}: preempting to accommodate a higher priority pod", pod.scheduler),
+        "reason": reason,
+        "message": message,
         "lastProbeTime": null,
         "lastTransitionTime": since.map_or_else(|| seconds(Timestamp::now()), str::to_owned),
     });
@@ -192,12 +249,17 @@ async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Res
     let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
     let gone = |error: &ApiError| error.is_not_found() || error.is_conflict();
     let (patch, options) = (PatchType::StrategicMerge, WriteOptions::default());
-    match client.patch(at.subresource("status"), patch, bytes_of(&body), &options).await {
+    let patched = match client.patch(at.subresource("status"), patch, bytes_of(&body), &options).await {
         // The pod is gone, or another pod now has its name.
         Err(error) if gone(&error) => return Ok(()),
-        patched => _ = patched?,
-    }
-    let options = DeleteOptions { uid: pod.uid.to_string(), ..DeleteOptions::default() };
+        patched => patched?,
+    };
+    let fields = ["spec.terminationGracePeriodSeconds", "metadata.deletionGracePeriodSeconds"];
+    let mut periods =
+        fields.iter().filter_map(|field| serde_json::from_slice::<i64>(&patched.written(field)?).ok());
+    let grace_period_seconds = periods.any(|period| period > max_grace_seconds).then_some(max_grace_seconds);
+    let options =
+        DeleteOptions { uid: pod.uid.to_string(), grace_period_seconds, ..DeleteOptions::default() };
     match client.delete(at, &options).await {
         Err(error) if gone(&error) => Ok(()),
         deleted => deleted,

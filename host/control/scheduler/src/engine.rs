@@ -11,6 +11,7 @@ mod explaining;
 mod hints;
 mod objects;
 mod placing;
+mod planning;
 mod pods;
 mod preempting;
 mod reasons;
@@ -19,7 +20,9 @@ mod siblings;
 mod usage;
 
 use crate::action::Key;
-pub use crate::action::{Action, BindResult, PodRef};
+pub use crate::action::{Action, BindResult, PodRef, Termination};
+use crate::batch::Batch;
+pub use crate::batch::BatchKind;
 use crate::decisions::Decisions;
 use crate::disruption::Budgets;
 use crate::framework::EventSet;
@@ -44,7 +47,7 @@ pub use usage::WARM_UP;
 enum State {
     /// Belongs to another scheduler, or is being deleted before it was placed.
     Foreign,
-    /// In the queue.
+    /// In the scheduling queue, or in a batch queue.
     Waiting,
     /// Accounted to the slot, but not yet confirmed by the API server.
     Assumed(Slot),
@@ -76,6 +79,14 @@ struct Pod {
 }
 
 impl Pod {
+    /// The slot to which it is accounted.
+    const fn slot(&self) -> Option<Slot> {
+        match self.state {
+            State::Assumed(slot) | State::Bound(slot) => Some(slot),
+            State::Foreign | State::Waiting => None,
+        }
+    }
+
     fn reference(&self, uid: &Uid) -> PodRef {
         PodRef {
             namespace: self.key.0.clone(),
@@ -125,6 +136,8 @@ pub struct Engine {
     usage: usage::Usage,
     /// One for each profile that has a plugin with the `rebalance` hook.
     rebalancers: Vec<rebalancing::Rebalancer>,
+    batch: Batch,
+    planning: planning::Planning,
 }
 
 impl Engine {
@@ -154,6 +167,8 @@ impl Engine {
             decisions: Decisions::default(),
             usage: usage::Usage::default(),
             rebalancers: Vec::new(),
+            batch: Batch::default(),
+            planning: planning::Planning::default(),
         };
         this.update_table_inputs();
         this.update_rebalancers();
@@ -249,6 +264,8 @@ impl Engine {
         // Force a check for instances that lost their reservations.
         self.instances = u64::MAX;
         self.hints.clear();
+        self.planning.surroundings_changed();
+        self.batch.is_changed = true;
         self.failed_preemptions.clear();
         self.queue.set_backoff(backoff);
         self.update_table_inputs();
@@ -278,11 +295,13 @@ impl Engine {
             Some(object) => {
                 let events = self.table.set_node(name, &NodeFacts::from_value(&object.to_value()));
                 self.hints.note(events);
+                self.node_changed(events);
             }
             None => {
                 self.table.remove_node(name);
                 self.rebalancers.iter_mut().for_each(|rebalancer| rebalancer.node_deleted(name));
                 self.hints.note(EventSet::NODE_DELETE);
+                self.node_changed(EventSet::NODE_DELETE);
             }
         }
     }
@@ -297,7 +316,8 @@ impl Engine {
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
         let rebalancing = self.rebalancers.iter().filter_map(rebalancing::Rebalancer::next_wakeup);
-        self.queue.next_wakeup().into_iter().chain(self.placing.next_deadline()).chain(rebalancing).min()
+        let others = [self.queue.next_wakeup(), self.placing.next_deadline(), self.batch_wakeup()];
+        others.into_iter().flatten().chain(rebalancing).min()
     }
 
     /// Passes the plugins' placed-pod fields, watches and need for measurements to the table.

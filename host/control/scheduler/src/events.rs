@@ -43,6 +43,28 @@ impl Recorder {
         })
     }
 
+    /// Records a warning about the object that a user submitted to a batch queue.
+    pub(crate) fn warn_owner(
+        &self,
+        namespace: &str,
+        owner: &orlop_batch::Owner,
+        reason: &str,
+        message: &str,
+    ) {
+        let orlop_batch::Owner { api_version, kind, name, uid } = owner.clone();
+        let namespace = namespace.to_owned();
+        self.0.record(Occurrence {
+            about: Reference { api_version, kind, namespace, name, uid, resource_version: String::new() },
+            field_path: String::new(),
+            kind: "Warning".to_owned(),
+            reason: reason.to_owned(),
+            action: "Queueing".to_owned(),
+            message: message.to_owned(),
+            at: Timestamp::now(),
+            component: "batch-queue".to_owned(),
+        });
+    }
+
     /// Records an event about a pod. Its source is the pod's scheduler profile.
     pub(crate) fn record(
         &self,

@@ -4,11 +4,13 @@
 //! Producers never block.
 
 use crate::action::WriteError;
+use crate::batch::{BatchKind, Publication};
 use crate::decisions::PendingQuery;
 use crate::engine::BindResult;
 use crate::node_metrics::Measurements;
 use crate::objects::WatchKey;
 use crate::plan::Plan;
+use crate::planner::{Planner, Role};
 use crate::pod::Uid;
 use crate::queue::Backoff;
 use crate::surroundings::Surrounding;
@@ -53,6 +55,10 @@ pub(crate) enum Report {
     NotEvicted(Uid, Uid),
     /// The pod could not be evicted for rebalancing.
     NotRebalanced(Uid),
+    /// A round of the batch queue's writes has ended, and these have failed.
+    Published(Vec<Publication>),
+    /// All stored objects of the batch queue have arrived. These queued pods have ended.
+    BatchLoaded(Vec<Arc<Object>>),
 }
 
 /// Everything that came in.
@@ -62,6 +68,9 @@ pub(crate) struct Batch {
     pods: Coalesced,
     surroundings: BTreeMap<Surrounding, Coalesced>,
     watched: HashMap<Arc<WatchKey>, Coalesced>,
+    batch_objects: BTreeMap<BatchKind, Coalesced>,
+    /// The planners to install.
+    pub(crate) planners: Vec<(Role, Option<Box<dyn Planner>>)>,
     /// Watches that restarted, whose previous objects must be dropped.
     pub(crate) begun: Vec<Arc<WatchKey>>,
     /// The latest measurements of all nodes.
@@ -82,6 +91,8 @@ impl Batch {
             && self.pods.order.is_empty()
             && self.surroundings.is_empty()
             && self.watched.is_empty()
+            && self.batch_objects.is_empty()
+            && self.planners.is_empty()
             && self.begun.is_empty()
             && self.usage.is_none()
             && self.reports.is_empty()
@@ -98,6 +109,14 @@ impl Batch {
     /// Returns the changed objects that affect computed pod fields.
     pub(crate) fn surroundings(&mut self) -> Vec<(Surrounding, Vec<Change>)> {
         std::mem::take(&mut self.surroundings)
+            .into_iter()
+            .map(|(kind, changed)| (kind, changed.order))
+            .collect()
+    }
+
+    /// Returns the changed objects of the batch queue.
+    pub(crate) fn batch_objects(&mut self) -> Vec<(BatchKind, Vec<Change>)> {
+        std::mem::take(&mut self.batch_objects)
             .into_iter()
             .map(|(kind, changed)| (kind, changed.order))
             .collect()
@@ -138,6 +157,15 @@ impl Inbox {
     pub(crate) fn surrounding(&self, kind: Surrounding, object: &Object, state: Option<Arc<Object>>) {
         let key = (object.namespace().into(), object.name().into());
         self.put(|b| b.surroundings.entry(kind).or_default().put(key, state));
+    }
+
+    pub(crate) fn batch_object(&self, kind: BatchKind, object: &Object, state: Option<Arc<Object>>) {
+        let key = (object.namespace().into(), object.name().into());
+        self.put(|b| b.batch_objects.entry(kind).or_default().put(key, state));
+    }
+
+    pub(crate) fn planner(&self, role: Role, planner: Option<Box<dyn Planner>>) {
+        self.put(|b| b.planners.push((role, planner)));
     }
 
     pub(crate) fn begun(&self, watch: &Arc<WatchKey>) {

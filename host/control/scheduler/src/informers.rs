@@ -1,7 +1,9 @@
-//! Informers for the objects that plugins watch and for objects that affect computed pod fields. Plugins with the same
-//! watch share an informer. A resource that is not served counts as empty and is retried periodically.
+//! Informers for the objects that plugins watch, that affect computed pod fields, or that belong to the batch queue. Plugins
+//! with the same watch share an informer. A resource that is not served counts as empty and is retried periodically.
 
-use crate::inbox::Inbox;
+use crate::batch::BatchKind;
+use crate::binding::PODS;
+use crate::inbox::{Inbox, Report};
 use crate::objects::WatchKey;
 use crate::scheduler::Clients;
 use crate::surroundings::Surrounding;
@@ -60,6 +62,37 @@ impl Informers {
             let running = self.start("", kind.gvr(), ListOptions::default(), handler);
             self.surroundings.lock().push(running);
         }
+    }
+
+    /// Starts watching the batch queue's objects, and reports when all have arrived. There is no timeout, because usage
+    /// would be lost, but only queued pods wait for that.
+    pub(crate) fn follow_batch(&self) {
+        let start = |kind: BatchKind| {
+            let inbox = self.inbox.clone();
+            self.start("", kind.gvr().clone(), ListOptions::default(), move |delta: &Delta| {
+                if let Some(object) = delta.latest() {
+                    inbox.batch_object(kind, object, delta.new.clone());
+                }
+            })
+        };
+        let (all, client, inbox) = (BatchKind::ALL.map(start), (self.clients)(""), self.inbox.clone());
+        self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
+            for mut running in all {
+                _ = running.settled.wait_for(|settled| *settled).await;
+            }
+            let ended = ListOptions {
+                label_selector: orlop_batch::JOB_LABEL.to_owned(),
+                field_selector: "status.phase!=Pending,status.phase!=Running".to_owned(),
+                ..ListOptions::default()
+            };
+            loop {
+                match client.list(&PODS, &ended).await {
+                    Ok(list) => return inbox.report(Report::BatchLoaded(list.items)),
+                    Err(error) => tracing::warn!(%error, "queued pods could not be listed; retrying"),
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        }));
     }
 
     /// Starts these plugin watches and stops all others.

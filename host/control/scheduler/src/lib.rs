@@ -2,12 +2,14 @@
 //!
 //! [`table::NodeTable`] holds the nodes. A [`profile::Profile`] calls its plugins for one [`class::Class`] of pods on
 //! all nodes at once. [`engine::Engine`] takes pods from the [`queue::Queue`], chooses nodes and accounts for them.
+//! Pods that name a batch queue wait in [`batch`] instead, until a [`planner::Planner`] starts them.
 //! [`scheduler::Scheduler`] connects it to an API server. The traits in [`framework`] hide how plugins run.
 //!
 //! Invariant: the result equals filtering and scoring every node individually for every pod. Nodes are never sampled.
 #![forbid(unsafe_code)]
 
 pub mod action;
+pub mod batch;
 mod binding;
 pub mod class;
 pub mod columns;
@@ -31,6 +33,7 @@ pub mod preemption;
 pub mod profile;
 pub mod profile_spec;
 pub mod projection;
+mod publisher;
 pub mod queue;
 pub mod resources;
 pub mod scheduler;

@@ -15,6 +15,7 @@ struct Metrics {
     victims: Histogram,
     pending: GaugeVec,
     rebalanced: IntCounterVec,
+    passes: HistogramVec,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
@@ -49,6 +50,12 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
             &exponential(1.0, 2.0, 7),
         ),
         pending: gauges("scheduler_pending_pods", "Number of pending pods.", &["queue"]),
+        passes: histograms(
+            "scheduler_planning_pass_duration_seconds",
+            "Duration of a pass of the planner, including the answers to its questions.",
+            &["result"],
+            quick,
+        ),
         rebalanced: counters(
             "scheduler_rebalance_decisions_total",
             "Number of rebalancing decisions about running pods.",
@@ -110,4 +117,11 @@ pub(crate) fn pending(depths: [usize; 4]) {
     for (queue, depth) in ["active", "backoff", "unschedulable", "gated"].into_iter().zip(depths) {
         METRICS.pending.with_label_values(&[queue]).set(depth as f64);
     }
+}
+
+pub(crate) fn planned(is_ok: bool, duration: std::time::Duration) {
+    METRICS
+        .passes
+        .with_label_values(&[if is_ok { "planned" } else { "error" }])
+        .observe(duration.as_secs_f64());
 }

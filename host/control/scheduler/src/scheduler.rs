@@ -11,6 +11,7 @@ use crate::inbox::{Batch, Inbox, Report};
 use crate::informers::Informers;
 use crate::objects::WatchKey;
 use crate::plan::{InstalledPlugins, UnusablePlugins, prepare};
+use crate::planner::Role;
 use crate::sources::{EffectiveConfig, Sources, read};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
@@ -29,6 +30,12 @@ const QUEUED_ROUNDS: usize = 64;
 const MAX_IN_FLIGHT: usize = 1024;
 /// The number of pods to schedule between two reads of the inbox.
 const CYCLES_PER_ROUND: usize = 64;
+/// How long the host may answer a planner's questions in one pass, during which no other pod is scheduled.
+const PASS_BUDGET: Duration = Duration::from_secs(1);
+/// The shortest pause between two passes. It is at least as long as the last pass.
+const PASS_PAUSE: Duration = Duration::from_millis(10);
+/// How long the last usage may take to be written when the scheduler stops.
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the configuration file is checked for changes.
 const FILE_CHECK: Duration = Duration::from_secs(1);
 
@@ -85,6 +92,8 @@ pub struct SchedulerOptions {
 struct Running {
     inbox: Arc<Inbox>,
     informers: Informers,
+    /// The stamps of the active planner and the shadow, once they are installed.
+    planners: [Option<Option<String>>; 2],
 }
 
 /// The scheduler. It can be started and stopped repeatedly as leadership changes.
@@ -217,7 +226,19 @@ impl Scheduler {
     /// # Errors
     /// Fails if the factory has no placeholder for a plugin that does not start. The previous plugins keep running.
     pub fn plugins_changed(&self) -> Result<(), SchedulerError> {
+        self.install_planners();
         self.reload_sources(UnusablePlugins::Tolerate)
+    }
+
+    fn install_planners(&self) {
+        let Some(running) = &mut *self.running.lock() else { return };
+        for (role, installed) in [Role::Active, Role::Shadow].into_iter().zip(&mut running.planners) {
+            let stamp = Some(self.options.plugins.planner_stamp(role));
+            if *installed != stamp {
+                *installed = stamp;
+                running.inbox.planner(role, self.options.plugins.open_planner(role));
+            }
+        }
     }
 
     /// Schedules until `cancel` fires, then waits for bindings in progress. Not cancel-safe: let it return.
@@ -247,7 +268,10 @@ impl Scheduler {
         };
         if synced {
             tracing::info!(nodes = nodes.len(), pods = pods.len(), "scheduler caches are synced");
-            *self.running.lock() = Some(Running { inbox: inbox.clone(), informers: informers.clone() });
+            *self.running.lock() =
+                Some(Running { inbox: inbox.clone(), informers: informers.clone(), planners: [None, None] });
+            self.install_planners();
+            informers.follow_batch();
             // Apply changes that arrived while the caches were syncing.
             let newest = self.config.lock().clone();
             self.install(newest, UnusablePlugins::Tolerate)?;
@@ -277,6 +301,8 @@ impl Scheduler {
         tracing::info!(profiles = installed.summary(), "scheduler profiles installed");
         let mut engine = Engine::new(prepared.into_profiles(), config.backoff, self.options.seed);
         engine.explain_to(self.decisions.clone());
+        engine.publish_batch();
+        engine.limit_passes(PASS_BUDGET);
         Ok((engine, installed.watches()))
     }
 
@@ -288,7 +314,7 @@ impl Scheduler {
 
     async fn work(
         &self,
-        engine: Engine,
+        mut engine: Engine,
         inbox: Arc<Inbox>,
         tracker: &TaskTracker,
         cancel: &CancellationToken,
@@ -299,7 +325,13 @@ impl Scheduler {
         tracker.spawn(run_recorder);
         let (sender, actions) = mpsc::channel(QUEUED_ROUNDS);
         let (clients, inbox_of) = (self.clients(), inbox.clone());
-        let executor = Executor { client, clients, inbox: inbox_of, recorder, tracker: tracker.clone() };
+        let executor = Executor {
+            client,
+            clients,
+            inbox: inbox_of,
+            recorder: recorder.clone(),
+            tracker: tracker.clone(),
+        };
         tracker.spawn(executor.run(actions, inner.clone()));
         if self.options.config_file.is_some() {
             tracker.spawn(self.clone().watch_file(inner.clone()));
@@ -311,9 +343,9 @@ impl Scheduler {
         std::thread::Builder::new()
             .name("scheduler".to_owned())
             .spawn(move || {
-                drive(engine, &thread_inbox, &sender, &reads_usage);
+                drive(&mut engine, &thread_inbox, &sender, &reads_usage);
                 crate::metrics::pending([0; 4]);
-                _ = ended.send(());
+                _ = ended.send(engine.final_usage(Instant::now()));
             })
             .map_err(SchedulerError::Thread)?;
         let mut end = std::pin::pin!(end);
@@ -323,7 +355,9 @@ impl Scheduler {
         };
         if !gone {
             inbox.stop();
-            _ = end.await;
+            let usage = end.await.unwrap_or_default();
+            let write = crate::publisher::publish(self.options.client.as_ref(), &recorder, usage);
+            _ = tokio::time::timeout(FINAL_WRITE_TIMEOUT, write).await;
         }
         Ok(())
     }
@@ -387,7 +421,7 @@ fn node_informer(client: Arc<dyn ApiClient>, inbox: Arc<Inbox>) -> Informer {
 
 /// The scheduling thread.
 fn drive(
-    mut engine: Engine,
+    engine: &mut Engine,
     inbox: &Inbox,
     actions: &mpsc::Sender<Vec<Action>>,
     reads_usage: &watch::Sender<bool>,
@@ -398,16 +432,19 @@ fn drive(
         if batch.stop {
             return;
         }
-        apply_batch(&mut engine, batch);
+        apply_batch(engine, batch);
         if *reads_usage.borrow() != engine.reads_usage() {
             reads_usage.send_replace(engine.reads_usage());
         }
         let mut idle = false;
         for _ in 0..CYCLES_PER_ROUND {
-            let now = Instant::now();
+            let (now, passes) = (Instant::now(), engine.passes());
             if engine.in_flight() >= MAX_IN_FLIGHT || !engine.cycle(now) {
                 idle = true;
                 break;
+            }
+            if engine.passes() != passes {
+                engine.delay_pass(Instant::now() + now.elapsed().max(PASS_PAUSE));
             }
             // New pods must not wait for a rebalancing pass.
             if engine.is_rebalancing() && !engine.queue().has_active() {
@@ -432,6 +469,15 @@ fn drive(
 
 fn apply_batch(engine: &mut Engine, mut batch: Batch) {
     let now = Instant::now();
+    engine.set_clock(now, jiff::Timestamp::now().as_millisecond());
+    for (role, planner) in std::mem::take(&mut batch.planners) {
+        engine.set_planner(role, planner);
+    }
+    for (kind, changes) in batch.batch_objects() {
+        for ((namespace, name), object) in changes {
+            engine.batch_object(kind, &namespace, &name, object.as_deref(), now);
+        }
+    }
     if let Some((plans, backoff)) = batch.profiles.take()
         && let Err(error) = engine.follow_plans(plans, backoff, now)
     {
@@ -475,6 +521,8 @@ fn apply_batch(engine: &mut Engine, mut batch: Batch) {
             Report::Written(uid, ticket, result) => engine.written(&uid, ticket, result, now),
             Report::NotEvicted(victim, by) => engine.eviction_failed(&victim, &by, now),
             Report::NotRebalanced(uid) => engine.rebalance_failed(&uid, now),
+            Report::Published(failed) => engine.published(failed),
+            Report::BatchLoaded(ended) => engine.batch_loaded(&ended, now),
         }
     }
     for (question, answer) in batch.questions.into_iter().filter(|(_, answer)| !answer.is_closed()) {

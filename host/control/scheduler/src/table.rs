@@ -146,6 +146,36 @@ impl NodeTable {
         self.live.get(slot as usize / 64).is_some_and(|w| w >> (slot % 64) & 1 == 1)
     }
 
+    /// The slots that hold a node, in ascending order.
+    pub(crate) fn live_slots(&self) -> impl Iterator<Item = Slot> + Clone {
+        (0..self.slots()).filter(|slot| self.is_live(*slot))
+    }
+
+    /// Returns the value of a node's label.
+    pub(crate) fn label(&self, slot: Slot, key: &str) -> Option<&str> {
+        let mut entries = self.lists.first()?.get(slot as usize)?.iter();
+        entries.find_map(|entry| {
+            self.entry(dictionary::LABELS, u32::try_from(*entry).ok()?)?.strip_prefix(key)?.strip_prefix('=')
+        })
+    }
+
+    /// Returns the allocatable and the requested amounts of a resource, by slot.
+    pub(crate) fn resource(&self, name: &str) -> Option<(&[i64], &[i64])> {
+        let fixed = |at: usize| Some((&**self.s64.get(at)?, &**self.s64.get(columns::REQUESTED_CPU + at)?));
+        match name {
+            "cpu" => fixed(columns::ALLOCATABLE_CPU),
+            "memory" => fixed(columns::ALLOCATABLE_MEMORY),
+            "ephemeral-storage" => fixed(columns::ALLOCATABLE_EPHEMERAL),
+            "pods" => fixed(columns::ALLOCATABLE_PODS),
+            _ => {
+                let number = self.dictionaries.get(dictionary::EXTENDED)?.numbers.get(name)?;
+                self.extended
+                    .get(*number as usize)
+                    .map(|(allocatable, requested)| (&**allocatable, &**requested))
+            }
+        }
+    }
+
     /// Returns the name of the slot's node, even if only pods are accounted to it.
     #[must_use]
     pub fn name(&self, slot: Slot) -> Option<&Arc<str>> {

@@ -13,7 +13,7 @@ pub enum SchedulingState {
     Unknown,
     /// No profile has the pod's `schedulerName`, or the pod is being deleted.
     Ignored,
-    /// Scheduling gates or a PreEnqueue plugin keep the pod out of the queue.
+    /// Scheduling gates, a PreEnqueue plugin or a batch queue keep the pod out of the scheduling queue.
     Gated {
         /// The reason.
         message: String,

@@ -13,10 +13,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl Engine {
-    /// Schedules the next pod, or if none is ready, takes one step of rebalancing. Returns `false` if there was nothing
-    /// to do.
+    /// Makes a planning pass if one is due. Otherwise it schedules the next pod, or if none is ready, takes one step of
+    /// rebalancing. Returns `false` if there was nothing to do.
     pub fn cycle(&mut self, now: Instant) -> bool {
         self.expire(now);
+        if self.plan(now) {
+            return true;
+        }
         self.take_hints(now);
         let Some(uid) = self.queue.pop(now) else { return self.rebalance(now) };
         if !self.pods.contains_key(&uid) {
@@ -55,6 +58,7 @@ impl Engine {
         let decided = picked.and_then(|picked| match picked {
             Some(slot) => {
                 self.assume(uid, (at, def), id, slot, now);
+                self.planning.surroundings_changed();
                 Ok(())
             }
             None => self.unfit(uid, (at, def), id, now),
@@ -65,21 +69,40 @@ impl Engine {
         }
     }
 
-    /// Returns the best node for a pod of an evaluated class, taking nominated pods into account.
+    /// Returns the best node for a pod of an evaluated class that is not reserved for the batch queue.
     fn pick(&mut self, uid: &Uid, at: usize, id: u32, now: Instant) -> Result<Option<Slot>, Failed> {
+        let Some(best) = self.pick_except(uid, at, id, &[], now)? else { return Ok(None) };
+        match self.barred(uid, (at, id), (best, false), now)? {
+            barred if barred.is_empty() => Ok(Some(best)),
+            barred => self.pick_except(uid, at, id, &barred, now),
+        }
+    }
+
+    /// Returns the best node outside a bit set, taking nominated pods into account.
+    fn pick_except(
+        &mut self,
+        uid: &Uid,
+        at: usize,
+        id: u32,
+        barred: &[u64],
+        now: Instant,
+    ) -> Result<Option<Slot>, Failed> {
         let Self { profiles, table, nominated, pods, rebalancers, .. } = self;
         let Some(profile) = profiles.get_mut(at) else { return Ok(None) };
         let Some(class) = profile.class(id) else { return Ok(None) };
         let draw = draw(self.seed, uid);
-        let fits = |slot: Slot| bit(class.feasible(), slot as usize);
+        let is_open = |slot: Slot| !bit(barred, slot as usize);
+        let fits = |slot: Slot| bit(class.feasible(), slot as usize) && is_open(slot);
+        let choose =
+            || if barred.is_empty() { class.choose(draw) } else { choose_among(class, is_open, draw) };
         // The replacement of a rebalanced pod goes to the node for which that pod was evicted.
         let target = rebalancers.iter().find_map(|rebalancer| rebalancer.target_of(uid));
         let target = target.and_then(|node| table.slot(node)).filter(|slot| fits(*slot));
         if nominated.is_empty() {
-            return Ok(target.or_else(|| class.choose(draw)));
+            return Ok(target.or_else(choose));
         }
         let own = nominated.node_of(uid).and_then(|node| table.slot(node)).filter(|slot| fits(*slot));
-        let Some(best) = own.or(target).or_else(|| class.choose(draw)) else { return Ok(None) };
+        let Some(best) = own.or(target).or_else(choose) else { return Ok(None) };
         let priority = pods.get(uid).map_or(0, |pod| pod.priority);
         let rows = reserved((&*table, nominated, pods), (uid, priority), fits);
         if rows.is_empty() {
@@ -91,7 +114,9 @@ impl Engine {
         if !held.contains(&best) {
             return Ok(Some(best));
         }
-        Ok(profile.class(id).and_then(|class| choose_among(class, |slot| !held.contains(&slot), draw)))
+        Ok(profile
+            .class(id)
+            .and_then(|class| choose_among(class, |slot| is_open(slot) && !held.contains(&slot), draw)))
     }
 
     fn unfit(
@@ -105,6 +130,9 @@ impl Engine {
         let mut unfit = profile.explain(id, &self.table, now)?;
         if profile.class(id).is_some_and(|class| class.feasible().iter().any(|word| *word != 0)) {
             unfit = self.with_reserved(uid, (at, id), &unfit, now)?.into();
+        }
+        if let Some(with_barred) = self.with_barred(uid, (at, id), &unfit, now)? {
+            unfit = with_barred.into();
         }
         let preemption = self.preempt(uid, (at, def, id), &unfit, now);
         let priority = self.pods.get(uid).map_or(0, |pod| pod.priority);
@@ -154,7 +182,14 @@ impl Engine {
         Ok(unfit)
     }
 
-    fn assume(&mut self, uid: &Uid, (at, def): (usize, &Arc<ClassDef>), id: u32, slot: Slot, now: Instant) {
+    pub(super) fn assume(
+        &mut self,
+        uid: &Uid,
+        (at, def): (usize, &Arc<ClassDef>),
+        id: u32,
+        slot: Slot,
+        now: Instant,
+    ) {
         let (Some(pod), Some(node)) = (self.pods.get_mut(uid), self.table.name(slot).cloned()) else {
             return;
         };
@@ -165,7 +200,7 @@ impl Engine {
         self.track_usage(uid, now);
         self.remove_nomination(uid);
         let plugins = self.profiles.get(at).map_or_else(Vec::new, |profile| profile.placing(id));
-        if plugins.is_empty() {
+        if plugins.is_empty() && !self.is_in_gang(uid) {
             self.hints.note(EventSet::POD_ADD);
             self.send_binding(uid, node);
         } else {
@@ -221,8 +256,13 @@ pub(super) fn choose_among(class: &Class, allowed: impl Fn(Slot) -> bool, draw: 
         let word = *word;
         (0..64_u32).filter(move |at| word >> at & 1 == 1).map(move |at| block * 64 + at)
     });
+    best_of(class, slots.filter(|slot| allowed(*slot)), draw)
+}
+
+/// Returns the best of these nodes. `draw` breaks ties.
+pub(super) fn best_of(class: &Class, slots: impl Iterator<Item = Slot>, draw: u64) -> Option<Slot> {
     let mut best: Vec<Slot> = Vec::new();
-    for slot in slots.filter(|slot| allowed(*slot)) {
+    for slot in slots {
         match best.first().map(|b| class.total(*b).cmp(&class.total(slot))) {
             Some(std::cmp::Ordering::Greater) => {}
             Some(std::cmp::Ordering::Equal) => best.push(slot),

@@ -65,6 +65,11 @@ impl Engine {
                 if let Some(message) = pod.has_gates.then_some(GATED).or(pod.gated.as_deref()) {
                     return SchedulingState::Gated { message: truncated(message) };
                 }
+                let job = self.batch.members.get(uid).map(|member| &member.job);
+                if let Some(status) = job.and_then(|(namespace, name)| self.job_status(namespace, name)) {
+                    let message = format!("it waits in the queue {:?}. {}", status.queue, status.message);
+                    return SchedulingState::Gated { message: truncated(&message) };
+                }
                 let Some((at, def)) = pod.class.clone() else { return SchedulingState::Unknown };
                 let nomination = self.nomination(uid, pod.priority);
                 match self.diagnose(uid, at, &def, now) {

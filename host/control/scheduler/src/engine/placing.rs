@@ -34,6 +34,8 @@ enum Stage {
     PreBindWrites(usize, Verdict),
     /// The plugin is called again when objects change. The message is reported on timeout.
     PreBindWaits(usize, Instant, String),
+    /// It is ready to be bound, and waits for the other pods of its gang.
+    Gathered,
     /// The binding is in progress.
     Bind,
 }
@@ -144,7 +146,7 @@ impl Record {
         match &self.stage {
             Stage::Permit(pending) => pending.values().map(|p| p.deadline).min(),
             Stage::PreBindWaits(_, deadline, _) => Some(*deadline),
-            Stage::PreBindWrites(..) | Stage::Bind => None,
+            Stage::PreBindWrites(..) | Stage::Gathered | Stage::Bind => None,
         }
     }
 

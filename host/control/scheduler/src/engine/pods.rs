@@ -53,6 +53,7 @@ impl Engine {
             }
             self.track_usage(&uid, now);
             self.track_workload(&uid, now);
+            self.track_member(&uid, now);
         }
         self.settle(now);
     }
@@ -107,8 +108,12 @@ impl Engine {
             self.table.remove_pod(slot, &pod.footprint);
             self.untrack_on_node(uid, slot, pod.priority);
             self.hints.note(EventSet::POD_DELETE.or(EventSet::POD_LEFT));
+            if !self.batch.members.contains_key(uid) {
+                self.planning.surroundings_changed();
+            }
         }
         self.abandon(uid, now);
+        self.untrack_member(uid, now);
     }
 
     /// Handles a pod that the API server reports as bound.
@@ -235,7 +240,7 @@ impl Engine {
             evicting: false,
         };
         self.pods.insert(uid.clone(), pod);
-        let Some((at, def)) = class else {
+        let Some((at, def)) = class.filter(|_| !self.is_queued(uid, object)) else {
             self.queue.remove(uid);
             self.remove_nomination(uid);
             return;
@@ -272,6 +277,7 @@ impl Engine {
         let object = pod.object.clone();
         let facts = self.facts(&object);
         self.unplaced(uid, &object, &facts, now);
+        self.track_member(uid, now);
     }
 
     /// Returns the pod's group if it is gated, and reports that to the user.

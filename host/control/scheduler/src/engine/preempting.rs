@@ -89,7 +89,7 @@ impl Engine {
         let found = self.search(uid, (at, plugin, class, def), priority, wanted, unfit, &mut reasons, now);
         match found {
             Ok(Some((slot, victims))) => {
-                self.evict(uid, priority, slot, &victims);
+                self.evict(uid, priority, slot, &victims, now);
                 Preemption::Found
             }
             Ok(None) => {
@@ -188,7 +188,7 @@ impl Engine {
     }
 
     /// Evicts the victims and nominates their node for the preemptor.
-    fn evict(&mut self, uid: &Uid, priority: i32, slot: Slot, victims: &[Uid]) {
+    fn evict(&mut self, uid: &Uid, priority: i32, slot: Slot, victims: &[Uid], now: Instant) {
         let Some(node) = self.table.name(slot).cloned() else { return };
         let Some(by) = self.pods.get(uid).map(|pod| pod.reference(uid)) else { return };
         for other in self.nominated.below(&node, priority) {
@@ -198,6 +198,9 @@ impl Engine {
         crate::metrics::preempts(victims.len());
         let reported: Arc<str> = format!("Preempted by pod {uid} on node {node}").into();
         for victim in victims {
+            if self.preempt_member(victim, &reported, now) {
+                continue;
+            }
             let Some(pod) = self.pods.get_mut(victim) else { continue };
             if pod.object.is_being_deleted() || pod.evicting {
                 continue;
@@ -256,8 +259,8 @@ fn is_preempted(pod: &Pod) -> bool {
     let value = pod.object.to_value();
     let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
     conditions.into_iter().flatten().any(|c| {
-        c.get("type").and_then(Value::as_str) == Some("DisruptionTarget")
-            && c.get("reason").and_then(Value::as_str) == Some("PreemptionByScheduler")
+        c["type"] == "DisruptionTarget"
+            && (c["reason"] == "PreemptionByScheduler" || c["reason"] == orlop_batch::REQUEUED_REASON)
     })
 }
 

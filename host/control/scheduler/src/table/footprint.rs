@@ -70,6 +70,14 @@ impl NodeTable {
         self.free_if_unused(slot);
     }
 
+    /// Hypothetically adds a pod to a live node if `sign` is 1, and removes it if `sign` is -1.
+    pub(crate) fn shift(&mut self, slot: Slot, pod: &Footprint, sign: i64, with_usage: bool) {
+        self.account(slot, pod, sign);
+        if with_usage {
+            self.add_unmeasured(slot, pod, sign);
+        }
+    }
+
     fn account(&mut self, slot: Slot, pod: &Footprint, sign: i64) {
         let mut changed = ColumnSet::NONE;
         for (index, units) in pod.amounts() {

@@ -44,6 +44,8 @@ impl Cluster<'_> {
             // The engine remembers what it wrote to a pod's status, and nothing else reads that.
             Action::Event { .. }
             | Action::Condition { .. }
+            | Action::Terminate { .. }
+            | Action::Publish(_)
             | Action::Nominate { .. }
             | Action::Withdraw { .. } => {}
         }

@@ -47,11 +47,23 @@ impl Engine {
             }
             break;
         }
-        if cause.is_none() && !under_way {
-            cause = self.bind(uid, &mut record, now);
+        let is_ready = cause.is_none() && !under_way;
+        if is_ready {
+            record.stage = Stage::Gathered;
         }
         self.put_back(uid, record);
         if let Some(cause) = cause {
+            self.placing.work.push_back(Work::Requeue(uid.clone(), cause));
+        } else if is_ready {
+            self.gather(uid).iter().for_each(|uid| self.bind_gathered(uid, now));
+        }
+    }
+
+    fn bind_gathered(&mut self, uid: &Uid, now: Instant) {
+        let Some(mut record) = self.placing.records.remove(uid) else { return };
+        let cause = matches!(record.stage, Stage::Gathered).then(|| self.bind(uid, &mut record, now));
+        self.placing.records.insert(uid.clone(), record);
+        if let Some(cause) = cause.flatten() {
             self.placing.work.push_back(Work::Requeue(uid.clone(), cause));
         }
     }

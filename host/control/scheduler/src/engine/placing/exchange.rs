@@ -51,7 +51,7 @@ impl Engine {
                 Stage::PreBindWrites(plugin, _) | Stage::PreBindWaits(plugin, ..) => {
                     *plugin = place(*plugin).unwrap_or(usize::MAX);
                 }
-                Stage::Bind => {}
+                Stage::Gathered | Stage::Bind => {}
             }
             record.profile = moves.profiles.get(&before).copied().unwrap_or(usize::MAX);
             record.def = record.def.without_cached_results();

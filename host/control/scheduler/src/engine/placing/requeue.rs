@@ -15,6 +15,9 @@ impl Engine {
     pub(in crate::engine) fn abandon(&mut self, uid: &Uid, now: Instant) {
         let Some(record) = self.placing.take(uid) else { return };
         self.unreserve(&record, now);
+        if let Some(group) = self.batch.members.get(uid).and_then(|member| member.group) {
+            self.abort_start(group, "one of its pods was deleted, or bound by another client".into(), now);
+        }
     }
 
     fn unreserve(&mut self, record: &Record, now: Instant) {
@@ -57,11 +60,20 @@ impl Engine {
         if record.as_ref().is_none_or(|record| record.parked) {
             self.hints.note(EventSet::POD_DELETE);
         }
+        let is_queued = self.batch.members.contains_key(uid);
+        if is_queued {
+            let message = match &cause {
+                Cause::Rejected(_, message) | Cause::Failed(message) => message,
+                Cause::Preempted => "it was preempted",
+                Cause::Exchanged => "a scheduler plugin was replaced",
+            };
+            self.placement_failed(uid, message.into(), now);
+        }
         self.reclassify(uid, now);
-        if !matches!(cause, Cause::Exchanged) {
+        if is_queued || !matches!(cause, Cause::Exchanged) {
             self.withdraw_expected_node(uid);
         }
-        if self.pods.get(uid).is_none_or(|pod| pod.class.is_none()) {
+        if is_queued || self.pods.get(uid).is_none_or(|pod| pod.class.is_none()) {
             return;
         }
         match (cause, record) {
@@ -123,7 +135,7 @@ impl Engine {
                     Cause::Rejected(*plugin, message)
                 }
                 Stage::PreBindWaits(plugin, _, message) => self.failure(record, "PreBind", *plugin, message),
-                Stage::PreBindWrites(..) | Stage::Bind => continue,
+                Stage::PreBindWrites(..) | Stage::Gathered | Stage::Bind => continue,
             };
             self.placing.work.push_back(Work::Requeue(uid, cause));
         }
@@ -172,7 +184,7 @@ impl Engine {
     pub(in crate::engine) fn preempt_waiting(&mut self, uid: &Uid) -> bool {
         let Some(record) = self.placing.records.get(uid) else { return false };
         let cause = match &record.stage {
-            Stage::Permit(_) => Cause::Preempted,
+            Stage::Permit(_) | Stage::Gathered => Cause::Preempted,
             Stage::PreBindWrites(plugin, _) | Stage::PreBindWaits(plugin, ..) => {
                 self.failure(record, "PreBind", *plugin, "preempted")
             }

@@ -27,7 +27,7 @@ impl Engine {
             Stage::PreBindWaits(plugin, deadline, message) => {
                 vec![wait(*plugin, ExtensionPoint::PreBind, message, Some(*deadline))]
             }
-            Stage::Bind => Vec::new(),
+            Stage::Gathered | Stage::Bind => Vec::new(),
         }
     }
 }

@@ -155,16 +155,9 @@ impl Engine {
         }
     }
 
-    /// Hypothetically adds a pod to a live node if `sign` is 1, and removes it if `sign` is -1.
     fn shift(&mut self, slot: Slot, pod: &Footprint, sign: i64) {
-        if sign > 0 {
-            self.table.add_pod_at(slot, pod);
-        } else {
-            self.table.remove_pod(slot, pod);
-        }
-        if self.reads_usage() {
-            self.table.add_unmeasured(slot, pod, sign);
-        }
+        let reads_usage = self.reads_usage();
+        self.table.shift(slot, pod, sign, reads_usage);
     }
 
     /// Returns the move that the pod should make now.

@@ -38,6 +38,10 @@ impl<'a> PodStatus<'a> {
     /// Returns `None` for a pod that nothing would recreate on another node.
     pub(super) fn of(pod: &'a Object, is_bound: bool) -> Option<Self> {
         let owner = pod.controller_ref().filter(|owner| !NODE_BOUND_KINDS.contains(&&*owner.kind))?;
+        if pod.label(orlop_batch::JOB_LABEL).is_some() {
+            // Its replacement would wait in a batch queue.
+            return None;
+        }
         let is_ready = is_bound && !pod.is_being_deleted() && is_ready(pod);
         Some(Self { workload: &owner.uid, is_bound, is_ready, opts_out: is_ready && opts_out(pod) })
     }

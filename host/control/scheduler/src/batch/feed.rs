@@ -1,0 +1,96 @@
+//! The changes that a planner has yet to be told about.
+
+use super::{AccountKey, Batch};
+use orlop_sdk::planner::{Changes, DAY, GroupId, Time};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The maximum number of groups, and of accounts, in one request.
+const GROUPS_PER_REQUEST: usize = 2000;
+const ACCOUNTS_PER_REQUEST: usize = 200;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Feed {
+    /// Whether the planner has the state. Otherwise no changes are recorded.
+    is_synced: bool,
+    pub(super) queues: bool,
+    resources: usize,
+    groups: BTreeSet<GroupId>,
+    /// With the first day that changed.
+    accounts: BTreeMap<AccountKey, i64>,
+    /// The day of the last pass.
+    day: i64,
+}
+
+impl Feed {
+    /// Makes the next pass begin with the full state.
+    pub(crate) fn reset(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(super) fn group_changed(&mut self, id: GroupId) {
+        if self.is_synced {
+            self.groups.insert(id);
+        }
+    }
+
+    pub(super) fn account_changed(&mut self, key: &AccountKey, first_day: i64) {
+        if self.is_synced {
+            let first = self.accounts.entry(key.clone()).or_insert(first_day);
+            *first = first_day.min(*first);
+        }
+    }
+}
+
+impl Batch {
+    /// Passes a planner's pending changes to `send`, in parts. It receives `true` with the last part, which is `last` with
+    /// the remaining changes added.
+    pub(crate) fn send_changes<R, E>(
+        &mut self,
+        role: usize,
+        mut last: Changes,
+        mut send: impl FnMut(Changes, bool) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let now: Time = last.now;
+        let day = now.div_euclid(DAY);
+        if self.feeds[role].day != day {
+            self.ledger.active.clone().iter().for_each(|account| self.account_changed(account, now));
+        }
+        let resources = self.resources.names().len();
+        let synced = Feed { is_synced: true, resources, day, ..Feed::default() };
+        let mut feed = std::mem::replace(&mut self.feeds[role], synced);
+        let full = !feed.is_synced;
+        if full {
+            feed.groups = self.groups.keys().copied().collect();
+            feed.accounts = self.ledger.keys().map(|key| (key.clone(), i64::MIN)).collect();
+        }
+        let mut part = Changes {
+            now,
+            full,
+            resources: (feed.resources != resources).then(|| self.resources.names().to_vec()),
+            queues: (full || feed.queues).then(|| self.queues.for_planner()),
+            ..Changes::default()
+        };
+        let (mut groups, mut accounts) =
+            (feed.groups.into_iter().peekable(), feed.accounts.into_iter().peekable());
+        loop {
+            for id in groups.by_ref().take(GROUPS_PER_REQUEST) {
+                match self.groups.get(&id).and_then(|group| group.for_planner(full)) {
+                    Some(group) => part.groups.push(group),
+                    None if full => {}
+                    None => part.removed.push(id),
+                }
+            }
+            let some = accounts.by_ref().take(ACCOUNTS_PER_REQUEST);
+            part.accounts = some.filter_map(|(key, first)| self.ledger.for_planner(&key, first)).collect();
+            if groups.peek().is_none() && accounts.peek().is_none() {
+                let reservations = last.reservations.take();
+                return send(
+                    Changes { report: last.report, capacity: last.capacity, reservations, ..part },
+                    true,
+                );
+            }
+            send(std::mem::replace(&mut part, Changes { now, ..Changes::default() }), false)?;
+        }
+    }
+}

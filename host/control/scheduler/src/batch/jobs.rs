@@ -1,0 +1,409 @@
+//! Jobs, and how their pods form groups.
+//!
+//! A job with a gang size of 1 has a group for each pod. Otherwise its first pods form the gang once enough of them exist.
+//! While the gang runs, new pods replace those that it has lost, and any further pod is a group of its own.
+
+use super::queues::Block;
+use super::{Batch, Member, NEVER, SECOND, Timer, millis};
+use crate::action::Key;
+use crate::pod::Uid;
+use orlop_apimachinery::Object;
+use orlop_batch::{JobPhase, JobStatus, MAX_GANG_SIZE, QueuedJob, Submission, reason};
+use orlop_sdk::planner::{Amounts, GroupId, State, Time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// How long a job is kept after its last pod, which its owner may be about to replace.
+const RETENTION: Time = 60 * SECOND;
+/// How long a gang runs without the pods that it has lost, while their replacements wait.
+const COMPLETION_TIMEOUT: Time = 60 * SECOND;
+/// The longest pause after a failed start.
+const MAX_BACKOFF: Time = 60 * SECOND;
+
+/// The pods that share a QueuedJob.
+#[derive(Default)]
+pub(super) struct Job {
+    /// That of its latest pod.
+    pub(super) submission: Option<Arc<Submission>>,
+    /// The members that are in no group, in the order of arrival.
+    pub(super) ungrouped: BTreeMap<u64, Uid>,
+    pub(super) groups: BTreeSet<GroupId>,
+    /// Its gang, while that waits or runs.
+    pub(super) gang: Option<GroupId>,
+    /// The group that waits to replace the lost pods of the gang.
+    pub(super) completion: Option<GroupId>,
+    /// Since when the groups have waited that were evicted or dissolved. Their successors keep that age.
+    pub(super) requeued: Vec<Time>,
+    is_held: bool,
+    /// Until when it pauses after a failed start, and why.
+    backoff: Option<(Time, Arc<str>)>,
+    failed_starts: u32,
+    /// The reason and message with which a group was last stopped.
+    pub(super) stop: Option<(&'static str, Arc<str>)>,
+    /// When it is forgotten unless it gets a pod.
+    expires: Option<Time>,
+    is_dirty: bool,
+    /// The status of its QueuedJob, if that exists.
+    pub(super) stored: Option<Box<JobStatus>>,
+    /// Whether the QueuedJob was written by an earlier leader, and is still as it was then.
+    pub(super) is_restored: bool,
+}
+
+impl Job {
+    pub(super) fn gang_size(&self) -> usize {
+        self.submission.as_ref().map_or(1, |it| it.gang_size.clamp(1, MAX_GANG_SIZE)) as usize
+    }
+
+    fn restored(&self) -> Option<&JobStatus> {
+        self.stored.as_deref().filter(|_| self.is_restored)
+    }
+}
+
+impl Batch {
+    /// Handles a change of a QueuedJob.
+    pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
+        let stored = object.map(|object| object.parse::<QueuedJob>().unwrap_or_default());
+        let job = match (self.jobs.contains_key(&key), &stored) {
+            (false, None) => return,
+            _ => self.jobs.entry(key.clone()).or_default(),
+        };
+        let Some(QueuedJob { spec, status }) = stored else {
+            job.stored = None;
+            return self.publish_job(&key, true);
+        };
+        if job.submission.is_none() && job.stored.is_none() {
+            if status.phase != JobPhase::Running {
+                job.requeued.extend(status.submit_time.map(|time| time.as_millisecond()));
+            }
+            (job.stored, job.is_restored) = (Some(Box::new(status)), true);
+        }
+        let is_changed = std::mem::replace(&mut job.is_held, spec.hold) != spec.hold;
+        if job.submission.is_none() {
+            self.form_groups(&key, now);
+        } else if is_changed {
+            self.review_job(&key);
+        }
+    }
+
+    /// Adds a pod. `placed` is the time since which it has had a node.
+    pub(crate) fn add_member(&mut self, uid: &Uid, mut member: Member, placed: Option<Time>, now: Time) {
+        member.serial = self.next_serial();
+        let key = member.job.clone();
+        let job = self.jobs.entry(key.clone()).or_default();
+        match &job.submission {
+            Some(known) if *known == member.submission => member.submission = known.clone(),
+            _ => job.submission = Some(member.submission.clone()),
+        }
+        job.ungrouped.insert(member.serial, uid.clone());
+        self.members.insert(uid.clone(), member);
+        if let Some(since) = placed {
+            self.adopt(uid, since.min(now), now);
+        }
+        self.job_changed(&key);
+    }
+
+    /// Makes a pod that got its node from an earlier leader or another client a member of a running group.
+    pub(crate) fn adopt(&mut self, uid: &Uid, since: Time, now: Time) {
+        self.leave_group(uid, now);
+        let Some(member) = self.members.get(uid) else { return };
+        let (key, account, is_usable) = (member.job.clone(), member.account(), member.is_usable);
+        let (submission, created) = (member.submission.clone(), member.created);
+        if self.ledger.charge_past(&account, &member.requests, since, now) {
+            self.feeds.iter_mut().for_each(|feed| feed.account_changed(&account, i64::MIN));
+        }
+        let Some(job) = self.jobs.get_mut(&key) else { return };
+        job.ungrouped.remove(&member.serial);
+        let size = job.gang_size();
+        let gang = job.gang.and_then(|id| self.groups.get(&id));
+        // The queue's default may have changed since the group started.
+        let time_limit = match job.restored().filter(|stored| stored.phase == JobPhase::Running) {
+            Some(stored) => stored.time_limit.map(millis),
+            None => self.queues.accept(&key.0, &submission).unwrap_or(submission.time_limit.map(millis)),
+        };
+        let submitted =
+            job.restored().and_then(|it| it.submit_time).map_or(created, |it| it.as_millisecond());
+        let begins_gang = is_usable && size > 1 && gang.is_none();
+        let (id, started) = match gang.filter(|it| is_usable && !it.is_waiting() && it.members.len() < size) {
+            Some(gang) => (Some(gang.id), gang.started.unwrap_or(since).min(since)),
+            None => (self.new_group(std::slice::from_ref(uid), submitted), since),
+        };
+        let Some(id) = id else { return };
+        if self.members.get(uid).is_some_and(|member| member.group.is_none()) {
+            self.join(id, std::slice::from_ref(uid));
+        }
+        self.update_group(id, |group, _| {
+            group.time_limit = time_limit;
+            group.whole = (group.members.len() >= size).then(|| group.requests.clone());
+        });
+        self.set_running(id, started);
+        self.jobs.get_mut(&key).into_iter().filter(|_| begins_gang).for_each(|job| job.gang = Some(id));
+        self.set_placed(uid, true, now);
+    }
+
+    /// Charges a pod that has ended before this scheduler saw it.
+    pub(crate) fn charge_ended(&mut self, submission: &Submission, requests: &Amounts, from: Time, to: Time) {
+        let account = (submission.queue.clone(), submission.user.clone());
+        if self.ledger.charge_past(&account, requests, from, to) {
+            self.feeds.iter_mut().for_each(|feed| feed.account_changed(&account, i64::MIN));
+            self.publish_account(&account);
+        }
+    }
+
+    /// Starts or stops charging for a pod.
+    pub(crate) fn set_placed(&mut self, uid: &Uid, is_placed: bool, now: Time) {
+        let Some(member) = self.members.get_mut(uid).filter(|member| member.is_placed != is_placed) else {
+            return;
+        };
+        member.is_placed = is_placed;
+        let (account, none) = (member.account(), Amounts::default());
+        let (add, remove) = if is_placed { (&member.requests, &none) } else { (&none, &member.requests) };
+        let first = self.ledger.allocate(&account, add, remove, now);
+        self.feeds.iter_mut().for_each(|feed| feed.account_changed(&account, first));
+        self.publish_account(&account);
+    }
+
+    /// Brings an account up to date.
+    pub(super) fn account_changed(&mut self, account: &super::AccountKey, now: Time) {
+        let first = self.ledger.allocate(account, &Amounts::default(), &Amounts::default(), now);
+        self.feeds.iter_mut().for_each(|feed| feed.account_changed(account, first));
+    }
+
+    /// Records a change of a pod's requests, or of whether it is usable.
+    pub(crate) fn update_member(&mut self, uid: &Uid, requests: Amounts, is_usable: bool, now: Time) {
+        let Some(member) = self.members.get(uid) else { return };
+        if member.requests == requests && member.is_usable == is_usable {
+            return;
+        }
+        let (is_placed, job) = (member.is_placed, member.job.clone());
+        if !is_placed {
+            self.leave_group(uid, now);
+        }
+        self.set_placed(uid, false, now);
+        let Some(member) = self.members.get_mut(uid) else { return };
+        member.is_usable = is_usable;
+        let before = std::mem::replace(&mut member.requests, requests.clone());
+        if let Some(id) = member.group.filter(|_| before != requests) {
+            self.update_group(id, |group, _| {
+                group.requests -= &before;
+                group.requests += &requests;
+            });
+        }
+        self.set_placed(uid, is_placed, now);
+        self.job_changed(&job);
+    }
+
+    /// Removes a pod that has ended or was deleted.
+    pub(crate) fn remove_member(&mut self, uid: &Uid, now: Time) {
+        let Some(member) = self.members.get(uid) else { return };
+        let group = member.group.and_then(|id| self.groups.get(&id));
+        let is_last =
+            group.filter(|it| it.state == State::Running && it.members.len() == 1 && it.gathering == 0);
+        if let Some(started) = is_last.and_then(|group| group.started) {
+            self.ledger.add_run_time(&member.account(), now - started);
+            self.jobs.get_mut(&member.job).into_iter().for_each(|job| job.failed_starts = 0);
+        }
+        self.leave_group(uid, now);
+        if let Some(member) = self.members.remove(uid) {
+            self.jobs
+                .get_mut(&member.job)
+                .into_iter()
+                .for_each(|job| _ = job.ungrouped.remove(&member.serial));
+            self.job_changed(&member.job);
+        }
+    }
+
+    /// Takes a pod out of its group. A waiting group is dissolved.
+    pub(crate) fn leave_group(&mut self, uid: &Uid, now: Time) {
+        let Some(group) = self.members.get(uid).and_then(|member| self.groups.get(&member.group?)) else {
+            return;
+        };
+        if group.is_waiting() {
+            return self.dissolve(group.id);
+        }
+        let (id, key) = (group.id, group.job.clone());
+        self.set_placed(uid, false, now);
+        let (Some(member), Some(job)) = (self.members.get_mut(uid), self.jobs.get_mut(&key)) else { return };
+        member.group = None;
+        job.ungrouped.insert(member.serial, uid.clone());
+        let (serial, requests) = (member.serial, member.requests.clone());
+        self.update_group(id, |group, _| {
+            group.members.remove(&serial);
+            group.requests -= &requests;
+        });
+        self.job_changed(&key);
+    }
+
+    fn dissolve(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get(&id) else { return };
+        let Some(job) = self.jobs.get_mut(&group.job) else { return };
+        job.ungrouped.extend(group.members.clone());
+        if job.gang == Some(id) {
+            job.requeued.push(group.submitted);
+        }
+        let key = group.job.clone();
+        self.update_group(id, |group, members| {
+            for uid in std::mem::take(&mut group.members).values() {
+                members.get_mut(uid).into_iter().for_each(|member| member.group = None);
+            }
+        });
+        self.job_changed(&key);
+    }
+
+    /// Pauses a job after one of its pods could not be bound. Must be called before the pod leaves its group.
+    pub(crate) fn start_failed(&mut self, id: GroupId, message: Arc<str>, now: Time) {
+        let Some(group) = self.groups.get(&id) else { return };
+        let key = group.job.clone();
+        let Some(job) = self.jobs.get_mut(&key).filter(|job| job.backoff.is_none()) else { return };
+        let until = now + (SECOND << job.failed_starts.min(6)).min(MAX_BACKOFF);
+        job.failed_starts += 1;
+        job.backoff = Some((until, message));
+        job.requeued.push(group.submitted);
+        self.timers.insert((until, Timer::Job(key.clone())));
+        self.review_job(&key);
+    }
+
+    /// Lets the replacements for a gang's lost pods wait longer.
+    pub(crate) fn extend_completion(&mut self, id: GroupId, now: Time) {
+        self.update_group(id, |group, _| group.timer = Some(now + COMPLETION_TIMEOUT));
+    }
+
+    pub(super) fn job_changed(&mut self, key: &Key) {
+        if self.jobs.get_mut(key).is_some_and(|job| !std::mem::replace(&mut job.is_dirty, true)) {
+            self.regroup.push(key.clone());
+        }
+        self.publish_job(key, false);
+    }
+
+    pub(super) fn job_timer(&mut self, key: &Key, now: Time) {
+        let Some(job) = self.jobs.get_mut(key) else { return };
+        if job.expires.is_some_and(|at| at <= now) && job.groups.is_empty() && job.ungrouped.is_empty() {
+            let is_stored = job.stored.is_some();
+            self.jobs.remove(key);
+            return self.publish_deletion(key, is_stored);
+        }
+        if job.backoff.take_if(|(until, _)| *until <= now).is_some() {
+            self.review_job(key);
+        }
+    }
+
+    /// Forms groups from a job's pods that are in none.
+    pub(super) fn form_groups(&mut self, key: &Key, now: Time) {
+        let Some(job) = self.jobs.get(key) else { return };
+        let running = job.gang.and_then(|id| self.groups.get(&id)).filter(|gang| !gang.is_waiting());
+        let has_news = !job.ungrouped.is_empty() || running.is_none();
+        // The replacements wait as one group, which keeps its timeout when more of them arrive.
+        let completion = job.completion.and_then(|id| self.groups.get(&id)).filter(|_| has_news);
+        let timeout = completion.and_then(|group| group.timer).unwrap_or(now + COMPLETION_TIMEOUT);
+        if let Some(id) = completion.map(|group| group.id) {
+            self.dissolve(id);
+        }
+        let Some(job) = self.jobs.get_mut(key) else { return };
+        job.is_dirty = false;
+        let is_empty = job.groups.is_empty() && job.ungrouped.is_empty();
+        job.expires = is_empty.then(|| job.expires.unwrap_or(now + RETENTION));
+        self.timers.extend(job.expires.map(|at| (at, Timer::Job(key.clone()))));
+        let is_usable = |uid: &&Uid| self.members.get(*uid).is_some_and(|member| member.is_usable);
+        let mut pods: Vec<Uid> = job.ungrouped.values().filter(is_usable).cloned().collect();
+        if pods.is_empty() {
+            return;
+        }
+        let size = job.gang_size();
+        let gang = job.gang.and_then(|id| self.groups.get(&id));
+        let alive: Vec<&Uid> =
+            gang.into_iter().flat_map(|gang| gang.members.values()).filter(is_usable).collect();
+        match gang.filter(|_| !alive.is_empty()) {
+            Some(gang) if gang.is_waiting() => return,
+            Some(gang) => {
+                let replacements: Vec<Uid> =
+                    pods.iter().take(size.saturating_sub(alive.len())).cloned().collect();
+                let mut requests = Amounts::default();
+                let members = alive.into_iter().chain(&replacements).filter_map(|uid| self.members.get(uid));
+                members.for_each(|member| requests += &member.requests);
+                // Replacements go first, so they must not enlarge the gang.
+                if gang.whole.as_ref().is_none_or(|whole| requests.fits_in(whole)) && !replacements.is_empty()
+                {
+                    pods.drain(..replacements.len());
+                    self.form(key, &replacements, Some((gang.id, timeout)), now);
+                }
+            }
+            None if size == 1 => {}
+            None if pods.len() < size => return,
+            None => {
+                let id = self.form(key, &pods[..size], None, now);
+                return self.jobs.get_mut(key).into_iter().for_each(|job| job.gang = id);
+            }
+        }
+        pods.chunks(1).for_each(|pod| _ = self.form(key, pod, None, now));
+    }
+
+    fn form(
+        &mut self,
+        key: &Key,
+        pods: &[Uid],
+        completes: Option<(GroupId, Time)>,
+        now: Time,
+    ) -> Option<GroupId> {
+        let job = self.jobs.get_mut(key)?;
+        let members = || pods.iter().filter_map(|uid| self.members.get(uid));
+        members().for_each(|member| _ = job.ungrouped.remove(&member.serial));
+        let gang = completes.and_then(|(id, _)| self.groups.get(&id));
+        let created = members().map(|member| member.created).min()?.min(now);
+        let submitted = gang.map(|gang| gang.submitted).or_else(|| job.requeued.pop()).unwrap_or(created);
+        let remaining = gang.map(|gang| gang.deadline).filter(|at| *at != NEVER).map(|at| (at - now).max(1));
+        let was_reserved = job.groups.is_empty() && job.restored().is_some_and(|stored| stored.reserved);
+        let id = self.new_group(pods, submitted)?;
+        if let Some((gang, timeout)) = completes {
+            self.jobs.get_mut(key)?.completion = Some(id);
+            self.update_group(id, |it, _| {
+                (it.completes, it.timer, it.time_limit) = (Some(gang), Some(timeout), remaining)
+            });
+        }
+        self.review(id);
+        self.groups
+            .get_mut(&id)
+            .into_iter()
+            .for_each(|it| it.is_reserved = was_reserved && it.is_startable());
+        Some(id)
+    }
+
+    /// Returns the time limit for pods of a job, or why they may not start.
+    pub(super) fn admit(&self, key: &Key, submission: &Submission) -> Result<Option<Time>, Block> {
+        let time_limit = self.queues.accept(&key.0, submission)?;
+        match self.jobs.get(key) {
+            Some(Job { is_held: true, .. }) => Err(Block {
+                phase: JobPhase::Held,
+                reason: reason::HELD,
+                message: "The job is held. `orlop queue release` lets it start.".to_owned(),
+            }),
+            Some(Job { backoff: Some((_, cause)), .. }) => Err(Block {
+                phase: JobPhase::Waiting,
+                reason: reason::START_FAILED,
+                message: format!("The job could not start, and will be tried again: {cause}"),
+            }),
+            _ => Ok(time_limit),
+        }
+    }
+
+    /// Determines again whether a waiting group may start, and its time limit.
+    pub(super) fn review(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get(&id).filter(|group| group.is_waiting()) else { return };
+        let (time_limit, block) = match self.admit(&group.job, &group.submission) {
+            Ok(_) if group.completes.is_some() => (group.time_limit, None),
+            Ok(time_limit) => (time_limit, None),
+            Err(block) => (group.time_limit, Some(block)),
+        };
+        if (time_limit, &block) != (group.time_limit, &group.block) {
+            let (key, is_urgent) = (group.job.clone(), block.is_some());
+            self.update_group(id, |group, _| {
+                (group.time_limit, group.block, group.status) = (time_limit, block, None)
+            });
+            self.publish_job(&key, is_urgent);
+        }
+    }
+
+    fn review_job(&mut self, key: &Key) {
+        let groups = self.jobs.get(key).map(|job| job.groups.clone()).unwrap_or_default();
+        groups.into_iter().for_each(|id| self.review(id));
+        self.publish_job(key, true);
+    }
+}

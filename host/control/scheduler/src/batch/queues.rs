@@ -1,0 +1,170 @@
+//! The hierarchy of queues, and which jobs each accepts.
+
+use super::resources::Resources;
+use super::{millis, span};
+use orlop_apimachinery::Object;
+use orlop_batch::{BatchQueue, JobPhase, Period, QueueSpec, QueueStatus, Submission, reason};
+use orlop_sdk::planner::{self, Time};
+use std::collections::BTreeMap;
+
+/// The maximum number of queues from a queue to its root.
+const MAX_DEPTH: usize = 32;
+
+/// Why the host keeps a job from starting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Block {
+    pub(crate) phase: JobPhase,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
+/// The reason and the message of a queue that is not ready.
+pub(super) type Problem = (&'static str, String);
+
+pub(super) struct Queue {
+    spec: QueueSpec,
+    /// As the planner sees it, or why the spec cannot be used.
+    converted: Result<planner::Queue, String>,
+    /// Its name and those of its ancestors.
+    pub(super) path: Result<Vec<String>, Problem>,
+    pub(super) generation: i64,
+    pub(super) stored: QueueStatus,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Queues {
+    pub(super) all: BTreeMap<String, Queue>,
+    is_stale: bool,
+}
+
+impl Queues {
+    pub(super) fn set(&mut self, name: &str, object: Option<&Object>, resources: &mut Resources) {
+        let Some(object) = object else {
+            self.is_stale |= self.all.remove(name).is_some();
+            return;
+        };
+        let (BatchQueue { spec, status: stored }, converted) = match object.parse::<BatchQueue>() {
+            Ok(queue) => {
+                let converted = convert(name, &queue.spec, resources);
+                (queue, converted)
+            }
+            Err(error) => (BatchQueue::default(), Err(error.to_string())),
+        };
+        let before = self.all.remove(name).filter(|it| it.spec == spec && it.converted == converted);
+        self.is_stale |= before.is_none();
+        let path = before.map_or(Ok(Vec::new()), |before| before.path);
+        let generation = object.meta().generation;
+        self.all.insert(name.to_owned(), Queue { spec, converted, path, generation, stored });
+    }
+
+    pub(super) const fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
+    /// Finds each queue's ancestors. Returns whether any spec has changed since the last call.
+    pub(super) fn resolve(&mut self) -> bool {
+        if self.is_stale {
+            let paths: Vec<_> = self.all.keys().map(|name| self.walk(name)).collect();
+            self.all.values_mut().zip(paths).for_each(|(queue, path)| queue.path = path);
+        }
+        std::mem::take(&mut self.is_stale)
+    }
+
+    fn walk(&self, name: &str) -> Result<Vec<String>, Problem> {
+        let (mut path, mut next) = (Vec::<String>::new(), name);
+        while !next.is_empty() {
+            if path.iter().any(|seen| seen == next) {
+                let cycle = path.join(" -> ");
+                return Err((
+                    "Cycle",
+                    format!("its parents form a cycle ({cycle} -> {next}); change spec.parent"),
+                ));
+            }
+            let missing = || format!("the parent {next:?} does not exist; create it, or change spec.parent");
+            let queue = self.all.get(next).ok_or_else(|| ("UnknownParent", missing()))?;
+            if let Err(error) = &queue.converted {
+                return Err(("Invalid", format!("the spec of {next:?} is invalid: {error}")));
+            }
+            if path.len() == MAX_DEPTH {
+                return Err(("Invalid", format!("it has more than {MAX_DEPTH} levels of parents")));
+            }
+            path.push(next.to_owned());
+            next = &queue.spec.parent;
+        }
+        Ok(path)
+    }
+
+    /// Returns the name of a valid queue and those of its ancestors.
+    pub(crate) fn path(&self, name: &str) -> &[String] {
+        self.all.get(name).and_then(|queue| queue.path.as_deref().ok()).unwrap_or_default()
+    }
+
+    /// Returns the valid queues, each after its parent.
+    pub(super) fn for_planner(&self) -> Vec<planner::Queue> {
+        let valid = |queue: &Queue| Some((queue.path.as_ref().ok()?.len(), queue.converted.clone().ok()?));
+        let mut queues: Vec<(usize, planner::Queue)> = self.all.values().filter_map(valid).collect();
+        queues.sort_by_key(|(depth, _)| *depth);
+        queues.into_iter().map(|(_, queue)| queue).collect()
+    }
+
+    /// Returns the time limit of a submission, or why its queue does not accept it.
+    pub(super) fn accept(&self, namespace: &str, submission: &Submission) -> Result<Option<Time>, Block> {
+        let name = &submission.queue;
+        let blocked = |reason, message| Err(Block { phase: JobPhase::Blocked, reason, message });
+        let Some(queue) = self.all.get(name) else {
+            let message =
+                format!("The queue {name:?} does not exist. `kubectl get batchqueues` lists the queues.");
+            return blocked(reason::UNKNOWN_QUEUE, message);
+        };
+        if let Err((_, problem)) = &queue.path {
+            return blocked(reason::INVALID_QUEUE, format!("The queue {name:?} is not ready: {problem}."));
+        }
+        if !submission.mandatory && !queue.spec.admits(namespace) {
+            let message =
+                format!("The queue {name:?} does not list the namespace {namespace:?} in spec.namespaces.");
+            return blocked(reason::NAMESPACE_NOT_ALLOWED, message);
+        }
+        let specs = || self.path(name).iter().filter_map(|name| Some(&self.all.get(name)?.spec));
+        let longest = specs().filter_map(|spec| spec.max_time_limit).min().map(millis);
+        let default = specs().find_map(|spec| spec.default_time_limit).map(millis);
+        match (submission.time_limit.map(millis), longest) {
+            (Some(limit), Some(longest)) if limit > longest => {
+                let (limit, longest) = (span(limit), span(longest));
+                let message = format!(
+                    "The time limit of {limit} is above the maximum of {longest} in the queue {name:?}. Submit the job \
+                     again with a shorter one."
+                );
+                blocked(reason::TIME_LIMIT_TOO_LONG, message)
+            }
+            (limit, _) => Ok(limit.or_else(|| default.into_iter().chain(longest).min())),
+        }
+    }
+}
+
+fn convert(name: &str, spec: &QueueSpec, resources: &mut Resources) -> Result<planner::Queue, String> {
+    let mut parse =
+        |list| resources.parse(list).map_err(|name| format!("the amount of {name} is not a quantity"));
+    let (guaranteed, limit) = (parse(&spec.guaranteed)?, parse(&spec.limit)?);
+    let budget = |budget: &orlop_batch::Budget| planner::Budget {
+        resource: resources.number(&budget.resource),
+        hours: (budget.hours * orlop_batch::unit(&budget.resource)).min(f64::MAX),
+        period: match budget.period {
+            Period::Day => planner::Period::Day,
+            Period::Week => planner::Period::Week,
+            Period::Month => planner::Period::Month,
+            Period::Quarter => planner::Period::Quarter,
+            Period::Year => planner::Period::Year,
+        },
+        per_user: budget.per_user,
+    };
+    Ok(planner::Queue {
+        name: name.to_owned(),
+        parent: Some(spec.parent.clone()).filter(|parent| !parent.is_empty()),
+        weight: spec.weight.unwrap_or(1).max(1),
+        guaranteed,
+        limit,
+        paused: spec.paused,
+        budgets: spec.budgets.iter().map(budget).collect(),
+    })
+}

@@ -1,0 +1,251 @@
+//! One pass: sends the changes to a planner, answers its questions, and validates its plan.
+
+use super::what_if::WhatIf;
+use crate::batch::SECOND;
+use crate::class::bit;
+use crate::engine::Engine;
+use crate::framework::{EventSet, PluginError};
+use crate::planner::{PassRecord, Planner, Role};
+use orlop_sdk::planner::{
+    Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, Request, Response, State, Status, Time,
+    Window,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// The longest pause after a planner failed.
+const MAX_BACKOFF: Time = 60 * SECOND;
+/// The maximum number of windows of advance reservations that a planner sees.
+const MAX_WINDOWS: usize = 100;
+/// The maximum lengths of a status's reason and message.
+const MAX_REASON: usize = 64;
+const MAX_MESSAGE: usize = 1024;
+
+/// The events after which a group that could not fit may fit.
+const STRUCTURAL: EventSet = EventSet::NODE_ADD
+    .or(EventSet::NODE_ALLOCATABLE)
+    .or(EventSet::NODE_LABELS)
+    .or(EventSet::NODE_TAINTS)
+    .or(EventSet::NODE_FEATURES)
+    .or(EventSet::NODE_DELETE)
+    .or(EventSet::OBJECTS);
+
+/// Shortens a planner's text.
+pub(super) fn clip(text: &mut String) {
+    text.truncate(text.floor_char_boundary(MAX_MESSAGE));
+}
+
+fn call(planner: &mut dyn Planner, request: &Request) -> Result<Response, PluginError> {
+    let response = planner.exchange(&serde_json::to_vec(request).unwrap_or_default())?;
+    serde_json::from_slice(&response)
+        .map_err(|error| planner.reject_output(format!("the response is invalid: {error}")))
+}
+
+impl Engine {
+    /// Lets the active planner and the shadow plan, and carries out the former's plan.
+    pub(super) fn pass(&mut self, now: Instant) {
+        let time = self.time(now);
+        self.planning.passes += 1;
+        self.planning.revision += u64::from(self.hints.since(self.planning.mark, STRUCTURAL));
+        self.batch.reservations.select_nodes(&self.table);
+        let report = self.planning.next_report <= time;
+        if report {
+            let interval = self.planning.report_interval.unwrap_or(Duration::from_secs(1));
+            self.planning.next_report =
+                time.saturating_add(interval.as_millis().try_into().unwrap_or(Time::MAX));
+        }
+        let capacity = self.batch.resources.capacity(&self.table, self.table.live_slots());
+        let capacity = Capacity { revision: self.planning.revision, ..capacity };
+        let changes = Changes {
+            now: time,
+            report,
+            capacity,
+            reservations: Some(self.windows(time)),
+            ..Changes::default()
+        };
+        let has_waiting = self.batch.startable > 0;
+        let active = self.consult(Role::Active, changes.clone(), now);
+        let shadow = active.as_ref().and_then(|_| self.consult(Role::Shadow, changes, now));
+        (self.planning.mark, self.planning.needs_report) = (self.hints.mark(), !report);
+        (self.planning.needs_pass, self.batch.is_changed) = (active.is_none(), false);
+        let Some((what_if, mut plan)) = active else { return self.batch.set_holds(Vec::new()) };
+        if let Some((its_what_if, its_plan)) = shadow.filter(|_| has_waiting) {
+            let (active, shadow) = (self.record(&what_if, &plan), self.record(&its_what_if, &its_plan));
+            if let Some(installed) = &mut self.planning.planners[Role::Shadow as usize] {
+                installed.planner.compared(&active, &shadow);
+            }
+        }
+        if self.planning.keeps_passes {
+            self.planning.last_pass = Some(self.record(&what_if, &plan));
+        }
+        if what_if.is_cut_short {
+            // The planner was told that steps are impossible which were not tried.
+            plan.statuses.clear();
+            self.planning.revision += 1;
+        }
+        plan.statuses.into_iter().for_each(|status| self.batch.set_status(status));
+        let is_cut_short = what_if.is_cut_short && !what_if.steps.is_empty();
+        let is_as_planned = self.commit(what_if, now);
+        // The planner knows what its plan has changed, but not which of its pods could not be placed.
+        (self.planning.mark, self.batch.is_changed) = (self.hints.mark(), !is_as_planned || is_cut_short);
+    }
+
+    /// Runs one planner's pass, and handles its failure. The table is as before afterwards.
+    fn consult(&mut self, role: Role, changes: Changes, now: Instant) -> Option<(WhatIf, Plan)> {
+        let time = changes.now;
+        let mut installed = self.planning.planners[role as usize].take_if(|it| it.retry_at <= time)?;
+        if installed.planner.wants_full() {
+            self.batch.feeds[role as usize].reset();
+        }
+        let mut what_if = WhatIf::new(time, changes.report, self.planning.budget);
+        let began = Instant::now();
+        let result = self.converse(installed.planner.as_mut(), role, changes, &mut what_if, now);
+        self.undo(&mut what_if);
+        let mut failure = None;
+        match &result {
+            Ok(plan) => {
+                (installed.failures, installed.wake_at) = (0, plan.wake_at.map(|at| at.max(time + 1)))
+            }
+            Err(error) => {
+                let planner = installed.planner.name();
+                tracing::warn!(planner, ?role, %error, "the planner failed");
+                failure = Some(format!("The planner {planner} failed: {error}").into());
+                // A pass that ran into its deadline must not be followed by the next at once.
+                let spent =
+                    self.planning.budget.map_or(0, |_| began.elapsed().as_millis().try_into().unwrap_or(0));
+                installed.retry_at = time + spent + (SECOND << installed.failures.min(6)).min(MAX_BACKOFF);
+                installed.failures += 1;
+                self.batch.feeds[role as usize].reset();
+            }
+        }
+        if role == Role::Active {
+            crate::metrics::planned(result.is_ok(), began.elapsed());
+            self.batch.set_planner_failure(failure);
+        }
+        self.planning.planners[role as usize] = Some(installed);
+        result.ok().map(|plan| (what_if, plan))
+    }
+
+    fn converse(
+        &mut self,
+        planner: &mut dyn Planner,
+        role: Role,
+        changes: Changes,
+        what_if: &mut WhatIf,
+        now: Instant,
+    ) -> Result<Plan, PluginError> {
+        let send =
+            |changes, plan| call(planner, &Request { changes: Some(changes), plan, answers: Vec::new() });
+        let mut response = self.batch.send_changes(role as usize, changes, send)?;
+        what_if.begin();
+        let mut asked = 0;
+        let mut plan = loop {
+            let questions = match (response.plan, response.questions) {
+                (Some(plan), questions) if questions.is_empty() => break plan,
+                (None, questions) if !questions.is_empty() => questions,
+                _ => {
+                    return Err(
+                        planner.reject_output("a response must have either questions or a plan".to_owned())
+                    );
+                }
+            };
+            if asked + questions.len() > 2 * MAX_QUESTIONS || what_if.is_overdue(5) {
+                return Err(
+                    planner.reject_output("it kept asking after the pass had reached its limits".to_owned())
+                );
+            }
+            let mut answers = Vec::with_capacity(questions.len());
+            for question in questions {
+                asked += 1;
+                what_if.is_cut_short |= asked > MAX_QUESTIONS || what_if.is_overdue(1);
+                let result = match what_if.is_cut_short {
+                    true => Err("the pass has reached its limits".to_owned()),
+                    false => self.evaluate_step(what_if, question.step, question.keep, now),
+                };
+                answers.push(Answer { possible: result.is_ok(), message: result.err().unwrap_or_default() });
+            }
+            response = call(planner, &Request { answers, ..Request::default() })?;
+        };
+        if plan.steps.len() > MAX_QUESTIONS || plan.statuses.len() > MAX_STATUSES {
+            return Err(planner.reject_output(format!(
+                "a plan can have {MAX_QUESTIONS} steps and {MAX_STATUSES} statuses"
+            )));
+        }
+        what_if.explains = true;
+        for step in std::mem::take(&mut plan.steps) {
+            let id = step.group();
+            if let Err(reason) = self.evaluate_step(what_if, step, true, now) {
+                return Err(
+                    planner.reject_output(format!("the step for group {id} is not possible: {reason}"))
+                );
+            }
+        }
+        let is_word = |it: &Status| {
+            (1..=MAX_REASON).contains(&it.reason.len())
+                && it.reason.bytes().all(|b| b.is_ascii_alphanumeric())
+        };
+        if let Some(status) = plan.statuses.iter().find(|status| !is_word(status)) {
+            return Err(
+                planner.reject_output(format!("the reason for group {} is not one word", status.group))
+            );
+        }
+        plan.statuses.iter_mut().for_each(|status| clip(&mut status.message));
+        Ok(plan)
+    }
+
+    /// Returns the next windows of advance reservations.
+    fn windows(&self, time: Time) -> Vec<Window> {
+        let all = self.batch.reservations.all.iter();
+        let mut next: Vec<_> =
+            all.flat_map(|(name, it)| it.windows.iter().map(move |window| (*window, name, it))).collect();
+        next.sort_by_key(|(window, ..)| *window);
+        let mut allocatable = BTreeMap::new();
+        let window =
+            |((start, end), name, reservation): ((Time, Time), &String, &crate::batch::Reservation)| {
+                let slots = self.table.live_slots().filter(|slot| bit(&reservation.nodes, *slot as usize));
+                let capacity = || self.batch.resources.capacity(&self.table, slots.clone()).allocatable;
+                let allocatable = allocatable.entry(name.clone()).or_insert_with(capacity).clone();
+                let pods = slots
+                    .filter(|_| start <= time)
+                    .flat_map(|slot| self.on_node.get(slot as usize))
+                    .flatten();
+                let groups =
+                    pods.filter_map(|uid| self.batch.groups.get(&self.batch.members.get(uid)?.group?));
+                let conflicts: BTreeSet<_> = groups
+                    .filter(|group| group.state == State::Running)
+                    .filter(|group| {
+                        !reservation.admits(&group.job.0, self.batch.queues.path(&group.submission.queue))
+                    })
+                    .map(|group| group.id)
+                    .collect();
+                let (name, queues) = (name.clone(), reservation.queues.clone());
+                Window { name, start, end, queues, allocatable, conflicts: conflicts.into_iter().collect() }
+            };
+        next.into_iter().take(MAX_WINDOWS).map(window).collect()
+    }
+
+    fn record(&self, what_if: &WhatIf, plan: &Plan) -> PassRecord {
+        let mut ids: Vec<_> = plan.statuses.iter().map(|status| status.group).collect();
+        let mut steps = Vec::new();
+        for (step, pods) in &what_if.steps {
+            ids.push(step.group());
+            if let orlop_sdk::planner::Step::Preempt { victims: others, .. }
+            | orlop_sdk::planner::Step::Reserve { without: others, .. } = step
+            {
+                ids.extend(others);
+            }
+            let nodes = pods.iter().filter_map(|(_, slot)| Some(self.table.name(*slot)?.to_string()));
+            steps.push((step.clone(), nodes.collect()));
+        }
+        let name = |id| {
+            let group = self.batch.groups.get(&id)?;
+            let name = match group.submission.gang_size > 1 {
+                true => group.submission.owner.name.clone(),
+                false => self.pods.get(group.members.values().next()?)?.key.1.to_string(),
+            };
+            Some((id, (group.job.0.to_string(), name)))
+        };
+        let names = ids.into_iter().filter_map(name).collect();
+        PassRecord { now: what_if.now, steps, statuses: plan.statuses.clone(), wake_at: plan.wake_at, names }
+    }
+}

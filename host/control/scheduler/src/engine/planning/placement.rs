@@ -1,0 +1,290 @@
+//! Finds nodes for all pods of a group, with the filter and score plugins of their profile.
+//!
+//! The pods are placed one after another, the largest first, each on the best node that leaves room for the reservations.
+
+use super::reserved::Claims;
+use super::what_if::WhatIf;
+use crate::class::bit;
+use crate::engine::cycle::{best_of, choose_among};
+use crate::engine::{Engine, draw};
+use crate::pod::Uid;
+use crate::preemption::Preemption;
+use crate::profile::{ClassDef, Failed};
+use crate::table::Slot;
+use orlop_batch::Topology;
+use orlop_sdk::planner::{GroupId, Time};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The maximum number of label keys whose domains are cached.
+const MAX_TOPOLOGY_KEYS: usize = 16;
+
+/// Pods and their nodes.
+pub(super) type Placed = Vec<(Uid, Slot)>;
+/// For each label key, the sets of nodes that have the same value.
+pub(super) type Domains = HashMap<String, Arc<[Vec<Slot>]>>;
+
+/// When a group would run.
+#[derive(Clone, Copy)]
+pub(super) struct Timing {
+    /// It must leave room for the reservations in this period.
+    pub(super) at: Time,
+    pub(super) until: Time,
+    /// It must avoid the advance reservations in this period.
+    pub(super) closed: (Time, Time),
+}
+
+/// What limits the nodes of a group, besides the filters.
+struct Search<'a> {
+    what_if: &'a WhatIf,
+    timing: Option<Timing>,
+    priority: i32,
+    /// The nodes that an advance reservation needs, and its name.
+    closed: (Vec<u64>, String),
+    /// The nodes of the group's last reservation. Keeping them guarantees that it does not move to a later time.
+    previous: HashMap<Uid, Slot>,
+    /// The nodes without room for pods of a class beside the reservations, by the address of its definition.
+    full: HashMap<usize, HashSet<Slot>>,
+}
+
+/// Why a pod has no node.
+enum Failure {
+    Plugin(String),
+    /// With its profile and class.
+    NoNode(usize, u32),
+}
+
+impl From<Failed> for Failure {
+    fn from(failed: Failed) -> Self {
+        Self::Plugin(failed.message)
+    }
+}
+
+impl Engine {
+    /// Adds a group's pods to the table. Without `timing`, reservations are ignored.
+    ///
+    /// # Errors
+    /// Why the group does not fit. The table is then unchanged.
+    pub(super) fn place_group(
+        &mut self,
+        what_if: &WhatIf,
+        id: GroupId,
+        timing: Option<Timing>,
+        now: Instant,
+    ) -> Result<Placed, String> {
+        let Some(group) = self.batch.groups.get(&id) else { return Ok(Vec::new()) };
+        let mut pods: Vec<Uid> = group.members.values().cloned().collect();
+        // Devices are the scarcest resources, and the last in the amounts.
+        pods.sort_by_cached_key(|uid| {
+            let requests = self.batch.members.get(uid).map_or(&[][..], |member| &member.requests.0);
+            Reverse((
+                requests.iter().skip(4).fold(0_i64, |sum, it| sum.saturating_add(*it)),
+                requests.to_vec(),
+            ))
+        });
+        let path = self.batch.queues.path(&group.submission.queue);
+        let closed =
+            timing.map(|it| self.batch.reservations.closed(&group.job.0, path, it.closed.0, it.closed.1));
+        let hold = self.batch.holds.iter().filter(|hold| hold.group == id).flat_map(|hold| &hold.pods);
+        let mut search = Search {
+            what_if,
+            timing,
+            priority: group.priority,
+            closed: closed.map(|(nodes, name)| (nodes, name.to_owned())).unwrap_or_default(),
+            previous: hold.flat_map(|(slot, uids)| uids.iter().map(|uid| (uid.clone(), *slot))).collect(),
+            full: HashMap::new(),
+        };
+        if let Some(Topology { key, required }) = group.submission.topology.clone() {
+            let domains = self.domains(&key);
+            for domain in self.rank_domains(id, &domains, &search) {
+                search.full.clear();
+                match self.place_pods(&mut search, &pods, Some(domain), false, now) {
+                    Ok(placed) => return Ok(placed),
+                    Err((Failure::Plugin(message), _)) => return Err(message),
+                    Err((Failure::NoNode(..), _)) => {}
+                }
+            }
+            if required && domains.is_empty() {
+                return Err(format!("no node has the label {key}"));
+            } else if required {
+                return Err(format!(
+                    "no set of nodes with the same {key} has room for all {} pods",
+                    pods.len()
+                ));
+            }
+            search.full.clear();
+        }
+        let explains = what_if.explains || timing.is_none();
+        self.place_pods(&mut search, &pods, None, explains, now).map_err(|(_, message)| message)
+    }
+
+    fn domains(&mut self, key: &str) -> Arc<[Vec<Slot>]> {
+        if let Some(known) = self.planning.domains.get(key) {
+            return known.clone();
+        }
+        let mut domains: BTreeMap<&str, Vec<Slot>> = BTreeMap::new();
+        for slot in self.table.live_slots() {
+            self.table
+                .label(slot, key)
+                .into_iter()
+                .for_each(|value| domains.entry(value).or_default().push(slot));
+        }
+        let domains: Arc<[Vec<Slot>]> = domains.into_values().collect();
+        if self.planning.domains.len() >= MAX_TOPOLOGY_KEYS {
+            self.planning.domains.clear();
+        }
+        self.planning.domains.insert(key.to_owned(), domains.clone());
+        domains
+    }
+
+    /// Returns the domains whose free resources suffice in total: that of the last reservation, and then the tightest first,
+    /// which keeps large domains free. Replacements can use only the domain of their gang.
+    fn rank_domains<'a>(
+        &self,
+        id: GroupId,
+        domains: &'a [Vec<Slot>],
+        search: &Search<'_>,
+    ) -> Vec<&'a [Slot]> {
+        let Some(group) = self.batch.groups.get(&id) else { return Vec::new() };
+        let gang = group.completes.and_then(|gang| self.batch.groups.get(&gang));
+        let mut members = gang.into_iter().flat_map(|gang| gang.members.values());
+        let home =
+            members.find_map(|uid| self.pods.get(uid)?.slot().filter(|slot| self.table.is_live(*slot)));
+        let previous = search.previous.values().min();
+        let rank = |domain: &'a Vec<Slot>| {
+            let open = domain.iter().copied().filter(|slot| !bit(&search.closed.0, *slot as usize));
+            let free = self.batch.resources.capacity(&self.table, open).free;
+            let room = group
+                .requests
+                .iter()
+                .map(|(it, amount)| i128::from(free.get(it)) * 1000 / i128::from(amount))
+                .min();
+            let is_new = previous.is_none_or(|slot| domain.binary_search(slot).is_err());
+            let is_home = home.is_none_or(|slot| domain.binary_search(&slot).is_ok());
+            (is_home && group.requests.fits_in(&free)).then_some(((is_new, room), domain.as_slice()))
+        };
+        let mut ranked: Vec<_> = domains.iter().filter_map(rank).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, domain)| domain).collect()
+    }
+
+    fn place_pods(
+        &mut self,
+        search: &mut Search<'_>,
+        pods: &[Uid],
+        domain: Option<&[Slot]>,
+        explains: bool,
+        now: Instant,
+    ) -> Result<Placed, (Failure, String)> {
+        let mut placed = Placed::with_capacity(pods.len());
+        for uid in pods {
+            match self.find_node(search, uid, domain, now) {
+                Ok(slot) => {
+                    self.shift_pod(uid, slot, 1);
+                    placed.push((uid.clone(), slot));
+                }
+                Err(failure) => {
+                    let cause = self.describe(&failure, search, explains, now);
+                    self.unplace(&placed);
+                    let message = match placed.len() {
+                        0 => cause,
+                        count => {
+                            format!("only {count} of its {} pods fit; for the next, {cause}", pods.len())
+                        }
+                    };
+                    return Err((failure, message));
+                }
+            }
+        }
+        Ok(placed)
+    }
+
+    fn describe(&mut self, failure: &Failure, search: &Search<'_>, explains: bool, now: Instant) -> String {
+        let (profile, id) = match failure {
+            Failure::Plugin(message) => return message.clone(),
+            Failure::NoNode(at, id) => (self.profiles.get_mut(*at), *id),
+        };
+        let feasible =
+            profile.as_ref().and_then(|profile| profile.class(id)).map_or(&[][..], |it| it.feasible());
+        if feasible.iter().zip(&search.closed.0).any(|(fits, closed)| fits & closed != 0) {
+            return format!(
+                "the advance reservation {:?} needs the free nodes before the job would end",
+                search.closed.1
+            );
+        } else if feasible.iter().any(|word| *word != 0) {
+            return "the free nodes are reserved for another job".to_owned();
+        }
+        match profile.filter(|_| explains).map(|profile| profile.explain(id, &self.table, now)) {
+            Some(Ok(unfit)) => {
+                let unfit = crate::class::Unfit { deallocates: false, ..(*unfit).clone() };
+                unfit.message(&Preemption::Unavailable).trim_end_matches('.').to_owned()
+            }
+            Some(Err(failed)) => failed.message,
+            None => "no node has room".to_owned(),
+        }
+    }
+
+    /// Returns a waiting pod's profile, class definition and evaluated class.
+    pub(super) fn evaluate_pod(
+        &mut self,
+        uid: &Uid,
+        now: Instant,
+    ) -> Result<(usize, Arc<ClassDef>, u32), Failed> {
+        let failed = |message: &str| Failed { plugin: String::new(), message: message.to_owned() };
+        let gone = || failed("the pod's scheduler profile does not exist");
+        let (at, def) = self.pods.get(uid).and_then(|pod| pod.class.clone()).ok_or_else(gone)?;
+        let profile = self.profiles.get_mut(at).ok_or_else(gone)?;
+        // A plugin that keeps a pod out of the queue may change its mind, but one that admits it does not.
+        if profile.gate(&def, false, &self.table, now)?.is_some()
+            && let Some(blocked) = profile.gate(&def, true, &self.table, now)?
+        {
+            return Err(failed(&blocked.message));
+        }
+        let id = profile.open(&def);
+        profile.evaluate(id, &self.table, now)?;
+        Ok((at, def, id))
+    }
+
+    fn find_node(
+        &mut self,
+        search: &mut Search<'_>,
+        uid: &Uid,
+        domain: Option<&[Slot]>,
+        now: Instant,
+    ) -> Result<Slot, Failure> {
+        let (at, def, id) = self.evaluate_pod(uid, now)?;
+        let draw = draw(self.seed, uid);
+        let full = search.full.entry(Arc::as_ptr(&def).addr()).or_default();
+        loop {
+            let class =
+                self.profiles.get(at).and_then(|profile| profile.class(id)).ok_or(Failure::NoNode(at, id))?;
+            let is_open = |slot: Slot| {
+                bit(class.feasible(), slot as usize)
+                    && !bit(&search.closed.0, slot as usize)
+                    && !full.contains(&slot)
+            };
+            let is_in_domain = |slot: &Slot| domain.is_none_or(|domain| domain.binary_search(slot).is_ok());
+            let previous =
+                search.previous.get(uid).copied().filter(|slot| is_open(*slot) && is_in_domain(slot));
+            let best = previous.or_else(|| match domain {
+                Some(domain) => best_of(class, domain.iter().copied().filter(|slot| is_open(*slot)), draw),
+                None => class.choose(draw).and_then(|best| {
+                    if is_open(best) { Some(best) } else { choose_among(class, is_open, draw) }
+                }),
+            });
+            let best = best.ok_or(Failure::NoNode(at, id))?;
+            let Some(Timing { at: from, until, .. }) = search.timing else { return Ok(best) };
+            let claims = Claims { what_if: Some(search.what_if), from, until, priority: search.priority };
+            if self.without_room(&claims, uid, (at, id), Some(best), now)?.is_empty() {
+                return Ok(best);
+            }
+            // One call for all reserved nodes costs less than trying them one by one.
+            if full.is_empty() {
+                full.extend(self.without_room(&claims, uid, (at, id), None, now)?);
+            }
+            full.insert(best);
+        }
+    }
+}
