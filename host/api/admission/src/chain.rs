@@ -23,7 +23,7 @@ use crate::webhooks::{Hooks, Set, Webhooks};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use orlop_apimachinery::managed_fields::FieldSet;
-use orlop_apimachinery::{Object, Reason, Status};
+use orlop_apimachinery::{Object, ObjectMeta, Reason, Status};
 use orlop_auth::authz::Authorizer;
 use orlop_cacher::cache::WatchCache;
 use orlop_client::admission::{Admission, AdmissionRequest, NoAdmission, Operation};
@@ -36,6 +36,27 @@ use std::time::Duration;
 pub trait BuiltinAdmission: Send + Sync {
     /// Changes a new object after defaulting and before the plugins see it.
     fn prepare_for_create(&self, row: &Resource, object: &mut Value) -> Result<(), Status>;
+
+    /// Checks or changes an updated object before its field ownership is recorded.
+    fn prepare_for_update(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), Status>;
+
+    /// Checks or changes an object after mutating admission and before validation. Returns `None` if there is nothing to do.
+    fn complete<'a>(
+        &'a self,
+        cx: &'a RequestCx,
+        target: &'a Target<'a>,
+        write: &'a WriteRequest<'a>,
+        new: &'a mut Value,
+    ) -> Option<BoxFuture<'a, Result<(), Status>>>;
+
+    /// Whether [`Self::complete`] would leave a copy of this admitted object unchanged, so that it can be skipped.
+    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool;
 
     /// Whether writes to the `status` subresource ignore labels as well as the spec.
     fn status_ignores_labels(&self, row: &Resource) -> bool;
@@ -109,6 +130,11 @@ impl AdmissionChain {
         self.webhooks.has_hooks(cx, target)
     }
 
+    /// Whether the built-in steps allow a copy of an admitted object to skip the chain.
+    pub fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool {
+        self.builtin.allows_copy(cx, admitted)
+    }
+
     /// Returns the fields that a write to `subresource` ignores, and that its manager therefore does not own.
     pub fn reset_fields(&self, row: &Resource, subresource: &str) -> Option<&'static FieldSet> {
         managed::reset(row, subresource, || self.builtin.status_ignores_labels(row))
@@ -175,6 +201,7 @@ impl AdmissionChain {
             Change::Create | Change::Update(..) => self.webhooks.hooks(cx, target, operation),
         };
         if hooks.is_empty() && !self.admits(target, operation) {
+            self.complete(cx, target, write, &mut object).await?;
             offload_limited(size, || change.finalize(&context, target, &mut object)).await?;
         } else {
             let options = options(operation, query);
@@ -197,6 +224,7 @@ impl AdmissionChain {
             if changed && is_guarded {
                 self.builtin.guard(cx, target, &object, change.old()).await?;
             }
+            self.complete(cx, target, write, &mut object).await?;
             // The spec is final only here, so derive and validate now.
             offload_limited(size, || change.finalize(&context, target, &mut object)).await?;
             request.object = Some(object);
@@ -209,6 +237,19 @@ impl AdmissionChain {
             }
         }
         Ok(object)
+    }
+
+    async fn complete(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        write: &WriteRequest<'_>,
+        object: &mut Value,
+    ) -> Result<(), Status> {
+        match self.builtin.complete(cx, target, write, object) {
+            Some(step) => step.await,
+            None => Ok(()),
+        }
     }
 
     /// Applies defaults, and records field ownership. No manager owns what the server adds later: plugin changes,
@@ -234,6 +275,7 @@ impl AdmissionChain {
         }
         if let Change::Update(Part::Status | Part::Field, _) = change {
             change.keep(context, target, object);
+            old.map_or(Ok(()), |old| self.builtin.prepare_for_update(cx, target, object, old))?;
             let subresource = target.subresource_name();
             return managed::record(
                 cx,
@@ -248,6 +290,7 @@ impl AdmissionChain {
         if let Some((id, old)) = old.and_then(|old| Some((schema::of_kind(&row.gvk())?, old))) {
             orlop_registry::schemas().align_unset(id, object, old);
         }
+        old.map_or(Ok(()), |old| self.builtin.prepare_for_update(cx, target, object, old))?;
         managed::record(cx, row, object, old, kind, query, ("", self.reset_fields(row, "")))?;
         if let Change::Create = change {
             self.builtin.prepare_for_create(row, object)?;

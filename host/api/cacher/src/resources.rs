@@ -38,6 +38,8 @@ pub struct Definition {
 struct Defined {
     rows: Vec<Row>,
     by_resource: HashMap<Gvr, Row>,
+    /// The rows of each kind. Several groups can have the same kind.
+    by_kind: HashMap<String, Vec<Row>>,
     /// A digest of the rows, which is the same on every server.
     digest: String,
 }
@@ -74,6 +76,7 @@ impl Resources {
             for row in definition.rows.iter() {
                 if next.by_resource.insert(row.gvr.clone(), row.clone()).is_none() {
                     next.rows.push(row.clone());
+                    next.by_kind.entry(row.kind.to_string()).or_default().push(row.clone());
                 }
             }
         }
@@ -112,6 +115,13 @@ impl Resources {
             resource: resource.to_owned().into(),
         };
         now.by_resource.get(&gvr).cloned()
+    }
+
+    /// A row of a kind, in any served version.
+    pub fn find_kind(&self, group: &str, kind: &str) -> Option<Row> {
+        let built_in = built_in().find(|row| row.kind == kind && row.gvr.group == group);
+        let custom = || self.now.load().by_kind.get(kind)?.iter().find(|row| row.gvr.group == group).cloned();
+        built_in.cloned().or_else(custom)
     }
 
     /// A digest that changes whenever the custom types do.

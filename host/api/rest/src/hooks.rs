@@ -53,6 +53,11 @@ pub(crate) trait TypeHooks: Send + Sync {
         None
     }
 
+    /// Runs after an admitted object has got another generated name, because the first was taken.
+    fn after_rename(&self, _new: &mut Value) -> Result<(), Status> {
+        Ok(())
+    }
+
     /// Fills in fields that only the server can compute. A lock that it returns is held until the update is stored.
     fn before_update<'a>(
         &'a self,

@@ -143,6 +143,7 @@ impl Writer {
                 Commit::Lost(_) if generated && attempt < NAME_ATTEMPTS => {
                     metadata::of(&mut object)?.remove("name");
                     metadata::resolve_name(&mut object, "")?;
+                    hooks.after_rename(&mut object)?;
                 }
                 Commit::Lost(found) => {
                     let mut taken = Status::already_exists(&row.gvr, &name);

@@ -23,6 +23,7 @@ mod patches;
 mod policies;
 mod protobuf;
 mod proxy;
+mod queues;
 mod quota;
 mod rbac;
 mod services;

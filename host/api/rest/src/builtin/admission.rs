@@ -2,11 +2,13 @@
 
 use super::escalation::Guards;
 use super::pods::topology::label_with_topology;
+use super::queues::QueueAdmission;
 use futures::future::BoxFuture;
 use orlop_admission::chain::BuiltinAdmission;
+use orlop_admission::change::WriteRequest;
 use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
-use orlop_apimachinery::Status;
+use orlop_apimachinery::{ObjectMeta, Status};
 use orlop_auth::authz::{Authorizer, Rbac};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::Resource;
@@ -17,17 +19,43 @@ use std::sync::Arc;
 pub struct NativeAdmission {
     cache: Arc<WatchCache>,
     guards: Guards,
+    queues: QueueAdmission,
 }
 
 impl NativeAdmission {
     pub fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>, rbac: Arc<Rbac>) -> Self {
-        Self { guards: Guards { cache: cache.clone(), authorizer, rbac }, cache }
+        let queues = QueueAdmission::new(cache.clone(), authorizer.clone());
+        Self { guards: Guards { cache: cache.clone(), authorizer, rbac }, queues, cache }
     }
 }
 
 impl BuiltinAdmission for NativeAdmission {
     fn prepare_for_create(&self, row: &Resource, object: &mut Value) -> Result<(), Status> {
         label_with_topology(&self.cache, row, object)
+    }
+
+    fn prepare_for_update(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), Status> {
+        QueueAdmission::prepare_for_update(cx, target, new, old)
+    }
+
+    fn complete<'a>(
+        &'a self,
+        cx: &'a RequestCx,
+        target: &'a Target<'a>,
+        write: &'a WriteRequest<'a>,
+        new: &'a mut Value,
+    ) -> Option<BoxFuture<'a, Result<(), Status>>> {
+        self.queues.complete(cx, target, write, new)
+    }
+
+    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool {
+        self.queues.stays_unqueued(cx, admitted)
     }
 
     fn status_ignores_labels(&self, row: &Resource) -> bool {
@@ -49,6 +77,7 @@ impl BuiltinAdmission for NativeAdmission {
 pub fn is_policy(row: &Resource) -> bool {
     match &*row.gvr.group {
         _ if row.custom.is_some() => false,
+        "scheduling.k8s.io" if row.gvr.resource == "podgroups" => false,
         "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "node.k8s.io" | "scheduling.k8s.io" => true,
         "orlop.dev" => matches!(&*row.gvr.resource, "plugins" | "pluginpolicies"),
         "policy" => row.gvr.resource == "poddisruptionbudgets",

@@ -88,6 +88,7 @@ impl Writer {
         let key = is_template_cacheable.then(|| key(cx, target, format, body, query));
         let known = key.and_then(|key| self.templates.0.lock().bodies.get(&key).cloned());
         if let Some(Some(template)) = &known
+            && self.admission.allows_copy(cx, &template.meta)
             && let Some(written) = self.instantiate(cx, target, template).await?
         {
             return Ok(written);
@@ -101,6 +102,7 @@ impl Writer {
         let is_own = is_named || configuration != self.admission.configuration_version();
         if let Some(key) = key.filter(|_| !is_own && cx.warnings.lock().is_empty()) {
             let declared = self.cache.require(row)?;
+            let grounds = grounds.filter(|_| self.admission.allows_copy(cx, written.object.meta()));
             let template =
                 grounds.and_then(|grounds| Template::of(&written.object, declared.fields(), grounds));
             let annotations = std::mem::take(&mut *cx.admission_annotations.lock());
@@ -177,6 +179,10 @@ impl Template {
         let body = object.to_value();
         if body.pointer("/spec/nodeName").is_some() {
             // It has labels copied from its node, and those may change.
+            return None;
+        }
+        if body.pointer("/spec/schedulingGroup").is_some() {
+            // Its PodGroup may get a queue.
             return None;
         }
         let base = metadata::text(&body, "generateName").to_owned();

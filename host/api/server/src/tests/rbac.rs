@@ -6,18 +6,18 @@ use orlop_apimachinery::UserInfo;
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 impl Fixture {
-    async fn r#as(&self, user: &str, method: &str, path: &str, body: &Value) -> TestResponse {
+    pub(super) async fn r#as(&self, user: &str, method: &str, path: &str, body: &Value) -> TestResponse {
         let headers = [("impersonate-user", user), ("content-type", "application/json")];
         let body = if body.is_null() { String::new() } else { body.to_string() };
         self.call(Caller::Admin, method, path, &headers, body).await
     }
 
     /// Waits until the cache has seen everything that was written.
-    async fn settled(&self) {
+    pub(super) async fn settled(&self) {
         self.server.cache.wait_current().await.unwrap();
     }
 
-    async fn bind(&self, namespace: &str, role: &str, user: &str) {
+    pub(super) async fn bind(&self, namespace: &str, role: &str, user: &str) {
         let subject = json!([{"kind": "User", "name": user}]);
         let body = json!({"metadata": {"name": format!("{user}-{role}")}, "subjects": subject,
             "roleRef": {"kind": "ClusterRole", "name": role}});

@@ -1,0 +1,93 @@
+//! `scheduling.k8s.io/v1alpha2` PodGroups, which the batch queue schedules. Fields that it would ignore are rejected.
+
+use crate::json::{items, text};
+use crate::{
+    AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, keep_all_but_status,
+    name_cell,
+};
+use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, too_many};
+use orlop_apimachinery::names;
+use orlop_apimachinery::status::Cause;
+use orlop_batch::MAX_GANG_SIZE;
+use serde_json::{Value, json};
+
+#[derive(Debug)]
+pub(crate) struct PodGroups;
+
+impl Strategy for PodGroups {
+    fn generation_rule(&self) -> GenerationRule {
+        GenerationRule::Spec
+    }
+
+    fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
+        object["status"] = json!({});
+    }
+
+    fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
+        keep_all_but_status(new, old);
+    }
+
+    fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
+        let (spec, path, mut errors) = (&object["spec"], Path::new("spec"), Vec::new());
+        let (policy, at) = (&spec["schedulingPolicy"], path.child("schedulingPolicy"));
+        let is_gang = policy["gang"].is_object();
+        let count = policy["gang"]["minCount"].as_i64().unwrap_or(0);
+        if is_gang == policy["basic"].is_object() {
+            errors.push(invalid(&at, "<value>", "must specify exactly one of: `basic`, `gang`"));
+        } else if is_gang && !(1..=i64::from(MAX_GANG_SIZE)).contains(&count) {
+            let reason = format!("must be between 1 and {MAX_GANG_SIZE}");
+            errors.push(invalid(&at.child("gang").child("minCount"), count, &reason));
+        }
+        let constraints = items(spec, &["schedulingConstraints", "topology"]);
+        let at = path.child("schedulingConstraints").child("topology");
+        match constraints {
+            [] => {}
+            [_] if !is_gang => errors.push(forbidden(&at, "is supported only with the gang policy")),
+            [one] => names::check_label_name(text(one, &["key"]), &at.index(0).child("key"), &mut errors),
+            _ => errors.push(too_many(&at, constraints.len(), 1)),
+        }
+        // A gang is always evicted whole, and other pods one by one.
+        let mode = if is_gang { "PodGroup" } else { "Pod" };
+        if let Some(other) = spec["disruptionMode"].as_str().filter(|other| *other != mode) {
+            errors.push(not_supported(&path.child("disruptionMode"), other, &[mode]));
+        }
+        for (field, instead) in [
+            ("priority", "priorityClassName"),
+            ("priorityClassName", "priorityClassName"),
+            ("resourceClaims", "resourceClaims"),
+        ] {
+            if spec.get(field).is_some_and(|value| value != "") {
+                errors.push(forbidden(
+                    &path.child(field),
+                    &format!("is not supported; set spec.{instead} of the pods"),
+                ));
+            }
+        }
+        errors
+    }
+
+    fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
+        let is_changed = new["spec"] != old["spec"];
+        is_changed
+            .then(|| invalid(&Path::new("spec"), "<changed>", "field is immutable"))
+            .into_iter()
+            .collect()
+    }
+
+    fn columns(&self) -> &'static [Column] {
+        const {
+            &[
+                NAME_COLUMN,
+                Column::new("Policy", "The scheduling policy: Basic or Gang."),
+                Column::new("Min Count", "The number of pods that start together.").typed("integer"),
+                AGE_COLUMN,
+            ]
+        }
+    }
+
+    fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {
+        let count = object["spec"]["schedulingPolicy"]["gang"]["minCount"].as_i64();
+        let policy = if count.is_some() { "Gang" } else { "Basic" };
+        vec![name_cell(object), policy.into(), count.unwrap_or(1).into(), age_cell(cx, object)]
+    }
+}

@@ -1,0 +1,106 @@
+//! Admission for the batch queue: stamps queued pods, and checks the workloads that will create them.
+//!
+//! It runs after all mutating plugins, policies and webhooks, so none of them can forge or remove a stamp. It reads only
+//! the watch cache, and waits for the cache to become current only if something is missing or queues are in use.
+
+mod gangs;
+mod namespaces;
+mod owners;
+mod pod_groups;
+mod pods;
+mod scope;
+mod settings;
+mod workloads;
+
+pub(crate) use pods::follow_rename;
+
+use crate::hooks::HookFuture;
+use orlop_admission::change::{Change, WriteRequest};
+use orlop_admission::context::RequestCx;
+use orlop_admission::target::Target;
+use orlop_apimachinery::Status;
+use orlop_auth::authz::{Attributes, Authorizer, Decision};
+use orlop_cacher::cache::{Cacher, WatchCache};
+use orlop_cacher::status;
+use orlop_registry::{Resource, find};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The types that take part in queueing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Pod,
+    /// An object that can own or group pods.
+    Workload,
+    Namespace,
+}
+
+impl Subject {
+    fn of(row: &Resource) -> Option<Self> {
+        match (&*row.gvr.group, &*row.gvr.resource) {
+            _ if row.custom.is_some() => row.namespaced.then_some(Self::Workload),
+            ("", "pods") => Some(Self::Pod),
+            ("", "namespaces") => Some(Self::Namespace),
+            ("", "replicationcontrollers")
+            | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets")
+            | ("batch", "cronjobs" | "jobs")
+            | ("scheduling.k8s.io", "podgroups") => Some(Self::Workload),
+            _ => None,
+        }
+    }
+}
+
+/// The admission step.
+pub(crate) struct QueueAdmission {
+    cache: Arc<WatchCache>,
+    authorizer: Arc<dyn Authorizer>,
+    namespaces: Option<Arc<Cacher>>,
+    queues: Option<Arc<Cacher>>,
+}
+
+impl QueueAdmission {
+    pub(crate) fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>) -> Self {
+        let cacher = |group, resource| cache.cacher(find(group, "v1", resource)?);
+        let (namespaces, queues) = (cacher("", "namespaces"), cacher("orlop.dev", "batchqueues"));
+        Self { cache, authorizer, namespaces, queues }
+    }
+
+    /// Restores what admission has recorded in an object if the client left it out, as `kubectl replace` does.
+    pub(crate) fn prepare_for_update(
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), Status> {
+        match Subject::of(target.row) {
+            Some(Subject::Pod) => pods::check_stamp(cx, target, new, old),
+            Some(Subject::Workload) => workloads::restore_submitter(new, old),
+            Some(Subject::Namespace) | None => Ok(()),
+        }
+    }
+
+    /// Admits an object after all other changes to it.
+    pub(crate) fn complete<'a>(
+        &'a self,
+        cx: &'a RequestCx,
+        target: &'a Target<'a>,
+        write: &'a WriteRequest<'a>,
+        new: &'a mut Value,
+    ) -> Option<HookFuture<'a, ()>> {
+        Some(match (Subject::of(target.row)?, write.change) {
+            (Subject::Pod, Change::Create) => Box::pin(self.admit_new_pod(cx, target, new)),
+            (Subject::Pod, _) => Box::pin(std::future::ready(self.admit_pod_update(target, write, new))),
+            (Subject::Workload, change) => Box::pin(self.admit_workload(cx, target, change, new)),
+            (Subject::Namespace, change) => Box::pin(self.admit_namespace(cx, target, new, change.old())),
+        })
+    }
+
+    /// Waits until the cache has every write that any master has acknowledged.
+    async fn catch_up(&self) -> Result<(), Status> {
+        self.cache.wait_current().await.map(|_| ()).map_err(|error| status::from_store(&error))
+    }
+
+    async fn may(&self, cx: &RequestCx, attributes: &Attributes<'_>) -> bool {
+        matches!(self.authorizer.authorize(&cx.user, attributes).await, Decision::Allow(_))
+    }
+}
