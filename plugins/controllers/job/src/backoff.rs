@@ -56,7 +56,8 @@ impl Record {
 
 /// Returns the remaining backoff for the index of a failed pod that is being replaced.
 pub(crate) fn remaining_for(replaced: Option<&Pod>, template: &Value, now: i64) -> i64 {
-    replaced.map_or(0, |pod| remaining(all_failures(pod) + 1, finished_at(pod, template), now))
+    let failed = replaced.filter(|pod| !pod.is_requeued());
+    failed.map_or(0, |pod| remaining(all_failures(pod) + 1, finished_at(pod, template), now))
 }
 
 fn remaining(failures: i64, last: i64, now: i64) -> i64 {
@@ -81,7 +82,11 @@ pub(crate) fn counted_failures(pod: &Pod) -> i64 {
 pub(crate) fn annotations(replaced: Option<&Pod>, is_ignored: bool) -> Vec<(&'static str, i64)> {
     let Some(pod) = replaced else { return vec![(FAILURES, 0)] };
     let (counted, ignored) = (counted_failures(pod), pod.number(IGNORED));
-    let (counted, ignored) = if is_ignored { (counted, ignored + 1) } else { (counted + 1, ignored) };
+    let (counted, ignored) = match (pod.is_requeued(), is_ignored) {
+        (true, _) => (counted, ignored),
+        (false, true) => (counted, ignored + 1),
+        (false, false) => (counted + 1, ignored),
+    };
     [(FAILURES, counted), (IGNORED, ignored)]
         .into_iter()
         .filter(|(key, n)| *key == FAILURES || *n > 0)

@@ -1,10 +1,13 @@
 //! The fields of Jobs and their pods that this controller reads.
 
+use crate::backoff::finished_at;
 use crate::policies::{PodFailurePolicy, SuccessPolicy};
 use orlop_sdk::controller::{Meta, Object, now_text, parse_time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// The reason of the condition DisruptionTarget on a pod whose gang was evicted and waits again.
+const REQUEUED: &str = "RequeuedByScheduler";
 /// Keeps a pod until its Job has counted it.
 pub(crate) const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// Label and annotation of the pods of indexed Jobs.
@@ -196,6 +199,27 @@ impl Pod {
     /// waits for it.
     pub(crate) fn has_failed(&self, spec: &Spec) -> bool {
         self.status.phase == "Failed" || !spec.replaces_only_failed() && self.is_terminating()
+    }
+
+    /// Returns the condition with which the scheduler has marked the pod when it evicted the pod's gang.
+    fn requeued(&self) -> Option<&Condition> {
+        let is_requeue =
+            |c: &&Condition| c.kind == "DisruptionTarget" && c.status == "True" && c.reason == REQUEUED;
+        self.status.conditions.iter().find(is_requeue)
+    }
+
+    /// Whether the pod was evicted to wait in its queue again. That is not a failure of the Job.
+    pub(crate) fn is_requeued(&self) -> bool {
+        self.requeued().is_some()
+    }
+
+    /// Whether the pod ended only because it was requeued. A program that handles SIGTERM may exit with code 0 although
+    /// its work is not done.
+    pub(crate) fn was_interrupted(&self, template: &Value) -> bool {
+        let is_earlier = |c: &Condition| {
+            time(c.last_transition_time.as_ref()).is_some_and(|at| finished_at(self, template) < at)
+        };
+        self.metadata.is_being_deleted() && self.requeued().is_some_and(|c| !is_earlier(c))
     }
 
     pub(crate) fn ready(&self) -> Option<&Condition> {

@@ -47,6 +47,9 @@ pub(crate) enum Verdict {
 
 /// The verdict on a failed pod.
 pub(crate) fn verdict(policy: Option<&PodFailurePolicy>, pod: &Pod) -> Verdict {
+    if pod.is_requeued() {
+        return Verdict::Ignore;
+    }
     let rules = policy.map_or(&[][..], |policy| &policy.rules);
     for (i, rule) in rules.iter().enumerate() {
         let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);

@@ -60,6 +60,9 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         return Ok(plan);
     }
     pods.retain(|pod| selector.matches(&pod.metadata.label_pairs()));
+    for pod in pods.iter_mut().filter(|pod| pod.has_succeeded() && pod.was_interrupted(&job.spec.template)) {
+        pod.status.phase = "Failed".into();
+    }
     if job.spec.is_indexed() {
         pods.sort_by_key(Pod::index);
     }
@@ -189,7 +192,7 @@ impl<'a> View<'a> {
         let new: Vec<&Pod> =
             pods.iter().filter(counts).filter(|p| !known.contains(&p.metadata.uid)).collect();
         let succeeded: Vec<&Pod> = new.iter().copied().filter(|p| p.has_succeeded()).collect();
-        let failed: Vec<&Pod> = new.into_iter().filter(|p| p.has_failed(spec)).collect();
+        let failed: Vec<&Pod> = new.into_iter().filter(|p| p.has_failed(spec) && !p.is_requeued()).collect();
         record.note(&succeeded, &failed, &spec.template);
         let policy = spec.pod_failure_policy.as_ref();
         let counted = failed.iter().filter(|p| verdict(policy, p) != Verdict::Ignore).count();

@@ -4,6 +4,7 @@ mod cluster;
 mod endings;
 mod indexed;
 mod interruptions;
+mod requeue;
 
 use cluster::Cluster;
 use serde_json::json;
