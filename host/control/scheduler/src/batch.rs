@@ -124,7 +124,10 @@ impl Batch {
             BatchKind::Usage => {
                 if let Some(account) = self.ledger.stored(&key.1, object, &mut self.resources, now) {
                     self.feeds.iter_mut().for_each(Feed::reset);
-                    self.account_changed(&account, now);
+                    if object.is_none() {
+                        // Without a record, a new leader would charge the pods that have ended again.
+                        self.publish_account(&account);
+                    }
                 }
             }
             BatchKind::Job => self.stored_job(key, object, now),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod actions;
+mod batch;
 mod batched;
 mod choices;
 mod cluster;

@@ -199,7 +199,7 @@ pub(crate) fn summarize(actions: &[Action]) -> Vec<String> {
         Action::Event { pod, reason, message, .. } if *reason == "Preempted" => {
             Some(format!("{} {reason}: {message}", pod.name))
         }
-        Action::Event { .. } => None,
+        Action::Event { .. } | Action::Terminate { .. } | Action::Publish(_) => None,
     };
     actions.iter().filter_map(of).collect()
 }

@@ -1,0 +1,7 @@
+//! The batch queue, with the real engine, scheduler plugins and built-in planner.
+
+mod failures;
+mod gangs;
+mod lab;
+mod properties;
+mod reservations;
