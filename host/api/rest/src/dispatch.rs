@@ -124,6 +124,7 @@ impl Rest {
             admission: admission.clone(),
             quotas,
             hooks,
+            authorizer: authorizer.clone(),
             templates: TemplateCache::default(),
             transactions: transactions.clone(),
         });

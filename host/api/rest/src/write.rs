@@ -23,6 +23,7 @@ use orlop_admission::quota::Quotas;
 use orlop_admission::target::{Target, set_type};
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Object, Status};
+use orlop_auth::authz::{Attributes, Authorizer, Decision, forbidden};
 use orlop_cacher::cache::{Entry, WatchCache};
 use orlop_cacher::status;
 use orlop_registry::{Allocation, GenerationRule, Resource, Row, SubresourceKind};
@@ -53,6 +54,7 @@ pub struct Writer {
     pub(crate) admission: Arc<AdmissionChain>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) hooks: Arc<HookTable>,
+    pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) templates: TemplateCache,
     pub transactions: Arc<Transactions>,
 }
@@ -229,6 +231,7 @@ impl Writer {
                         ),
                     ));
                 }
+                self.authorize_create(cx, target).await?;
                 return self.create_as(cx, target, desired, query).await;
             };
             match self.update_once(cx, target, part, query, transform, entry, fresh).await? {
@@ -244,6 +247,26 @@ impl Writer {
             }
         }
         Err(modified(target))
+    }
+
+    /// The request was authorized as an update or a patch, which does not allow creating the object.
+    async fn authorize_create(&self, cx: &RequestCx, target: &Target<'_>) -> Result<(), Status> {
+        let gvr = &target.row.gvr;
+        let attributes = Attributes {
+            verb: "create",
+            group: &gvr.group,
+            version: &gvr.version,
+            resource: &gvr.resource,
+            namespace: target.namespace,
+            name: target.name,
+            ..Attributes::default()
+        };
+        match self.authorizer.authorize(&cx.user, &attributes).await {
+            Decision::Allow(_) => Ok(()),
+            Decision::Deny(reason) | Decision::NoOpinion(reason) => {
+                Err(forbidden(&cx.user, &attributes, &reason))
+            }
+        }
     }
 
     #[expect(

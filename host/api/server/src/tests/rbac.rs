@@ -219,3 +219,28 @@ fn a_restart_restores_the_default_roles_and_leaves_others_alone() {
         f.get(&format!("{RBAC}/clusterrolebindings/system:basic-user")).await.ok();
     });
 }
+
+#[test]
+fn an_update_that_creates_needs_the_create_permission() {
+    run(async {
+        let f = start().await;
+        let rule = json!({"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["patch", "update"]});
+        f.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": "renew"}, "rules": [rule]}))
+            .await
+            .ok();
+        f.bind("default", "renew", "jane").await;
+        let path = "/apis/coordination.k8s.io/v1/namespaces/default/leases/l";
+        let lease =
+            json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l"}});
+        let headers = [("impersonate-user", "jane"), ("content-type", "application/apply-patch+yaml")];
+        let apply = async || {
+            f.call(Caller::Admin, "PATCH", &format!("{path}?fieldManager=m"), &headers, lease.to_string())
+                .await
+        };
+        for response in [f.r#as("jane", "PUT", path, &lease).await, apply().await] {
+            assert!(response.refused(403).contains("cannot create resource \"leases\""));
+        }
+        f.put(path, &lease).await.ok();
+        apply().await.ok();
+    });
+}
