@@ -11,9 +11,9 @@ use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
 use orlop_apimachinery::Status;
 use orlop_apimachinery::field::{Path, forbidden, invalid};
-use orlop_apimachinery::json::path::flag;
+use orlop_apimachinery::json::path::{flag, items};
 use orlop_apimachinery::status::Cause;
-use orlop_batch::{GANG_SIZE_ANNOTATION, QUEUE_LABEL};
+use orlop_batch::{GANG_SIZE_ANNOTATION, JOB_LABEL, QUEUE_LABEL};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashSet};
 
@@ -160,6 +160,20 @@ impl<'v> Workload<'v> {
     }
 }
 
+/// Admission replaces the label on each new pod, so a controller that selects by it would create pods without end.
+fn check_selector(target: &Target<'_>, workload: &Value) -> Result<(), Status> {
+    let selector = &workload["spec"]["selector"];
+    let is_selected =
+        [selector, &selector["matchLabels"]].iter().any(|labels| labels.get(JOB_LABEL).is_some())
+            || items(selector, &["matchExpressions"]).any(|it| it["key"] == JOB_LABEL);
+    if !is_selected {
+        return Ok(());
+    }
+    let reason = format!("cannot use the label {JOB_LABEL}, which the API server sets on pods; remove it");
+    let error = forbidden(&Path::new("spec").child("selector"), &reason);
+    Err(Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, vec![error]))
+}
+
 /// Kueue's users create suspended jobs, which Kueue resumes. Here it is the pods that wait, so they must be created.
 fn resume_for_kueue(cx: &RequestCx, scope: &Scope<'_>, workload: &mut Value) {
     let root = Source::root(workload);
@@ -187,6 +201,9 @@ impl QueueAdmission {
         let old = change.old();
         if let Change::Update(Part::Status | Part::Field, old) = change {
             return set(new, ANNOTATIONS, SUBMITTER_ANNOTATION, submitter([old]));
+        }
+        if old.is_none() && target.row.custom.is_none() {
+            check_selector(target, new)?;
         }
         let mut scope = Scope::new(self, target.namespace);
         let is_labelled = may_name_queue(&scope, new);

@@ -130,6 +130,11 @@ fn a_stamp_cannot_be_forged_or_changed() {
         says(&resize("3").await.refused(403), "cannot raise the cpu request");
         resize("1").await.ok();
 
+        let mut web = deployment("web");
+        web["spec"]["selector"]["matchLabels"][JOB_LABEL] = "copied".into();
+        web["spec"]["template"]["metadata"]["labels"][JOB_LABEL] = "copied".into();
+        says(&f.post(DEPLOYMENTS, &web).await.refused(422), "which the API server sets");
+
         f.server.set_admission(Arc::new(Forger));
         assert_eq!(stamp(&f.post(PODS, &pod("other")).await.ok()), Value::Null);
         assert_eq!(
