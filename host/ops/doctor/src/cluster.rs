@@ -2,7 +2,7 @@
 
 use crate::nodes::{self, VantagePoint};
 use crate::probe::{ProbeResult, clock};
-use crate::{Report, masters, objects};
+use crate::{Report, batch, masters, objects};
 use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
@@ -209,14 +209,33 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;
     objects::events(&events, Timestamp::now(), report);
     let mut pods = objects::Pods::new(&events, Timestamp::now());
-    match each_pod(client, |pod| pods.observe(pod)).await {
+    match each(client, "/api/v1/pods", "status.phase!%3DSucceeded", |pod| pods.observe(pod)).await {
         Ok(()) => report.mark_examined("pods"),
         Err(error) => report.not_examined.push(format!("pods: {}", ErrorChain(&error))),
     }
     pods.add_findings(report);
+    batch_queue(client, report).await;
 }
 
-/// A page of pods could not be fetched.
+async fn batch_queue(client: &HttpsClient, report: &mut Report) {
+    let mut blocked = batch::BlockedJobs::default();
+    let queues =
+        each(client, "/apis/orlop.dev/v1/batchqueues", "", |queue| batch::queue(queue, report)).await;
+    let jobs =
+        each(client, "/apis/orlop.dev/v1/queuedjobs", "status.phase%3DBlocked", |job| blocked.observe(job))
+            .await;
+    for (resource, result) in [("batchqueues", queues), ("queuedjobs", jobs)] {
+        match result {
+            Ok(()) => report.mark_examined(resource),
+            // Older masters have no batch queue.
+            Err(ListError::Api(error)) if error.is_not_found() => {}
+            Err(error) => report.not_examined.push(format!("{resource}: {}", ErrorChain(&error))),
+        }
+    }
+    blocked.add_findings(report);
+}
+
+/// A page of a list could not be fetched.
 #[derive(Debug, thiserror::Error)]
 enum ListError {
     #[error(transparent)]
@@ -225,12 +244,16 @@ enum ListError {
     Json(#[from] serde_json::Error),
 }
 
-/// Visits the pods page by page, because a large cluster's pods do not fit in one response.
-async fn each_pod(client: &HttpsClient, mut observe: impl FnMut(&Value)) -> Result<(), ListError> {
+/// Visits objects page by page, because those of a large cluster do not fit in one response. `fields` is percent-encoded.
+async fn each(
+    client: &HttpsClient,
+    collection: &str,
+    fields: &str,
+    mut observe: impl FnMut(&Value),
+) -> Result<(), ListError> {
     let mut token = String::new();
     loop {
-        let path =
-            format!("/api/v1/pods?fieldSelector=status.phase!%3DSucceeded&limit=1000&continue={token}");
+        let path = format!("{collection}?fieldSelector={fields}&limit=1000&continue={token}");
         let page = client.raw(Method::GET, &path, Bytes::new()).await?;
         let page: Value = serde_json::from_slice(&page)?;
         items(&page["items"]).for_each(&mut observe);

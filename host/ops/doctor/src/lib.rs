@@ -4,6 +4,7 @@
 //! directory. It then probes the other masters, and finally queries the API if that responds.
 #![forbid(unsafe_code)]
 
+mod batch;
 mod cluster;
 mod exits;
 mod finding;

@@ -199,6 +199,10 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
             "its node is unreachable, or a finalizer blocks it",
         ));
     }
+    // A pod in a batch queue is `Unschedulable` even while it has a reservation. Its QueuedJob shows whether it is blocked.
+    if pod["spec"]["nodeName"].is_null() && pod["metadata"]["labels"][orlop_batch::JOB_LABEL].is_string() {
+        return None;
+    }
     if scheduled["status"] == "False" && scheduled["reason"] != "SchedulingGated" {
         return Some((
             "pod-unschedulable",
@@ -303,6 +307,20 @@ mod tests {
         pods.add_findings(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
         assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);
+    }
+
+    #[test]
+    fn waiting_in_a_batch_queue_is_not_a_problem() {
+        let unscheduled = |reason| json!([{"type": "PodScheduled", "status": "False", "reason": reason}]);
+        for conditions in [unscheduled("Queued"), unscheduled("Unschedulable"), json!([])] {
+            let mut waiting = json!({
+                "metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"},
+                "status": {"phase": "Pending", "conditions": conditions},
+            });
+            assert!(pod(&waiting, None, Timestamp::now()).is_some());
+            waiting["metadata"]["labels"] = json!({orlop_batch::JOB_LABEL: "train"});
+            assert_eq!(pod(&waiting, None, Timestamp::now()), None);
+        }
     }
 
     #[test]
