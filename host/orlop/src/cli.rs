@@ -19,6 +19,7 @@ pub(crate) mod login;
 pub(crate) mod master;
 pub(crate) mod plugin;
 mod prompt;
+pub(crate) mod queue;
 pub(crate) mod rejoin;
 pub(crate) mod request_header;
 pub(crate) mod reset;
@@ -28,6 +29,7 @@ pub(crate) mod simulate;
 pub(crate) mod store;
 pub(crate) mod supervisor;
 pub(crate) mod telemetry;
+mod terminal;
 pub(crate) mod token;
 pub(crate) mod upgrade;
 pub(crate) mod version;
@@ -72,6 +74,9 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Explain why a pod is pending, why it is on its node, or why it is not running
     Why(why::WhyArgs),
+    /// List, explain, hold and cancel batch jobs, and report the usage of queues
+    #[command(subcommand)]
+    Queue(queue::QueueCommand),
     /// Create, change and remove a cluster over SSH
     Cluster(cluster::ClusterArgs),
     /// Upgrade the hosts of a cluster over SSH, one at a time

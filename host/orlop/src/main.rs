@@ -58,6 +58,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Dashboard(args) => cli::dashboard::run(&args),
         cli::Command::Doctor(args) => return cli::doctor::run(&args),
         cli::Command::Why(args) => cli::why::run(&args),
+        cli::Command::Queue(command) => cli::queue::run(&command),
         cli::Command::Simulate(args) => cli::simulate::run(&args),
         cli::Command::Cluster(args) => cli::cluster::run(&args),
         cli::Command::Upgrade(args) => cli::upgrade::run(&args),

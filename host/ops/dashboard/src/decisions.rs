@@ -4,6 +4,7 @@
 //! A user needs permission to get the pod. Without permission to list Nodes, the user sees amounts and counts, but no
 //! node other than the pod's own, and only the plugins' reasons that the pod's condition also reports.
 
+mod batch;
 mod explanation;
 mod fit;
 mod masters;
@@ -14,6 +15,7 @@ mod scheduling;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use explanation::counted;
 pub use explanation::{Explanation, explain_from_status};
 
 use crate::{Options, UserRequest, status};

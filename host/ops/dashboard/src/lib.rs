@@ -9,6 +9,7 @@ mod decisions;
 mod files;
 mod modules;
 mod overview;
+pub mod queues;
 mod replay;
 mod search;
 mod simulate;
@@ -71,6 +72,7 @@ struct Dashboard {
     options: Options,
     tallies: overview::Tallies,
     searches: Semaphore,
+    plans: Semaphore,
     replays: Semaphore,
 }
 
@@ -82,6 +84,7 @@ pub fn serve(api: &Arc<ApiServer>, options: Options) {
         options,
         tallies: overview::Tallies::default(),
         searches: Semaphore::new(2),
+        plans: Semaphore::new(1),
         replays: Semaphore::new(1),
     }));
 }
@@ -158,6 +161,10 @@ impl Pages for Dashboard {
             (&Method::GET, "search") => {
                 let _turn = self.searches.acquire().await;
                 search::answer(&user_request).await
+            }
+            (&Method::GET, "queues") => {
+                let _turn = self.plans.acquire().await;
+                queues::page::answer(&user_request).await
             }
             (&Method::GET, "decisions") => decisions::answer(&user_request, &self.options).await,
             (&Method::GET, "why") => decisions::why(&user_request, &self.options).await,

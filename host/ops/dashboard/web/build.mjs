@@ -10,7 +10,7 @@ run("prettier", onlyChecks ? "--check" : "--write", "--log-level=warn", "src", "
 run("tsc");
 
 const libraries = new Set();
-async function bundle(entry) {
+async function bundle(entry, options) {
   const { outputFiles, metafile } = await build({
     entryPoints: [entry],
     bundle: true,
@@ -19,12 +19,25 @@ async function bundle(entry) {
     metafile: true,
     legalComments: "none",
     target: "es2022",
+    ...options,
   });
   for (const input of Object.keys(metafile.inputs)) libraries.add(input.match(/^node_modules\/(@[^/]+\/)?[^/]+/)?.[0]);
   return outputFiles[0].text.trim();
 }
 
-// The page is one file, so the first view needs one request. The editor and the terminal are loaded on demand.
+/** Lets a page that is loaded on demand use the main bundle's Preact and components. See src/shared.ts. */
+const shared = {
+  name: "shared",
+  setup(build) {
+    build.onResolve({ filter: /^(\.\.\/shared|preact\/jsx-runtime)$/ }, () => ({ path: "main", namespace: "shared" }));
+    build.onResolve({ filter: /^(\.\.\/|preact)/ }, ({ path }) => ({
+      errors: [{ text: `import ${path} through ../shared` }],
+    }));
+    build.onLoad({ filter: /./, namespace: "shared" }, () => ({ contents: 'module.exports = window["orlop-shared"]' }));
+  },
+};
+
+// The page is one file, so the first view needs one request. The other scripts are loaded on demand.
 const [style, script] = [await bundle("src/style.css"), await bundle("src/main.tsx")];
 const files = {
   "index.html": readFileSync("src/index.html", "utf8")
@@ -32,6 +45,10 @@ const files = {
     .replace("<script></script>", () => `<script>${script}</script>`),
   "editor.js": await bundle("src/editor/editor.ts"),
   "terminal.js": await bundle("src/terminal.ts"),
+  "queues.js": await bundle("src/queues/queues.tsx", {
+    plugins: [shared],
+    define: { STYLE: JSON.stringify(await bundle("src/queues/style.css")) },
+  }),
 };
 files["licenses.txt"] = [...libraries]
   .filter(Boolean)

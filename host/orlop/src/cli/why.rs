@@ -2,14 +2,13 @@
 
 mod text;
 
-use super::{ApiAccess, block_on};
+use super::{ApiAccess, block_on, terminal};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::Reason;
 use orlop_client::{ApiError, HttpsClient};
 use serde_json::Value;
-use std::io::Write;
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -46,14 +45,10 @@ pub(crate) fn run(args: &WhyArgs) -> Result<()> {
         check_name("namespace", &namespace)?;
         fetch(&kubeconfigs.https_client().await?, &namespace, name).await
     })?;
-    let output = match args.output {
+    terminal::print(&match args.output {
         Format::Text => text::render(&explanation, jiff::Timestamp::now()),
-        Format::Json => serde_json::to_string_pretty(&explanation)? + "\n",
-    };
-    match std::io::stdout().write_all(output.as_bytes()) {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        written => Ok(written?),
-    }
+        Format::Json => terminal::json(&explanation)?,
+    })
 }
 
 /// Accepts `NAME`, and `pod/NAME` as kubectl prints it.
@@ -67,7 +62,7 @@ fn pod_name(argument: &str) -> Result<&str> {
     Ok(name)
 }
 
-fn check_name(kind: &str, name: &str) -> Result<()> {
+pub(super) fn check_name(kind: &str, name: &str) -> Result<()> {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     ensure!(
         name.len() <= 253

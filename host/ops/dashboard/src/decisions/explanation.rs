@@ -3,7 +3,7 @@
 use super::fit::Fit;
 use super::placement::Placement;
 use super::related::Event;
-use super::{PODS, placement, related, runtime, scheduling};
+use super::{PODS, batch, placement, related, runtime, scheduling};
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_client::{ApiClient, ApiError, ResourceRef};
 use orlop_scheduler::decisions::{SchedulingState, Wait};
@@ -20,6 +20,8 @@ pub(super) enum State {
     Gated,
     /// It waits for its next attempt.
     Queued,
+    /// It waits for the planner to start its QueuedJob.
+    InBatchQueue,
     Unschedulable,
     /// It waits for the victims of its preemption to terminate.
     Nominated,
@@ -50,6 +52,9 @@ pub struct Explanation {
     pub(super) hints: Vec<String>,
     /// The pod's node, or the one that is reserved or nominated for it.
     pub(super) node: Option<String>,
+    /// The name of its QueuedJob, if it was submitted to a batch queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) queued_job: Option<String>,
     pub(super) sees_nodes: bool,
     pub(super) fit: Option<Fit>,
     pub(super) waiting: Vec<Wait>,
@@ -90,6 +95,7 @@ pub async fn explain_from_status(
 /// `client` acts as the user.
 pub(super) async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) -> Explanation {
     let mut explanation = of_pod(pod, view);
+    batch::add(client, pod, &mut explanation).await;
     related::add(client, pod, &mut explanation).await;
     explanation
 }
@@ -118,7 +124,7 @@ pub(super) fn condition<'v>(object: &'v Value, kind: &str) -> &'v Value {
 }
 
 /// Formats a number with its noun, such as `2 nodes`.
-pub(super) fn counted(number: impl Into<i64>, noun: &str) -> String {
+pub(crate) fn counted(number: impl Into<i64>, noun: &str) -> String {
     match number.into() {
         1 => format!("1 {noun}"),
         number => format!("{number} {noun}s"),

@@ -143,6 +143,8 @@ fn pod(object: &Object) -> Judged {
             unplaced,
             status.init_container_statuses.iter().chain(&status.container_statuses).find_map(stuck),
         ) {
+            // A pod in a batch queue is `Unschedulable` even while it has a reservation.
+            (Some(_), _) if object.label(orlop_batch::JOB_LABEL).is_some() => healthy("Queued"),
             (Some(condition), _) => ill("Unschedulable", &condition.message),
             (None, Some(why)) => ill("Failing", &why),
             (None, None) if phase == "Running" => ill("Not ready", ""),
@@ -248,6 +250,11 @@ mod tests {
         ] {
             let object = Object::from_value(&json!({"metadata": {"name": "p"}, "status": status})).unwrap();
             assert_eq!(pod(&object), wanted, "{status}");
+        }
+        for reason in ["Queued", "Unschedulable"] {
+            let metadata = json!({"name": "p", "labels": {orlop_batch::JOB_LABEL: "train"}});
+            let queued = json!({"metadata": metadata, "status": {"conditions": unplaced(reason)}});
+            assert_eq!(pod(&Object::from_value(&queued).unwrap()), healthy("Queued"));
         }
     }
 

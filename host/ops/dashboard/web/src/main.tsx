@@ -1,7 +1,7 @@
 // The page layout and the router.
 import { render } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
-import { call, hasCode, request, token, type Json } from "./api";
+import { call, hasCode, load, request, token, type Json } from "./api";
 import { useAnswer } from "./live";
 import { Create } from "./pages/edit";
 import { Kinds, List } from "./pages/list";
@@ -9,8 +9,10 @@ import { Login } from "./pages/login";
 import { ObjectPage } from "./pages/object";
 import { Overview } from "./pages/overview";
 import { Search } from "./pages/search";
+import type { QueuesPage } from "./queues/queues";
 import { find, listPage, MENU, objectPage, ofKind } from "./resources";
 import { arrive, logOut } from "./session";
+import * as shared from "./shared";
 import { forgetLogin, offerLogin } from "./tabs";
 import { Dialog, Head, Icon, Loaded, Problem, Told, useEvent } from "./ui";
 
@@ -18,6 +20,7 @@ const GO: Record<string, [string, string]> = {
   o: ["Overview", "#/"],
   p: ["Pods", "#/core/pods"],
   d: ["Deployments", "#/apps/deployments"],
+  q: ["Queues", "#/queues"],
   s: ["Services", "#/core/services"],
   n: ["Nodes", "#/core/nodes"],
   e: ["Events", "#/core/events"],
@@ -31,6 +34,11 @@ const Failed = ({ error }: { error: Error }) => (
     <Problem error={error} />
   </>
 );
+
+const Queues: QueuesPage = (props) => {
+  const { value: Lazy, error } = useAnswer([], () => load<QueuesPage>("queues"));
+  return error ? <Failed error={error} /> : Lazy ? <Lazy {...props} /> : <Head title="Queues" />;
+};
 
 function Page({ address, namespace }: { address: string; namespace: string }) {
   const [path, search] = address.split("?");
@@ -48,6 +56,8 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
   if (!group) return <Overview namespace={namespace} />;
   if (group === "create") return <Create namespace={namespace || "default"} />;
   if (group === "kinds") return <Kinds />;
+  if (group === "queues")
+    return <Queues key={namespace + search} query={query} namespace={query.namespace ?? namespace} />;
   if (found.error) return <Failed error={found.error} />;
   return (
     <Loaded live={found}>
@@ -228,6 +238,7 @@ function Frame({ user }: { user?: Json }) {
           <div role="group" aria-label={title}>
             <p aria-hidden="true">{title}</p>
             {resources.map((resource) => item(listPage(resource), resource.title))}
+            {title === "Workloads" && item("#/queues", "Queues")}
           </div>
         ))}
         {item("#/kinds", "All kinds")}
@@ -267,6 +278,7 @@ function App({ failure }: { failure?: Error }) {
   return user || token() ? <Frame user={user} /> : null;
 }
 
+Object.assign(window, { "orlop-shared": shared });
 if (localStorage.theme) document.documentElement.dataset.theme = localStorage.theme;
 const start = (failure?: Error) => render(<App failure={failure} />, document.getElementById("app")!);
 arrive().then(() => start(), start);

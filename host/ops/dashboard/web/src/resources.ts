@@ -48,6 +48,7 @@ const KNOWN = [
   of("v1/limitranges", "LimitRange", "LimitRanges"),
   of("apps/v1/replicasets", "ReplicaSet", "ReplicaSets"),
   of("apps/v1/controllerrevisions", "ControllerRevision", "ControllerRevisions"),
+  of("orlop.dev/v1/queuedjobs", "QueuedJob", "QueuedJobs"),
   of("orlop.dev/v1/pluginrevisions", "PluginRevision", "PluginRevisions", false),
 ];
 
@@ -110,6 +111,10 @@ export const listPage = ({ group, name }: Named, query?: Query) => withQuery(`#/
 
 export const objectPage = (resource: Named, { namespace, name }: Json, tab = "") =>
   `${listPage(resource)}/${namespace || "-"}/${encodeURIComponent(name)}${tab && `/${tab}`}`;
+
+/** The Queues page, with the explanation of a QueuedJob. */
+export const planPage = (namespace: string, job: string) =>
+  withQuery("#/queues", { namespace, job: `${namespace}/${job}` });
 
 /** The page of the object that an Event or an owner reference refers to. */
 export const referencePage = ({ apiVersion = "v1", kind, name, namespace }: Json) =>

@@ -1,13 +1,11 @@
 //! Renders an explanation for a terminal. It reads JSON, so that it also shows the states of newer servers.
 
+use crate::cli::terminal::{Block, join, printable, table};
 use jiff::Timestamp;
 use orlop_apimachinery::duration::GoDuration;
 use orlop_apimachinery::json::pointer::{items, number, text};
 use serde_json::Value;
 use std::time::Duration;
-
-/// A paragraph or table, as lines.
-type Block = Vec<String>;
 
 pub(super) fn render(why: &Value, now: Timestamp) -> String {
     let lines = |pointer| items(why, pointer).filter_map(Value::as_str).map(printable).collect::<Block>();
@@ -21,8 +19,7 @@ pub(super) fn render(why: &Value, now: Timestamp) -> String {
         events(why, now),
         lines("/hints"),
     ];
-    let blocks = blocks.iter().filter(|block| !block.is_empty()).map(|block| block.join("\n") + "\n");
-    blocks.collect::<Vec<_>>().join("\n")
+    join(&blocks)
 }
 
 fn reasons(why: &Value) -> Block {
@@ -77,30 +74,6 @@ fn events(why: &Value, now: Timestamp) -> Block {
             .collect()
     };
     table(&["LAST SEEN", "OBJECT", "EVENT", "MESSAGE"], items(why, "/events").map(row).collect())
-}
-
-/// Aligns the columns. A table without rows has no lines.
-fn table(head: &[&str], mut rows: Vec<Vec<String>>) -> Block {
-    if rows.is_empty() {
-        return Block::new();
-    }
-    rows.insert(0, head.iter().map(ToString::to_string).collect());
-    let width = |at: usize| rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..head.len()).filter_map(width).collect();
-    let line = |row: &Vec<String>| {
-        let padded =
-            |(cell, width): (&String, &usize)| cell.clone() + &" ".repeat(width - cell.chars().count() + 3);
-        printable(&row.iter().zip(&widths).map(padded).collect::<String>()).trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
-}
-
-/// Messages come from plugins, containers and other users, and must not control the terminal.
-fn printable(text: &str) -> String {
-    text.replace(
-        |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'),
-        " ",
-    )
 }
 
 #[cfg(test)]

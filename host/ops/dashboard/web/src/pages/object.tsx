@@ -40,7 +40,9 @@ function tabs(shown: Shown): Record<string, [string, () => ComponentChildren]> {
     ...(selection.labels && { logs: ["Logs", () => <LogsOfPods selection={selection} />] }),
     ...(isKnown(resource, ...ROLLED) && { history: ["History", () => <History {...shown} />] }),
     ...(isPlugin &&
-      /^scheduler$/i.test(object.status?.kind) && { simulate: ["Simulate", () => <Simulate plugin={object} />] }),
+      /^(scheduler|planner)$/i.test(object.status?.kind) && {
+        simulate: ["Simulate", () => <Simulate plugin={object} />],
+      }),
     ...(isPlugin && {
       replay: ["Replay", () => <Replay plugin={object} />],
       logs: ["Log", () => <PluginLog plugin={object} />],

@@ -84,7 +84,7 @@ const Figure = ({ name, value }: Json) => (
 
 const micros = (times: Json) => times?.p99 > 0 && `${number(times.mean)} µs mean, p99 ${number(times.p99)} µs`;
 
-function Trial({ title, figures }: Json) {
+function Trial({ title, figures, isPlanner }: Json) {
   const { revision, compared, differences, percent, requests, failures, differencesAt = {}, examples = [] } = figures;
   const share = compared > 0 ? ` (${((100 * differences) / compared).toFixed(1)} %)` : "";
   const at = ([hook, { inputs, nodes }]: [string, Json]) => (
@@ -94,7 +94,7 @@ function Trial({ title, figures }: Json) {
     </span>
   );
   const facts = {
-    "Compared with": figures.comparedWith === "nothing" && "no plugin",
+    "Compared with": figures.comparedWith === "nothing" ? "no plugin" : figures.comparedWith,
     "Differences at": Object.entries(differencesAt ?? {}).map(at),
     "Not compared": figures.notCompared?.join(", "),
     "Dropped under load": figures.dropped || undefined,
@@ -104,8 +104,10 @@ function Trial({ title, figures }: Json) {
   return (
     <Card title={`${title}: revision ${revision}`}>
       <div class="tiles">
-        {compared !== undefined && <Figure name="Decisions compared" value={compared} />}
-        {compared !== undefined && <Figure name="Different decisions" value={number(differences) + share} />}
+        {compared !== undefined && <Figure name={`${isPlanner ? "Passes" : "Decisions"} compared`} value={compared} />}
+        {compared !== undefined && (
+          <Figure name={`Different ${isPlanner ? "passes" : "decisions"}`} value={number(differences) + share} />
+        )}
         {percent !== undefined && <Figure name="Canary share" value={`${percent} %`} />}
         {percent !== undefined && <Figure name="Decisions" value={requests} />}
         <Figure name="Failures" value={failures} />
@@ -130,9 +132,11 @@ export function Plugin({ plugin }: { plugin: Json }) {
   const { spec, status = {} } = plugin;
   const { change, error } = useChange(plugin);
   const revisions = useRevisions(plugin);
+  const isPlanner = status.kind === "planner";
   const facts = {
     Plugin: status.plugin,
     Kind: status.kind,
+    Plan: isPlanner && <a href="#/queues">Queues</a>,
     Source: spec.source?.builtin ? "built in" : (spec.source?.image ?? spec.source?.file ?? "inline"),
     Profiles: status.profiles && (status.profiles.join(", ") || `none: orlop plugin enable ${plugin.metadata.name}`),
     Failures: status.failures,
@@ -144,7 +148,7 @@ export function Plugin({ plugin }: { plugin: Json }) {
         <Facts of={facts} />
       </div>
       {status.canary && <Trial title="Canary" figures={status.canary} />}
-      {status.shadow && <Trial title="Shadow" figures={status.shadow} />}
+      {status.shadow && <Trial title="Shadow" figures={status.shadow} isPlanner={isPlanner} />}
       <Card title="Revisions">
         <Problem error={error} />
         <Loaded live={revisions}>

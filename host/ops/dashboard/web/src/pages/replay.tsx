@@ -38,7 +38,7 @@ export function Replay({ plugin }: { plugin: Json }) {
     }
     if (!count)
       throw new Error(
-        "No calls were recorded. Scheduler plugins and controllers are called only on the master that holds their Lease.",
+        "No calls were recorded. Scheduler plugins, planners and controllers are called only on the master that holds their Lease.",
       );
     setRecording(await packed(new Blob(all)));
   };

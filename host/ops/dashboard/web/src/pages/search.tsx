@@ -12,11 +12,12 @@ export function Search({ namespace, onClose }: { namespace: string; onClose: () 
     await sleep(150);
     return q ? call("api/search", { query: { q, namespace }, signal }) : undefined;
   });
-  const pages = Object.values(MENU)
-    .flat()
-    .filter(({ title }) => q && title.toLowerCase().startsWith(q.toLowerCase()));
+  const lists = Object.values(MENU).flatMap((group) =>
+    group.map((resource) => ({ kind: "List", name: resource.title, href: listPage(resource) })),
+  );
+  const pages = [...lists, { kind: "Page", name: "Queues", href: "#/queues" }];
   const found: Json[] = [
-    ...pages.map((resource) => ({ kind: "List", name: resource.title, href: listPage(resource) })),
+    ...pages.filter(({ name }) => q && name.toLowerCase().startsWith(q.toLowerCase())),
     ...(value?.items ?? []).map((o: Json) => ({ ...o, href: objectPage({ group: o.group, name: o.resource }, o) })),
   ];
   const go = (at: number) => {

@@ -1,4 +1,4 @@
-// Simulates the cluster's history with another revision of a scheduler plugin, or without the plugin.
+// Simulates the cluster's history with another revision of a scheduler plugin or planner, or without the plugin.
 import { useState } from "preact/hooks";
 import { call, type Json, type Query } from "../api";
 import { useAnswer } from "../live";
@@ -43,6 +43,7 @@ function Report({ report: { summary, remarks, variants, metrics } }: Json) {
 export function Simulate({ plugin }: { plugin: Json }) {
   const { activeRevision, candidateRevision, profiles } = plugin.status;
   const revisions = useRevisions(plugin);
+  const isPlanner = plugin.status.kind === "planner";
   const isDeciding = activeRevision > 0 && profiles?.length > 0;
   const [picked, pick] = useState<string>();
   const choice = picked ?? String(candidateRevision || (isDeciding ? WITHOUT : activeRevision));
@@ -64,8 +65,9 @@ export function Simulate({ plugin }: { plugin: Json }) {
     <>
       <Card title="Simulate">
         <p class="muted">
-          Runs the scheduler twice over the cluster's recorded pods, in virtual time: as it is configured now, and with
-          your change in every profile. It changes nothing in the cluster.
+          Runs the scheduler twice over the cluster's recorded pods, in virtual time: as it is configured now, and with{" "}
+          {isPlanner ? "this planner for the queued pods" : "your change in every profile"}. It changes nothing in the
+          cluster.
         </p>
         <Loaded live={revisions}>
           {(all) => (
@@ -91,17 +93,19 @@ export function Simulate({ plugin }: { plugin: Json }) {
                   ))}
                 </select>
               </label>
-              <label class="field">
-                Weight
-                <input
-                  name="weight"
-                  type="number"
-                  min={1}
-                  max={1_000_000}
-                  placeholder="Optional"
-                  disabled={choice === WITHOUT}
-                />
-              </label>
+              {!isPlanner && (
+                <label class="field">
+                  Weight
+                  <input
+                    name="weight"
+                    type="number"
+                    min={1}
+                    max={1_000_000}
+                    placeholder="Optional"
+                    disabled={choice === WITHOUT}
+                  />
+                </label>
+              )}
               <button class={isRunning ? "" : "primary"}>{isRunning ? "Cancel" : "Simulate"}</button>
             </form>
           )}

@@ -2,8 +2,9 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { call, type Json } from "../api";
+import { useAnswer } from "../live";
 import { amounts, amountText } from "../quantity";
-import { isKnown, known, listPage, objectPage, referencePage } from "../resources";
+import { isKnown, known, listPage, objectPage, pathOf, planPage, referencePage } from "../resources";
 import { Age, Badge, Card, Facts, Problem, Table, useWork } from "../ui";
 import { Events } from "./events";
 import { Fields, usePrinted } from "./fields";
@@ -198,6 +199,20 @@ export const EventsOf = ({ object: { metadata } }: { object: Json }) => (
   />
 );
 
+const JOB_LABEL = "orlop.dev/queued-job";
+
+/** The name of the QueuedJob of a pod or Job. Only its pods show it, because a Job's namespace or owner can choose the queue. */
+function useQueuedJob(shown: Shown): string | undefined {
+  const { resource, object } = shown;
+  const isActive = isKnown(resource, "jobs") && object.status?.active > 0;
+  const { value } = useAnswer([isActive], async (signal) => {
+    const query = { labelSelector: `${podsOf(shown)},${JOB_LABEL}`, limit: 1 };
+    return isActive ? (await call(pathOf(known("pods"), object.metadata.namespace), { query, signal })).items[0] : null;
+  });
+  if (isKnown(resource, "queuedjobs")) return object.metadata.name;
+  return (isKnown(resource, "pods") ? object : value)?.metadata.labels?.[JOB_LABEL];
+}
+
 export function Summary(shown: Shown) {
   const { resource, object } = shown;
   const { namespace, name, labels, ownerReferences, creationTimestamp } = object.metadata;
@@ -206,8 +221,10 @@ export function Summary(shown: Shown) {
   const pods = isNode ? { fields: `spec.nodeName=${name}` } : podsOf(shown) && { namespace, labels: podsOf(shown) };
   const own = particulars(shown);
   const printed = usePrinted(own ? undefined : shown);
+  const queuedJob = useQueuedJob(shown);
   const facts = {
     ...(own ?? printed),
+    "Batch queue": queuedJob && <a href={planPage(namespace, queuedJob)}>Show in the plan</a>,
     Age: <Age since={creationTimestamp} />,
     Owner: ownerReferences?.map((owner: Json) => (
       <a href={referencePage({ ...owner, namespace })}>

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
 import { useAnswer, usePolled } from "../live";
-import { known, objectPage } from "../resources";
+import { known, objectPage, planPage } from "../resources";
 import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
 
 const PAGE = 25;
@@ -93,16 +93,19 @@ function Matrix({ verdicts, chosen, label }: Json) {
 const TITLES: Record<string, string> = {
   Unschedulable: "Why no node fits",
   Waiting: "Waiting for a plugin",
+  InBatchQueue: "Waiting in a queue",
   Gated: "Waiting for scheduling gates",
   Nominated: "Waiting for preemption",
 };
 
-const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code>{part}</code> : part));
+export const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code>{part}</code> : part));
 
 /** The server writes the sentences, and omits the names of nodes that the user cannot list. */
-function Explanation({ why: { state, summary, details, hints, fit, events } }: Json) {
+function Explanation({ why: { state, summary, details, hints, fit, events, namespace, queuedJob } }: Json) {
   return (
-    <Card title={TITLES[state] ?? "Status"}>
+    <Card
+      title={TITLES[state] ?? "Status"}
+      side={queuedJob && <a href={planPage(namespace, queuedJob)}>Show in the plan</a>}>
       <p class="lead">{withCode(summary)}</p>
       {details.map((text: string) => (
         <p>{withCode(text)}</p>

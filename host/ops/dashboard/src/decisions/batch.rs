@@ -1,0 +1,80 @@
+//! Explains a pod that was submitted to a batch queue, from its QueuedJob. Everything is read as the user.
+
+use super::explanation::{Explanation, State, condition, sentence};
+use super::scheduling;
+use crate::queues::{Advice, Job, QueueTree};
+use jiff::Timestamp;
+use orlop_apimachinery::json::pointer::{list, text};
+use orlop_batch::{BATCH_QUEUES, JOB_LABEL, QUEUED_JOBS, reason};
+use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use serde_json::Value;
+
+pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
+    let Some(name) = pod["metadata"]["labels"][JOB_LABEL].as_str() else { return };
+    explanation.queued_job = Some(name.to_owned());
+    if !is_in_queue(pod, explanation) {
+        return;
+    }
+    let job = client.get(ResourceRef::new(&QUEUED_JOBS, &explanation.namespace, name)).await;
+    let job = job.ok().and_then(|job| job.parse().ok());
+    let queues = client.list(&BATCH_QUEUES, &ListOptions::default()).await.map(|list| list.items);
+    let tree = QueueTree::new(queues.iter().flatten().filter_map(|queue| queue.parse().ok()));
+    explain(pod, job.as_ref(), &tree, Timestamp::now(), explanation);
+}
+
+/// Returns whether the planner is what the pod waits for.
+fn is_in_queue(pod: &Value, explanation: &Explanation) -> bool {
+    scheduling::is_pending(pod)
+        && list(pod, "/spec/schedulingGates").is_empty()
+        && !matches!(explanation.state, State::Waiting | State::Binding)
+}
+
+/// Replaces the explanation, which describes the scheduler's ordinary queue. Without the job, it uses the pod's condition.
+fn explain(pod: &Value, job: Option<&Job>, tree: &QueueTree, now: Timestamp, explanation: &mut Explanation) {
+    let scheduled = condition(pod, "PodScheduled");
+    let advice = match job {
+        Some(job) => {
+            let mut advice = Advice::new(job, tree, now);
+            advice.details.insert(0, format!("The pod belongs to the QueuedJob {}.", job.name));
+            advice
+        }
+        None if scheduled["reason"] == reason::QUEUED => Advice {
+            summary: sentence("The pod waits in a batch queue", text(scheduled, "/message")),
+            details: vec!["Its QueuedJob does not exist yet, or you may not read it.".to_owned()],
+            hints: Vec::new(),
+        },
+        None => return,
+    };
+    explanation.conclude(State::InBatchQueue, advice.summary);
+    (explanation.details, explanation.hints) = (advice.details, advice.hints);
+    (explanation.fit, explanation.node) = (None, None);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::explanation::{SchedulerView, of_pod};
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_queued_pod_is_explained_by_its_job_or_else_its_condition() {
+        let scheduled =
+            json!({"type": "PodScheduled", "status": "False", "reason": "Queued", "message": "in gpu"});
+        let pod = json!({"spec": {}, "status": {"conditions": [scheduled]}});
+        let stored = json!({"metadata": {"name": "train"}, "status": {"queue": "gpu", "position": 3}});
+        let job: Job = serde_json::from_value(stored).unwrap();
+        for (job, summary) in [
+            (Some(&job), "The job waits in the queue gpu at position 3."),
+            (None, "The pod waits in a batch queue: in gpu."),
+        ] {
+            let mut explanation = of_pod(&pod, &SchedulerView::default());
+            assert!(is_in_queue(&pod, &explanation));
+            explain(&pod, job, &QueueTree::default(), Timestamp::UNIX_EPOCH, &mut explanation);
+            assert_eq!((explanation.state, &*explanation.summary), (State::InBatchQueue, summary));
+            assert!(!explanation.details.concat().contains("could not be queried"));
+        }
+        for spec in [json!({"nodeName": "n"}), json!({"schedulingGates": [{"name": "g"}]})] {
+            assert!(!is_in_queue(&json!({"spec": spec}), &Explanation::default()));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! A QueuedJob, and its place in the plan.
+
+use jiff::{SignedDuration, Timestamp};
+use orlop_batch::{JobPhase, JobSpec, JobStatus};
+use serde::{Deserialize, Serialize};
+
+/// A QueuedJob. It deserializes from the API's object, and serializes to one flat object.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Stored")]
+pub struct Job {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// `spec.hold`
+    pub hold: bool,
+    /// Its status.
+    #[serde(flatten)]
+    pub status: JobStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stored {
+    metadata: Metadata,
+    spec: JobSpec,
+    status: JobStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Metadata {
+    namespace: String,
+    pub(super) name: String,
+}
+
+impl From<Stored> for Job {
+    fn from(Stored { metadata, spec, status }: Stored) -> Self {
+        Self { namespace: metadata.namespace, name: metadata.name, hold: spec.hold, status }
+    }
+}
+
+impl Job {
+    /// Returns a key for the order of the plan: running jobs by start time, waiting jobs by position, and then the jobs
+    /// that cannot start. The planner gives positions only to the front of a long queue; the others follow by age.
+    #[must_use]
+    pub fn plan_order(&self) -> impl Ord + '_ {
+        let status = &self.status;
+        let (rank, position, since) = match status.phase {
+            JobPhase::Terminating => (0, None, status.start_time),
+            JobPhase::Running => (1, None, status.start_time),
+            JobPhase::Waiting => (2, status.position, status.submit_time),
+            JobPhase::Held => (3, None, status.submit_time),
+            JobPhase::Blocked => (4, None, status.submit_time),
+            JobPhase::Finished => (5, None, status.submit_time),
+        };
+        (rank, position.unwrap_or(u32::MAX), since.unwrap_or(Timestamp::MAX), &self.namespace, &self.name)
+    }
+
+    /// Returns when its oldest running group reaches the time limit.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Timestamp> {
+        let limit = SignedDuration::from_millis(self.status.time_limit?.0.try_into().ok()?);
+        self.status.start_time?.checked_add(limit).ok()
+    }
+
+    /// Returns its owner as `KIND/NAME`, or an empty string.
+    #[must_use]
+    pub fn owner(&self) -> String {
+        let owner = &self.status.owner;
+        if owner.kind.is_empty() { String::new() } else { format!("{}/{}", owner.kind, owner.name) }
+    }
+}

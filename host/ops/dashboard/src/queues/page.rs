@@ -1,0 +1,132 @@
+//! The data of the Queues page. The API lists jobs only by name, so the browser would need all of them to find the front
+//! of the queue. The size of this response does not depend on the number of jobs.
+
+use super::{Advice, Job, QueueTree};
+use crate::{UserRequest, internal, status};
+use jiff::Timestamp;
+use orlop_apimachinery::{Gvr, Object, Reason, Status};
+use orlop_batch::{ADVANCE_RESERVATIONS, AdvanceReservation, BATCH_QUEUES, JobPhase, QUEUED_JOBS, Window};
+use orlop_client::{ApiClient, ListOptions};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The number of jobs in one page of the table.
+const PAGE: usize = 50;
+const MAX_QUEUES: usize = 500;
+/// The limits of the timeline.
+const MAX_RUNNING: usize = 10;
+const MAX_WAITING: usize = 20;
+const MAX_RESERVATIONS: usize = 10;
+const MAX_WINDOWS: usize = 50;
+
+/// Empty fields select everything.
+#[derive(Default)]
+pub(super) struct Selection {
+    pub(super) queue: String,
+    /// Applies only to the table.
+    pub(super) phase: String,
+    pub(super) offset: usize,
+    /// `NAMESPACE/NAME` of the job to explain.
+    pub(super) job: String,
+}
+
+/// `?namespace&queue&phase&offset&job`. Everything is read as the user. If the user cannot list the jobs, the response
+/// has `forbidden`, and still has the queues.
+pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+    let text = |name| user_request.text(name).to_owned();
+    let offset = user_request.number("offset")?;
+    let selection = Selection { queue: text("queue"), phase: text("phase"), offset, job: text("job") };
+    let client = user_request.client();
+    let queues = list(&*client, &BATCH_QUEUES, "").await?;
+    let reservations = list(&*client, &ADVANCE_RESERVATIONS, "").await.unwrap_or_default();
+    let (jobs, forbidden) = match list(&*client, &QUEUED_JOBS, user_request.text("namespace")).await {
+        Err(error) if error.is(Reason::Forbidden) => (Vec::new(), Some(error.message)),
+        jobs => (jobs?, None),
+    };
+    let build = move || {
+        let tree = QueueTree::new(queues.iter().filter_map(|queue| queue.parse().ok()));
+        let jobs: Vec<Job> = jobs.iter().filter_map(|job| job.parse().ok()).collect();
+        let now = Timestamp::now();
+        let mut page = page(&tree, &jobs, &selection, now);
+        page["reservations"] = upcoming(&reservations, now);
+        page["forbidden"] = forbidden.into();
+        page
+    };
+    tokio::task::spawn_blocking(build).await.map_err(internal)
+}
+
+async fn list(client: &dyn ApiClient, gvr: &Gvr, namespace: &str) -> Result<Vec<Arc<Object>>, Status> {
+    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
+    Ok(client.list(gvr, &options).await.map_err(status)?.items)
+}
+
+pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Timestamp) -> Value {
+    let queues = tree.selected_by(&selection.queue);
+    let mut jobs: Vec<&Job> =
+        all.iter().filter(|job| selection.queue.is_empty() || queues.contains(&*job.status.queue)).collect();
+    jobs.sort_unstable_by(|a, b| a.plan_order().cmp(&b.plan_order()));
+    let phases = jobs.chunk_by(|a, b| a.status.phase == b.status.phase);
+    let phases: BTreeMap<String, &[&Job]> =
+        phases.map(|it| (format!("{:?}", it[0].status.phase), it)).collect();
+    let listed = match selection.phase.as_str() {
+        "" => &jobs[..],
+        phase => phases.get(phase).copied().unwrap_or_default(),
+    };
+    let offset = selection.offset.min(listed.len().saturating_sub(1) / PAGE * PAGE);
+    let named = selection.job.split_once('/');
+    let selected = all.iter().find(|job| named == Some((&job.namespace, &job.name)));
+    let shown_queues = match tree.subtree(&selection.queue) {
+        [] => tree.queues(),
+        subtree => subtree,
+    };
+    json!({
+        "now": now,
+        "queues": shown_queues[..shown_queues.len().min(MAX_QUEUES)],
+        "queueCount": shown_queues.len(),
+        "phases": phases.iter().map(|(phase, jobs)| (phase, jobs.len())).collect::<BTreeMap<_, _>>(),
+        "jobs": listed[offset..listed.len().min(offset + PAGE)],
+        "offset": offset,
+        "total": listed.len(),
+        "timeline": timeline(&jobs, selected),
+        "selected": selected.map(|job| json!({"job": job, "advice": Advice::new(job, tree, now)})),
+    })
+}
+
+/// Chooses the running jobs that end first, the waiting jobs that have a reservation or start first, and `selected`.
+fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Value {
+    let runs = |job: &Job| job.status.running_pods > 0 && job.status.start_time.is_some();
+    let is_planned = |job: &Job| {
+        job.status.phase == JobPhase::Waiting
+            && (job.status.reserved || job.status.expected_start_time.is_some())
+    };
+    let start = |job: &Job| job.status.expected_start_time.or(job.status.reservation_time);
+    let mut running: Vec<&Job> = jobs.iter().copied().filter(|job| runs(job)).collect();
+    let mut waiting: Vec<&Job> = jobs.iter().copied().filter(|job| !runs(job) && is_planned(job)).collect();
+    running.sort_by_cached_key(|job| job.deadline().unwrap_or(Timestamp::MAX));
+    waiting.sort_by_key(|job| (!job.status.reserved, start(job)));
+    let mut shown: Vec<&Job> =
+        running.iter().take(MAX_RUNNING).chain(waiting.iter().take(MAX_WAITING)).copied().collect();
+    let is_missing = |job: &&Job| !shown.iter().any(|other| std::ptr::eq(*other, *job));
+    shown.extend(selected.filter(|job| runs(job) || is_planned(job)).filter(is_missing));
+    shown.sort_by_key(|job| {
+        (!runs(job), if runs(job) { job.deadline() } else { start(job) }.unwrap_or(Timestamp::MAX))
+    });
+    json!(shown)
+}
+
+/// Returns the advance reservations that begin first, with their windows that have not ended.
+pub(super) fn upcoming(reservations: &[Arc<Object>], now: Timestamp) -> Value {
+    let with_windows = |object: &Arc<Object>| {
+        let spec = object.parse::<AdvanceReservation>().ok()?.spec;
+        let mut windows: Vec<Window> = spec.windows.into_iter().filter(|window| window.end > now).collect();
+        windows.sort_by_key(|window| window.start);
+        windows.truncate(MAX_WINDOWS);
+        let is_maintenance = spec.queues.is_empty() && spec.namespaces.is_empty();
+        let shown = json!({"name": object.name(), "isMaintenance": is_maintenance, "windows": windows});
+        Some((windows.first()?.start, shown))
+    };
+    let mut upcoming: Vec<_> = reservations.iter().filter_map(with_windows).collect();
+    upcoming.sort_by_key(|(start, _)| *start);
+    upcoming.into_iter().take(MAX_RESERVATIONS).map(|(_, shown)| shown).collect()
+}

@@ -1,0 +1,167 @@
+// The table of jobs, the explanation of one job, and the actions of `orlop queue`.
+import type { Json } from "../api";
+import { Action, Badge, call, Card, Facts, find, hasCode, known, None, number, objectPage, patch } from "../shared";
+import { pathOf, plural, Problem, referencePage, Table, tell, useWork, withCode } from "../shared";
+import { keyOf, pageWith, relative, type View } from "./common";
+
+const PAGE = 50;
+const TONES: Json = {
+  Running: "good",
+  Waiting: "info",
+  Held: "warn",
+  Blocked: "bad",
+  Terminating: "warn",
+  Finished: "plain",
+};
+
+/** Returns whether the owner was deleted. Whoever creates a pod can name any owner, so it must be in the namespace. */
+async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }: Json) {
+  const group = apiVersion.split("/").at(-2) ?? "";
+  const resource = uid && (await find((resource) => resource.group === group && resource.kind === kind));
+  if (!resource?.namespaced) return false;
+  const body = { preconditions: { uid }, propagationPolicy: "Background" };
+  return call(pathOf(resource, namespace, name), { method: "DELETE", body }).then(
+    () => true,
+    (error) => (hasCode(error, 404, 409) ? false : Promise.reject(error)),
+  );
+}
+
+function Actions({ job }: { job: Json }) {
+  const { namespace, name, hold, owner, phase } = job;
+  const work = useWork();
+  const toggle = async () => {
+    await patch(pathOf(known("queuedjobs"), namespace, name), { spec: { hold: !hold } });
+    tell(`${name} is ${hold ? "released" : "held"}.`);
+  };
+  const cancel = async () => {
+    // A PodGroup does not own its pods.
+    if ((await deleteOwner(job)) && owner.kind !== "PodGroup") return `${name} is cancelled.`;
+    const query = { labelSelector: `orlop.dev/queued-job=${name}` };
+    const { items } = await call(pathOf(known("pods"), namespace), { method: "DELETE", query });
+    return `Deleted ${plural(items.length, "pod")} of ${name}.`;
+  };
+  if (phase === "Finished") return null;
+  return (
+    <div class="row actions">
+      {(hold || job.waitingPods > 0) && (
+        <button aria-busy={work.isBusy} onClick={() => work.run(toggle)}>
+          {hold ? "Release" : "Hold"}
+        </button>
+      )}
+      <Action label="Cancel job" class="danger" question={`Cancel ${name}?`} act={cancel}>
+        <p>
+          This deletes {owner.uid && [<strong>{`the ${owner.kind} ${owner.name}`}</strong>, " and "]}its pods in the
+          namespace {namespace}.
+        </p>
+      </Action>
+      <Problem error={work.error} />
+    </div>
+  );
+}
+
+export function Selected({ view }: { view: View }) {
+  const close = <a href={pageWith(view, { job: undefined })}>Close</a>;
+  if (!view.data.selected)
+    return (
+      <p class="notice">
+        The job {view.query.job} is not in a queue. It has ended, or is not in the selected namespace. {close}
+      </p>
+    );
+  const { job, advice } = view.data.selected;
+  const { owner, namespace } = job;
+  const facts = {
+    Owner: owner.uid && (
+      <a href={referencePage({ ...owner, namespace })}>
+        {owner.kind} {owner.name}
+      </a>
+    ),
+    Pods: (
+      <a href={`#/core/pods?${new URLSearchParams({ namespace, filter: `orlop.dev/queued-job=${job.name}` })}`}>
+        {number(job.runningPods)} running, {number(job.waitingPods)} waiting
+      </a>
+    ),
+    User: job.user,
+    QueuedJob: <a href={objectPage(known("queuedjobs"), job)}>{job.name}</a>,
+  };
+  return (
+    <Card title={keyOf(job)} side={close}>
+      <p class="lead">{advice.summary}</p>
+      {advice.details.map((text: string) => (
+        <p>{text}</p>
+      ))}
+      {advice.hints.map((text: string) => (
+        <p class="notice">{withCode(text)}</p>
+      ))}
+      <Facts of={facts} />
+      <Actions key={keyOf(job)} job={job} />
+    </Card>
+  );
+}
+
+function Start({ job: { phase, startTime, expectedStartTime }, now }: Json) {
+  const expected = phase === "Waiting" && Math.max(now, Date.parse(expectedStartTime));
+  const time = /Running|Terminating/.test(phase) ? Date.parse(startTime) : expected;
+  return time ? <time title={new Date(time).toLocaleString()}>{relative(time, now)}</time> : <None />;
+}
+
+export function Jobs({ view }: { view: View }) {
+  const { jobs, phases, offset, total, now } = view.data;
+  const go = (changes: Json) => () => view.list(changes);
+  const chosen = view.phase;
+  const filters = (
+    <div class="switch" role="group" aria-label="Phase">
+      {["", ...Object.keys(TONES).filter((phase) => phases[phase] || phase === chosen)].map((phase) => (
+        <button aria-pressed={phase === chosen} onClick={go({ phase, offset: undefined })}>
+          {phase ? `${phase} ${number(phases[phase] ?? 0)}` : "All"}
+        </button>
+      ))}
+    </div>
+  );
+  const heads = ["Job", "Phase", "Position", "Start", "Reason", "Time limit", "Queue", "User", "Actions"];
+  return (
+    <Card title="Jobs" side={filters}>
+      {jobs.length ? (
+        <Table label="Jobs" heads={heads}>
+          {jobs.map((job: Json) => (
+            <tr key={keyOf(job)}>
+              <th scope="row">
+                <a href={pageWith(view, { job: keyOf(job) })}>{view.namespace ? job.name : keyOf(job)}</a>
+              </th>
+              <td>
+                <Badge state={job.phase} tone={TONES[job.phase]} />
+              </td>
+              <td>{job.position ? number(job.position) : <None />}</td>
+              <td>
+                <Start job={job} now={Date.parse(now)} />
+              </td>
+              <td title={job.message}>{job.reason ?? <None />}</td>
+              <td>{job.timeLimit ?? <None />}</td>
+              <td>{job.queue}</td>
+              <td class="submitter" title={job.user}>
+                {job.user}
+              </td>
+              <td>
+                <Actions job={job} />
+              </td>
+            </tr>
+          ))}
+        </Table>
+      ) : (
+        <p class="empty">No jobs.</p>
+      )}
+      {total > PAGE && (
+        <div class="row end">
+          <span class="muted">
+            {number(offset + 1)}–{number(offset + jobs.length)} of {number(total)}
+          </span>
+          <button disabled={!offset} onClick={go({ offset: Math.max(0, offset - PAGE) })}>
+            Previous
+          </button>
+          <button disabled={offset + PAGE >= total} onClick={go({ offset: offset + PAGE })}>
+            Next
+          </button>
+        </div>
+      )}
+    </Card>
+  );
+}

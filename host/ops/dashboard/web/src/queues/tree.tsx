@@ -1,0 +1,73 @@
+// The hierarchy of queues.
+import type { Json } from "../api";
+import { amounts, amountText, Badge, Card, Meter, None, number, objectPage, resourceNames } from "../shared";
+import { resourceTitle, Table, useState } from "../shared";
+import { pageWith, type View } from "./common";
+
+const FIRST_ROWS = 12;
+const TONES: Json = { Ready: "good", Paused: "warn", Pending: "plain" };
+
+function Share({ name, queue: { spec, status } }: Json) {
+  const [used = 0, guaranteed, limit] = [status.allocated, spec.guaranteed, spec.limit].map((it) => amounts(it)[name]);
+  return (
+    <td>
+      <Meter name={name} value={used} of={limit} />
+      {guaranteed !== undefined && <small>{amountText(name, guaranteed)} guaranteed</small>}
+    </td>
+  );
+}
+
+const budgetText = ({ hours, resource, period, perUser }: Json) =>
+  `${number(hours)} ${resourceTitle(resource)} hours per ${perUser ? "user and " : ""}${period.toLowerCase()}`;
+
+export function Tree({ view }: { view: View }) {
+  const { queues, queueCount } = view.data;
+  const [isComplete, setComplete] = useState(false);
+  if (!queues.length)
+    return (
+      <p class="card empty">
+        There are no queues. An administrator creates a BatchQueue, and users add the label orlop.dev/queue to a Job.
+      </p>
+    );
+  const shown: Json[] = isComplete ? queues : queues.slice(0, FIRST_ROWS);
+  const mentioned = shown.flatMap(({ spec, status }) => [status.allocated, spec.guaranteed, spec.limit]);
+  const names = resourceNames(...mentioned.map(amounts));
+  const heads = ["Queue", "State", "Running", "Waiting", ...names.map(resourceTitle), "Other limits"];
+  return (
+    <Card title="Queues" side={<span class="muted">allocated / limit</span>}>
+      <Table label="Queues" heads={heads} class="hierarchy">
+        {shown.map((queue) => {
+          const { name, depth, state, problem, spec, status } = queue;
+          const limits = [spec.maxTimeLimit && `at most ${spec.maxTimeLimit} per job`, ...spec.budgets.map(budgetText)];
+          return (
+            <tr key={name}>
+              <th scope="row" style={{ "--depth": Math.min(8, depth - queues[0].depth) }}>
+                <a href={pageWith(view, { queue: name })}>{name}</a>
+              </th>
+              <td class={problem && "long"}>
+                <a href={objectPage({ group: "orlop.dev", name: "batchqueues" }, { name })}>
+                  <Badge state={state} tone={TONES[state] ?? "bad"} />
+                </a>{" "}
+                {problem}
+              </td>
+              <td>{number(status.running)}</td>
+              <td>{number(status.waiting)}</td>
+              {names.map((name) => (
+                <Share name={name} queue={queue} />
+              ))}
+              <td>{limits.some(Boolean) ? limits.map((text) => text && <div>{text}</div>) : <None />}</td>
+            </tr>
+          );
+        })}
+      </Table>
+      {shown.length < queueCount && (
+        <div class="row">
+          <span class="muted">
+            {number(shown.length)} of {number(queueCount)} queues
+          </span>
+          {shown.length < queues.length && <button onClick={() => setComplete(true)}>Show more queues</button>}
+        </div>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,87 @@
+//! `orlop queue`: shows and controls the batch queue. It uses only the Kubernetes API, with the user's permissions.
+
+mod api;
+mod control;
+mod explain;
+mod list;
+mod reference;
+mod tree;
+mod usage;
+
+use super::why::check_name;
+use super::{ApiAccess, block_on, terminal};
+use anyhow::Result;
+use api::Api;
+use control::Change;
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum QueueCommand {
+    /// List jobs in the order of the plan, with their positions and expected start times
+    List(list::ListArgs),
+    /// Show the hierarchy of queues, with their guarantees, limits, allocation and budgets
+    Tree(tree::TreeArgs),
+    /// Explain why a job waits, and what to do about it
+    Explain(explain::ExplainArgs),
+    /// Keep the waiting pods of jobs from starting; running pods continue
+    Hold(control::JobsArgs),
+    /// Allow held jobs to start again
+    Release(control::JobsArgs),
+    /// Cancel jobs by deleting their owners, or their pods if they have no owner
+    Cancel(control::CancelArgs),
+    /// Report the CPU, GPU and other resource hours of queues and users
+    Usage(usage::UsageArgs),
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+enum Format {
+    Text,
+    Json,
+}
+
+/// The flags that select a cluster and a namespace.
+#[derive(clap::Args, Debug)]
+struct Scope {
+    /// Namespace of the jobs [default: the namespace of the kubeconfig's current context]
+    #[arg(long, short)]
+    namespace: Option<String>,
+    #[command(flatten)]
+    api: ApiAccess,
+}
+
+impl Scope {
+    async fn connect(&self) -> Result<(Api, String)> {
+        let namespace = match &self.namespace {
+            Some(namespace) => namespace.clone(),
+            None => self.api.kubeconfigs().config().await?.default_namespace,
+        };
+        check_name("namespace", &namespace)?;
+        Ok((Api::connect(&self.api).await?, namespace))
+    }
+}
+
+pub(crate) fn run(command: &QueueCommand) -> Result<()> {
+    let result = block_on(async {
+        match command {
+            QueueCommand::List(args) => list::run(args).await,
+            QueueCommand::Tree(args) => tree::run(args).await,
+            QueueCommand::Explain(args) => explain::run(args).await,
+            QueueCommand::Hold(args) => control::run(args, Change::Hold).await,
+            QueueCommand::Release(args) => control::run(args, Change::Release).await,
+            QueueCommand::Cancel(args) => {
+                control::run(&args.jobs, Change::Cancel { is_confirmed: args.yes }).await
+            }
+            QueueCommand::Usage(args) => usage::run(args).await,
+        }
+    });
+    // Errors can quote the names of users and owners.
+    result.map_err(|error| {
+        anyhow::Error::msg(
+            format!("{error:#}").lines().map(terminal::printable).collect::<Vec<_>>().join("\n"),
+        )
+    })
+}
+
+/// Returns the text of a table cell, or `-` if there is none.
+fn cell(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned())
+}

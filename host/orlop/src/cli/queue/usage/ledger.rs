@@ -1,0 +1,174 @@
+//! Sums usage records by period, queue and user.
+
+use anyhow::{Result, bail, ensure};
+use jiff::civil::Date;
+use jiff::tz::Offset;
+use jiff::{Timestamp, ToSpan};
+use orlop_apimachinery::quantity::Quantity;
+use orlop_batch::{Hours, UsageDay, UsageRecord, unit};
+use serde::Serialize;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+/// Usage that is older than this many days is listed under the first day of its month.
+const DAILY_DAYS: i64 = 62;
+const MILLIS_PER_HOUR: i64 = 3_600_000;
+const MILLIS_PER_DAY: i64 = 24 * MILLIS_PER_HOUR;
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dimension {
+    Queue,
+    User,
+    Day,
+    Month,
+    Year,
+}
+
+#[derive(Debug)]
+pub(super) struct Query {
+    period: Option<Dimension>,
+    by_queue: bool,
+    by_user: bool,
+    from: Option<Date>,
+    to: Option<Date>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    /// The names of the fields that the rows have besides `hours`.
+    #[serde(skip)]
+    pub(super) columns: Vec<&'static str>,
+    pub(super) from: Option<Date>,
+    pub(super) to: Option<Date>,
+    pub(super) rows: Vec<Row>,
+    pub(super) total: Hours,
+    pub(super) notes: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Row {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) period: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) queue: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) user: Option<String>,
+    pub(super) hours: Hours,
+}
+
+pub(in crate::cli::queue) fn date_of(time: Timestamp) -> Date {
+    Offset::UTC.to_datetime(time).date()
+}
+
+/// Returns a record's days, followed by what its running jobs have used since it was written.
+pub(in crate::cli::queue) fn charges(
+    record: &UsageRecord,
+    now: Timestamp,
+) -> impl Iterator<Item = Cow<'_, UsageDay>> {
+    let units = |(name, quantity): (&String, _)| {
+        let scale = if name == "cpu" { 1.0 } else { unit(name) };
+        Some((
+            name.clone(),
+            Quantity::from_value(quantity).filter(|it| it.signum() > 0)?.approximate() / scale,
+        ))
+    };
+    let allocated: Hours = record.allocated.iter().filter_map(units).collect();
+    let (mut start, end) = (record.as_of.as_millisecond(), now.as_millisecond());
+    let accrued = std::iter::from_fn(move || {
+        let date = date_of(
+            Timestamp::from_millisecond(start).ok().filter(|_| start < end && !allocated.is_empty())?,
+        );
+        let length = (MILLIS_PER_DAY - start.rem_euclid(MILLIS_PER_DAY)).min(end - start);
+        start += length;
+        let hours = length as f64 / MILLIS_PER_HOUR as f64;
+        let hours = allocated.iter().map(|(name, units)| (name.clone(), units * hours)).collect();
+        Some(Cow::Owned(UsageDay { date, hours }))
+    });
+    record.days.iter().map(Cow::Borrowed).chain(accrued)
+}
+
+impl Query {
+    pub(super) fn new(by: &[Dimension], from: Option<Date>, to: Option<Date>) -> Result<Self> {
+        let mut periods =
+            [Dimension::Day, Dimension::Month, Dimension::Year].into_iter().filter(|it| by.contains(it));
+        let period = periods.next();
+        ensure!(periods.next().is_none(), "--by can have only one of day, month and year");
+        if let Some((from, to)) = from.zip(to) {
+            ensure!(from <= to, "--from {from} is after --to {to}");
+        }
+        Ok(Self {
+            period,
+            by_queue: by.contains(&Dimension::Queue),
+            by_user: by.contains(&Dimension::User),
+            from,
+            to,
+        })
+    }
+
+    /// Fails if the range divides usage that is known only by month.
+    pub(super) fn report(&self, records: &[UsageRecord], now: Timestamp) -> Result<Report> {
+        // This host's clock may be behind the scheduler's.
+        let latest = records.iter().map(|record| record.as_of).fold(now, Timestamp::max);
+        let last_monthly = date_of(latest).checked_sub((DAILY_DAYS + 1).days())?;
+        let (from, to) = (self.from.unwrap_or(Date::MIN), self.to.unwrap_or(Date::MAX));
+        let mut sums = BTreeMap::<_, Hours>::new();
+        let (mut total, mut has_ranges) = (Hours::new(), false);
+        for record in records {
+            for day in charges(record, now) {
+                // The days that the entry may cover.
+                let (first, last) = match day.date <= last_monthly {
+                    true => (day.date.first_of_month(), day.date.last_of_month().min(last_monthly)),
+                    false => (day.date, day.date),
+                };
+                if last < from || first > to {
+                    continue;
+                }
+                if first < from || last > to {
+                    let (flag, inside, outside) = match first < from {
+                        true => ("--from", first, last.tomorrow()?),
+                        false => ("--to", last, first.yesterday()?),
+                    };
+                    bail!(
+                        "usage that is older than {DAILY_DAYS} days is kept only by month, so {first} to {last} cannot be \
+                         divided; use {flag} {inside} or {flag} {outside}"
+                    );
+                }
+                has_ranges |= first != last && self.period == Some(Dimension::Day);
+                let (queue, user) =
+                    (self.by_queue.then_some(&record.queue), self.by_user.then_some(&record.user));
+                let sum = sums.entry((self.period_of(first, last), queue, user)).or_default();
+                for (name, hours) in &day.hours {
+                    *sum.entry(name.clone()).or_default() += hours;
+                    *total.entry(name.clone()).or_default() += hours;
+                }
+            }
+        }
+        let rows = sums.into_iter().map(|((period, queue, user), hours)| Row {
+            period,
+            queue: queue.cloned(),
+            user: user.cloned(),
+            hours,
+        });
+        let rows: Vec<Row> = rows.collect();
+        let columns = [("period", self.period.is_some()), ("queue", self.by_queue), ("user", self.by_user)];
+        let columns = columns.into_iter().filter_map(|(name, is_shown)| is_shown.then_some(name)).collect();
+        let mut notes = Vec::new();
+        if rows.is_empty() {
+            notes.push("No usage found.".to_owned());
+        } else if has_ranges {
+            notes.push(format!(
+                "Usage up to {last_monthly} is kept only by month, so its rows cover several days."
+            ));
+        }
+        Ok(Report { columns, from: self.from, to: self.to, rows, total, notes })
+    }
+
+    fn period_of(&self, first: Date, last: Date) -> Option<String> {
+        Some(match self.period? {
+            Dimension::Year => first.strftime("%Y").to_string(),
+            Dimension::Month => first.strftime("%Y-%m").to_string(),
+            _ if first == last => first.to_string(),
+            _ => format!("{first}..{last}"),
+        })
+    }
+}
