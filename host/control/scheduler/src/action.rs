@@ -34,8 +34,8 @@ pub enum Termination {
     Requeued,
     /// Its group has reached its time limit.
     TimeLimit {
-        /// The name of the Job that fails with it.
-        job: Option<Arc<str>>,
+        /// The name and UID of the Job that fails with it.
+        job: Option<(Arc<str>, Uid)>,
     },
 }
 

@@ -214,9 +214,11 @@ async fn terminate(
     cause: &Termination,
     message: &str,
 ) -> Result<(), ApiError> {
-    if let Termination::TimeLimit { job: Some(job) } = cause {
-        let (at, body) =
-            (ResourceRef::new(&JOBS, &pod.namespace, job), json!({"spec": {"activeDeadlineSeconds": 1}}));
+    if let Termination::TimeLimit { job: Some((job, uid)) } = cause {
+        let (at, body) = (
+            ResourceRef::new(&JOBS, &pod.namespace, job),
+            json!({"metadata": {"uid": uid}, "spec": {"activeDeadlineSeconds": 1}}),
+        );
         // The pod is stopped even if a policy protects the Job.
         if let Err(error) =
             client.patch(at, PatchType::Merge, bytes_of(&body), &WriteOptions::default()).await

@@ -148,7 +148,7 @@ impl Engine {
             let cause = match cause {
                 Termination::Requeued => Termination::Requeued,
                 Termination::TimeLimit { .. } => {
-                    Termination::TimeLimit { job: job.map(|job| (*job.name).into()) }
+                    Termination::TimeLimit { job: job.map(|job| ((*job.name).into(), (*job.uid).into())) }
                 }
             };
             if matches!(pod.state, State::Assumed(_) | State::Bound(_)) {

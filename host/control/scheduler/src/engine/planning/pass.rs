@@ -1,14 +1,14 @@
 //! One pass: sends the changes to a planner, answers its questions, and validates its plan.
 
-use super::what_if::WhatIf;
+use super::what_if::{Budget, WhatIf};
 use crate::batch::SECOND;
 use crate::class::bit;
 use crate::engine::Engine;
 use crate::framework::{EventSet, PluginError};
 use crate::planner::{PassRecord, Planner, Role};
 use orlop_sdk::planner::{
-    Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, Request, Response, State, Status, Time,
-    Window,
+    Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, Request, Response, State, Status, Step,
+    Time, Window,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -68,7 +68,7 @@ impl Engine {
         let shadow = active.as_ref().and_then(|_| self.consult(Role::Shadow, changes, now));
         (self.planning.mark, self.planning.needs_report) = (self.hints.mark(), !report);
         (self.planning.needs_pass, self.batch.is_changed) = (active.is_none(), false);
-        let Some((what_if, mut plan)) = active else { return self.batch.set_holds(Vec::new()) };
+        let Some((what_if, plan)) = active else { return self.batch.set_holds(Vec::new()) };
         if let Some((its_what_if, its_plan)) = shadow.filter(|_| has_waiting) {
             let (active, shadow) = (self.record(&what_if, &plan), self.record(&its_what_if, &its_plan));
             if let Some(installed) = &mut self.planning.planners[Role::Shadow as usize] {
@@ -77,11 +77,6 @@ impl Engine {
         }
         if self.planning.keeps_passes {
             self.planning.last_pass = Some(self.record(&what_if, &plan));
-        }
-        if what_if.is_cut_short {
-            // The planner was told that steps are impossible which were not tried.
-            plan.statuses.clear();
-            self.planning.revision += 1;
         }
         plan.statuses.into_iter().for_each(|status| self.batch.set_status(status));
         let is_cut_short = what_if.is_cut_short && !what_if.steps.is_empty();
@@ -97,7 +92,7 @@ impl Engine {
         if installed.planner.wants_full() {
             self.batch.feeds[role as usize].reset();
         }
-        let mut what_if = WhatIf::new(time, changes.report, self.planning.budget);
+        let mut what_if = WhatIf::new(time, changes.report);
         let began = Instant::now();
         let result = self.converse(installed.planner.as_mut(), role, changes, &mut what_if, now);
         self.undo(&mut what_if);
@@ -137,7 +132,7 @@ impl Engine {
         let send =
             |changes, plan| call(planner, &Request { changes: Some(changes), plan, answers: Vec::new() });
         let mut response = self.batch.send_changes(role as usize, changes, send)?;
-        what_if.begin();
+        let mut budget = Budget::new(self.planning.budget);
         let mut asked = 0;
         let mut plan = loop {
             let questions = match (response.plan, response.questions) {
@@ -149,7 +144,7 @@ impl Engine {
                     );
                 }
             };
-            if asked + questions.len() > 2 * MAX_QUESTIONS || what_if.is_overdue(5) {
+            if asked + questions.len() > 2 * MAX_QUESTIONS || budget.count() > 2.0 {
                 return Err(
                     planner.reject_output("it kept asking after the pass had reached its limits".to_owned())
                 );
@@ -157,8 +152,10 @@ impl Engine {
             let mut answers = Vec::with_capacity(questions.len());
             for question in questions {
                 asked += 1;
-                what_if.is_cut_short |= asked > MAX_QUESTIONS || what_if.is_overdue(1);
+                what_if.is_cut_short |= asked > MAX_QUESTIONS || budget.count() > 1.0;
                 let result = match what_if.is_cut_short {
+                    // A group must not be told that it can never fit without having been tried.
+                    true if matches!(question.step, Step::Check { .. }) => Ok(()),
                     true => Err("the pass has reached its limits".to_owned()),
                     false => self.evaluate_step(what_if, question.step, question.keep, now),
                 };
@@ -229,9 +226,7 @@ impl Engine {
         let mut steps = Vec::new();
         for (step, pods) in &what_if.steps {
             ids.push(step.group());
-            if let orlop_sdk::planner::Step::Preempt { victims: others, .. }
-            | orlop_sdk::planner::Step::Reserve { without: others, .. } = step
-            {
+            if let Step::Preempt { victims: others, .. } | Step::Reserve { without: others, .. } = step {
                 ids.extend(others);
             }
             let nodes = pods.iter().filter_map(|(_, slot)| Some(self.table.name(*slot)?.to_string()));

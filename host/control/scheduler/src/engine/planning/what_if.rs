@@ -18,9 +18,7 @@ pub(super) struct WhatIf {
     pub(super) now: Time,
     /// Whether answers say in detail why a group does not fit, which costs a call to each plugin.
     pub(super) explains: bool,
-    budget: Option<Duration>,
-    began: Option<Instant>,
-    /// Whether questions were refused because the pass had reached its limits.
+    /// Whether questions were left unevaluated because the pass had reached its limits.
     pub(super) is_cut_short: bool,
     /// The kept steps, each with the pods that it places.
     pub(super) steps: Vec<(Step, Placed)>,
@@ -36,18 +34,28 @@ pub(super) struct WhatIf {
 }
 
 impl WhatIf {
-    pub(super) fn new(now: Time, explains: bool, budget: Option<Duration>) -> Self {
-        Self { now, explains, budget, ..Self::default() }
+    pub(super) fn new(now: Time, explains: bool) -> Self {
+        Self { now, explains, ..Self::default() }
+    }
+}
+
+/// Limits the real time of a pass. Without a limit, it reads no clock.
+pub(super) struct Budget {
+    limit: Option<(Duration, Instant)>,
+    spent: Duration,
+}
+
+impl Budget {
+    pub(super) fn new(limit: Option<Duration>) -> Self {
+        Self { limit: limit.map(|limit| (limit, Instant::now())), spent: Duration::ZERO }
     }
 
-    /// Starts the budget.
-    pub(super) fn begin(&mut self) {
-        self.began = self.budget.map(|_| Instant::now());
-    }
-
-    /// Whether the pass has used this multiple of its budget.
-    pub(super) fn is_overdue(&self, times: u32) -> bool {
-        self.began.zip(self.budget).is_some_and(|(began, budget)| began.elapsed() > budget * times)
+    /// Counts the time since the last call, and returns how many times the limit has been spent. One call counts only as a
+    /// part of it, so that one very large gang cannot keep all other groups from being tried.
+    pub(super) fn count(&mut self) -> f64 {
+        let Some((limit, last)) = &mut self.limit else { return 0.0 };
+        self.spent += std::mem::replace(last, Instant::now()).elapsed().min(*limit / 8);
+        self.spent.div_duration_f64(*limit)
     }
 }
 
