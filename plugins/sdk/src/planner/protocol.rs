@@ -224,6 +224,9 @@ pub struct Group {
     /// Whether the last plan had a reservation for it. Set only in the changes that follow `full`.
     #[serde(skip_serializing_if = "is_default")]
     pub reserved: bool,
+    /// The time of that reservation, if it was known.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reserved_at: Option<Time>,
 }
 
 /// What one user has used in one queue.

@@ -1,7 +1,7 @@
 //! Groups, and the pods that are their members.
 
 use super::queues::Block;
-use super::{AccountKey, Batch, NEVER, SECOND, Timer};
+use super::{AccountKey, Batch, NEVER, SECOND, Timer, UNKNOWN};
 use crate::action::{Key, MAX_GRACE_SECONDS, Termination};
 use crate::pod::Uid;
 use orlop_batch::Submission;
@@ -90,7 +90,8 @@ pub(crate) struct Group {
     pub(crate) stop: Option<(Termination, Arc<str>)>,
     /// Why the planner does not see it.
     pub(super) block: Option<Block>,
-    pub(super) is_reserved: bool,
+    /// When its reservation begins.
+    pub(super) reserved: Option<Time>,
     /// What the planner last reported.
     pub(super) status: Option<Box<Status>>,
 }
@@ -129,7 +130,8 @@ impl Group {
             started: self.started,
             deadline: Some(self.deadline).filter(|deadline| *deadline != NEVER),
             completes: self.completes,
-            reserved: is_full && self.is_reserved,
+            reserved: is_full && self.reserved.is_some(),
+            reserved_at: self.reserved.filter(|at| is_full && *at != UNKNOWN),
         })
     }
 
@@ -168,7 +170,7 @@ impl Batch {
             gathering: 0,
             stop: None,
             block: Some(Block { phase: orlop_batch::JobPhase::Waiting, reason: "", message: String::new() }),
-            is_reserved: false,
+            reserved: None,
             status: None,
         };
         self.jobs.get_mut(&group.job)?.groups.insert(id);
@@ -196,7 +198,7 @@ impl Batch {
         self.index(&group, false);
         change(&mut group, &mut self.members);
         if group.members.is_empty() || !group.is_startable() {
-            group.is_reserved = false;
+            group.reserved = None;
             self.release_hold(id);
         }
         self.publish_job(&group.job, false);

@@ -4,7 +4,7 @@
 //! While the gang runs, new pods replace those that it has lost, and any further pod is a group of its own.
 
 use super::queues::Block;
-use super::{Batch, Member, NEVER, SECOND, Timer, millis};
+use super::{Batch, Member, NEVER, SECOND, Timer, UNKNOWN, millis};
 use crate::action::Key;
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
@@ -350,7 +350,8 @@ impl Batch {
         let created = members().map(|member| member.created).min()?.min(now);
         let submitted = gang.map(|gang| gang.submitted).or_else(|| job.requeued.pop()).unwrap_or(created);
         let remaining = gang.map(|gang| gang.deadline).filter(|at| *at != NEVER).map(|at| (at - now).max(1));
-        let was_reserved = job.groups.is_empty() && job.restored().is_some_and(|stored| stored.reserved);
+        let stored = job.restored().filter(|stored| stored.reserved && job.groups.is_empty());
+        let reserved = stored.map(|stored| stored.reservation_time.map_or(UNKNOWN, |at| at.as_millisecond()));
         let id = self.new_group(pods, submitted)?;
         if let Some((gang, timeout)) = completes {
             self.jobs.get_mut(key)?.completion = Some(id);
@@ -362,7 +363,7 @@ impl Batch {
         self.groups
             .get_mut(&id)
             .into_iter()
-            .for_each(|it| it.is_reserved = was_reserved && it.is_startable());
+            .for_each(|it| it.reserved = reserved.filter(|_| it.is_startable()));
         Some(id)
     }
 

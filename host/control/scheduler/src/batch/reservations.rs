@@ -149,20 +149,19 @@ impl Batch {
     /// Replaces the reservations of the last plan.
     pub(crate) fn set_holds(&mut self, holds: Vec<Hold>) {
         let before = std::mem::replace(&mut self.holds, holds);
-        let lacking = |these: &[Hold], those: &[Hold]| -> Vec<GroupId> {
+        let lacking = |these: &[Hold], those: &[Hold]| -> Vec<(GroupId, Time)> {
             let known: BTreeMap<GroupId, &Hold> = those.iter().map(|hold| (hold.group, hold)).collect();
             let is_known = |hold: &Hold| {
                 known.get(&hold.group).is_some_and(|it| it.at == hold.at && it.pods == hold.pods)
             };
-            these.iter().filter(|hold| !is_known(hold)).map(|hold| hold.group).collect()
+            these.iter().filter(|hold| !is_known(hold)).map(|hold| (hold.group, hold.at)).collect()
         };
         let (released, added) = (lacking(&before, &self.holds), lacking(&self.holds, &before));
         self.has_released |= !released.is_empty();
-        for (id, is_reserved) in
-            released.into_iter().map(|id| (id, false)).chain(added.into_iter().map(|id| (id, true)))
-        {
+        let released = released.into_iter().map(|(id, _)| (id, None));
+        for (id, reserved) in released.chain(added.into_iter().map(|(id, at)| (id, Some(at)))) {
             if let Some(group) = self.groups.get_mut(&id) {
-                group.is_reserved = is_reserved;
+                group.reserved = reserved;
                 let job = group.job.clone();
                 self.publish_job(&job, true);
             }

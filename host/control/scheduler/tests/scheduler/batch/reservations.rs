@@ -32,6 +32,24 @@ fn only_jobs_that_do_not_delay_the_reservation_are_backfilled() {
 }
 
 #[test]
+fn a_new_leader_keeps_the_order_of_two_reservations() {
+    let mut lab = Lab::new(2);
+    lab.submit("unlimited", Spec { time_limit: None, ..job(1, 8, 10 * MINUTE) });
+    lab.submit("limited", job(1, 8, HOUR));
+    lab.pass(MINUTE);
+    lab.submit("large", job(2, 8, HOUR));
+    lab.pass(MINUTE);
+    lab.submit("small", job(1, 8, HOUR));
+    lab.pass(8 * MINUTE - 1);
+    let promises =
+        ["large", "small"].map(|job| lab.status(job).map(|it| (it.reserved, it.reservation_time.is_some())));
+    assert_eq!(promises, [Some((true, false)), Some((true, true))]);
+    lab.change_leader(MINUTE);
+    lab.pass(3 * HOUR);
+    assert!(lab.starts("small")[0] <= 3600, "{:?}", lab.starts("small"));
+}
+
+#[test]
 fn a_pod_without_a_queue_takes_reserved_capacity_only_with_a_higher_priority() {
     let mut lab = Lab::new(1);
     lab.submit("running", job(1, 4, HOUR));
