@@ -26,10 +26,10 @@ pub(crate) struct Class {
     pub(crate) places: BTreeSet<Place>,
 }
 
-type ClassKey = (Vec<i64>, Option<Time>, i32);
+type ClassKey = (Vec<i64>, Option<Time>, i32, bool);
 
 fn class_of(group: &Group) -> ClassKey {
-    (group.requests.0.clone(), group.time_limit, group.priority)
+    (group.requests.0.clone(), group.time_limit, group.priority, group.never_preempts)
 }
 
 /// The waiting groups of one user in one queue.
@@ -93,7 +93,11 @@ impl Backlog {
             line.advanced = left.or(line.advanced);
         }
         line.places.remove(&place);
-        if line.classes.get_mut(&key).is_some_and(|class| class.places.remove(&place) && class.places.is_empty()) {
+        if line
+            .classes
+            .get_mut(&key)
+            .is_some_and(|class| class.places.remove(&place) && class.places.is_empty())
+        {
             line.classes.remove(&key);
         }
         if line.places.is_empty() {

@@ -73,11 +73,17 @@ impl<'a> Budgets<'a> {
 }
 
 /// Returns the budgets that a group draws on, each with its queue and position.
-pub(crate) fn applying<'a>(tree: &'a Tree, group: &Group) -> impl Iterator<Item = (QueueId, usize, &'a Budget)> {
+pub(crate) fn applying<'a>(
+    tree: &'a Tree,
+    group: &Group,
+) -> impl Iterator<Item = (QueueId, usize, &'a Budget)> {
     let of_queue = move |&queue: &QueueId| {
         tree[queue].spec.budgets.iter().enumerate().map(move |(position, budget)| (queue, position, budget))
     };
-    tree.path(group).iter().flat_map(of_queue).filter(|(_, _, budget)| group.requests.get(budget.resource) > 0)
+    tree.path(group)
+        .iter()
+        .flat_map(of_queue)
+        .filter(|(_, _, budget)| group.requests.get(budget.resource) > 0)
 }
 
 /// Returns the most that a waiting group can draw on a budget.

@@ -31,7 +31,7 @@ impl Default for Config {
             order: QueueOrder::FairShare,
             backfill_order: BackfillOrder::ShortestFirst,
             half_life_days: const { NonZeroU32::new(7).unwrap() },
-            aging_minutes: const { NonZeroU32::new(6 * 60).unwrap() },
+            aging_minutes: const { NonZeroU32::new(12 * 60).unwrap() },
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::planner::View;
 use crate::room::Room;
 use crate::tree::{CLUSTER, QueueId};
 use crate::usage::{Load, capped};
-use orlop_sdk::planner::{DAY, Group, Time};
+use orlop_sdk::planner::{Amounts, DAY, Group, GroupId, Time};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, btree_set};
 
@@ -18,19 +18,23 @@ const MAX_PASSED: u32 = 16;
 /// After how many refusals by the host the rest of a class is left out.
 const MAX_REFUSED_IN_CLASS: u32 = 2;
 
+/// In the order, no group counts as longer than this. So does one whose run time is unknown.
+const LONG: Time = DAY;
+
 /// A group competing with those of other users or queues. The lowest is considered first.
-#[derive(Clone, Copy, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     /// Among users: the negated priority. Among queues: 0 within a guarantee, and 1 beyond it.
     tier: i64,
-    score: f64,
+    /// In billionths.
+    score: i64,
     submitted: Time,
-    id: u64,
+    id: GroupId,
 }
 
 impl Rank {
     pub(crate) const fn new(tier: i64, score: f64, group: &Group) -> Self {
-        Self { tier, score, submitted: group.submitted, id: group.id }
+        Self { tier, score: (score * 1e9) as i64, submitted: group.submitted, id: group.id }
     }
 }
 
@@ -46,6 +50,17 @@ pub(crate) fn score(view: View, load: &Load, weight: u32, group: &Group, age: Ti
     }
 }
 
+/// Lets short groups go first among the users of a queue: half the predicted run time counts like half the share. That ends
+/// once a user has used more than the mean of those who wait, so short groups do not win a larger share in the long run.
+pub(crate) fn length_score(view: View, load: &Load, mean: &Load, group: &Group) -> f64 {
+    let share = |load: &Load| load.dominant_share(&Amounts::default(), view.cluster);
+    if view.config.order == QueueOrder::FirstComeFirstServed || share(load) > share(mean) {
+        return 0.0;
+    }
+    let predicted = view.usage.predict(view.tree, group).unwrap_or(LONG);
+    (predicted.clamp(1_000, LONG) as f64 / LONG as f64).log2()
+}
+
 #[derive(Clone, Copy)]
 struct Offer<'a> {
     group: &'a Group,
@@ -58,11 +73,12 @@ struct Offer<'a> {
 }
 
 fn first<'a>(offers: impl Iterator<Item = Offer<'a>>) -> Option<Offer<'a>> {
-    offers.reduce(|best, offer| if offer.rank < best.rank { offer } else { best })
+    offers.min_by_key(|offer| offer.rank)
 }
 
 /// The groups of a class that have not been offered yet.
 struct Rest<'a> {
+    class: &'a Class,
     places: btree_set::Iter<'a, Place>,
     refused: u32,
 }
@@ -79,17 +95,24 @@ struct User<'a> {
     passed: u32,
     /// In backfill.
     classes: BTreeMap<ClassOrder, Rest<'a>>,
-    offer: Option<Offer<'a>>,
 }
 
 #[derive(Default)]
 struct Lane<'a> {
     users: Vec<User<'a>>,
+    /// The next group of each user.
+    offers: BTreeMap<Rank, Offer<'a>>,
+    /// Whether a user has stopped offering groups after passing over too many.
+    has_stalled_user: bool,
+    /// The number of groups that it offered and that did not fit.
+    blocked: u32,
     /// It holds a claim on a limit, and is offered before the groups of the users.
     pinned: Option<Offer<'a>>,
     is_backfilling: bool,
     /// Of the queue's own groups, which compete with its children like a child of weight 1.
     own_load: Load,
+    /// Of the users who wait.
+    mean_load: Load,
     /// With its descendants.
     load: Load,
     /// The best offer in or below it, ranked for its parent.
@@ -122,7 +145,8 @@ impl<'a> Order<'a> {
     /// `placed` are the groups that the pass has already made room for, and `pinned` those that hold a claim on a limit.
     pub(crate) fn new(view: View<'a>, room: &Room, placed: &[&'a Group], pinned: &[&'a Group]) -> Self {
         let View { cluster, tree, usage, backlog, .. } = view;
-        let mut order = Self { view, lanes: tree.nodes.iter().map(|_| Lane::default()).collect(), has_left_out: false };
+        let mut order =
+            Self { view, lanes: tree.nodes.iter().map(|_| Lane::default()).collect(), has_left_out: false };
         for (queue, node) in tree.nodes.iter().enumerate().skip(1) {
             let load = usage.of_queue(queue, cluster.now);
             node.path.iter().for_each(|&above| order.lanes[above].load.add(&load, 1.0));
@@ -134,9 +158,9 @@ impl<'a> Order<'a> {
                 places: line.places.iter(),
                 passed: 0,
                 classes: BTreeMap::new(),
-                offer: None,
             });
             order.lanes[queue].users = users.collect();
+            order.lanes[queue].mean_load = Load::mean(order.lanes[queue].users.iter().map(|user| &user.load));
             order.lanes[queue].own_load = load;
         }
         placed.iter().for_each(|group| order.charge(group));
@@ -144,7 +168,8 @@ impl<'a> Order<'a> {
             let queue = tree.find(&group.queue);
             let age = order.user_of(queue, group).map_or(0, |user| user.line.age(group, cluster.now));
             let rank = Rank::new(i64::MIN, 0.0, group);
-            order.lanes[queue].pinned = Some(Offer { group, queue, user: None, age, is_guaranteed: false, rank });
+            order.lanes[queue].pinned =
+                Some(Offer { group, queue, user: None, age, is_guaranteed: false, rank });
         }
         for queue in (0..tree.nodes.len()).rev() {
             (0..order.lanes[queue].users.len()).for_each(|user| order.advance(queue, user));
@@ -165,8 +190,11 @@ impl<'a> Order<'a> {
             self.charge(group);
         }
         if let Some(position) = user {
-            let user = &mut self.lanes[queue].users[position];
+            let lane = &mut self.lanes[queue];
+            lane.offers.pop_first();
+            let user = &mut lane.users[position];
             user.passed += u32::from(outcome == Outcome::Passed);
+            lane.has_stalled_user |= user.passed >= MAX_PASSED;
             if let Some(((priority, run_time, _), mut rest)) = user.classes.pop_first()
                 && !matches!(outcome, Outcome::Blocked | Outcome::Passed)
                 && let Some(&next) = rest.places.next()
@@ -188,16 +216,19 @@ impl<'a> Order<'a> {
     /// Whether a queue should begin to backfill because its users have only groups left that they passed over.
     pub(crate) fn is_stalled(&self, queue: QueueId) -> bool {
         let lane = &self.lanes[queue];
-        !lane.is_backfilling
-            && lane.users.iter().all(|user| user.offer.is_none())
-            && lane.users.iter().any(|user| user.passed >= MAX_PASSED)
+        !lane.is_backfilling && lane.has_stalled_user && lane.offers.is_empty()
     }
 
-    /// From now on, a queue offers only the classes that `may_fit` accepts.
+    /// From now on, a queue offers only the classes that `may_fit` accepts. Call it whenever one of its groups has to wait.
     pub(crate) fn backfill(&mut self, queue: QueueId, room: &Room, may_fit: impl Fn(&Class) -> bool) {
-        if std::mem::replace(&mut self.lanes[queue].is_backfilling, true) {
+        let lane = &mut self.lanes[queue];
+        lane.blocked += 1;
+        // As the room fills up, fewer classes fit. Filtering them now and then is cheaper than offering each.
+        if lane.is_backfilling && !lane.blocked.is_power_of_two() {
             return;
         }
+        let was_backfilling = std::mem::replace(&mut lane.is_backfilling, true);
+        lane.offers.clear();
         let is_shortest_first = self.view.config.backfill_order == BackfillOrder::ShortestFirst;
         for position in 0..self.lanes[queue].users.len() {
             let user = &mut self.lanes[queue].users[position];
@@ -205,12 +236,17 @@ impl<'a> Order<'a> {
             let entry = |class: &'a Class| {
                 let mut places = class.places.iter();
                 let first = *places.next()?;
-                // A day is a guess that matters only against the groups of other users.
-                let predicted = capped(usual, class.time_limit).unwrap_or(DAY);
-                let run_time = is_shortest_first.then_some((predicted, class.time_limit.unwrap_or(Time::MAX)));
-                Some(((first.priority, run_time, first), Rest { places, refused: 0 }))
+                let predicted = capped(usual, class.time_limit).unwrap_or(Time::MAX);
+                let run_time =
+                    is_shortest_first.then_some((predicted, class.time_limit.unwrap_or(Time::MAX)));
+                Some(((first.priority, run_time, first), Rest { class, places, refused: 0 }))
             };
-            user.classes = user.line.classes.values().filter(|class| may_fit(class)).filter_map(entry).collect();
+            if was_backfilling {
+                user.classes.retain(|_, rest| may_fit(rest.class));
+            } else {
+                user.classes =
+                    user.line.classes.values().filter(|class| may_fit(class)).filter_map(entry).collect();
+            }
             self.advance(queue, position);
         }
         self.choose_upwards(queue, room);
@@ -223,7 +259,11 @@ impl<'a> Order<'a> {
 
     fn charge(&mut self, group: &Group) {
         let queue = self.view.tree.find(&group.queue);
-        self.user_of(queue, group).into_iter().for_each(|user| user.load.charge(&group.requests));
+        if let Some(user) = self.user_of(queue, group) {
+            user.load.charge(&group.requests);
+            let lane = &mut self.lanes[queue];
+            lane.mean_load.charge_part(&group.requests, 1.0 / lane.users.len() as f64);
+        }
         self.lanes[queue].own_load.charge(&group.requests);
         self.view.tree[queue].path.iter().for_each(|&above| self.lanes[above].load.charge(&group.requests));
     }
@@ -237,14 +277,20 @@ impl<'a> Order<'a> {
         } else {
             user.places.next().filter(|_| user.passed < MAX_PASSED).map(|place| (place, None))
         };
-        user.offer = next.and_then(|(place, run_time)| {
+        let offer = next.and_then(|(place, run_time)| {
             let group = view.cluster.waiting.get(&place.id)?;
             let age = user.line.age(group, view.cluster.now);
-            // Half the run time counts as much as half the share, so that short groups cannot crowd out other users.
-            let length = run_time.map_or(0.0, |(predicted, _)| (predicted.max(1) as f64).log2());
-            let rank = Rank::new(-i64::from(group.priority), score(view, &user.load, 1, group, age) + length, group);
+            let length = match view.config.order {
+                QueueOrder::FairShare => length_score(view, &user.load, &lane.mean_load, group),
+                QueueOrder::FirstComeFirstServed => {
+                    run_time.map_or(0.0, |(predicted, _)| (predicted.max(1) as f64).log2())
+                }
+            };
+            let rank =
+                Rank::new(-i64::from(group.priority), score(view, &user.load, 1, group, age) + length, group);
             Some(Offer { group, queue, user: Some(position), age, is_guaranteed: false, rank })
         });
+        lane.offers.extend(offer.map(|offer| (offer.rank, offer)));
     }
 
     fn choose_upwards(&mut self, queue: QueueId, room: &Room) {
@@ -258,7 +304,7 @@ impl<'a> Order<'a> {
             let score = score(view, load, weight, offer.group, offer.age);
             Offer { rank: Rank::new(i64::from(!offer.is_guaranteed), score, offer.group), ..offer }
         };
-        let own = first(lane.pinned.into_iter().chain(lane.users.iter().filter_map(|user| user.offer)));
+        let own = first(lane.pinned.into_iter().chain(lane.offers.values().next().copied()));
         let children = view.tree[queue].children.iter().filter_map(|&child| self.lanes[child].offer);
         let best = first(own.map(|offer| ranked(offer, &lane.own_load, 1)).into_iter().chain(children));
         self.lanes[queue].offer = best.map(|mut offer| {

@@ -20,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_STARTED_PODS: u32 = 1_000;
 /// After this many refusals by the host, a pass leaves the remaining groups to the sweep.
 const MAX_REFUSALS: u32 = 64;
+/// The most groups that a pass goes past in its search for one that can get a reservation.
+const MAX_PASSED: u32 = 32;
 /// The most `check` steps in a pass.
 const MAX_CHECKS: u32 = 64;
 /// After this many questions about reservations and victims, a pass begins no further search for them.
@@ -34,6 +36,7 @@ struct Effort {
     started_pods: u32,
     refusals: u32,
     checks: u32,
+    passed: u32,
     search_questions: u32,
     /// By queue.
     failed_preemptions: BTreeMap<QueueId, u32>,
@@ -54,7 +57,7 @@ pub(crate) struct Pass<'a> {
     placed: Vec<&'a Group>,
     considered: BTreeSet<GroupId>,
     /// The running groups in the order in which they are evicted, once that is needed.
-    eviction_order: Option<Vec<&'a Group>>,
+    eviction_order: Option<Vec<(QueueId, &'a Group)>>,
     effort: Effort,
     /// Whether no further group is considered, because the next pass has to continue.
     is_cut_short: bool,
@@ -104,7 +107,7 @@ impl<'a> Pass<'a> {
             if let Some(group) = self.eligible(reservation.group)
                 && self.start(group).await != Outcome::Placed
                 && !self.preempt(group).await
-                && !self.reserve(group, reservation).await
+                && !self.reserve(group, reservation, None).await
             {
                 self.considered.remove(&group.id);
                 self.memory.note(group.id).is_checked = false;
@@ -136,7 +139,10 @@ impl<'a> Pass<'a> {
         let cluster = self.view.cluster;
         let mut evicted = BTreeSet::new();
         for window in &cluster.reservations {
-            self.wake(if window.start > cluster.now { window.start } else { window.end.max(cluster.now + 1) });
+            [window.start, window.end]
+                .into_iter()
+                .filter(|at| *at > cluster.now)
+                .for_each(|at| self.wake(at));
             for &group in &window.conflicts {
                 let runs = cluster.running.get(&group).is_some_and(|group| group.state == State::Running);
                 if runs && evicted.len() < MAX_EVICTIONS && evicted.insert(group) {
@@ -157,7 +163,11 @@ impl<'a> Pass<'a> {
 
     /// Returns a group that is allowed to start and has not been considered yet, and marks it as considered.
     fn eligible(&mut self, id: GroupId) -> Option<&'a Group> {
-        self.view.cluster.waiting.get(&id).filter(|group| self.is_allowed(group) && self.considered.insert(id))
+        self.view
+            .cluster
+            .waiting
+            .get(&id)
+            .filter(|group| self.is_allowed(group) && self.considered.insert(id))
     }
 
     async fn serve_in_order(&mut self, pinned: &[&'a Group]) {
@@ -202,7 +212,8 @@ impl<'a> Pass<'a> {
     /// Rules out most of the classes that can neither start nor preempt, without looking up their groups.
     fn may_fit(&self, queue: QueueId, class: &Class) -> bool {
         let end = class.time_limit.map_or(UNKNOWN, |limit| self.view.cluster.now.saturating_add(limit));
-        let has_room = self.view.tree[queue].path.iter().all(|&q| self.room.shortage(q, &class.requests).is_none());
+        let has_room =
+            self.view.tree[queue].path.iter().all(|&q| self.room.shortage(q, &class.requests).is_none());
         (has_room && self.room.delayed(CLUSTER, &class.requests, end).next().is_none())
             || self.may_preempt(queue, class.priority, &class.requests)
     }
@@ -230,9 +241,13 @@ impl<'a> Pass<'a> {
         );
         let is_next = !is_backfill && !waits_for_limit && self.may_add_reservation();
         let claims_limit = !is_backfill && waits_for_limit && self.may_claim_limit(group);
-        if is_next && group.time_limit.is_none() && displaced.is_none() && !self.holders.reservations.is_empty() {
+        if is_next
+            && group.time_limit.is_none()
+            && displaced.is_none()
+            && !self.holders.reservations.is_empty()
+        {
             // It cannot end before the reservations that exist, but a group behind it may.
-            return Outcome::Passed;
+            return self.pass_over(outcome);
         }
         if displaced.is_none() && !is_next && !claims_limit {
             return outcome;
@@ -251,12 +266,21 @@ impl<'a> Pass<'a> {
         } else if claims_limit {
             self.claim_limits(group);
         } else if is_next {
-            let is_reserved = self.may_search_reservation(group) && self.reserve(group, &reservation).await;
+            // A further reservation must end before the others begin.
+            let horizon = self.holders.reservations.iter().map(|other| other.at).min();
+            let is_reserved =
+                self.may_search_reservation(group) && self.reserve(group, &reservation, horizon).await;
             if !is_reserved || self.may_add_reservation() {
-                return Outcome::Passed;
+                return self.pass_over(outcome);
             }
         }
         outcome
+    }
+
+    /// Lets the groups behind one that waits keep their turn, unless that was done too often.
+    const fn pass_over(&mut self, outcome: Outcome) -> Outcome {
+        self.effort.passed += 1;
+        if self.effort.passed <= MAX_PASSED { Outcome::Passed } else { outcome }
     }
 
     /// Returns the position of a reservation that a group may take over.
@@ -265,7 +289,10 @@ impl<'a> Pass<'a> {
             return None;
         }
         let holder = |reservation: &Reservation| self.view.cluster.waiting.get(&reservation.group);
-        self.holders.reservations.iter().position(|r| holder(r).is_some_and(|other| self.room.outranks(group, other)))
+        self.holders
+            .reservations
+            .iter()
+            .position(|r| holder(r).is_some_and(|other| self.room.outranks(group, other)))
     }
 
     async fn start(&mut self, group: &'a Group) -> Outcome {

@@ -53,7 +53,10 @@ impl Planner for BatchPlanner {
         }
         let is_revised = changes.queues.is_some() || changes.capacity.revision != cluster.capacity.revision;
         self.is_revised |= is_revised;
-        if is_revised || changes.reservations.is_some() || !changes.capacity.free.fits_in(&cluster.capacity.free) {
+        if is_revised
+            || changes.reservations.is_some()
+            || !changes.capacity.free.fits_in(&cluster.capacity.free)
+        {
             self.memory.sweep.visited = 0;
         }
         for group in &changes.groups {
@@ -87,7 +90,11 @@ impl Planner for BatchPlanner {
             cluster.waiting.get(&id).into_iter().for_each(|group| self.backlog.remove(group, None));
             self.backlog.unfit.insert(id, message);
         }
-        Plan { steps: Vec::new(), statuses, wake_at: wake_at.into_iter().chain(reconsider_at).min() }
+        Plan {
+            steps: Vec::new(),
+            statuses,
+            wake_at: [wake_at, reconsider_at, self.reporter.next_report(cluster)].into_iter().flatten().min(),
+        }
     }
 }
 

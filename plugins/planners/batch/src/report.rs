@@ -9,7 +9,7 @@ use crate::room::Obstacle;
 use crate::tree::{CLUSTER, UNKNOWN};
 use crate::{budgets, text, unfit};
 use forecast::Forecast;
-use orlop_sdk::planner::{CANNOT_FIT, Group, GroupId, MAX_STATUSES, Question, Status, Step, Time};
+use orlop_sdk::planner::{CANNOT_FIT, Cluster, Group, GroupId, MAX_STATUSES, Question, Status, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of the first groups get a status with an expected start in every report.
@@ -50,6 +50,11 @@ impl Reporter {
         self.unchecked.append(&mut self.confirmed);
     }
 
+    /// Returns when to report again, if there were too many new groups for the last report.
+    pub(crate) fn next_report(&self, cluster: &Cluster) -> Option<Time> {
+        (cluster.report && !self.new.is_empty()).then_some(cluster.now + 1_000)
+    }
+
     pub(crate) async fn report(&mut self, pass: &mut Pass<'_>) -> Vec<Status> {
         let View { cluster, tree, backlog, .. } = pass.view;
         self.check(pass).await;
@@ -57,38 +62,48 @@ impl Reporter {
         let rotation = cluster.waiting.range(self.cursor + 1..).chain(cluster.waiting.range(..=self.cursor));
         let rotation: Vec<GroupId> = rotation.map(|(id, _)| *id).take(ROTATED_GROUPS).collect();
         self.cursor = rotation.last().copied().unwrap_or(0);
-        let new = std::iter::from_fn(|| self.new.pop_first()).take(MAX_STATUSES - FORECAST_GROUPS - ROTATED_GROUPS);
-        let mut due: BTreeSet<GroupId> = new.chain(rotation).filter(|id| !pass.started.contains(id)).collect();
+        let new =
+            std::iter::from_fn(|| self.new.pop_first()).take(MAX_STATUSES - FORECAST_GROUPS - ROTATED_GROUPS);
+        let mut due: BTreeSet<GroupId> =
+            new.chain(rotation).filter(|id| !pass.started.contains(id)).collect();
 
         let mut statuses = Vec::new();
         let mut forecast = Forecast::default();
         let mut position = 0;
         for group in lineup::of(pass) {
+            let is_near = (position as usize) < FORECAST_GROUPS;
+            let is_reported = is_near || due.contains(&group.id);
             if pass.unfit.contains_key(&group.id)
                 || self.unfit.contains_key(&group.id)
-                || unfit::by_totals(cluster, tree, group).is_some()
+                || (is_reported && unfit::by_totals(cluster, tree, group).is_some())
             {
                 continue;
             }
             position += 1;
-            let is_near = position as usize <= FORECAST_GROUPS;
-            if due.remove(&group.id) || is_near {
-                let (reason, message, not_before) = explain(pass, group, position);
+            if is_reported {
+                due.remove(&group.id);
+                let (reason, message, not_before) = explain(pass, group);
                 let expected_start = if is_near { forecast.add(pass, group, not_before) } else { None };
                 let (position, reason) = (Some(position), reason.to_owned());
                 statuses.push(Status { group: group.id, position, expected_start, reason, message });
             }
         }
         for group in due.iter().filter_map(|id| cluster.waiting.get(id)) {
-            let known = [&pass.unfit, &backlog.unfit, &self.unfit].into_iter().find_map(|unfit| unfit.get(&group.id));
+            let known =
+                [&pass.unfit, &backlog.unfit, &self.unfit].into_iter().find_map(|unfit| unfit.get(&group.id));
             let (reason, message) = match unfit::by_totals(cluster, tree, group).or_else(|| known.cloned()) {
                 Some(message) => (CANNOT_FIT, message),
                 None => {
-                    let (reason, message, _) = explain(pass, group, 1);
+                    let (reason, message, _) = explain(pass, group);
                     (reason, message)
                 }
             };
-            statuses.push(Status { group: group.id, reason: reason.to_owned(), message, ..Status::default() });
+            statuses.push(Status {
+                group: group.id,
+                reason: reason.to_owned(),
+                message,
+                ..Status::default()
+            });
         }
         statuses
     }
@@ -112,17 +127,26 @@ impl Reporter {
 }
 
 /// Returns the reason and the message of a group's status, and the time before which it cannot start.
-fn explain(pass: &mut Pass, group: &Group, position: u32) -> (&'static str, String, Time) {
+fn explain(pass: &mut Pass, group: &Group) -> (&'static str, String, Time) {
     let View { cluster, tree, .. } = pass.view;
     let now = cluster.now;
     if let Some(queue) = tree[tree.find(&group.queue)].paused_by {
-        return ("QueuePaused", format!("An administrator has paused {}.", text::scope(tree, queue)), UNKNOWN);
+        return (
+            "QueuePaused",
+            format!("An administrator has paused {}.", text::scope(tree, queue)),
+            UNKNOWN,
+        );
     }
     if let Some((_, victims)) = pass.holders.preemptors.iter().find(|(id, _)| *id == group.id) {
-        let message = format!("The job starts when {} stopped.", jobs(victims.len(), "evicted job has", "evicted jobs have"));
+        let message = format!(
+            "The job starts when {} stopped.",
+            jobs(victims.len(), "evicted job has", "evicted jobs have")
+        );
         return ("Preempting", message, now);
     }
-    if let Some(reservation) = pass.holders.reservations.iter().find(|reservation| reservation.group == group.id) {
+    if let Some(reservation) =
+        pass.holders.reservations.iter().find(|reservation| reservation.group == group.id)
+    {
         let message = match reservation.without.len() {
             0 => "The job is next, and nodes are reserved for it. Other jobs start only if they do not delay it.".to_owned(),
             count => format!(
@@ -142,41 +166,60 @@ fn explain(pass: &mut Pass, group: &Group, position: u32) -> (&'static str, Stri
         );
         return ("Budget", message, budgets::period_at(overdraft.budget.period, now).end);
     }
-    let ahead = match position - 1 {
-        0 => String::new(),
-        count => format!(" {} ahead of it.", jobs(count as usize, "job is", "jobs are")),
-    };
     let amount = |resource, amount| text::amount(cluster, resource, amount);
     let is_blocked = tree.blocked_until(cluster, group, now);
     let window = cluster.reservations.iter().find(|window| Some(window.end) == is_blocked);
     let (reason, message) = match (window, pass.room.obstacle(group)) {
         (Some(window), _) => (
             "AdvanceReservation",
-            format!("The job needs nodes that the advance reservation {} keeps before the job would end.", window.name),
+            format!(
+                "The job needs nodes that the advance reservation {} keeps before the job would end.",
+                window.name
+            ),
         ),
         (_, Some(Obstacle::Full { queue, resource, left })) => {
             let (needed, left) = (amount(resource, group.requests.get(resource)), amount(resource, left));
             match pass.room.limit(queue).iter().find(|(limited, _)| *limited == resource) {
                 Some(&(_, limit)) if queue != CLUSTER => {
                     let (scope, limit) = (text::scope(tree, queue), amount(resource, limit));
-                    ("QueueLimit", format!("The job needs {needed}, and {scope} has {left} left of its limit of {limit}."))
+                    (
+                        "QueueLimit",
+                        format!(
+                            "The job needs {needed}, and {scope} has {left} left of its limit of {limit}."
+                        ),
+                    )
                 }
                 _ => ("Resources", format!("The job needs {needed}, and the cluster has {left} free.")),
             }
         }
         (_, Some(Obstacle::Claimed { queue, by })) => {
             // The names of other tenants' jobs stay private.
-            let other = if by.namespace == group.namespace { format!("job {}", by.job) } else { "another job".to_owned() };
-            let kept = if queue == CLUSTER { "the free capacity".to_owned() } else { format!("the rest of the limit of {}", text::scope(tree, queue)) };
+            let other = if by.namespace == group.namespace {
+                format!("job {}", by.job)
+            } else {
+                "another job".to_owned()
+            };
+            let kept = if queue == CLUSTER {
+                "the free capacity".to_owned()
+            } else {
+                format!("the rest of the limit of {}", text::scope(tree, queue))
+            };
             let limit = if group.time_limit.is_some() { "a shorter" } else { "a" };
-            ("Priority", format!("For now, {kept} is kept for {other}. With {limit} time limit, this job may start sooner."))
+            (
+                "Priority",
+                format!(
+                    "For now, {kept} is kept for {other}. With {limit} time limit, this job may start sooner."
+                ),
+            )
         }
         (_, None) => match pass.memory.notes.get(&group.id).and_then(|note| note.refusal.as_ref()) {
-            Some(refusal) => ("Resources", format!("The job does not fit now: {}.", refusal.trim_end_matches('.'))),
+            Some(refusal) => {
+                ("Resources", format!("The job does not fit now: {}.", refusal.trim_end_matches('.')))
+            }
             None => ("Priority", "The job waits for its turn.".to_owned()),
         },
     };
-    (reason, message + &ahead, now)
+    (reason, message, now)
 }
 
 fn jobs(count: usize, one: &str, many: &str) -> String {

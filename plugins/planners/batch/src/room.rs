@@ -49,6 +49,8 @@ pub(crate) struct Room<'a> {
     claims: Vec<Vec<Claim<'a>>>,
     /// The groups that this pass starts or preempts for, by deadline.
     added: BTreeMap<(Time, GroupId), &'a Group>,
+    /// Whether a group may have been running beyond its queue's guarantee when the pass began.
+    pub(crate) has_borrowers: bool,
     /// The victims of this pass.
     pub(crate) victims: BTreeSet<GroupId>,
 }
@@ -67,7 +69,12 @@ impl<'a> Room<'a> {
             Totals { limit, settled: used.clone(), used, owned }
         });
         let claims = tree.nodes.iter().map(|_| Vec::new()).collect();
-        Self { cluster, tree, totals: totals.collect(), claims, added: BTreeMap::new(), victims: BTreeSet::new() }
+        let (added, victims) = Default::default();
+        let mut room =
+            Self { cluster, tree, totals: totals.collect(), claims, added, has_borrowers: false, victims };
+        let borrows = |queue: QueueId| !tree[queue].priorities.is_empty() && !room.covers_all(queue);
+        room.has_borrowers = (0..tree.nodes.len()).any(borrows);
+        room
     }
 
     pub(crate) fn limit(&self, queue: QueueId) -> &[(usize, i64)] {
@@ -92,9 +99,15 @@ impl<'a> Room<'a> {
     }
 
     /// Returns the claims on a queue that do not leave room for `requests` until `end`.
-    pub(crate) fn delayed(&self, queue: QueueId, requests: &Amounts, end: Time) -> impl Iterator<Item = &Claim<'a>> {
+    pub(crate) fn delayed(
+        &self,
+        queue: QueueId,
+        requests: &Amounts,
+        end: Time,
+    ) -> impl Iterator<Item = &Claim<'a>> {
         self.claims[queue].iter().filter(move |claim| {
-            let is_short = |&(resource, _): &(usize, i64)| requests.get(resource) > claim.spare.get(resource).max(0);
+            let is_short =
+                |&(resource, _): &(usize, i64)| requests.get(resource) > claim.spare.get(resource).max(0);
             (end == UNKNOWN || end > claim.at) && self.limit(queue).iter().any(is_short)
         })
     }
@@ -110,7 +123,9 @@ impl<'a> Room<'a> {
     pub(crate) fn claimed(&self, queue: QueueId, group: &Group, requests: &Amounts) -> Option<Obstacle<'a>> {
         // A claim on the cluster is a step of the plan, which cannot be taken back in the same pass.
         self.delayed(queue, requests, end_of(group, self.cluster.now))
-            .find(|claim| claim.group.id != group.id && (queue == CLUSTER || !self.outranks(group, claim.group)))
+            .find(|claim| {
+                claim.group.id != group.id && (queue == CLUSTER || !self.outranks(group, claim.group))
+            })
             .map(|claim| Obstacle::Claimed { queue, by: claim.group })
     }
 
@@ -120,7 +135,15 @@ impl<'a> Room<'a> {
         let guaranteed = self.tree[queue].spec.guaranteed.iter();
         let mut requested = guaranteed.filter(|(resource, _)| requests.get(*resource) > 0).peekable();
         requested.peek().is_some()
-            && requested.all(|&(resource, most)| used.get(resource).saturating_add(requests.get(resource)) <= most)
+            && requested
+                .all(|&(resource, most)| used.get(resource).saturating_add(requests.get(resource)) <= most)
+    }
+
+    /// Whether a queue's guarantee covers every group that runs in or below it.
+    pub(crate) fn covers_all(&self, queue: QueueId) -> bool {
+        let node = &self.tree[queue];
+        node.unguaranteed == 0
+            && node.spec.guaranteed.iter().all(|&(resource, most)| self.owned(queue).get(resource) <= most)
     }
 
     /// Returns the lowest queue on a path whose guarantee has room for `requests`.
@@ -152,7 +175,8 @@ impl<'a> Room<'a> {
     /// Returns the groups in and below a queue by deadline, with those of this pass.
     pub(crate) fn ending(&self, queue: QueueId) -> impl Iterator<Item = (Time, &'a Group)> {
         let running = self.tree[queue].deadlines.iter().filter(|(_, id)| !self.victims.contains(id));
-        let mut running = running.filter_map(|(end, id)| Some((*end, self.cluster.running.get(id)?))).peekable();
+        let mut running =
+            running.filter_map(|(end, id)| Some((*end, self.cluster.running.get(id)?))).peekable();
         let added = self.added.iter().map(|((end, _), group)| (*end, *group));
         let mut added = added.filter(move |(_, group)| self.tree.path(group).contains(&queue)).peekable();
         std::iter::from_fn(move || {
@@ -197,7 +221,7 @@ impl<'a> Room<'a> {
     /// Keeps room for a group from the time `at`, when the groups in `without` have ended too.
     pub(crate) fn claim(&mut self, queue: QueueId, group: &'a Group, at: Time, without: &[GroupId]) {
         let mut spare = self.left_at(queue, at);
-        without.iter().filter_map(|id| self.cluster.running.get(id)).for_each(|other| spare += &other.requests);
+        without.iter().filter_map(|id| self.cluster.group(*id)).for_each(|other| spare += &other.requests);
         spare -= &group.requests;
         self.claims[queue].push(Claim { group, at, spare });
     }

@@ -26,8 +26,16 @@ pub(crate) struct Node {
     pub(crate) leaving: Amounts,
     /// The same groups, by deadline.
     pub(crate) deadlines: BTreeSet<(Time, GroupId)>,
+    /// How many of them request no resource that it guarantees.
+    pub(crate) unguaranteed: usize,
     /// The groups that run in the queue itself, by priority.
     pub(crate) priorities: BTreeSet<(i32, GroupId)>,
+}
+
+impl Node {
+    fn guarantees_any(&self, group: &Group) -> bool {
+        self.spec.guaranteed.iter().any(|(resource, _)| group.requests.get(*resource) > 0)
+    }
 }
 
 #[derive(Default)]
@@ -72,16 +80,18 @@ impl Tree {
     }
 
     /// Whether a window keeps a group off its nodes if the group starts at `start`.
-    pub(crate) fn excludes(&self, window: &Window, group: &Group, start: Time) -> bool {
+    fn excludes(&self, window: &Window, group: &Group, start: Time) -> bool {
         window.start < end_of(group, start)
             && start < window.end
             && !self.path(group).iter().any(|&queue| window.queues.contains(&self[queue].spec.name))
     }
 
     /// Returns the end of a window that leaves too little of the cluster for a group that starts at `start`.
+    /// That is only a hint, because a window can also admit namespaces, which a planner does not see.
     pub(crate) fn blocked_until(&self, cluster: &Cluster, group: &Group, start: Time) -> Option<Time> {
         let blocks = |window: &&Window| {
-            let rest = |resource| cluster.capacity.allocatable.get(resource) - window.allocatable.get(resource);
+            let rest =
+                |resource| cluster.capacity.allocatable.get(resource) - window.allocatable.get(resource);
             self.excludes(window, group, start)
                 && group.requests.iter().any(|(resource, amount)| amount > rest(resource))
         };
@@ -100,6 +110,7 @@ impl Tree {
             let node = &mut self.nodes[queue];
             node.deadlines.insert((group.deadline.unwrap_or(UNKNOWN), group.id));
             node.used += &group.requests;
+            node.unguaranteed += usize::from(!node.guarantees_any(group));
             if is_leaving {
                 node.leaving += &group.requests;
             }
@@ -114,6 +125,7 @@ impl Tree {
             let node = &mut self.nodes[queue];
             if node.deadlines.remove(&(group.deadline.unwrap_or(UNKNOWN), group.id)) {
                 node.used -= &group.requests;
+                node.unguaranteed -= usize::from(!node.guarantees_any(group));
             }
             if is_leaving {
                 node.leaving -= &group.requests;

@@ -24,7 +24,17 @@ impl Load {
     }
 
     pub(crate) fn charge(&mut self, amounts: &Amounts) {
-        self.add_scaled(amounts.iter().map(|(resource, amount)| (resource, amount as f64)), 1.0);
+        self.charge_part(amounts, 1.0);
+    }
+
+    pub(crate) fn charge_part(&mut self, amounts: &Amounts, part: f64) {
+        self.add_scaled(amounts.iter().map(|(resource, amount)| (resource, amount as f64)), part);
+    }
+
+    pub(crate) fn mean<'a>(loads: impl ExactSizeIterator<Item = &'a Self>) -> Self {
+        let (mut mean, part) = (Self::default(), 1.0 / loads.len() as f64);
+        loads.for_each(|load| mean.add(load, part));
+        mean
     }
 
     /// Returns the largest fraction of any of the cluster's resources that this load has once `requests` are added.

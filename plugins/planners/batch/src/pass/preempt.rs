@@ -3,13 +3,14 @@
 use super::victims::{Right, eviction_order};
 use super::{Pass, RETRY_INTERVAL};
 use crate::planner::View;
-use crate::tree::{CLUSTER, QueueId, UNKNOWN};
+use crate::tree::{QueueId, UNKNOWN};
 use orlop_sdk::planner::{Amounts, Group, GroupId, Step};
+use std::cmp::Reverse;
 
 /// The most groups that wait for their victims at a time.
 const MAX_PREEMPTORS: usize = 256;
 /// After this many failures, a queue does not try to preempt again in the same pass.
-const MAX_FAILURES: u32 = 4;
+const MAX_FAILURES: u32 = 16;
 /// The most questions that are spent on sparing victims.
 const MAX_SPARING_QUESTIONS: u32 = 256;
 
@@ -22,7 +23,7 @@ impl<'a> Pass<'a> {
     pub(super) fn may_preempt(&self, queue: QueueId, priority: i32, requests: &Amounts) -> bool {
         let node = &self.view.tree[queue];
         (node.priorities.first().is_some_and(|(lowest, _)| *lowest < priority)
-            || self.room.guarantor(&node.path, requests).is_some())
+            || (self.room.has_borrowers && self.room.guarantor(&node.path, requests).is_some()))
             && self.effort.failed_preemptions.get(&queue).is_none_or(|failures| *failures < MAX_FAILURES)
             && self.holders.preemptors.len() < MAX_PREEMPTORS
     }
@@ -30,10 +31,16 @@ impl<'a> Pass<'a> {
     /// Keeps the capacity of the victims of an earlier pass for their preemptor, or finds other victims.
     pub(super) async fn keep_preempting(&mut self, group: &'a Group, victims: &[GroupId]) -> bool {
         let View { cluster, tree, .. } = self.view;
-        let leaving = victims.iter().filter(|id| tree.terminating.contains(id));
-        let leaving: Vec<&Group> = leaving.filter_map(|id| cluster.running.get(id)).collect();
-        let is_enough = !leaving.is_empty() && Right::new(tree, &self.room, group, None).is_enough(&self.room, &leaving);
-        (is_enough && self.evict(group, &leaving).await) || self.preempt(group).await
+        let right = Right::new(tree, &self.room, group, None);
+        let find = |id| cluster.running.get(id);
+        let own: Vec<&Group> =
+            victims.iter().filter(|id| tree.terminating.contains(id)).filter_map(find).collect();
+        if !own.is_empty() && right.is_enough(&self.room, &own) && self.evict(group, &own).await {
+            return true;
+        }
+        // An earlier preemptor may have taken the place of its victims, and left that of others.
+        let others = right.choose(&self.room, tree.terminating.iter().filter_map(find)).unwrap_or_default();
+        (!others.is_empty() && self.evict(group, &others).await) || self.preempt(group).await
     }
 
     /// Returns whether the group will fit once the victims that this finds have ended.
@@ -45,16 +52,11 @@ impl<'a> Pass<'a> {
         }
         let retry_after = self.memory.notes.get(&group.id).and_then(|note| note.preempt_after);
         let questions = self.effort.search_questions;
-        if tree.blocked_until(cluster, group, cluster.now).is_none() && self.may_search(retry_after) {
-            let order = self.eviction_order.take().unwrap_or_else(|| eviction_order(cluster));
-            let mut is_placed = false;
+        if self.may_search(retry_after) {
             for guarantor in self.guarantors(group) {
-                let right = Right::new(tree, &self.room, group, guarantor);
-                is_placed = is_placed || self.search_victims(group, &right, &order).await;
-            }
-            self.eviction_order = Some(order);
-            if is_placed {
-                return true;
+                if self.search_victims(group, &Right::new(tree, &self.room, group, guarantor)).await {
+                    return true;
+                }
             }
         }
         if self.effort.search_questions > questions {
@@ -70,31 +72,46 @@ impl<'a> Pass<'a> {
         if let Some(queue) = self.room.guarantor(path, &group.requests) {
             return vec![Some(queue)];
         }
-        let large_enough = path.iter().filter(|&&queue| self.room.covers(queue, &Amounts::default(), &group.requests));
+        let large_enough =
+            path.iter().filter(|&&queue| self.room.covers(queue, &Amounts::default(), &group.requests));
         [None].into_iter().chain(large_enough.copied().map(Some)).collect()
     }
 
-    async fn search_victims(&mut self, group: &'a Group, right: &Right<'a>, order: &[&'a Group]) -> bool {
+    /// Returns the groups to consider as victims: those that terminate anyway, then borrowers, then the queue's own.
+    fn candidates(&mut self, group: &Group, right: &Right) -> Vec<&'a Group> {
         let View { cluster, tree, .. } = self.view;
-        let taken = self.room.victims.clone();
         let find = |id| cluster.running.get(id);
-        // Terminating groups cost nothing, and borrowers go before the queue's own groups.
-        let candidates = || {
-            let others = order.iter().copied().filter(|victim| victim.queue != group.queue);
-            let own = order.iter().copied().filter(|victim| victim.queue == group.queue);
-            tree.terminating.iter().filter_map(find).chain(others).chain(own).filter(|v| !taken.contains(&v.id))
-        };
-        let Some(victims) = right.choose(&self.room, candidates()) else { return false };
+        let mut candidates: Vec<&Group> = tree.terminating.iter().filter_map(find).collect();
+        let borrows: Vec<bool> =
+            (0..tree.nodes.len()).map(|queue| right.may_reclaim_from(&self.room, queue)).collect();
+        if borrows.contains(&true) {
+            let order = self.eviction_order.get_or_insert_with(|| eviction_order(cluster, tree));
+            candidates.extend(order.iter().filter(|(queue, _)| borrows[*queue]).map(|(_, victim)| *victim));
+        }
+        let lower = tree[tree.find(&group.queue)].priorities.range(..(group.priority, 0));
+        let mut own: Vec<&Group> = lower.filter_map(|(_, id)| find(id)).collect();
+        own.sort_by_key(|victim| (victim.priority, Reverse((victim.started, victim.id))));
+        candidates.append(&mut own);
+        candidates.retain(|victim| !self.room.victims.contains(&victim.id));
+        candidates
+    }
+
+    async fn search_victims(&mut self, group: &'a Group, right: &Right<'a>) -> bool {
+        let mut candidates = self.candidates(group, right);
+        let Some(victims) = right.choose(&self.room, candidates.iter().copied()) else { return false };
         if !victims.is_empty() && self.evict(group, &victims).await {
             return true;
         }
-        if self.delays_claim(group, &candidates().filter(|v| right.allows(&self.room, v)).collect::<Vec<_>>()) {
+        candidates.retain(|victim| right.allows(&self.room, victim));
+        if self.delays_claim(group, &candidates) {
             return false;
         }
 
         // The totals do not show which nodes the victims are on, so begin with all candidates, and spare most of them.
-        let allowed = candidates().filter(|victim| right.allows(&self.room, victim));
-        let mut victims: Vec<&Group> = taken.iter().filter_map(find).chain(allowed).collect();
+        // The victims of other groups may free more than those need.
+        let (cluster, taken) = (self.view.cluster, self.room.victims.clone());
+        let mut victims: Vec<&Group> =
+            taken.iter().filter_map(|id| cluster.running.get(id)).chain(candidates).collect();
         if victims.is_empty() || !self.probe(step(group, &victims), false).await {
             return false;
         }
@@ -116,7 +133,8 @@ impl<'a> Pass<'a> {
                 end = begin;
             }
         }
-        let fresh: Vec<&Group> = victims.iter().copied().filter(|victim| !taken.contains(&victim.id)).collect();
+        let fresh: Vec<&Group> =
+            victims.iter().copied().filter(|victim| !taken.contains(&victim.id)).collect();
         right.allows_all(&self.room, &fresh) && self.evict(group, &victims).await
     }
 
@@ -129,7 +147,7 @@ impl<'a> Pass<'a> {
             for victim in victims.iter().filter(|victim| !self.room.victims.contains(&victim.id)) {
                 // A claim already counts on the victims that end before its time.
                 let outlasts = victim.deadline.is_none_or(|deadline| at != UNKNOWN && deadline > at);
-                if outlasts && (queue == CLUSTER || tree.path(victim).contains(&queue)) {
+                if outlasts && tree.path(victim).contains(&queue) {
                     added -= &victim.requests;
                 }
             }

@@ -18,9 +18,11 @@ impl<'a> Pass<'a> {
     /// One reservation is the rule, because each leaves nodes idle. But one that waits for an unknown time or for the end
     /// of a window must not keep other large groups from getting a reservation that ends before it.
     pub(super) fn may_add_reservation(&self) -> bool {
-        let is_distant = |at| at == UNKNOWN || self.view.cluster.reservations.iter().any(|window| window.end == at);
+        let is_distant =
+            |at| at == UNKNOWN || self.view.cluster.reservations.iter().any(|window| window.end == at);
         let reservations = &self.holders.reservations;
-        reservations.len() < MAX_RESERVATIONS && reservations.iter().all(|reservation| is_distant(reservation.at))
+        reservations.len() < MAX_RESERVATIONS
+            && reservations.iter().all(|reservation| is_distant(reservation.at))
     }
 
     pub(super) fn may_search_reservation(&mut self, group: &Group) -> bool {
@@ -29,19 +31,23 @@ impl<'a> Pass<'a> {
     }
 
     /// Reserves nodes at the earliest time, and returns whether that was possible. `before` is the group's last reservation.
-    pub(super) async fn reserve(&mut self, group: &'a Group, before: &Reservation) -> bool {
+    /// The group must end by `horizon`.
+    pub(super) async fn reserve(
+        &mut self,
+        group: &'a Group,
+        before: &Reservation,
+        horizon: Option<Time>,
+    ) -> bool {
         let (now, path) = (self.view.cluster.now, self.view.tree.path(group));
         let earliest = |queue| self.room.earliest(queue, &group.requests);
-        let limits = path.iter().copied().filter(|&queue| queue != CLUSTER && !self.room.limit(queue).is_empty());
+        let limits =
+            path.iter().copied().filter(|&queue| queue != CLUSTER && !self.room.limit(queue).is_empty());
         let within_limits = limits.clone().map(earliest).fold(now, Time::max);
         if within_limits == UNKNOWN {
             return false;
         }
         let from = within_limits.max(earliest(CLUSTER));
         let limits: Vec<_> = limits.collect();
-        // A new reservation must end before the others begin. Those of the last pass come in the order of their times.
-        let is_new = before.since == now && !self.placed.is_empty() && self.may_add_reservation();
-        let horizon = self.holders.reservations.iter().map(|other| other.at).min().filter(|_| is_new);
         let questions = self.effort.search_questions;
 
         let mut reservation = before.clone();
@@ -51,20 +57,10 @@ impl<'a> Pass<'a> {
             reservation.at = UNKNOWN;
             self.wake(reservation.review_at);
         } else {
-            if horizon.is_none() && !self.started.is_empty() {
-                // It has to wait for groups that start in this pass.
-                self.holders.reservations.push(reservation);
-                self.cut_short();
-                return true;
-            }
             if self.effort.search_questions > questions {
                 self.memory.note(group.id).reserve_after = Some(now + RETRY_INTERVAL);
             }
             return false;
-        }
-        if reservation.at > from && reservation.at != before.at && !self.started.is_empty() {
-            // The deadlines of the groups that start in this pass were estimates, so the next pass may find an earlier time.
-            self.cut_short();
         }
         self.room.claim(CLUSTER, group, reservation.at, &reservation.without);
         limits.into_iter().for_each(|queue| self.room.claim(queue, group, reservation.at, &[]));
@@ -74,13 +70,17 @@ impl<'a> Pass<'a> {
     }
 
     /// Reserves at the first deadline or end of a window at which the group fits. `hint` is the time of the last pass.
-    async fn reserve_at_time(&mut self, group: &Group, from: Time, horizon: Option<Time>, hint: Time) -> Option<Time> {
+    async fn reserve_at_time(
+        &mut self,
+        group: &Group,
+        from: Time,
+        horizon: Option<Time>,
+        hint: Time,
+    ) -> Option<Time> {
         let (cluster, tree) = (self.view.cluster, self.view.tree);
         let step = |at| Step::Reserve { group: group.id, at: Some(at), without: Vec::new() };
         let is_candidate = |at: &Time| {
-            (from..UNKNOWN).contains(at)
-                && horizon.is_none_or(|horizon| end_of(group, *at) <= horizon)
-                && tree.blocked_until(cluster, group, *at).is_none()
+            (from..UNKNOWN).contains(at) && horizon.is_none_or(|horizon| end_of(group, *at) <= horizon)
         };
         if from == UNKNOWN {
             return None;
@@ -98,7 +98,8 @@ impl<'a> Pass<'a> {
         times.dedup();
 
         // A later time is at least as good as an earlier one, unless the group then runs into another window.
-        let windows_reached = |at: Time| cluster.reservations.partition_point(|w| w.start < end_of(group, at));
+        let windows_reached =
+            |at: Time| cluster.reservations.partition_point(|w| w.start < end_of(group, at));
         let gaps: Vec<&[Time]> = times.chunk_by(|a, b| windows_reached(*a) == windows_reached(*b)).collect();
         for (position, gap) in gaps.iter().enumerate() {
             let hinted = gap.binary_search(&hint).ok();
@@ -125,10 +126,10 @@ impl<'a> Pass<'a> {
             reservation.without = without;
             return true;
         }
-        let unlimited = self.view.tree[CLUSTER].deadlines.range((UNKNOWN, 0)..).map(|(_, id)| id);
-        let unlimited = unlimited.filter(|id| !self.room.victims.contains(id));
-        let mut latest: Vec<&Group> = unlimited.filter_map(|id| cluster.running.get(id)).collect();
-        latest.sort_by_key(|other| Reverse((other.started, other.id)));
+        let unlimited = self.room.ending(CLUSTER).filter(|(end, _)| *end == UNKNOWN).map(|(_, other)| other);
+        let mut latest: Vec<&Group> =
+            unlimited.filter(|other| other.started.is_some() || self.started.contains(&other.id)).collect();
+        latest.sort_by_key(|other| Reverse((other.started.unwrap_or(cluster.now), other.id)));
         let Some(without) = self.take_fewest(group, &latest, false).await else { return false };
         reservation.without = without;
         reservation.review_at = cluster.now + FIRST_REVIEW.max(cluster.now - reservation.since);
@@ -154,7 +155,12 @@ impl<'a> Pass<'a> {
 
     /// Takes the first possible one of `count` steps, each of which is possible if the one before it is. If `hint` is that
     /// step, this needs two questions.
-    async fn take_first(&mut self, count: usize, hint: Option<usize>, step: impl Fn(usize) -> Step) -> Option<usize> {
+    async fn take_first(
+        &mut self,
+        count: usize,
+        hint: Option<usize>,
+        step: impl Fn(usize) -> Step,
+    ) -> Option<usize> {
         // The steps before `low` are not possible, and `high` is.
         let (mut low, mut high) = (0, count);
         if let Some(hint) = hint {
@@ -201,7 +207,8 @@ impl<'a> Pass<'a> {
         let lowest = self.view.tree.path(group).iter().find(|&&queue| !self.room.limit(queue).is_empty());
         !self.holders.limits.contains(&group.id)
             && lowest.is_some_and(|&queue| {
-                queue != CLUSTER && self.room.claims(queue).iter().all(|claim| self.room.outranks(group, claim.group))
+                queue != CLUSTER
+                    && self.room.claims(queue).iter().all(|claim| self.room.outranks(group, claim.group))
             })
     }
 
@@ -209,7 +216,9 @@ impl<'a> Pass<'a> {
     /// too full stay open to other queues, and so do the nodes.
     pub(super) fn claim_limits(&mut self, group: &'a Group) {
         for &queue in self.view.tree.path(group) {
-            if queue == CLUSTER || self.room.claims(queue).iter().any(|claim| !self.room.outranks(group, claim.group)) {
+            if queue == CLUSTER
+                || self.room.claims(queue).iter().any(|claim| !self.room.outranks(group, claim.group))
+            {
                 break;
             }
             if !self.room.limit(queue).is_empty() {

@@ -24,23 +24,31 @@ impl Pass<'_> {
         }
         if self.memory.sweep.next.is_none_or(|next| next <= cluster.now) {
             let cursor = self.memory.sweep.cursor;
-            let rotation = cluster.waiting.range((Excluded(cursor), Unbounded)).chain(cluster.waiting.range(..=cursor));
+            let rotation =
+                cluster.waiting.range((Excluded(cursor), Unbounded)).chain(cluster.waiting.range(..=cursor));
             let (visited, last) = self.try_starting(rotation.map(|(id, _)| *id), MAX_GROUPS).await;
             let sweep = &mut self.memory.sweep;
             (sweep.cursor, sweep.next) = (last, Some(cluster.now + INTERVAL));
             sweep.visited += visited;
         }
-        if let Some(next) = self.memory.sweep.next.filter(|_| self.memory.sweep.visited < cluster.waiting.len()) {
+        if let Some(next) =
+            self.memory.sweep.next.filter(|_| self.memory.sweep.visited < cluster.waiting.len())
+        {
             self.wake(next);
         }
     }
 
     /// Returns the number of groups that it visited, and the last of them.
-    async fn try_starting(&mut self, groups: impl Iterator<Item = GroupId>, mut questions: u32) -> (usize, GroupId) {
+    async fn try_starting(
+        &mut self,
+        groups: impl Iterator<Item = GroupId>,
+        mut questions: u32,
+    ) -> (usize, GroupId) {
         let (mut visited, mut last) = (0, 0);
         for id in groups {
             (visited, last) = (visited + 1, id);
-            let may_fit = self.view.cluster.waiting.get(&id).is_some_and(|group| self.room.obstacle(group).is_none());
+            let may_fit =
+                self.view.cluster.waiting.get(&id).is_some_and(|group| self.room.obstacle(group).is_none());
             if may_fit
                 && !self.view.backlog.unfit.contains_key(&id)
                 && let Some(group) = self.eligible(id)

@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 
 /// Returns the running groups, latest first, because they lose the least work. The groups of a queue swap places so that
 /// its lowest priority comes first. Priorities do not count between queues, since any tenant can name a high one.
-pub(super) fn eviction_order(cluster: &Cluster) -> Vec<&Group> {
-    let mut latest: Vec<&Group> = cluster.running.values().filter(|group| group.state == State::Running).collect();
-    latest.sort_by_key(|group| Reverse((group.started, group.id)));
-    let mut queues: BTreeMap<&str, Vec<&Group>> = BTreeMap::new();
-    latest.iter().rev().for_each(|group| queues.entry(&group.queue).or_default().push(group));
-    queues.values_mut().for_each(|groups| groups.sort_by_key(|group| Reverse(group.priority)));
-    latest.iter().filter_map(|group| queues.get_mut(group.queue.as_str())?.pop()).collect()
+pub(super) fn eviction_order<'a>(cluster: &'a Cluster, tree: &Tree) -> Vec<(QueueId, &'a Group)> {
+    let running = cluster.running.values().filter(|group| group.state == State::Running);
+    let mut latest: Vec<_> = running.map(|group| (tree.find(&group.queue), group)).collect();
+    latest.sort_by_key(|(_, group)| Reverse((group.started, group.id)));
+    let mut queues = vec![Vec::new(); tree.nodes.len()];
+    latest.iter().rev().for_each(|&(queue, group)| queues[queue].push(group));
+    queues.iter_mut().for_each(|groups| groups.sort_by_key(|group| Reverse(group.priority)));
+    latest.iter().filter_map(|&(queue, _)| Some((queue, queues[queue].pop()?))).collect()
 }
 
 /// The right of a waiting group to evict others.
@@ -23,7 +24,9 @@ pub(super) struct Right<'a> {
     group: &'a Group,
     /// The queue whose guarantee it reclaims. Without one, it evicts only lower priorities in its own queue.
     guarantor: Option<QueueId>,
+    /// Those of the cluster and the limits, and then those of the guarantee.
     deficits: Vec<Deficit>,
+    first_of_guarantee: usize,
 }
 
 /// By queue: what it owns once the victims so far have ended.
@@ -32,10 +35,25 @@ type Owned = BTreeMap<QueueId, Amounts>;
 impl<'a> Right<'a> {
     pub(super) fn new(tree: &'a Tree, room: &Room, group: &'a Group, guarantor: Option<QueueId>) -> Self {
         let mut deficits = room.deficits(group);
+        let first_of_guarantee = deficits.len();
         if let Some(queue) = guarantor {
-            deficits.extend(room::deficits(queue, &tree[queue].spec.guaranteed, room.owned(queue), &group.requests));
+            deficits.extend(room::deficits(
+                queue,
+                &tree[queue].spec.guaranteed,
+                room.owned(queue),
+                &group.requests,
+            ));
         }
-        Self { tree, group, guarantor, deficits }
+        Self { tree, group, guarantor, deficits, first_of_guarantee }
+    }
+
+    /// Whether another queue may have a group of its own that borrows. If not, its groups need not be visited.
+    pub(super) fn may_reclaim_from(&self, room: &Room, queue: QueueId) -> bool {
+        let (path, other) = (self.tree.path(self.group), &self.tree[queue]);
+        let mut branch = other.path.iter().take_while(|queue| !path.contains(queue));
+        !other.priorities.is_empty()
+            && self.guarantor.is_some_and(|guarantor| !other.path.contains(&guarantor))
+            && !branch.any(|&queue| room.covers_all(queue))
     }
 
     /// Whether the group may evict a victim, given the victims in `owned`. If so, the victim is added to them.
@@ -43,7 +61,7 @@ impl<'a> Right<'a> {
         if victim.state == State::Terminating {
             return true;
         }
-        if self.group.never_preempts || self.group.completes == Some(victim.id) {
+        if self.group.completes == Some(victim.id) {
             return false;
         }
         let (path, victim_path) = (self.tree.path(self.group), self.tree.path(victim));
@@ -81,9 +99,9 @@ impl<'a> Right<'a> {
     /// Returns how much of a deficit a victim frees.
     fn relief(&self, room: &Room, deficit: usize, victim: &Group) -> i64 {
         let Deficit { queue, resource, .. } = self.deficits[deficit];
-        // The deficits of a guarantee come last, and terminating groups do not count against a guarantee.
+        // Terminating groups do not count against a guarantee.
         let is_counted = room.victims.contains(&victim.id)
-            || (victim.state == State::Terminating && deficit >= room.deficits(self.group).len());
+            || (victim.state == State::Terminating && deficit >= self.first_of_guarantee);
         if !is_counted && self.tree.path(victim).contains(&queue) { victim.requests.get(resource) } else { 0 }
     }
 
@@ -95,9 +113,14 @@ impl<'a> Right<'a> {
     }
 
     /// Takes candidates until the totals have room, and then spares those that the later ones made unnecessary.
-    pub(super) fn choose<'g>(&self, room: &Room, candidates: impl Iterator<Item = &'g Group>) -> Option<Vec<&'g Group>> {
+    pub(super) fn choose<'g>(
+        &self,
+        room: &Room,
+        candidates: impl Iterator<Item = &'g Group>,
+    ) -> Option<Vec<&'g Group>> {
         let mut open: Vec<i64> = self.deficits.iter().map(|deficit| deficit.amount).collect();
-        let reliefs = |victim| (0..self.deficits.len()).map(|n| self.relief(room, n, victim)).collect::<Vec<_>>();
+        let reliefs =
+            |victim| (0..self.deficits.len()).map(|n| self.relief(room, n, victim)).collect::<Vec<_>>();
         let (mut victims, mut owned) = (Vec::new(), Owned::new());
         let mut candidates = candidates;
         while open.iter().any(|amount| *amount > 0) {

@@ -16,14 +16,19 @@ struct Profile(Vec<(Time, Amounts)>);
 impl Profile {
     fn new(pass: &Pass, queue: QueueId) -> Self {
         let now = pass.view.cluster.now;
-        let ends = pass.room.ending(queue).map(|(deadline, group)| (expected_end(pass.view, group, deadline), group));
+        let ends = pass
+            .room
+            .ending(queue)
+            .map(|(deadline, group)| (expected_end(pass.view, group, deadline), group));
         let mut ends: Vec<_> = ends.filter(|(end, _)| *end != UNKNOWN).collect();
         ends.sort_by_key(|(end, _)| *end);
         let mut left = pass.room.left(queue);
         let mut steps = vec![(now, left.clone())];
         let mut rest = ends.as_slice();
         // The first ends matter most, so the steps grow.
-        while let Some((merged, later)) = rest.split_at_checked((1 + (ends.len() - rest.len()) * 8 / MAX_STEPS).min(rest.len().max(1))) {
+        while let Some((merged, later)) =
+            rest.split_at_checked((1 + (ends.len() - rest.len()) * 8 / MAX_STEPS).min(rest.len().max(1)))
+        {
             merged.iter().for_each(|(_, group)| left += &group.requests);
             let at = merged.last().map_or(now, |(end, _)| now.max(*end));
             steps.pop_if(|(last, _)| *last == at);
@@ -64,7 +69,9 @@ impl Profile {
 fn expected_end(view: View, group: &Group, deadline: Time) -> Time {
     let (now, started) = (view.cluster.now, group.started.unwrap_or(view.cluster.now));
     match view.usage.predict(view.tree, group).filter(|_| group.state != State::Terminating) {
-        Some(run_time) if started.saturating_add(run_time) > now => deadline.min(started.saturating_add(run_time)),
+        Some(run_time) if started.saturating_add(run_time) > now => {
+            deadline.min(started.saturating_add(run_time))
+        }
         Some(_) => deadline.min(now + (now - started)),
         None => deadline,
     }
@@ -83,7 +90,8 @@ impl Forecast {
             return victims.iter().try_fold(cluster.now, |latest, id| Some(latest.max(end(id)?)));
         }
         let duration = usage.predict(tree, group).unwrap_or(UNKNOWN).max(1);
-        let queues = || tree.path(group).iter().copied().filter(|&q| q == CLUSTER || !pass.room.limit(q).is_empty());
+        let queues =
+            || tree.path(group).iter().copied().filter(|&q| q == CLUSTER || !pass.room.limit(q).is_empty());
         let mut start = not_before;
         loop {
             let mut next = tree.blocked_until(cluster, group, start).unwrap_or(start);
@@ -110,7 +118,9 @@ impl Forecast {
             return None;
         }
         for queue in queues() {
-            self.0.entry(queue).and_modify(|profile| profile.occupy(start, start.saturating_add(duration), &group.requests));
+            self.0
+                .entry(queue)
+                .and_modify(|profile| profile.occupy(start, start.saturating_add(duration), &group.requests));
         }
         Some(start)
     }

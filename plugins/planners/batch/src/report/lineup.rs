@@ -1,12 +1,11 @@
 //! The order in which the waiting groups would start if each had to wait for those before it.
 
-use crate::order::{Rank, score};
+use crate::order::{Rank, length_score, score};
 use crate::pass::Pass;
 use crate::planner::View;
 use crate::tree::{CLUSTER, QueueId};
 use crate::usage::Load;
-use orlop_sdk::planner::{Group, Time};
-use std::cmp::Ordering;
+use orlop_sdk::planner::{Group, GroupId, Time};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy)]
@@ -30,10 +29,13 @@ pub(super) fn of<'a>(pass: &Pass<'a>) -> Vec<&'a Group> {
 }
 
 /// Returns the order in and below a queue, and the queue's load.
-fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<u64>) -> (Vec<Entry<'a>>, Load) {
+fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<GroupId>) -> (Vec<Entry<'a>>, Load) {
     let View { cluster, tree, backlog, usage, .. } = pass.view;
     let mut entries = Vec::new();
-    for (user, line) in backlog.lines(&tree[queue].spec.name).filter(|_| tree[queue].paused_by.is_none()) {
+    let lines = || backlog.lines(&tree[queue].spec.name).filter(|_| tree[queue].paused_by.is_none());
+    let loads: Vec<Load> = lines().map(|(user, _)| usage.of_user(queue, user, cluster.now)).collect();
+    let mean = Load::mean(loads.iter());
+    for ((_, line), load) in lines().zip(loads) {
         let from = entries.len();
         let places = line.places.iter().filter(|place| !left_out.contains(&place.id));
         entries.extend(places.filter_map(|place| cluster.waiting.get(&place.id)).map(|group| Entry {
@@ -42,13 +44,17 @@ fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<u64>) -> (Vec<
             is_guaranteed: false,
             rank: Rank::new(0, 0.0, group),
         }));
-        let load = usage.of_user(queue, user, cluster.now);
-        rank(pass.view, &mut entries[from..], load, 1, |entry| -i64::from(entry.group.priority));
+        rank(pass.view, &mut entries[from..], load, 1, |entry, load| {
+            (-i64::from(entry.group.priority), length_score(pass.view, load, &mean, entry.group))
+        });
     }
-    merge(&mut entries);
+    entries.sort_by_key(|entry| entry.rank);
 
     let mut load = usage.of_queue(queue, cluster.now);
-    let tier = |entry: &Entry| i64::from(!entry.is_guaranteed);
+    if tree[queue].children.is_empty() {
+        return (entries, load);
+    }
+    let tier = |entry: &Entry, _: &Load| (i64::from(!entry.is_guaranteed), 0.0);
     rank(pass.view, &mut entries, load.clone(), 1, tier);
     for &child in &tree[queue].children {
         let (mut of_child, child_load) = below(pass, child, left_out);
@@ -61,21 +67,25 @@ fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<u64>) -> (Vec<
         rank(pass.view, &mut of_child, child_load, tree[child].spec.weight, tier);
         entries.append(&mut of_child);
     }
-    merge(&mut entries);
+    entries.sort_by_key(|entry| entry.rank);
     (entries, load)
 }
 
-/// Ranks each entry as if those before it had started. The ranks never decrease, so a merge keeps their order.
-fn rank(view: View, entries: &mut [Entry], mut load: Load, weight: u32, tier: impl Fn(&Entry) -> i64) {
+/// Ranks each entry as if those before it had started. The ranks never decrease, so sorting keeps their order.
+/// `terms` returns the tier, and what is added to the score.
+fn rank(
+    view: View,
+    entries: &mut [Entry],
+    mut load: Load,
+    weight: u32,
+    terms: impl Fn(&Entry, &Load) -> (i64, f64),
+) {
     let mut last: Option<Rank> = None;
     for entry in entries {
-        let rank = Rank::new(tier(entry), score(view, &load, weight, entry.group, entry.age), entry.group);
+        let (tier, length) = terms(entry, &load);
+        let rank = Rank::new(tier, score(view, &load, weight, entry.group, entry.age) + length, entry.group);
         entry.rank = last.filter(|last| *last > rank).unwrap_or(rank);
         last = Some(entry.rank);
         load.charge(&entry.group.requests);
     }
-}
-
-fn merge(entries: &mut [Entry]) {
-    entries.sort_by(|a, b| a.rank.partial_cmp(&b.rank).unwrap_or(Ordering::Equal));
 }
