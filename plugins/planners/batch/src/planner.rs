@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::memory::{Memory, Reservation};
 use crate::pass::Pass;
 use crate::report::Reporter;
-use crate::tree::Tree;
+use crate::tree::{Tree, UNKNOWN};
 use crate::usage::Usage;
 use orlop_sdk::planner::{Changes, Cluster, Host, Plan, Planner, State, Time};
 
@@ -69,7 +69,8 @@ impl Planner for BatchPlanner {
             self.reporter.arrived(group.id);
             let reservations = &mut self.memory.holders.reservations;
             if group.reserved && reservations.iter().all(|reservation| reservation.group != group.id) {
-                reservations.push(Reservation::pending(group.id, changes.now));
+                let at = group.reserved_at.unwrap_or(UNKNOWN);
+                reservations.push(Reservation { at, ..Reservation::pending(group.id, changes.now) });
             }
         }
         changes.accounts.iter().for_each(|account| self.usage.changing(account));
