@@ -1,5 +1,6 @@
 //! The fields of pods and nodes that are recorded. Everything else is left out.
 
+use orlop_batch::SUBMISSION_ANNOTATION;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -80,7 +81,9 @@ struct Template<'a> {
 /// Returns the recorded fields that a pod has in common with its siblings.
 pub(crate) fn pod_template(pod: &[u8]) -> Option<Box<RawValue>> {
     let mut template: Template<'_> = serde_json::from_slice(pod).ok()?;
-    template.metadata.annotations.retain(|_, value| is_switch_or_count(value.get().trim_matches('"')));
+    template.metadata.annotations.retain(|key, value| {
+        key == SUBMISSION_ANNOTATION || is_switch_or_count(value.get().trim_matches('"'))
+    });
     serde_json::value::to_raw_value(&template).ok()
 }
 
@@ -118,7 +121,7 @@ mod tests {
             "envFrom": [{ "secretRef": { "name": "hunter2" } }],
         });
         let pod = json!({
-            "metadata": { "name": "p", "namespace": "lab", "labels": { "app": "a" }, "annotations": { "a": "hunter2", "pin": "123456", "size": "3" } },
+            "metadata": { "name": "p", "namespace": "lab", "labels": { "app": "a" }, "annotations": { "a": "hunter2", "pin": "123456", "size": "3", SUBMISSION_ANNOTATION: "{}" } },
             "spec": {
                 "containers": [container], "initContainers": [container], "ephemeralContainers": [container],
                 "volumes": [{ "secret": { "secretName": "hunter2" } }], "imagePullSecrets": [{ "name": "hunter2" }],
@@ -131,7 +134,7 @@ mod tests {
         let template: Value =
             serde_json::from_str(pod_template(pod.to_string().as_bytes()).unwrap().get()).unwrap();
         let expected = json!({
-            "metadata": { "namespace": "lab", "labels": { "app": "a" }, "annotations": { "size": "3" } },
+            "metadata": { "namespace": "lab", "labels": { "app": "a" }, "annotations": { "size": "3", SUBMISSION_ANNOTATION: "{}" } },
             "spec": { "containers": [kept], "initContainers": [kept], "nodeSelector": { "disk": "ssd" }, "priority": 7 },
         });
         assert_eq!(template, expected);

@@ -9,9 +9,11 @@ mod nodes;
 mod objects;
 
 use crate::error::Error;
+use crate::input::Queue;
 use crate::meter::{Meter, Outcome};
 use crate::modules::FirstFailure;
-use crate::span::{DAY, HOUR, Millis, SECOND, Span};
+use crate::queues::Queued;
+use crate::span::{DAY, EPOCH, HOUR, MINUTE, Millis, SECOND, Span};
 use crate::variant::Failure;
 use crate::workload::{NodeEvent, Workload};
 use jobs::{ActiveJob, Pod};
@@ -28,6 +30,10 @@ use std::time::{Duration, Instant};
 const QUIET_PERIOD: Millis = HOUR;
 /// After the last event, the simulation continues for this long at most.
 const MAX_SETTLING: Millis = 30 * DAY;
+/// With a planner, it continues for this long after the last event, so that any budget is renewed.
+const MAX_QUEUE_SETTLING: Millis = 367 * DAY;
+/// After this many wakeups in a row without an event or a new job, a planner is taken to be stuck.
+const MAX_IDLE_WAKEUPS: u32 = 20_000;
 /// The number of scheduling cycles at one instant, per queued pod, above which plugins are taken to retry endlessly.
 const MAX_CYCLES_PER_POD: usize = 100;
 
@@ -78,6 +84,9 @@ pub(crate) struct Setup<'a> {
     /// Whether a plugin can tell if a pod belongs to a Job. Pods without an owner are faster to schedule, because the engine
     /// parses identical ones only once.
     pub(crate) needs_owners: bool,
+    pub(crate) queued: Queued,
+    /// The variant's own queues.
+    pub(crate) queues: &'a [Queue],
     pub(crate) keeps_placements: bool,
     /// Counts the jobs that have started or are gone.
     pub(crate) progress: &'a AtomicU64,
@@ -95,6 +104,8 @@ struct Cluster<'a> {
     /// The time of the last event, and of the last start or move of a job.
     last_event: Millis,
     last_progress: Millis,
+    /// The number of wakeups since the last event or first start.
+    idle_wakeups: u32,
     events: BinaryHeap<Reverse<(Millis, Event)>>,
     /// The number of jobs that have arrived.
     arrived: usize,
@@ -117,6 +128,7 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
         now: 0,
         last_event: 0,
         last_progress: 0,
+        idle_wakeups: 0,
         events: BinaryHeap::new(),
         arrived: 0,
         jobs: BTreeMap::new(),
@@ -124,6 +136,9 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
         nodes: Vec::new(),
         node_numbers: HashMap::new(),
     };
+    cluster.engine.set_clock(cluster.origin, cluster.epoch());
+    // Statuses are needed only for the jobs that never start.
+    cluster.engine.set_report_interval(Duration::from_millis(QUIET_PERIOD));
     cluster.load_objects()?;
     cluster.plan_nodes();
     loop {
@@ -138,6 +153,15 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
 impl Cluster<'_> {
     fn instant(&self) -> Instant {
         self.origin + Duration::from_millis(self.now)
+    }
+
+    /// Returns the calendar time of the start, in milliseconds since 1970.
+    fn epoch(&self) -> i64 {
+        self.setup.workload.epoch.unwrap_or(EPOCH)
+    }
+
+    fn note_event(&mut self) {
+        (self.last_event, self.idle_wakeups) = (self.now, 0);
     }
 
     fn at(&mut self, time: Millis, event: Event) {
@@ -156,8 +180,15 @@ impl Cluster<'_> {
         let wakeup = if self.engine.queue().has_active() { Some(self.now + SECOND) } else { wakeup };
         let settled =
             (self.last_progress.max(self.last_event) + QUIET_PERIOD).min(self.last_event + MAX_SETTLING);
+        // Time limits, budgets and advance reservations are timers of the engine, and can be far ahead.
+        let has_timers = self.setup.queued != Queued::None || self.objects.has_reservations;
+        let (settled, pause) = match has_timers && !self.jobs.is_empty() {
+            true if self.idle_wakeups < MAX_IDLE_WAKEUPS => (self.last_event + MAX_QUEUE_SETTLING, 1),
+            true => (settled, MINUTE),
+            false => (settled, 1),
+        };
         let wakeup =
-            wakeup.map(|time| time.max(self.now + 1)).filter(|time| event.is_some() || *time <= settled);
+            wakeup.map(|time| time.max(self.now + pause)).filter(|time| event.is_some() || *time <= settled);
         event
             .into_iter()
             .chain(wakeup)
@@ -167,11 +198,12 @@ impl Cluster<'_> {
 
     /// Processes the events and arrivals of the current time, and schedules.
     fn step(&mut self) -> Result<(), Error> {
+        self.idle_wakeups = self.idle_wakeups.saturating_add(1);
         while let Some(Reverse((time, event))) = self.events.peek().copied()
             && time <= self.now
         {
             self.events.pop();
-            self.last_event = self.now;
+            self.note_event();
             match event {
                 Event::Complete { job, attempt } => self.complete(job, attempt),
                 Event::Delete { job } => self.delete_job(job),
@@ -185,7 +217,7 @@ impl Cluster<'_> {
         }
         let first = self.arrived;
         while self.setup.workload.jobs.get(self.arrived).is_some_and(|job| job.arrival <= self.now) {
-            self.last_event = self.now;
+            self.note_event();
             self.arrive(self.arrived)?;
             self.arrived += 1;
         }
@@ -201,7 +233,11 @@ impl Cluster<'_> {
         for _ in 0..MAX_CYCLES_PER_POD * (self.engine.queue().len() + 100) {
             let now = self.instant();
             self.objects.flush(&mut self.engine, now);
+            let (passes, began) = (self.engine.passes(), Instant::now());
             let worked = self.engine.cycle(now);
+            if self.engine.passes() > passes {
+                self.meter.pass_took(began.elapsed());
+            }
             if let Some((plugin, message)) = self.failure.get().cloned() {
                 return Err(Error::PluginFailed { plugin, at: Span(self.now), message });
             }

@@ -4,12 +4,14 @@ use crate::cluster::{self, Setup};
 use crate::error::Error;
 use crate::input::{Input, read_file};
 use crate::meter::Outcome;
-use crate::modules::Modules;
+use crate::modules::{FirstFailure, Modules};
+use crate::queues::Queued;
 use crate::report::{Report, VariantResult};
-use crate::variant::Variant;
+use crate::variant::{PluginChange, Variant};
 use orlop_apimachinery::ErrorChain;
 use orlop_history::reduce::POD_FIELDS;
 use orlop_plugin::Manifest;
+use orlop_scheduler::planner::Role;
 use orlop_scheduler::{SchedulerConfig, SchedulerError, standalone};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -70,6 +72,8 @@ struct Prepared<'a> {
     profiles: BTreeSet<String>,
     shares_gpus: bool,
     needs_owners: bool,
+    queued: Queued,
+    planner_args: Value,
     notes: BTreeSet<String>,
 }
 
@@ -85,11 +89,15 @@ impl Experiment {
             .cluster
             .as_ref()
             .map_or(Ok(Vec::new()), |cluster| self.modules.adopt(&cluster.plugins))?;
+        if let Some(name) = self.input.cluster.as_ref().and_then(|cluster| cluster.planner.as_ref()) {
+            self.modules.planner = Some(name.clone());
+        }
         self.module_files.iter().try_for_each(|file| self.modules.add_file(file).map(drop))?;
         let workload =
             self.input.workload(self.seeds.start).map_err(|error| Error::Invalid(error.to_string()))?;
+        let has_queued = workload.jobs.iter().any(|job| job.is_queued);
         let prepare = |variant| {
-            let prepared = self.prepare(variant)?;
+            let prepared = self.prepare(variant, has_queued)?;
             variant.outages(&variant.nodes(&workload.nodes)?)?;
             Ok(prepared)
         };
@@ -146,15 +154,18 @@ impl Experiment {
         }
     }
 
-    fn prepare<'a>(&self, variant: &'a Variant) -> Result<Prepared<'a>, Error> {
+    fn prepare<'a>(&self, whole: &'a Variant, has_queued: bool) -> Result<Prepared<'a>, Error> {
         let mut modules = self.modules.clone();
-        let name = |change: &crate::PluginChange| {
+        let name = |change: &PluginChange| {
             change.file().map_or_else(|| Ok(change.name.clone()), |file| modules.add_file(file))
         };
-        let names: Vec<String> = variant.plugins.iter().map(name).collect::<Result<_, _>>()?;
+        let mut names: Vec<String> = whole.plugins.iter().map(name).collect::<Result<_, _>>()?;
+        let mut variant = whole.clone();
+        let (queued, planner_args) = take_planner(&mut variant, &mut names, &mut modules, has_queued)?;
         let known = modules.names();
         if let Some(name) = names.iter().chain(&variant.disable).find(|name| !known.contains(name)) {
-            let hint = orlop_plugin::did_you_mean(name, known.iter().map(String::as_str));
+            let hint =
+                orlop_plugin::did_you_mean(name, known.iter().map(String::as_str).chain(modules.planners()));
             return Err(Error::Invalid(format!("there is no scheduler plugin {name:?}{hint}")));
         }
         let configured = variant.plugins.iter().zip(&names).filter(|(change, _)| change.config.is_some());
@@ -188,7 +199,20 @@ impl Experiment {
         let needs_owners = enabled.filter_map(|name| modules.manifest(name)).any(sees_owners);
         let shares_gpus = is_enabled(&parsed, GPU_PACKING);
         let profiles = parsed.profiles.into_iter().map(|profile| profile.scheduler_name).collect();
-        Ok(Prepared { variant, modules, config, profiles, shares_gpus, needs_owners, notes })
+        if queued != Queued::None {
+            modules.open_planner(&planner_args, &FirstFailure::default())?;
+        }
+        Ok(Prepared {
+            variant: whole,
+            modules,
+            config,
+            profiles,
+            shares_gpus,
+            needs_owners,
+            queued,
+            planner_args,
+            notes,
+        })
     }
 
     /// Returns the configuration in `file`, or else the cluster's or the built-in one.
@@ -260,7 +284,13 @@ impl Experiment {
         let workload = self.input.workload(seed).map_err(|error| Error::Invalid(error.to_string()))?;
         let nodes = prepared.variant.nodes(&workload.nodes)?;
         let (factory, failure) = prepared.modules.factory();
-        let (engine, _) = standalone::engine(&prepared.config, &factory, seed)?;
+        let (mut engine, _) = standalone::engine(&prepared.config, &factory, seed)?;
+        if prepared.queued != Queued::None {
+            engine.set_planner(
+                Role::Active,
+                Some(prepared.modules.open_planner(&prepared.planner_args, &failure)?),
+            );
+        }
         // A cluster's pods are replayed as they were. A trace's would have asked for whole GPUs.
         let has_fractions = workload.templates.iter().any(|template| template.gpu_fraction > 0);
         let rounds_up_fractions = has_fractions && !prepared.shares_gpus && self.input.cluster.is_none();
@@ -271,6 +301,8 @@ impl Experiment {
             profiles: prepared.profiles.clone(),
             rounds_up_fractions,
             needs_owners: prepared.needs_owners,
+            queued: prepared.queued,
+            queues: &prepared.variant.queues,
             keeps_placements: self.keeps_placements,
             progress: &progress.done,
         };
@@ -282,6 +314,43 @@ impl Experiment {
         }
         Ok(outcome)
     }
+}
+
+/// Takes the planner out of a variant's changes, whose plugins have these `names`. Returns which jobs are queued, and the
+/// planner's arguments.
+fn take_planner(
+    variant: &mut Variant,
+    names: &mut Vec<String>,
+    modules: &mut Modules,
+    has_queued: bool,
+) -> Result<(Queued, Value), Error> {
+    let invalid = |problem: &str| Err(Error::Invalid(problem.to_owned()));
+    let is_disabled = variant.disable.extract_if(.., |name| modules.is_planner(name)).count() > 0;
+    let named = names.iter().position(|name| modules.is_planner(name));
+    let named = named.map(|at| (names.remove(at), variant.plugins.remove(at)));
+    if names.iter().any(|name| modules.is_planner(name)) {
+        return invalid("only one planner can be in use; compare planners in separate variants");
+    }
+    let (queued, args) = match named {
+        Some(_) if is_disabled => return invalid("the planner is both enabled and disabled"),
+        Some((_, PluginChange { weight: Some(_), .. })) => return invalid("a planner has no weight"),
+        Some((_, PluginChange { config: Some(config), .. })) if !config.is_object() => {
+            return invalid("the configuration of a planner must be an object");
+        }
+        Some((name, PluginChange { config, .. })) => {
+            config.iter().for_each(|_| modules.reset_config(&name));
+            modules.planner = Some(name);
+            (if has_queued { Queued::AsSpecified } else { Queued::All }, config.unwrap_or_default())
+        }
+        None if is_disabled && !has_queued => {
+            return invalid("the planner cannot be disabled, because no job is queued");
+        }
+        None => (if has_queued && !is_disabled { Queued::AsSpecified } else { Queued::None }, Value::Null),
+    };
+    if queued == Queued::None && !variant.queues.is_empty() {
+        return invalid("`queues` has no effect without a planner; add BatchPlanner to `plugins`");
+    }
+    Ok((queued, args))
 }
 
 /// Whether a plugin's decisions can depend on the owner of a pod.

@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::snapshot::Snapshot;
 use crate::variant::Variant;
 use crate::workload::{MAX_PODS, NodeEvent, Workload};
+pub use scenario::Queue;
 use scenario::Scenario;
 use std::borrow::Cow;
 use std::fmt;
@@ -102,7 +103,7 @@ impl Format {
 #[derive(Debug)]
 enum Source {
     Scenario(Box<Scenario>),
-    Trace(Workload),
+    Trace(Box<Workload>),
 }
 
 /// A workload and the cluster that it runs on.
@@ -156,7 +157,7 @@ impl Input {
     pub fn from_snapshot(mut snapshot: Snapshot) -> Result<Self, InputError> {
         let workload = history::workload(&mut snapshot)?;
         let title = "the cluster's history".to_owned();
-        Ok(Self { source: Source::Trace(workload), title, fill: None, cluster: Some(snapshot) })
+        Ok(Self { source: Source::Trace(workload.into()), title, fill: None, cluster: Some(snapshot) })
     }
 
     fn from_text(
@@ -175,9 +176,9 @@ impl Input {
                 return Self::from_snapshot(Snapshot::from_json(text).map_err(InputError::new)?);
             }
             Format::Scenario => Source::Scenario(Box::new(Scenario::parse(text, nodes)?)),
-            Format::Swf => Source::Trace(swf::parse(text, nodes)?),
-            Format::Sacct => Source::Trace(sacct::parse(text, nodes)?),
-            Format::Alibaba => Source::Trace(alibaba::parse(text, nodes, fill.is_some())?),
+            Format::Swf => Source::Trace(swf::parse(text, nodes)?.into()),
+            Format::Sacct => Source::Trace(sacct::parse(text, nodes)?.into()),
+            Format::Alibaba => Source::Trace(alibaba::parse(text, nodes, fill.is_some())?.into()),
         };
         if let Source::Trace(workload) = &source {
             if workload.jobs.is_empty() {
@@ -219,7 +220,7 @@ impl Input {
     pub(crate) fn workload(&self, seed: u64) -> Result<Cow<'_, Workload>, InputError> {
         let workload = match &self.source {
             Source::Scenario(scenario) => Cow::Owned(scenario.generate(seed)?),
-            Source::Trace(workload) => Cow::Borrowed(workload),
+            Source::Trace(workload) => Cow::Borrowed(&**workload),
         };
         match self.fill {
             Some(load) => fill::resample(workload.into_owned(), load, seed).map(Cow::Owned),

@@ -14,6 +14,7 @@ mod experiment;
 mod input;
 mod meter;
 mod modules;
+mod queues;
 mod report;
 mod snapshot;
 mod span;
@@ -22,7 +23,7 @@ mod workload;
 
 pub use error::Error;
 pub use experiment::{Experiment, Progress};
-pub use input::{Format, Input, InputError, read_file};
+pub use input::{Format, Input, InputError, Queue, read_file};
 pub use modules::{FirstFailure, Modules};
 pub use report::{Report, cell as csv_cell};
 pub use snapshot::{ClusterPlugin, Snapshot};

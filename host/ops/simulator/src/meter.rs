@@ -12,6 +12,7 @@ use orlop_scheduler::resources::Amounts;
 use orlop_sdk::scheduler::gpu;
 pub(crate) use outcome::{Jobs, NamespaceOutcome, Outcome, Placement, Point, ResourceOutcome, Waits};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use timeline::{Gauges, Timeline};
 
 /// The name under which the GPUs of all vendors are reported. They are counted in thousandths.
@@ -194,6 +195,10 @@ impl<'a> Meter<'a> {
         (self.timeline.now(), self.timeline.mean(&self.gauges), fragmentation)
     }
 
+    pub(crate) fn pass_took(&mut self, duration: Duration) {
+        self.outcome.pass_durations.push(duration);
+    }
+
     pub(crate) fn note(&mut self, note: &str) {
         self.outcome.notes.insert(note.to_owned());
     }
@@ -335,6 +340,16 @@ impl<'a> Meter<'a> {
     pub(crate) fn job_completed(&mut self, now: Millis, job: &Job) {
         let End::After(run_time) = job.end else { return };
         self.outcome.jobs.completed += 1;
+        self.add_slowdown(now, job, run_time);
+    }
+
+    /// A job has reached its time limit. The time that it ran counts as its run time.
+    pub(crate) fn job_killed(&mut self, now: Millis, job: &Job, running_since: Option<Millis>) {
+        self.outcome.jobs.killed += 1;
+        running_since.into_iter().for_each(|since| self.add_slowdown(now, job, now - since));
+    }
+
+    fn add_slowdown(&mut self, now: Millis, job: &Job, run_time: Millis) {
         self.slowdowns.0 += ((now - job.arrival) as f64 / run_time.max(MIN_RUN_TIME) as f64).max(1.0);
         self.slowdowns.1 += 1;
     }

@@ -1,13 +1,16 @@
-//! The WebAssembly modules of scheduler plugins, in the runtime and behind the adapter that a cluster uses.
+//! The WebAssembly modules of scheduler and planner plugins, in the runtime and behind the adapters that a cluster uses.
 
 use crate::error::Error;
 use crate::snapshot::ClusterPlugin;
 use orlop_apimachinery::ErrorChain;
+use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
 use orlop_plugin_manager::object::config;
+use orlop_plugin_manager::planner::WasmPlanner;
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::{access, sections};
 use orlop_scheduler::framework::{Descriptor, Hooks, PluginError, PluginFactory, SchedulerPlugin};
+use orlop_scheduler::planner::Planner;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -26,7 +29,7 @@ struct Module {
     compiled: Mutex<Option<Arc<Compiled>>>,
 }
 
-/// A set of scheduler plugins, by name. A clone shares the compiled code.
+/// A set of scheduler and planner plugins, by name. A clone shares the compiled code.
 #[derive(Clone)]
 pub struct Modules {
     runtime: Arc<Runtime>,
@@ -35,10 +38,16 @@ pub struct Modules {
     configs: BTreeMap<String, Value>,
     /// The plugins of a cluster whose modules are not available, with their digests.
     missing: BTreeMap<String, String>,
+    /// The name of the planner in use.
+    pub(crate) planner: Option<String>,
+}
+
+const fn is_simulated(kind: Kind) -> bool {
+    matches!(kind, Kind::Scheduler | Kind::Planner)
 }
 
 impl Modules {
-    /// Takes the scheduler plugins among `builtins`. `cache` is a directory for compiled code; it is not used if it cannot
+    /// Takes the scheduler and planner plugins among `builtins`. `cache` is a directory for compiled code; it is not used if it cannot
     /// be created.
     ///
     /// # Errors
@@ -49,20 +58,25 @@ impl Modules {
     ) -> Result<Self, Error> {
         let cached = Runtime::new(&RuntimeOptions { cache, ..RuntimeOptions::default() });
         let runtime = Arc::new(cached.or_else(|_| Runtime::new(&RuntimeOptions::default()))?);
-        let mut this =
-            Self { runtime, modules: BTreeMap::new(), configs: BTreeMap::new(), missing: BTreeMap::new() };
-        for wasm in
-            builtins.into_iter().filter(|wasm| manifest_of(wasm).is_ok_and(|m| m.kind == Kind::Scheduler))
+        let mut this = Self {
+            runtime,
+            modules: BTreeMap::new(),
+            configs: BTreeMap::new(),
+            missing: BTreeMap::new(),
+            planner: None,
+        };
+        for wasm in builtins.into_iter().filter(|wasm| manifest_of(wasm).is_ok_and(|m| is_simulated(m.kind)))
         {
             this.add(wasm.into(), "that is built in")?;
         }
         Ok(this)
     }
 
-    /// Adds a plugin or replaces the one with the same name, and returns its name. No profile enables it yet.
+    /// Adds a plugin or replaces the one with the same name, and returns its name. No profile enables it yet. A planner
+    /// replaces the one in use.
     ///
     /// # Errors
-    /// If the file is not a scheduler plugin.
+    /// If the file is not a scheduler or planner plugin.
     pub fn add_file(&mut self, path: &Path) -> Result<String, Error> {
         let wasm = std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
         self.add(wasm.into(), &path.display().to_string())
@@ -71,13 +85,16 @@ impl Modules {
     fn add(&mut self, wasm: Cow<'static, [u8]>, origin: &str) -> Result<String, Error> {
         let manifest = manifest_of(&wasm).and_then(|manifest| sections::check(&manifest).map(|()| manifest));
         let manifest = manifest.map_err(|source| Error::Module { plugin: origin.to_owned(), source })?;
-        if manifest.kind != Kind::Scheduler {
+        if !is_simulated(manifest.kind) {
             return Err(Error::Invalid(format!(
-                "{origin} is not a scheduler plugin; only those can be simulated"
+                "{origin} is not a scheduler plugin or a planner; only those can be simulated"
             )));
         }
         let name = manifest.name.clone();
         self.missing.remove(&name);
+        if manifest.kind == Kind::Planner {
+            self.planner = Some(name.clone());
+        }
         self.modules.insert(name.clone(), Arc::new(Module { wasm, manifest, compiled: Mutex::default() }));
         Ok(name)
     }
@@ -101,13 +118,43 @@ impl Modules {
         Ok((other_builds > 0).then_some(note).into_iter().collect())
     }
 
-    /// Returns the names of all plugins.
+    /// Returns the names of all scheduler plugins.
     pub(crate) fn names(&self) -> Vec<String> {
         self.modules
             .keys()
             .chain(self.missing.keys().filter(|name| !self.modules.contains_key(*name)))
+            .filter(|name| !self.is_planner(name))
             .cloned()
             .collect()
+    }
+
+    pub(crate) fn planners(&self) -> impl Iterator<Item = &str> {
+        self.modules.keys().map(String::as_str).filter(|name| self.is_planner(name))
+    }
+
+    pub(crate) fn is_planner(&self, name: &str) -> bool {
+        self.planner.as_deref() == Some(name)
+            || self.manifest(name).is_some_and(|it| it.kind == Kind::Planner)
+    }
+
+    /// Starts the planner in use. `args` are merged into its configuration.
+    pub(crate) fn open_planner(
+        &self,
+        args: &Value,
+        failure: &FirstFailure,
+    ) -> Result<Box<dyn Planner>, Error> {
+        let name =
+            self.planner.as_deref().ok_or_else(|| Error::Invalid("there is no planner plugin".to_owned()))?;
+        let open = || -> Result<Box<dyn Planner>, PluginError> {
+            let (compiled, options, supervisor) = self.prepare(name, args, failure)?;
+            let plugin =
+                self.runtime.link::<PlannerWorld>(&compiled, options).map_err(|e| convert_error(&e))?;
+            plugin.self_test().map_err(|e| convert_error(&e))?;
+            Ok(Box::new(WasmPlanner::new(plugin, supervisor)))
+        };
+        open().map_err(|error| {
+            Error::Invalid(format!("the planner {name} cannot be used: {}", ErrorChain(&error)))
+        })
     }
 
     pub(crate) fn manifest(&self, name: &str) -> Option<&Manifest> {
@@ -153,7 +200,21 @@ impl PluginFactory for Factory {
     }
 
     fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError> {
-        let Modules { runtime, modules, configs, missing } = &self.modules;
+        let (compiled, options, supervisor) = self.modules.prepare(name, args, &self.failure)?;
+        let plugin = self.modules.runtime.link(&compiled, options).map_err(|e| convert_error(&e))?;
+        Ok(Box::new(WasmPlugin::new(plugin, true, supervisor)?))
+    }
+}
+
+impl Modules {
+    /// Checks a plugin's configuration, compiles it, and returns what is needed to link it.
+    fn prepare(
+        &self,
+        name: &str,
+        args: &Value,
+        failure: &FirstFailure,
+    ) -> Result<(Arc<Compiled>, PluginOptions, Box<Watcher>), PluginError> {
+        let Self { runtime, modules, configs, missing, .. } = self;
         let refused = |message: String| PluginError::Refused { message };
         let module = modules.get(name).filter(|_| !missing.contains_key(name)).ok_or_else(|| {
             let digest = missing.get(name).map_or("", String::as_str);
@@ -181,10 +242,9 @@ impl PluginFactory for Factory {
         let config = merged.to_string().into_bytes();
         let options =
             PluginOptions { config, deadline: DEADLINE, ..PluginOptions::from_manifest(&module.manifest) };
-        let plugin = runtime.link(&compiled, options).map_err(|e| convert_error(&e))?;
-        let is_builtin = self.modules.is_builtin(name);
-        let supervisor = Watcher { module: module.clone(), is_builtin, failure: self.failure.clone() };
-        Ok(Box::new(WasmPlugin::new(plugin, true, Box::new(supervisor))?))
+        let supervisor =
+            Watcher { module: module.clone(), is_builtin: self.is_builtin(name), failure: failure.clone() };
+        Ok((compiled, options, Box::new(supervisor)))
     }
 }
 

@@ -55,6 +55,27 @@ impl Report {
         serde_json::to_string_pretty(&json).unwrap_or_default() + "\n"
     }
 
+    /// Returns one line for each variant, on how much real time its planning passes took in the first run.
+    #[must_use]
+    pub fn timing(&self) -> String {
+        let line = |variant: &VariantResult| {
+            let durations = variant.runs.first().map_or(&[][..], |run| &run.pass_durations);
+            let mut sorted = durations.to_vec();
+            sorted.sort_unstable();
+            let at = |percent: usize| sorted.get(sorted.len() * percent / 100);
+            match (durations.first(), at(50), at(99), sorted.last()) {
+                (Some(first), Some(median), Some(p99), Some(longest)) => format!(
+                    "{}: {} planning passes; first {first:.1?}, median {median:.1?}, 99th percentile {p99:.1?}, longest \
+                     {longest:.1?}\n",
+                    variant.name,
+                    metrics::grouped(sorted.len() as u64)
+                ),
+                _ => format!("{}: no planning passes\n", variant.name),
+            }
+        };
+        self.variants.iter().map(line).collect()
+    }
+
     /// Writes every binding as CSV.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use crate::span::Span;
 use crate::workload::ContextObject;
 use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, SUBMISSION_ANNOTATION};
 use orlop_client::{ApiClient, ListOptions};
 use orlop_history::segment::{RESOURCE, Segment};
 use orlop_history::{History, Millis};
@@ -25,7 +26,7 @@ const SURROUNDINGS: [(&str, &str, &[&str]); 3] = [
     ("policy/v1", "poddisruptionbudgets", &["spec.selector", "status.disruptionsAllowed"]),
 ];
 
-/// The active revision of a scheduler plugin.
+/// The active revision of a scheduler or planner plugin.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct ClusterPlugin {
     /// The name in its manifest.
@@ -59,8 +60,11 @@ pub struct Snapshot {
     pub(crate) scheduler_config: Option<String>,
     /// The accepted specs of SchedulerProfiles, by name.
     pub(crate) profiles: BTreeMap<String, Value>,
-    /// The active scheduler plugins.
+    /// The active scheduler plugins, and the planner if pods were queued.
     pub plugins: Vec<ClusterPlugin>,
+    /// The name of that planner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) planner: Option<String>,
     /// The built-in plugins that are turned off.
     pub(crate) disabled: Vec<String>,
     pub(crate) objects: Vec<ContextObject>,
@@ -95,7 +99,7 @@ impl Snapshot {
     /// # Errors
     /// If a request fails, for example for lack of permission.
     pub async fn fetch(client: &dyn ApiClient, window: Span, now: jiff::Timestamp) -> Result<Self, Error> {
-        let (plugins, disabled) = plugins(client).await?;
+        let (plugins, disabled) = plugins(client, "scheduler").await?;
         let mut this = Self {
             kind: Self::KIND.to_owned(),
             format: FORMAT,
@@ -105,6 +109,7 @@ impl Snapshot {
             scheduler_config: None,
             profiles: BTreeMap::new(),
             plugins,
+            planner: None,
             disabled,
             objects: Vec::new(),
             history: History::default(),
@@ -117,7 +122,22 @@ impl Snapshot {
         for (api_version, resource, fields) in SURROUNDINGS {
             this.fetch_objects(client, api_version, resource, &ListOptions::default(), fields).await?;
         }
+        if this.history.templates.iter().any(|template| template.get().contains(SUBMISSION_ANNOTATION)) {
+            this.fetch_batch_queue(client).await?;
+        }
         Ok(this)
+    }
+
+    async fn fetch_batch_queue(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
+        for gvr in [&BATCH_QUEUES, &ADVANCE_RESERVATIONS] {
+            self.fetch_objects(client, &gvr.api_version(), &gvr.resource, &ListOptions::default(), &["spec"])
+                .await?;
+        }
+        // A custom planner replaces the built-in one.
+        let planner = plugins(client, "planner").await?.0.into_iter().min_by_key(|planner| planner.builtin);
+        self.planner = planner.as_ref().map(|planner| planner.name.clone());
+        self.plugins.extend(planner);
+        Ok(())
     }
 
     /// Returns the arguments that the first SchedulerProfile with any has for a plugin, or null.
@@ -232,8 +252,8 @@ impl Snapshot {
     }
 }
 
-/// Returns the active scheduler plugins, and the names of those that are turned off.
-async fn plugins(client: &dyn ApiClient) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
+/// Returns the active plugins of a kind, and the names of all plugins that are turned off.
+async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
     let all = ListOptions::default();
     let revisions = list(client, "orlop.dev/v1", "pluginrevisions", &all).await?;
     let revisions: Vec<Value> = revisions.iter().map(|revision| revision.to_value()["spec"].take()).collect();
@@ -245,7 +265,7 @@ async fn plugins(client: &dyn ApiClient) -> Result<(Vec<ClusterPlugin>, Vec<Stri
             disabled.extend(status["plugin"].as_str().map(str::to_owned));
             continue;
         }
-        if status["kind"] != "scheduler" || text(&status["activeDigest"]).is_empty() {
+        if status["kind"] != kind || text(&status["activeDigest"]).is_empty() {
             continue;
         }
         let is_active = |revision: &&Value| {

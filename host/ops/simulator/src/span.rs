@@ -9,6 +9,8 @@ pub(crate) const SECOND: Millis = 1000;
 pub(crate) const MINUTE: Millis = 60 * SECOND;
 pub(crate) const HOUR: Millis = 60 * MINUTE;
 pub(crate) const DAY: Millis = 24 * HOUR;
+/// The calendar time at which a simulation starts, in milliseconds since 1970: 2000-01-01.
+pub(crate) const EPOCH: i64 = 946_684_800_000;
 /// The latest time of any event: 50 years.
 pub(crate) const MAX_TIME: Millis = 50 * 365 * DAY;
 

@@ -3,6 +3,7 @@
 mod nodes;
 
 use crate::error::Error;
+use crate::input::Queue;
 use crate::span::Span;
 use orlop_scheduler::profile_spec;
 use serde::Deserialize;
@@ -17,7 +18,7 @@ pub struct Variant {
     pub name: String,
     /// A KubeSchedulerConfiguration file that replaces the baseline's.
     pub scheduler_config: Option<PathBuf>,
-    /// Plugins to enable, replace or configure, in every profile.
+    /// Plugins to enable, replace or configure, in every profile, and at most one planner.
     #[serde(default)]
     pub plugins: Vec<PluginChange>,
     /// Plugins to disable, in every profile.
@@ -32,6 +33,9 @@ pub struct Variant {
     /// Nodes that are lost during the simulation.
     #[serde(default)]
     pub failures: Vec<Failure>,
+    /// Queues to add, or to replace those of the same names.
+    #[serde(default)]
+    pub queues: Vec<Queue>,
 }
 
 /// A plugin that a variant enables.

@@ -2,6 +2,7 @@
 
 use crate::span::Millis;
 use orlop_apimachinery::json::text;
+use orlop_batch::Submission;
 use orlop_scheduler::resources::{Amounts, pod_requests};
 use orlop_sdk::scheduler::gpu;
 use serde_json::{Map, Value, json};
@@ -64,6 +65,10 @@ pub(crate) struct Job {
     pub(crate) arrival: Millis,
     pub(crate) end: End,
     pub(crate) recorded: Option<Box<Recorded>>,
+    /// Its queue, user, time limit and topology, if it can be queued.
+    pub(crate) submission: Option<Arc<Submission>>,
+    /// Whether the input puts it in that queue.
+    pub(crate) is_queued: bool,
 }
 
 /// A node appears, changes or disappears.
@@ -76,7 +81,7 @@ pub(crate) struct NodeEvent {
 }
 
 /// An object that plugins or the scheduler watch.
-#[derive(Clone, Debug, serde::Deserialize, serde::Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ContextObject {
     pub(crate) api_version: String,
@@ -95,6 +100,8 @@ pub(crate) struct Workload {
     pub(crate) objects: Vec<ContextObject>,
     /// The time at which the simulation stops. Without it, it stops when nothing is left to happen.
     pub(crate) horizon: Option<Millis>,
+    /// The calendar time of its start, in milliseconds since 1970, if queues and reservations depend on a real one.
+    pub(crate) epoch: Option<i64>,
     /// How long jobs can arrive, if that is specified.
     pub(crate) duration: Option<Millis>,
     /// Whether a job that does not fit when it arrives is dropped.

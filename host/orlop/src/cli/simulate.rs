@@ -72,6 +72,9 @@ pub(crate) struct SimulateArgs {
     /// Also write every binding as CSV
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     placements: Option<PathBuf>,
+    /// Also print how much real time the planner's passes took, to standard error
+    #[arg(long, help_heading = "Output")]
+    timing: bool,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
@@ -140,6 +143,9 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
     match std::io::stdout().write_all(output.as_bytes()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => return Err(error.into()),
         _ => {}
+    }
+    if args.timing {
+        eprint!("{}", report.timing());
     }
     write(args.html.as_deref(), |file| file.write_all(report.html().as_bytes()))?;
     write(args.placements.as_deref(), |file| report.placements_csv(file))

@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::error::Error;
 use crate::meter::Disruption;
-use orlop_scheduler::action::{Action, BindResult};
+use orlop_scheduler::action::{Action, BindResult, Termination};
 
 impl Cluster<'_> {
     /// Performs the requested actions and those that follow from them. Returns whether there were any.
@@ -34,7 +34,10 @@ impl Cluster<'_> {
                 let result = writes.iter().try_for_each(|write| self.write(write, &pod.uid));
                 self.engine.written(&pod.uid, ticket, result, now);
             }
-            Action::Evict { pod, .. } => self.disrupt(&pod.uid, Disruption::Preempted, 0)?,
+            Action::Terminate { pod, cause: Termination::TimeLimit { .. }, .. } => self.kill(&pod.uid),
+            Action::Evict { pod, .. } | Action::Terminate { pod, cause: Termination::Requeued, .. } => {
+                self.disrupt(&pod.uid, Disruption::Preempted, 0)?
+            }
             Action::Rebalance { pod, .. } => self.disrupt(&pod.uid, Disruption::Moved, 0)?,
             Action::Event { pod, reason: "FailedScheduling", message, .. } => {
                 if let Some(job) = self.pods.get(&pod.uid).and_then(|pod| self.jobs.get_mut(&pod.job)) {
@@ -44,7 +47,6 @@ impl Cluster<'_> {
             // The engine remembers what it wrote to a pod's status, and nothing else reads that.
             Action::Event { .. }
             | Action::Condition { .. }
-            | Action::Terminate { .. }
             | Action::Publish(_)
             | Action::Nominate { .. }
             | Action::Withdraw { .. } => {}

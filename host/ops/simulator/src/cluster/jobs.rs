@@ -10,13 +10,11 @@ use crate::meter::{Disruption, Holding};
 use crate::span::{Millis, SECOND};
 use crate::workload::{End, GPU, Job};
 use orlop_apimachinery::Object;
+use orlop_batch::{JOB_LABEL, SUBMISSION_ANNOTATION, Submission};
 use orlop_scheduler::pod::Uid;
 use orlop_sdk::scheduler::gpu;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// The date that timestamps count from, in seconds: 2000-01-01.
-const EPOCH: i64 = 946_684_800;
 
 /// A job that has arrived and has not ended.
 pub(super) struct ActiveJob {
@@ -46,13 +44,31 @@ fn is_measured(job: &Job) -> bool {
     job.recorded.as_ref().is_none_or(|recorded| !recorded.is_pinned)
 }
 
+/// Marks a pod as admission marks a queued one. Without a submission, it removes the marks of a recorded pod.
+fn stamp(pod: &mut Value, number: usize, job: &Job, submission: Option<&Submission>) {
+    let Some(submission) = submission else {
+        pod.pointer_mut("/metadata/labels")
+            .and_then(Value::as_object_mut)
+            .map(|labels| labels.remove(JOB_LABEL));
+        return;
+    };
+    if !(job.is_queued && job.recorded.is_some()) {
+        let submission = Submission { gang_size: job.pods, ..submission.clone() };
+        pod["metadata"]["labels"][JOB_LABEL] = format!("job-{number}").into();
+        pod["metadata"]["annotations"][SUBMISSION_ANNOTATION] =
+            serde_json::to_string(&submission).ok().into();
+    }
+    // An evicted pod is gone at once.
+    pod["spec"]["terminationGracePeriodSeconds"] = 0.into();
+}
+
 impl<'a> Cluster<'a> {
     fn job(&self, number: usize) -> Option<&'a Job> {
         self.setup.workload.jobs.get(number)
     }
 
     fn timestamp(&self) -> String {
-        jiff::Timestamp::from_second(EPOCH + (self.now / SECOND).cast_signed())
+        jiff::Timestamp::from_second((self.epoch() + self.now.cast_signed()) / SECOND.cast_signed())
             .unwrap_or_default()
             .to_string()
     }
@@ -144,6 +160,7 @@ impl<'a> Cluster<'a> {
             metadata["labels"].as_object_mut().map(|labels| labels.remove(gpu::FRACTION_LABEL));
             pod["spec"]["containers"][0]["resources"]["requests"][GPU] = "1".into();
         }
+        stamp(&mut pod, number, job, self.setup.queued.submission(job));
         pod["status"] = json!({ "phase": "Pending" });
         let object = to_object(&pod)?;
         self.publish_pod(&object, true);
@@ -188,6 +205,7 @@ impl<'a> Cluster<'a> {
             self.at(self.now + run_time, Event::Complete { job: number, attempt });
         }
         if attempt == 1 {
+            self.idle_wakeups = 0;
             self.count_progress();
         }
         if is_measured(job) {
@@ -203,6 +221,18 @@ impl<'a> Cluster<'a> {
             }
             self.delete_job(number);
         }
+    }
+
+    /// Ends the job of a pod that has reached its time limit.
+    pub(super) fn kill(&mut self, uid: &Uid) {
+        let Some(number) = self.pods.get(uid).map(|pod| pod.job) else { return };
+        if let (Some(job), Some(active)) =
+            (self.job(number).filter(|job| is_measured(job)), self.jobs.get(&number))
+        {
+            self.meter.job_killed(self.now, job, active.running_since);
+        }
+        self.note_event();
+        self.delete_job(number);
     }
 
     pub(super) fn drop_unless_started(&mut self, number: usize) {
@@ -223,9 +253,12 @@ impl<'a> Cluster<'a> {
             self.count_progress();
         }
         if self.job(number).is_some_and(is_measured) && active.running_since.is_none() {
-            let reason = active
-                .reason
+            let pod = active.pods.iter().flatten().find_map(|uid| self.pods.get(uid)).map(|pod| &pod.object);
+            let status = pod.and_then(|pod| self.engine.job_status(pod.namespace(), pod.label(JOB_LABEL)?));
+            let queued = status.map(|status| format!("{}: {}", status.reason, status.message));
+            let reason = queued
                 .as_deref()
+                .or(active.reason.as_deref())
                 .unwrap_or("it waited for a plugin, or no profile has its schedulerName");
             self.meter.job_abandoned((active.attempts == 0).then_some(reason));
         }

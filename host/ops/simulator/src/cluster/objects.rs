@@ -2,16 +2,18 @@
 //!
 //! A write is applied as it is: there is no admission, validation or authorization, and no controller reacts to it.
 
-use super::Cluster;
+use super::{Cluster, Setup};
 use crate::error::Error;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::patch::{json_patch, merge_patch};
 use orlop_apimachinery::selector::Selector;
-use orlop_apimachinery::{ErrorChain, Object, Reason, Status};
+use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status};
+use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES};
 use orlop_client::ApiError;
 use orlop_client::write::{Op, Write};
 use orlop_scheduler::Engine;
 use orlop_scheduler::action::WriteError;
+use orlop_scheduler::engine::BatchKind;
 use orlop_scheduler::objects::WatchKey;
 use orlop_scheduler::pod::Uid;
 use orlop_scheduler::surroundings::Surrounding;
@@ -29,6 +31,7 @@ pub(super) struct Objects {
     stored: BTreeMap<Key, Value>,
     /// Whether plugins have yet to be told about a change.
     is_changed: bool,
+    pub(super) has_reservations: bool,
     generated_names: u64,
     /// The namespaces and names of the recorded pods that exist.
     pod_names: HashSet<(String, String)>,
@@ -50,6 +53,7 @@ impl Objects {
             watches,
             stored: BTreeMap::new(),
             is_changed: true,
+            has_reservations: false,
             generated_names: 0,
             pod_names: HashSet::new(),
         }
@@ -88,7 +92,9 @@ impl Objects {
 
 impl Cluster<'_> {
     pub(super) fn load_objects(&mut self) -> Result<(), Error> {
-        for context in &self.setup.workload.objects {
+        let Setup { workload, queued, queues, .. } = self.setup;
+        let implied = queued.implied_queues(workload);
+        for context in workload.objects.iter().chain(&implied).chain(queues.iter().map(|queue| &queue.0)) {
             let metadata = &context.object["metadata"];
             let key = [
                 &context.api_version,
@@ -104,10 +110,14 @@ impl Cluster<'_> {
     fn store(&mut self, key: Key, value: Option<Value>) -> Result<(), Error> {
         let (object, now) = (value.as_ref().map(to_object).transpose()?, self.instant());
         let [api_version, resource, namespace, name] = &key;
-        let is_it =
-            |kind: &Surrounding| kind.gvr().resource == *resource && kind.gvr().api_version() == *api_version;
-        if let Some(kind) = Surrounding::ALL.into_iter().find(is_it) {
+        let is_it = |gvr: &Gvr| gvr.resource == *resource && gvr.api_version() == *api_version;
+        if let Some(kind) = Surrounding::ALL.into_iter().find(|kind| is_it(&kind.gvr())) {
             self.engine.surrounding(kind, namespace, name, object.as_deref(), now);
+        } else if is_it(&BATCH_QUEUES) {
+            self.engine.batch_object(BatchKind::Queue, namespace, name, object.as_deref(), now);
+        } else if is_it(&ADVANCE_RESERVATIONS) {
+            self.objects.has_reservations = true;
+            self.engine.batch_object(BatchKind::Reservation, namespace, name, object.as_deref(), now);
         }
         self.objects.notify(&mut self.engine, (api_version, resource), (namespace, name), object.as_ref());
         match value {

@@ -74,7 +74,18 @@ pub(super) fn parse(
         }
         let (arrival, end) = times.map_or(Ok((0, End::Never)), |times| life(row, times, scheduled))?;
         let (name, template) = (dns_label(row.text(name)).into(), workload.template(&pod, None));
-        workload.jobs.push(Job { name, template, pods: 1, arrival, end, recorded: None });
+        let user = workload.templates.get(template).map_or("", |template| &template.namespace);
+        let submission = Some(crate::queues::submission(None, user, None));
+        workload.jobs.push(Job {
+            name,
+            template,
+            pods: 1,
+            arrival,
+            end,
+            recorded: None,
+            submission,
+            is_queued: false,
+        });
         Ok(())
     })?;
     workload.nodes = nodes

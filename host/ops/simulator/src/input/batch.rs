@@ -1,7 +1,8 @@
 //! What the logs of batch systems have in common: jobs with a size, an owner and a run time.
 
 use super::InputError;
-use crate::span::{MAX_TIME, Millis};
+use crate::queues;
+use crate::span::{MAX_TIME, Millis, Span};
 use crate::workload::{End, Job, NodeEvent, Workload, amounts, pod};
 use std::collections::HashMap;
 
@@ -12,7 +13,12 @@ pub(super) const MAX_CPUS: i64 = 10_000_000;
 pub(super) struct BatchJob {
     pub(super) line: u64,
     pub(super) id: String,
+    /// Names its namespace.
     pub(super) owner: String,
+    /// Names its queue, if the log has accounts.
+    pub(super) account: Option<String>,
+    pub(super) user: String,
+    pub(super) time_limit: Option<Millis>,
     /// Milliseconds since any origin.
     pub(super) submitted: i64,
     pub(super) run_time: Millis,
@@ -28,7 +34,7 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
     let mut workload = Workload::default();
     workload.nodes = nodes;
     let origin = jobs.iter().map(|job| job.submitted).min().unwrap_or(0);
-    let mut templates = HashMap::new();
+    let (mut templates, mut submissions) = (HashMap::new(), HashMap::new());
     for job in &jobs {
         let arrival = job.submitted.abs_diff(origin);
         if arrival > MAX_TIME {
@@ -40,6 +46,10 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
         let template = *templates.entry((job.owner.as_str(), cpu, memory, gpus)).or_insert_with(|| {
             workload.template(&pod(&dns_label(&job.owner), &amounts(cpu, memory, gpus), 0), None)
         });
+        let submission = submissions.entry((&job.account, &job.user, job.time_limit)).or_insert_with(|| {
+            let time_limit = job.time_limit.filter(|limit| *limit > 0).map(Span);
+            queues::submission(job.account.as_deref().map(dns_label).as_deref(), &job.user, time_limit)
+        });
         workload.jobs.push(Job {
             name: format!("job-{}", dns_label(&job.id)).into(),
             template,
@@ -47,6 +57,8 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
             arrival,
             end: End::After(job.run_time),
             recorded: None,
+            submission: Some(submission.clone()),
+            is_queued: false,
         });
     }
     if !has_memory && jobs.iter().any(|job| job.memory > 0) {

@@ -1,13 +1,16 @@
 //! Converts the history of a cluster to a workload.
 
 use super::InputError;
+use crate::queues;
 use crate::snapshot::Snapshot;
 use crate::span::{MAX_TIME, Millis, Span};
 use crate::workload::{ContextObject, End, Job, NodeEvent, Recorded, Workload};
 use orlop_apimachinery::json::{items, text};
+use orlop_batch::{SUBMISSION_ANNOTATION, Submission};
 use orlop_history::{History, NodeRecord, PodRecord};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The labels in which the pods of one StatefulSet differ.
 const STATEFUL_SET_POD_LABELS: [&str; 3] =
@@ -40,6 +43,7 @@ pub(super) fn workload(snapshot: &mut Snapshot) -> Result<Workload, InputError> 
         let length = Span(time(until));
         return Err(InputError::new(format!("the cluster had no pods or no nodes in the last {length}")));
     }
+    workload.epoch = workload.jobs.iter().any(|job| job.is_queued).then_some(from);
     workload.objects.extend(controllers.into_values());
     // Pods that were already running take their places before the scheduler sees any other.
     workload
@@ -65,7 +69,15 @@ fn job(record: &PodRecord, pod: &Value, template: usize, from: i64, time: impl F
         .map(str::to_owned);
     let recorded = Recorded { uid: record.uid.clone(), bound, is_pinned: record.pinned || was_running, home };
     let (name, arrival) = (record.name.as_str().into(), time(record.arrived));
-    Job { name, template, pods: 1, arrival, end, recorded: Some(Box::new(recorded)) }
+    let stamped =
+        serde_json::from_str::<Submission>(text(&pod["metadata"]["annotations"][SUBMISSION_ANNOTATION]));
+    let is_batch = items(&pod["metadata"]["ownerReferences"]).any(|owner| owner["kind"] == "Job");
+    let is_queued = stamped.is_ok();
+    let submission = stamped
+        .ok()
+        .map(Arc::new)
+        .or_else(|| is_batch.then(|| queues::submission(None, text(&pod["metadata"]["namespace"]), None)));
+    Job { name, template, pods: 1, arrival, end, recorded: Some(Box::new(recorded)), submission, is_queued }
 }
 
 /// Rebuilds a pod's controller, because the scheduler spreads the pods that a controller selects.

@@ -3,7 +3,7 @@
 use super::InputError;
 use super::batch::{self, BatchJob, MAX_CPUS};
 use super::table::{Column, Row, Table};
-use crate::span::{DAY, MAX_TIME, Millis, SECOND};
+use crate::span::{DAY, MAX_TIME, MINUTE, Millis, SECOND};
 use crate::workload::{NodeEvent, Workload};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -15,6 +15,9 @@ pub(super) const ADVICE: &str =
 struct Columns {
     id: Option<Column>,
     owner: Option<Column>,
+    account: Option<Column>,
+    user: Option<Column>,
+    time_limit: Option<Column>,
     submit: Column,
     eligible: Option<Column>,
     start: Option<Column>,
@@ -31,6 +34,9 @@ pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Workloa
     let columns = Columns {
         id: table.optional(&["JobID", "JobIDRaw"]),
         owner: table.optional(&["Account", "User", "Group"]),
+        account: table.optional(&["Account"]),
+        user: table.optional(&["User", "Account", "Group"]),
+        time_limit: table.optional(&["TimelimitRaw", "Timelimit"]),
         submit: table.required(&["Submit"], ADVICE)?,
         eligible: table.optional(&["Eligible"]),
         start: table.optional(&["Start"]),
@@ -90,6 +96,9 @@ impl Columns {
             line: row.line,
             id: self.id.map_or_else(|| row.line.to_string(), |id| row.text(id).to_owned()),
             owner: self.owner.map(|owner| row.text(owner).to_owned()).unwrap_or_default(),
+            account: self.account.map(|account| row.text(account).to_owned()),
+            user: self.user.map(|user| row.text(user).to_owned()).unwrap_or_default(),
+            time_limit: self.time_limit.and_then(|column| time_limit(row, column)),
             submitted: optional_time(self.eligible)?.unwrap_or(submitted).max(submitted),
             run_time,
             nodes: self.nodes.map_or(Ok(1), |column| count(row, column))?,
@@ -141,6 +150,16 @@ fn elapsed(row: &Row<'_>, column: Column) -> Result<Millis, InputError> {
             .filter(|time| *time <= MAX_TIME)
     };
     parse(row.text(column)).ok_or_else(|| row.error(column, "a duration such as 02:30:00 or 1-12:00:00"))
+}
+
+/// Reads a duration, or minutes for TimelimitRaw. Words such as `UNLIMITED` and `Partition_Limit` give no limit.
+fn time_limit(row: &Row<'_>, column: Column) -> Option<Millis> {
+    match column.name {
+        "TimelimitRaw" => {
+            row.text(column).parse::<Millis>().ok()?.checked_mul(MINUTE).filter(|it| *it <= MAX_TIME)
+        }
+        _ => elapsed(row, column).ok(),
+    }
 }
 
 /// Parses a number with one of Slurm's binary suffixes. Without a suffix it is multiplied by `unit`.

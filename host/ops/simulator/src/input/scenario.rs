@@ -1,5 +1,6 @@
 //! A scenario: nodes, generated workloads and variants, in YAML.
 
+mod queues;
 mod values;
 mod workloads;
 
@@ -8,9 +9,11 @@ use crate::span::Span;
 use crate::variant::Variant;
 use crate::workload::{ContextObject, MAX_NODES, NodeEvent, Workload, ZONE_LABEL, node};
 use orlop_apimachinery::json::text;
+pub use queues::Queue;
+use queues::Reservation;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use values::{Amount, Labels, Name, Resources, check_fields};
 use workloads::Generator;
 
@@ -28,6 +31,10 @@ pub(super) struct Scenario {
     workloads: Vec<Generator>,
     #[serde(default)]
     objects: Vec<Manifest>,
+    #[serde(default)]
+    queues: Vec<Queue>,
+    #[serde(default)]
+    reservations: Vec<Reservation>,
     #[serde(default)]
     pub(super) variants: Vec<Variant>,
     #[serde(skip)]
@@ -145,7 +152,34 @@ impl Scenario {
             return Err(InputError::new("`workloads` is empty"));
         }
         scenario.workloads.iter().try_for_each(|workload| workload.check(scenario.duration))?;
+        scenario.add_batch_objects()?;
         Ok(scenario)
+    }
+
+    /// Turns `queues` and `reservations` into objects, and checks the names of queues.
+    fn add_batch_objects(&mut self) -> Result<(), InputError> {
+        let mut seen = BTreeSet::new();
+        let reservations = self.reservations.iter().map(Reservation::object);
+        for object in self.queues.iter().map(|queue| Ok(queue.0.clone())).chain(reservations) {
+            let object = object?;
+            let name = text(&object.object["metadata"]["name"]);
+            if !seen.insert((object.resource.clone(), name.to_owned())) {
+                return Err(InputError::new(format!("two queues or two reservations are named {name:?}")));
+            }
+            self.objects.push(Manifest(object));
+        }
+        let defined = crate::queues::names(self.objects.iter().map(|manifest| &manifest.0));
+        let parents = self.queues.iter().filter_map(|queue| queue.0.object["spec"]["parent"].as_str());
+        let reserved =
+            self.reservations.iter().flat_map(|reservation| &reservation.queues).map(|name| &*name.0);
+        let mut used = self.workloads.iter().filter_map(Generator::queue).chain(parents).chain(reserved);
+        match used.find(|name| !name.is_empty() && !defined.contains(name)) {
+            Some(name) => {
+                let hint = orlop_plugin::did_you_mean(name, defined.iter().copied());
+                Err(InputError::new(format!("`queues` has no queue {name:?}{hint}")))
+            }
+            None => Ok(()),
+        }
     }
 
     pub(super) fn generate(&self, seed: u64) -> Result<Workload, InputError> {

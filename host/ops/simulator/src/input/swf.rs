@@ -65,7 +65,7 @@ pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Workloa
     let node_cpus = (super::nodes::largest(&nodes, "cpu") / 1000).max(1);
     let (mut jobs, mut unusable, mut partial) = (Vec::new(), 0, 0);
     for (line, record) in records(text) {
-        let [id, submit, _, run, allocated, _, _, requested, _, memory, status, user, ..] =
+        let [id, submit, _, run, allocated, _, _, requested, limit, memory, status, user, ..] =
             numbers(line, record)?;
         // Statuses 2 to 4 are the parts of a preempted job, which also has a line for all of them.
         if (2.0..=4.0).contains(&status) {
@@ -81,10 +81,14 @@ pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Workloa
         let (submitted, run_time) = times.ok_or_else(|| {
             InputError::at(line, "the submit time, run time or number of processors is out of range")
         })?;
+        let owner = if user < 0.0 { String::new() } else { format!("user-{user}") };
         jobs.push(BatchJob {
             line,
             id: id.to_string(),
-            owner: if user < 0.0 { String::new() } else { format!("user-{user}") },
+            user: owner.clone(),
+            owner,
+            account: None,
+            time_limit: from_seconds(limit),
             submitted: submitted.cast_signed(),
             run_time,
             nodes: if is_one_node { 1 } else { (cpus + node_cpus - 1) / node_cpus },

@@ -247,3 +247,50 @@ fn a_saved_history_of_format_1_opens() {
     assert!(workload.jobs.iter().any(|job| matches!(job.end, End::After(_))) && !workload.nodes.is_empty());
     assert!(error(&text.replacen("\"format\":1", "\"format\":2", 1), None).contains("by a later release"));
 }
+
+/// The queue, user and time limit of each job.
+fn submissions(workload: &Workload) -> Vec<(&str, &str, Option<u64>)> {
+    let submissions = workload.jobs.iter().filter_map(|job| job.submission.as_deref());
+    submissions.map(|it| (&*it.queue, &*it.user, it.time_limit.map(|limit| limit.0))).collect()
+}
+
+#[test]
+fn traces_keep_their_accounts_users_and_time_limits_for_a_planner() {
+    let swf = read(SWF, None).unwrap();
+    assert_eq!(
+        submissions(&swf)[..2],
+        [("default", "user-1", Some(15 * MINUTE)), ("default", "user-2", Some(10 * MINUTE))]
+    );
+    assert!(swf.jobs.iter().all(|job| !job.is_queued));
+    for (column, limit, none) in
+        [("Timelimit", "1-02:00:00", "UNLIMITED"), ("TimelimitRaw", "1560", "Partition_Limit")]
+    {
+        let text = format!(
+            "JobID|Account|User|Submit|Elapsed|NCPUS|{column}\n1|NLP_lab|ann|1772355600|10:00|1|{limit}\n\
+             2|vision|bo|1772355600|10:00|1|{none}\n"
+        );
+        let workload = read(text, Some(NODES)).unwrap();
+        assert_eq!(submissions(&workload), [("nlp-lab", "ann", Some(26 * HOUR)), ("vision", "bo", None)]);
+    }
+}
+
+#[test]
+fn the_queues_of_a_scenario_are_checked() {
+    let scenario = include_str!("../../../../../examples/scenarios/batch-queue.yaml");
+    let workload = read(scenario, None).unwrap();
+    assert!(submissions(&workload).contains(&("vision", "grace", Some(8 * HOUR))));
+    for (right, wrong, words) in [
+        ("queue: vision", "queue: visoin", "no queue \"visoin\"; did you mean `vision`?"),
+        ("parent: research}", "parent: science}", "no queue \"science\""),
+        ("weight: 2", "wieght: 2", "wieght"),
+        ("weight: 2", "weight: 0", "at least 1"),
+        ("limit: {nvidia.com/gpu: 16}", "limit: {nvidia.com/gpu: many}", "is not a quantity"),
+        ("resource: nvidia.com/gpu", "resource: gpu", "gpu"),
+        ("name: language,", "name: vision,", "are named \"vision\""),
+        ("duration: 4h", "duration: 4h\n    repeat: {every: 1h, count: 2}", "at most `repeat.every`"),
+        ("user: alan", "user: []", "must not be empty"),
+    ] {
+        let error = error(&scenario.replace(right, wrong), None);
+        assert!(error.contains(words), "{wrong}: {error}");
+    }
+}

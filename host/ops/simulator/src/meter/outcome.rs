@@ -3,6 +3,7 @@
 use crate::span::{Millis, to_seconds};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -15,7 +16,7 @@ pub(crate) struct Outcome {
     pub(crate) jobs: Jobs,
     /// From arrival to the first start, of the jobs that started.
     pub(crate) wait_seconds: Option<Waits>,
-    /// The mean over the jobs that completed.
+    /// The mean over the jobs that completed or were stopped at their time limit.
     pub(crate) bounded_slowdown: Option<f64>,
     pub(crate) resources: Vec<ResourceOutcome>,
     pub(crate) preemptions: u64,
@@ -39,6 +40,9 @@ pub(crate) struct Outcome {
     pub(crate) series: Vec<Point>,
     #[serde(skip)]
     pub(crate) placements: Vec<Placement>,
+    /// The real time of each planning pass. It differs between runs, so it is not part of the report.
+    #[serde(skip)]
+    pub(crate) pass_durations: Vec<Duration>,
     #[serde(skip)]
     pub(crate) notes: BTreeSet<String>,
 }
@@ -50,6 +54,8 @@ pub(crate) struct Jobs {
     pub(crate) started: u64,
     pub(crate) never_started: u64,
     pub(crate) completed: u64,
+    /// The jobs that were stopped at their time limit.
+    pub(crate) killed: u64,
     /// In a replay, the jobs that started both in the cluster and here.
     pub(crate) recorded: u64,
     /// Those of them that started on the same node.

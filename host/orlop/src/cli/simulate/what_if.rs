@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 /// All flags but `--variants` and `--no-baseline` together describe one variant.
 #[derive(clap::Args, Debug)]
 pub(super) struct WhatIf {
-    /// Enable a plugin in every profile, by its name or from a .wasm file, which replaces the plugin of the same name;
-    /// can be repeated
+    /// Enable a plugin in every profile, by its name or from a .wasm file, which replaces the plugin of the same name.
+    /// A planner, such as BatchPlanner, puts the jobs in a batch queue; can be repeated
     #[arg(long = "plugin", value_name = "NAME|FILE")]
     plugins: Vec<String>,
     /// Score weight of a plugin; the name can be omitted with a single --plugin
@@ -18,7 +18,7 @@ pub(super) struct WhatIf {
     /// Arguments of a plugin, as a JSON object or a JSON or YAML file; the name can be omitted with a single --plugin
     #[arg(long = "config", value_name = "[NAME=]JSON|FILE")]
     configs: Vec<String>,
-    /// Disable a plugin in every profile
+    /// Disable a plugin in every profile. Without the planner, queued jobs are scheduled like other pods
     #[arg(long, value_name = "NAME")]
     disable: Vec<String>,
     /// Add copies of the named node, or of the nodes that a label selector matches [default: of the most common size]

@@ -2,9 +2,11 @@
 
 use super::values::{Amount, Choice, Distribution, Labels, Name, Resources, check_fields};
 use crate::input::{InputError, check_size};
+use crate::queues;
 use crate::span::{MAX_TIME, Span};
 use crate::workload::{ContextObject, End, Job, Workload, gpus, pod};
 use orlop_apimachinery::resources::is_extended;
+use orlop_batch::{MAX_GANG_SIZE, Submission};
 use orlop_scheduler::resources::Amounts;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -12,6 +14,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 /// The label that holds the name of a pod's workload.
 const WORKLOAD_LABEL: &str = "app";
@@ -39,6 +42,27 @@ pub(super) struct Generator {
     annotations: BTreeMap<String, String>,
     #[serde(default)]
     spec: PodSpec,
+    priority: Option<i32>,
+    queue: Option<Name>,
+    user: Option<Users>,
+    time_limit: Option<Span>,
+    topology: Option<Topology>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a name, or a list of names")]
+enum Users {
+    One(String),
+    /// They take turns.
+    Several(Vec<String>),
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Topology {
+    key: String,
+    #[serde(default)]
+    required: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
@@ -105,6 +129,19 @@ impl Generator {
                 self.error("the replicas of a Deployment are independent, so set `count` instead of `pods`")
             );
         }
+        if self.priority.is_some() && self.spec.0.contains_key("priority") {
+            return Err(self.error("set either `priority` or `spec.priority`"));
+        }
+        if self.time_limit == Some(Span(0)) || self.users().is_empty() {
+            return Err(self.error("`timeLimit` must be above 0, and `user` must not be empty"));
+        }
+        if self.queue.is_some() && self.pods.is_some_and(|pods| pods.get() > MAX_GANG_SIZE) {
+            return Err(self.error(&format!("a queued job can have at most {MAX_GANG_SIZE} pods")));
+        }
+        let is_for_queue = self.user.is_some() || self.time_limit.is_some() || self.topology.is_some();
+        if self.kind == Kind::Deployment && self.queue.is_none() && is_for_queue {
+            return Err(self.error("a Deployment needs a `queue` for `user`, `timeLimit` and `topology`"));
+        }
         let extended = self.requests.0.iter().filter(|(name, _)| is_extended(name));
         if extended.flat_map(|(_, choice)| &choice.0).any(|amount| !amount.is_integer()) {
             return Err(
@@ -132,6 +169,8 @@ impl Generator {
         let pods = self.pods.map_or(1, NonZeroU32::get);
         let (mut total, mut arrival) = (workload.pods(), self.start.0);
         let mut templates = HashMap::new();
+        let submissions = self.submissions();
+        let mut submissions = submissions.iter().cycle();
         for number in 0..self.count.unwrap_or(u64::MAX) {
             if duration.is_some_and(|duration| arrival > duration.0) {
                 break;
@@ -163,7 +202,17 @@ impl Generator {
                 });
             let end = self.run_time.and_then(|time| time.draw(random)).map_or(End::Never, End::After);
             let name = format!("{}-{number}", self.name.0).into();
-            workload.jobs.push(Job { name, template, pods, arrival, end, recorded: None });
+            let (submission, is_queued) = (submissions.next().cloned(), self.queue.is_some());
+            workload.jobs.push(Job {
+                name,
+                template,
+                pods,
+                arrival,
+                end,
+                recorded: None,
+                submission,
+                is_queued,
+            });
             arrival += self.interval.map_or(0, |interval| interval.draw(random).unwrap_or(MAX_TIME + 1));
         }
         if self.kind == Kind::Deployment {
@@ -178,6 +227,35 @@ impl Generator {
             });
         }
         Ok(())
+    }
+
+    pub(super) fn queue(&self) -> Option<&str> {
+        self.queue.as_ref().map(|name| name.0.as_str())
+    }
+
+    fn users(&self) -> &[String] {
+        match &self.user {
+            None => std::slice::from_ref(&self.name.0),
+            Some(Users::One(user)) => std::slice::from_ref(user),
+            Some(Users::Several(users)) => users,
+        }
+    }
+
+    /// Returns one submission for each user, unless it is a Deployment without a queue.
+    fn submissions(&self) -> Vec<Arc<Submission>> {
+        let submission = |user: &String| {
+            let mut submission = queues::submission(self.queue(), user, self.time_limit);
+            Arc::make_mut(&mut submission).topology = self
+                .topology
+                .as_ref()
+                .map(|it| orlop_batch::Topology { key: it.key.clone(), required: it.required });
+            submission
+        };
+        self.users()
+            .iter()
+            .filter(|_| self.kind == Kind::Job || self.queue.is_some())
+            .map(submission)
+            .collect()
     }
 
     fn namespace(&self) -> &str {
@@ -199,6 +277,7 @@ impl Generator {
             metadata["ownerReferences"] = json!([{ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": name, "uid": uid, "controller": true }]);
         }
         self.spec.0.iter().for_each(|(field, value)| pod["spec"][field] = value.clone());
+        self.priority.iter().for_each(|priority| pod["spec"]["priority"] = (*priority).into());
         pod
     }
 }
