@@ -110,7 +110,6 @@ impl<'a> Pass<'a> {
                 && !self.reserve(group, reservation, None).await
             {
                 self.considered.remove(&group.id);
-                self.memory.note(group.id).is_checked = false;
             }
         }
         let pinned = self.keep_limits(&before.limits);

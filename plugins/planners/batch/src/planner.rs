@@ -127,11 +127,9 @@ impl BatchPlanner {
             self.reconsider_after = Some(cluster.now + RECONSIDER_INTERVAL);
         }
         self.is_revised = false;
-        self.reporter.reconsider();
-        for group in std::mem::take(&mut self.backlog.unfit).keys().filter_map(|id| cluster.waiting.get(id)) {
-            self.backlog.insert(group);
-            self.reporter.arrived(group.id);
-        }
+        let unfit = std::mem::take(&mut self.backlog.unfit);
+        unfit.keys().filter_map(|id| cluster.waiting.get(id)).for_each(|group| self.backlog.insert(group));
+        self.reporter.reconsider(unfit);
         None
     }
 }

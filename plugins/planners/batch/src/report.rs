@@ -26,8 +26,9 @@ pub(crate) struct Reporter {
     unchecked: BTreeSet<GroupId>,
     /// The groups whose check failed, with the reason. Passes do not read this, since they must not depend on reports.
     unfit: BTreeMap<GroupId, String>,
-    /// The groups in `unfit` that are not due for another check.
-    confirmed: BTreeSet<GroupId>,
+    /// The groups in `unfit` that are due for another check, and whether all are due after these.
+    rechecks: BTreeSet<GroupId>,
+    is_revised: bool,
     /// The last group that was refreshed in rotation.
     cursor: GroupId,
 }
@@ -42,17 +43,18 @@ impl Reporter {
         self.new.remove(&group);
         self.unchecked.remove(&group);
         self.unfit.remove(&group);
-        self.confirmed.remove(&group);
+        self.rechecks.remove(&group);
     }
 
-    /// Checks the groups again that could not fit.
-    pub(crate) fn reconsider(&mut self) {
-        self.unchecked.append(&mut self.confirmed);
+    /// Checks the groups again that could not fit, and those in `unfit`. They keep their status until a check succeeds.
+    pub(crate) fn reconsider(&mut self, mut unfit: BTreeMap<GroupId, String>) {
+        self.unfit.append(&mut unfit);
+        self.is_revised = true;
     }
 
-    /// Returns when to report again, if there were too many new groups for the last report.
+    /// Returns when to report again, if the last report could not cover all new or reconsidered groups.
     pub(crate) fn next_report(&self, cluster: &Cluster) -> Option<Time> {
-        (cluster.report && !self.new.is_empty()).then_some(cluster.now + 1_000)
+        (cluster.report && !(self.new.is_empty() && self.rechecks.is_empty())).then_some(cluster.now + 1_000)
     }
 
     pub(crate) async fn report(&mut self, pass: &mut Pass<'_>) -> Vec<Status> {
@@ -110,14 +112,17 @@ impl Reporter {
 
     /// Asks the host whether new groups can ever fit, so that their users need not wait for their turn to find out.
     async fn check(&mut self, pass: &Pass<'_>) {
+        if self.rechecks.is_empty() && std::mem::take(&mut self.is_revised) {
+            self.rechecks = self.unfit.keys().copied().collect();
+        }
         let is_open = |id: &GroupId| !pass.started.contains(id) && !pass.unfit.contains_key(id);
-        let groups = std::iter::from_fn(|| self.unchecked.pop_last()).filter(is_open);
+        let groups = std::iter::from_fn(|| self.unchecked.pop_last().or_else(|| self.rechecks.pop_first()))
+            .filter(is_open);
         let groups: Vec<GroupId> = groups.take(MAX_CHECKS).collect();
         let questions = groups.iter().map(|&group| Question { step: Step::Check { group }, keep: false });
         for (&group, answer) in groups.iter().zip(pass.host.ask_all(questions.collect()).await) {
             if !answer.possible {
                 self.unfit.insert(group, unfit::by_host(&answer.message));
-                self.confirmed.insert(group);
                 self.new.insert(group);
             } else if self.unfit.remove(&group).is_some() {
                 self.new.insert(group);

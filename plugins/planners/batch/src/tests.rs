@@ -334,6 +334,28 @@ fn a_group_that_cannot_fit_blocks_nobody_and_is_reconsidered() {
 }
 
 #[test]
+fn many_groups_keep_the_status_cannot_fit_while_they_are_reconsidered() {
+    let mut pool = Pool::new("{}", 8, vec![queue("a")]);
+    pool.misfits = pool.add(200, &job("a", 1, HOUR));
+    pool.run_until(MINUTE);
+    pool.size.0[0] += 1;
+    for _ in 0..2 {
+        pool.pass();
+        assert!(pool.misfits.iter().all(|id| pool.status(*id).0 == CANNOT_FIT));
+    }
+}
+
+#[test]
+fn a_holder_that_no_longer_fits_gives_up_its_reservation() {
+    let mut pool = Pool::new(EASY, 8, vec![queue("a")]);
+    let [_, holder, next] = [4, 8, 7].map(|gpus| pool.one(job("a", gpus, HOUR)));
+    pool.pass();
+    pool.misfits.push(holder);
+    pool.pass();
+    assert_eq!((pool.status(holder).0, pool.reserved()), (CANNOT_FIT, vec![(next, Some(HOUR))]));
+}
+
+#[test]
 fn a_group_is_found_behind_thousands_that_the_nodes_refuse() {
     let mut pool = Pool::new(EASY, 8, vec![queue("a")]);
     pool.reports = false;

@@ -58,7 +58,9 @@ impl<'a> Pass<'a> {
             self.wake(reservation.review_at);
         } else {
             if self.effort.search_questions > questions {
-                self.memory.note(group.id).reserve_after = Some(now + RETRY_INTERVAL);
+                // The cluster may have changed so that the group can no longer fit.
+                let note = self.memory.note(group.id);
+                (note.reserve_after, note.is_checked) = (Some(now + RETRY_INTERVAL), false);
             }
             return false;
         }
