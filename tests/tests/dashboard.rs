@@ -59,6 +59,12 @@ fn a_user_sees_resources_sorts_lists_and_drains_a_node() -> Result<()> {
 }
 
 #[test]
+fn a_user_follows_holds_and_cancels_queued_jobs() -> Result<()> {
+    let cluster = Cluster::start()?;
+    browse(&cluster, "queues.mjs", cluster.dir()).map(drop)
+}
+
+#[test]
 fn a_user_has_only_their_own_permissions_and_other_pages_have_none() -> Result<()> {
     let (issuer, directory) = (rcgen::generate_simple_self_signed([DESK.to_owned()])?, tempfile::tempdir()?);
     fs::write(directory.path().join("issuer.crt"), issuer.cert.pem())?;

@@ -68,7 +68,7 @@ async function fromDist(route) {
     route
       .request()
       .url()
-      .match(/(editor|terminal)\.js$/)?.[0] ?? "index.html";
+      .match(/(editor|terminal|queues)\.js$/)?.[0] ?? "index.html";
   const body = gunzipSync(readFileSync(`${WEB}/../dist/${name}.gz`)).toString();
   const response = await route.fetch();
   const headers = {
@@ -119,6 +119,29 @@ export async function newTab(context, address) {
     follows: (name) => role("link", name).first().click(),
     goes: (hash) => page.evaluate((hash) => (location.hash = hash), hash),
   });
+}
+
+/** The rows of a table, each as an object with the text of its cells by column. */
+export const rowsOf = (page, label) =>
+  page.role("group", label).evaluate((table) => {
+    const texts = (row) => [...row.cells].map((cell) => cell.textContent.trim());
+    const [heads, ...rows] = [...table.querySelectorAll("tr")].map(texts);
+    return rows.map((cells) => Object.fromEntries(cells.map((text, at) => [heads[at], text])));
+  });
+
+/** Waits for a row whose cells equal or match those in `wanted`. */
+export async function seesRow(page, label, wanted) {
+  const is = (row) => Object.entries(wanted).every(([head, text]) => text.test?.(row[head]) ?? row[head] === text);
+  await eventually(`${label} to have ${Object.entries(wanted).join("; ")}`, async () =>
+    (await rowsOf(page, label)).some(is),
+  );
+}
+
+export async function logsIn(token, hash) {
+  const page = await visit(dashboard + hash);
+  await page.getByLabel("Or paste a token").fill(token);
+  await page.presses("Log in");
+  return page;
 }
 
 /** Holds what is shown to the rules of accessibility, and to the width of the window. */

@@ -1,6 +1,6 @@
 // An operator looks at resources, quotas, Jobs and long lists, and drains a node.
 import assert from "node:assert/strict";
-import { create, dashboard, eventually, kubectl, look, orlop, scenario, visit } from "./browser.mjs";
+import { create, eventually, kubectl, logsIn, look, orlop, rowsOf, scenario, seesRow, visit } from "./browser.mjs";
 
 const GPU = "nvidia.com/gpu";
 const NODE = await kubectl("get nodes -o jsonpath={.items[0].metadata.name}");
@@ -26,22 +26,6 @@ const workload = (kind, app, more) =>
     },
   });
 
-/** The rows of a table, each as an object with the text of its cells by column. */
-const rowsOf = (page, label) =>
-  page.role("group", label).evaluate((table) => {
-    const texts = (row) => [...row.cells].map((cell) => cell.textContent.trim());
-    const [heads, ...rows] = [...table.querySelectorAll("tr")].map(texts);
-    return rows.map((cells) => Object.fromEntries(cells.map((text, at) => [heads[at], text])));
-  });
-
-/** Waits for a row whose cells equal or match those in `wanted`. */
-async function seesRow(page, label, wanted) {
-  const is = (row) => Object.entries(wanted).every(([head, text]) => text.test?.(row[head]) ?? row[head] === text);
-  await eventually(`${label} to have ${Object.entries(wanted).join("; ")}`, async () =>
-    (await rowsOf(page, label)).some(is),
-  );
-}
-
 const startsWith = (page, label, ...names) =>
   eventually(
     `${label} to start with ${names}`,
@@ -59,13 +43,6 @@ async function tokenOf(name, ...grants) {
     await kubectl(`create clusterrolebinding ${name}-${at} --clusterrole=${name}-${at} --serviceaccount=lab:${name}`);
   }
   return kubectl(`create token ${name} -n lab`);
-}
-
-async function logsIn(token, hash) {
-  const page = await visit(dashboard + hash);
-  await page.getByLabel("Or paste a token").fill(token);
-  await page.presses("Log in");
-  return page;
 }
 
 async function prepare() {

@@ -64,7 +64,9 @@ fn summary(job: &Job) -> String {
 fn requests(job: &Job) -> Option<String> {
     let status = &job.status;
     let pods = i64::from(status.waiting_pods) + i64::from(status.running_pods);
-    let amounts = Some(amounts(&status.requests, ", ")).filter(|text| !text.is_empty());
+    let mut requests = status.requests.clone();
+    requests.remove("pods");
+    let amounts = Some(amounts(&requests, ", ")).filter(|text| !text.is_empty());
     let amounts = amounts.unwrap_or_else(|| "no resources".to_owned());
     let limit = match status.time_limit {
         Some(limit) => format!("Its time limit is {limit}."),
@@ -114,7 +116,7 @@ fn limits(queue: &Queue) -> Option<String> {
         let user = if budget.per_user { "user and " } else { "" };
         format!("a budget of {} {} hours per {user}{period}", budget.hours, budget.resource)
     }));
-    let used = match amounts(&queue.status.allocated, ", ") {
+    let used = match amounts(&queue.allocated(), ", ") {
         used if used.is_empty() => String::new(),
         used => format!(" Its running jobs use {used}."),
     };

@@ -15,7 +15,8 @@ fn job(name: &str, mut status: Value) -> Job {
 }
 
 fn tree(specs: &[(&str, Value)]) -> QueueTree {
-    let status = json!({"conditions": [{"type": "Ready", "status": "True"}], "allocated": {"cpu": "3"}});
+    let status =
+        json!({"conditions": [{"type": "Ready", "status": "True"}], "allocated": {"cpu": "3", "pods": "1"}});
     QueueTree::new(specs.iter().map(|(name, spec)| {
         serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec, "status": status})).unwrap()
     }))
@@ -114,7 +115,7 @@ fn a_waiting_job_is_explained_with_its_reservation_and_all_limits_above_it() {
         ("gpu", json!({"parent": "lab"})),
     ]);
     let status = json!({
-        "position": 1, "reason": "Resources", "message": "Too few CPUs are free.", "waitingPods": 2, "requests": {"cpu": "6"},
+        "position": 1, "reason": "Resources", "message": "Too few CPUs are free.", "waitingPods": 2, "requests": {"cpu": "6", "pods": "2"},
         "timeLimit": "1h", "reserved": true, "reservationTime": minute(90), "expectedStartTime": minute(30),
         "nodes": ["n1", "n2"],
     });

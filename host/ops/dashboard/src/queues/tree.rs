@@ -2,7 +2,7 @@
 
 use super::job::Metadata;
 use orlop_apimachinery::json::pointer::text;
-use orlop_batch::{QueueSpec, QueueStatus};
+use orlop_batch::{Quantities, QueueSpec, QueueStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,17 @@ impl From<Stored> for Queue {
         };
         let (state, problem) = (state.to_owned(), problem.to_owned());
         Self { name: metadata.name, depth: 0, state, problem, spec, status }
+    }
+}
+
+impl Queue {
+    /// Returns the requests of its running jobs. The number of pods is included only if it has a guarantee or limit.
+    #[must_use]
+    pub fn allocated(&self) -> Quantities {
+        let counts_pods = self.spec.guaranteed.contains_key("pods") || self.spec.limit.contains_key("pods");
+        let mut allocated = self.status.allocated.clone();
+        allocated.retain(|name, _| counts_pods || name != "pods");
+        allocated
     }
 }
 

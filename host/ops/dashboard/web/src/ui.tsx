@@ -220,6 +220,8 @@ export function useWork() {
 interface ActionProps {
   label: string;
   question: string;
+  /** The label of the button that closes the dialog. */
+  dismiss?: string;
   /** Runs the action, and announces its result. */
   act: (form: FormData) => Promise<string>;
   class?: string;
@@ -227,7 +229,7 @@ interface ActionProps {
 }
 
 /** A button that asks for confirmation. */
-export function Action({ label, question, act, class: kind, children }: ActionProps) {
+export function Action({ label, question, dismiss = "Cancel", act, class: kind, children }: ActionProps) {
   const [isOpen, setOpen] = useState(false);
   const work = useWork();
   const submit = (event: Event) => {
@@ -251,7 +253,7 @@ export function Action({ label, question, act, class: kind, children }: ActionPr
             <Problem error={work.error} />
             <div class="row end">
               <button type="button" onClick={() => setOpen(false)}>
-                Cancel
+                {dismiss}
               </button>
               <button class={`primary ${kind ?? ""}`} aria-busy={work.isBusy}>
                 {label}

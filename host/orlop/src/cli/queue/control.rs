@@ -120,7 +120,9 @@ fn is_batch_kind(owner: &Owner) -> bool {
     let gvk = Gvk::from_api_version(&owner.api_version, &owner.kind);
     matches!(
         (&*gvk.group, &*gvk.kind),
-        ("batch", "Job") | ("jobset.x-k8s.io", "JobSet") | ("scheduling.k8s.io", "PodGroup")
+        ("batch", "Job")
+            | ("jobset.x-k8s.io", "JobSet")
+            | ("scheduling.k8s.io" | "scheduling.x-k8s.io", "PodGroup")
     )
 }
 

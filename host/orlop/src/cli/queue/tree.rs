@@ -81,7 +81,8 @@ pub(super) async fn run(args: &TreeArgs) -> Result<()> {
 
 fn queue_table(queues: &[Queue]) -> Block {
     let top = queues.first().map_or(0, |queue| queue.depth);
-    let row = |Queue { name, depth, state, spec, status, .. }: &Queue| {
+    let row = |queue: &Queue| {
+        let Queue { name, depth, state, spec, status, .. } = queue;
         let mut namespaces = spec.namespaces[..spec.namespaces.len().min(MAX_NAMESPACES)].join(",");
         if spec.namespaces.len() > MAX_NAMESPACES {
             namespaces += &format!(" +{}", spec.namespaces.len() - MAX_NAMESPACES);
@@ -92,7 +93,7 @@ fn queue_table(queues: &[Queue]) -> Block {
             spec.weight.unwrap_or(1).to_string(),
             status.running.to_string(),
             status.waiting.to_string(),
-            cell(Some(amounts(&status.allocated, ","))),
+            cell(Some(amounts(&queue.allocated(), ","))),
             cell(Some(amounts(&spec.guaranteed, ","))),
             cell(Some(amounts(&spec.limit, ","))),
             cell(spec.max_time_limit),

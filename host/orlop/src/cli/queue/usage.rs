@@ -100,6 +100,7 @@ fn resources(report: &Report) -> Vec<&str> {
 fn head(report: &Report) -> Vec<String> {
     let of_resource = |name: &str| match unit(name) == unit("memory") {
         true => format!("{name} GiB-hours"),
+        false if name == "pods" => "pod hours".to_owned(),
         false => format!("{name} hours"),
     };
     let labels = report.columns.iter().map(ToString::to_string);

@@ -26,19 +26,23 @@ async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }
   );
 }
 
-function Actions({ job }: { job: Json }) {
+function Actions({ job, view }: { job: Json; view: View }) {
   const { namespace, name, hold, owner, phase } = job;
   const work = useWork();
   const toggle = async () => {
     await patch(pathOf(known("queuedjobs"), namespace, name), { spec: { hold: !hold } });
     tell(`${name} is ${hold ? "released" : "held"}.`);
+    view.list({ changed: Date.now() });
   };
   const cancel = async () => {
     // A PodGroup does not own its pods.
     if ((await deleteOwner(job)) && owner.kind !== "PodGroup") return `${name} is cancelled.`;
     const query = { labelSelector: `orlop.dev/queued-job=${name}` };
     const { items } = await call(pathOf(known("pods"), namespace), { method: "DELETE", query });
-    return `Deleted ${plural(items.length, "pod")} of ${name}.`;
+    const owners: Json[] = items.flatMap(({ metadata }: Json) => metadata.ownerReferences ?? []);
+    const other = owners.find(({ controller, uid }) => controller && uid !== owner.uid);
+    const warning = other ? ` Delete the ${other.kind} ${other.name} too, or it may replace them.` : "";
+    return `Deleted ${plural(items.length, "pod")} of ${name}.${warning}`;
   };
   if (phase === "Finished") return null;
   return (
@@ -48,7 +52,7 @@ function Actions({ job }: { job: Json }) {
           {hold ? "Release" : "Hold"}
         </button>
       )}
-      <Action label="Cancel job" class="danger" question={`Cancel ${name}?`} act={cancel}>
+      <Action label="Cancel job" dismiss="Keep job" class="danger" question={`Cancel ${name}?`} act={cancel}>
         <p>
           This deletes {owner.uid && [<strong>{`the ${owner.kind} ${owner.name}`}</strong>, " and "]}its pods in the
           namespace {namespace}.
@@ -93,7 +97,7 @@ export function Selected({ view }: { view: View }) {
         <p class="notice">{withCode(text)}</p>
       ))}
       <Facts of={facts} />
-      <Actions key={keyOf(job)} job={job} />
+      <Actions key={keyOf(job)} job={job} view={view} />
     </Card>
   );
 }
@@ -141,7 +145,7 @@ export function Jobs({ view }: { view: View }) {
                 {job.user}
               </td>
               <td>
-                <Actions job={job} />
+                <Actions job={job} view={view} />
               </td>
             </tr>
           ))}

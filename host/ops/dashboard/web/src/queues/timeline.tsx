@@ -50,14 +50,16 @@ export function Timeline({ view }: { view: View }) {
   const [scale, setScale] = useState(0);
   const now = Date.parse(data.now);
   const jobs = (data.timeline as Json[]).map((job) => ({
-    name: namespace ? job.name : keyOf(job),
+    name: job.owner.name || job.name,
+    note: namespace ? "" : job.namespace,
     href: pageWith(view, { job: keyOf(job) }),
     isSelected: keyOf(job) === query.job,
     bars: barsOf(job, now),
     freeBy: job.reserved && Math.max(now, Date.parse(job.reservationTime)),
   }));
   const reservations = (data.reservations as Json[]).map(({ name, isMaintenance, windows }) => ({
-    name: isMaintenance ? `${name} (maintenance)` : name,
+    name,
+    note: isMaintenance ? "maintenance" : "",
     href: objectPage({ group: "orlop.dev", name: "advancereservations" }, { name }),
     bars: windows.map(({ start, end }: Json): Bar => ({
       kind: "window",
@@ -74,12 +76,12 @@ export function Timeline({ view }: { view: View }) {
   const percent = (time: number) => Math.max(0, Math.min(100, (100 * (time - from)) / (to - from)));
   const at = (time: number) => ({ left: `${percent(time)}%` });
   const marks = ticks(from, to);
-  const row = ({ name, href, isSelected, bars, freeBy }: Json) => {
+  const row = ({ name, note, href, isSelected, bars, freeBy }: Json) => {
     const visible = (bars as Bar[]).filter(({ start }) => start < to);
     return (
       <li key={href} class={isSelected ? "selected" : ""}>
-        <a href={href} title={name}>
-          {name}
+        <a href={href} title={`${name} ${note}`}>
+          {name} <span class="muted">{note}</span>
         </a>
         <div class="track">
           {marks.map(({ time }) => (
@@ -126,7 +128,8 @@ export function Timeline({ view }: { view: View }) {
         <div class="axis" aria-hidden="true">
           <strong style={at(now)}>now</strong>
           {marks.map(({ time, text }) => {
-            const isClear = Math.abs(percent(time) - percent(now)) > 11 && Math.abs(percent(time) - 50) < 45;
+            const isClear =
+              Math.abs(percent(time) - percent(now)) > (innerWidth < 800 ? 16 : 5) && Math.abs(percent(time) - 50) < 45;
             return isClear && <span style={at(time)}>{text}</span>;
           })}
         </div>

@@ -30,25 +30,29 @@ export function Tree({ view }: { view: View }) {
       </p>
     );
   const shown: Json[] = isComplete ? queues : queues.slice(0, FIRST_ROWS);
-  const mentioned = shown.flatMap(({ spec, status }) => [status.allocated, spec.guaranteed, spec.limit]);
-  const names = resourceNames(...mentioned.map(amounts));
+  const lists = shown.flatMap(({ spec, status }) => [
+    { ...status.allocated, pods: undefined },
+    spec.guaranteed,
+    spec.limit,
+  ]);
+  const mentioned = new Set(lists.flatMap((list) => Object.keys(list).filter((name) => list[name] !== undefined)));
+  const names = [...new Set([...resourceNames().filter((name) => mentioned.has(name)), ...[...mentioned].sort()])];
   const heads = ["Queue", "State", "Running", "Waiting", ...names.map(resourceTitle), "Other limits"];
   return (
     <Card title="Queues" side={<span class="muted">allocated / limit</span>}>
       <Table label="Queues" heads={heads} class="hierarchy">
         {shown.map((queue) => {
-          const { name, depth, state, problem, spec, status } = queue;
+          const { name, depth, state, spec, status } = queue;
           const limits = [spec.maxTimeLimit && `at most ${spec.maxTimeLimit} per job`, ...spec.budgets.map(budgetText)];
           return (
             <tr key={name}>
               <th scope="row" style={{ "--depth": Math.min(8, depth - queues[0].depth) }}>
                 <a href={pageWith(view, { queue: name })}>{name}</a>
               </th>
-              <td class={problem && "long"}>
+              <td>
                 <a href={objectPage({ group: "orlop.dev", name: "batchqueues" }, { name })}>
                   <Badge state={state} tone={TONES[state] ?? "bad"} />
-                </a>{" "}
-                {problem}
+                </a>
               </td>
               <td>{number(status.running)}</td>
               <td>{number(status.waiting)}</td>
@@ -60,6 +64,18 @@ export function Tree({ view }: { view: View }) {
           );
         })}
       </Table>
+      {[...new Set(shown.map(({ problem }) => problem))].map(
+        (problem) =>
+          problem && (
+            <p class="notice">
+              {shown
+                .filter((queue) => queue.problem === problem)
+                .map(({ name }) => name)
+                .join(", ")}
+              : {problem}
+            </p>
+          ),
+      )}
       {shown.length < queueCount && (
         <div class="row">
           <span class="muted">
