@@ -17,6 +17,7 @@ mod status;
 pub(crate) use feed::Feed;
 pub(crate) use groups::{Group, Member};
 pub(crate) use ledger::AccountKey;
+pub use ledger::record_name;
 pub(crate) use reservations::{Hold, Reservation};
 pub use status::Publication;
 

@@ -64,9 +64,10 @@ impl Informers {
         }
     }
 
-    /// Starts watching the batch queue's objects, and reports when all have arrived. There is no timeout, because usage
-    /// would be lost, but only queued pods wait for that.
-    pub(crate) fn follow_batch(&self) {
+    /// Starts watching the batch queue's objects, and reports when all have arrived. Queued pods wait for that without a
+    /// timeout, because usage would be lost. This call, and with it other pods, waits only for a while: until then,
+    /// they could take reserved nodes.
+    pub(crate) async fn follow_batch(&self) {
         let start = |kind: BatchKind| {
             let inbox = self.inbox.clone();
             self.start("", kind.gvr().clone(), ListOptions::default(), move |delta: &Delta| {
@@ -76,7 +77,7 @@ impl Informers {
             })
         };
         let (all, client, inbox) = (BatchKind::ALL.map(start), (self.clients)(""), self.inbox.clone());
-        self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
+        let loaded = self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
             for mut running in all {
                 _ = running.settled.wait_for(|settled| *settled).await;
             }
@@ -93,6 +94,9 @@ impl Informers {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }));
+        if tokio::time::timeout(SYNC_TIMEOUT, loaded).await.is_err() {
+            tracing::warn!("timed out listing the objects of the batch queue; queued pods keep waiting");
+        }
     }
 
     /// Starts these plugin watches and stops all others.

@@ -263,7 +263,9 @@ impl Scheduler {
             () = cancel.cancelled() => false,
             (nodes, pods) = async {
                 informers.settled().await;
-                (nodes.synced().await, pods.synced().await)
+                let synced = (nodes.synced().await, pods.synced().await);
+                informers.follow_batch().await;
+                synced
             } => nodes && pods,
         };
         if synced {
@@ -271,7 +273,6 @@ impl Scheduler {
             *self.running.lock() =
                 Some(Running { inbox: inbox.clone(), informers: informers.clone(), planners: [None, None] });
             self.install_planners();
-            informers.follow_batch();
             // Apply changes that arrived while the caches were syncing.
             let newest = self.config.lock().clone();
             self.install(newest, UnusablePlugins::Tolerate)?;

@@ -198,7 +198,8 @@ impl Batch {
         let group = member.group.and_then(|id| self.groups.get(&id));
         let is_last =
             group.filter(|it| it.state == State::Running && it.members.len() == 1 && it.gathering == 0);
-        if let Some(started) = is_last.and_then(|group| group.started) {
+        // The run time of a cancelled job predicts nothing.
+        if let Some(started) = is_last.filter(|_| member.is_usable).and_then(|group| group.started) {
             self.ledger.add_run_time(&member.account(), now - started);
             self.jobs.get_mut(&member.job).into_iter().for_each(|job| job.failed_starts = 0);
         }

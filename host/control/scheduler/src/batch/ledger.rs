@@ -187,8 +187,9 @@ fn day_of(date: Date) -> i64 {
     date.duration_since(Date::constant(1970, 1, 1)).as_hours() / 24
 }
 
-/// Returns the name of an account's QueueUsage.
-pub(super) fn record_name((queue, user): &AccountKey) -> String {
+/// Returns the name of an account's QueueUsage, from its queue and user.
+#[must_use]
+pub fn record_name((queue, user): &AccountKey) -> String {
     let hash = Sha256::digest(format!("{queue}\n{user}"));
     let prefix: String =
         queue.chars().filter(|c| matches!(c, 'a'..='z' | '0'..='9' | '-')).take(40).collect();

@@ -4,7 +4,7 @@ use super::resources::Resources;
 use super::{millis, span};
 use orlop_apimachinery::Object;
 use orlop_batch::{BatchQueue, JobPhase, Period, QueueSpec, QueueStatus, Submission, reason};
-use orlop_sdk::planner::{self, Time};
+use orlop_sdk::planner::{self, Amounts, Time};
 use std::collections::BTreeMap;
 
 /// The maximum number of queues from a queue to its root.
@@ -98,6 +98,17 @@ impl Queues {
     /// Returns the name of a valid queue and those of its ancestors.
     pub(crate) fn path(&self, name: &str) -> &[String] {
         self.all.get(name).and_then(|queue| queue.path.as_deref().ok()).unwrap_or_default()
+    }
+
+    /// Whether nothing but a lack of nodes can keep these requests from starting in an empty queue.
+    pub(super) fn allows(&self, name: &str, requests: &Amounts) -> bool {
+        let mut queues =
+            self.path(name).iter().filter_map(|name| self.all.get(name)?.converted.as_ref().ok());
+        queues.all(|queue| {
+            !queue.paused
+                && queue.limit.iter().all(|(resource, limit)| requests.get(*resource) <= *limit)
+                && queue.budgets.iter().all(|budget| requests.get(budget.resource) == 0)
+        })
     }
 
     /// Returns the valid queues, each after its parent.

@@ -88,6 +88,10 @@ impl Batch {
         self.outbox.get_or_insert_default();
     }
 
+    pub(crate) const fn is_published(&self) -> bool {
+        self.outbox.is_some()
+    }
+
     pub(super) fn publish_job(&mut self, key: &Key, is_urgent: bool) {
         let lane = usize::from(!is_urgent);
         if let Some(outbox) = &mut self.outbox
@@ -266,12 +270,18 @@ impl Batch {
         publications
     }
 
-    /// Returns the members of a job that have no node.
-    pub(crate) fn waiting_members(&self, key: &Key) -> Vec<Uid> {
+    /// Returns the members of a job that have no node, and for each whether more nodes would let it start.
+    pub(crate) fn waiting_members(&self, key: &Key) -> Vec<(Uid, bool)> {
         let Some(job) = self.jobs.get(key) else { return Vec::new() };
         let groups =
             job.groups.iter().filter_map(|id| self.groups.get(id)).filter(|group| group.is_waiting());
-        groups.flat_map(|group| group.members.values()).chain(job.ungrouped.values()).cloned().collect()
+        let grouped = groups.flat_map(|group| {
+            let cannot_fit = group.status.as_ref().is_some_and(|status| status.reason == CANNOT_FIT);
+            let needs_nodes = group.reserved.is_some()
+                || cannot_fit && self.queues.allows(&group.submission.queue, &group.requests);
+            group.members.values().map(move |uid| (uid.clone(), needs_nodes))
+        });
+        grouped.chain(job.ungrouped.values().map(|uid| (uid.clone(), false))).collect()
     }
 
     /// Returns the status that a job's QueuedJob should have.

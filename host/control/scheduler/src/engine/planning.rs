@@ -16,7 +16,7 @@ use crate::framework::EventSet;
 use crate::planner::{PassRecord, Planner, Role};
 use orlop_apimachinery::Object;
 use orlop_batch::{JobPhase, JobStatus, Span, reason};
-use orlop_sdk::planner::{self, CANNOT_FIT, Time};
+use orlop_sdk::planner::{self, Time};
 use std::time::{Duration, Instant};
 
 const NO_PLANNER: &str = "No planner plugin is active. `orlop plugin list` shows the plugins.";
@@ -53,6 +53,8 @@ pub(super) struct Planning {
     next_report: Time,
     /// Whether there was a pass since the last one with a report.
     needs_report: bool,
+    /// When the first expected start time that was published passes.
+    stale_at: Option<Time>,
     /// The last pass, if passes are kept.
     last_pass: Option<PassRecord>,
     keeps_passes: bool,
@@ -187,7 +189,8 @@ impl Engine {
         let has_waiting = self.batch.startable > 0;
         let is_changed =
             planning.needs_pass || self.batch.is_changed || has_waiting && self.hints.mark() != planning.mark;
-        let report = (planning.needs_report && has_waiting).then_some(planning.next_report);
+        let report = if planning.needs_report { Some(Time::MIN) } else { planning.stale_at };
+        let report = report.filter(|_| has_waiting).map(|at| at.max(planning.next_report));
         let at = [is_changed.then_some(Time::MIN), active.wake_at, report].into_iter().flatten().min()?;
         Some(at.max(active.retry_at).max(planning.not_before))
     }
@@ -246,8 +249,6 @@ impl Engine {
         for publication in &publications {
             let Publication::Job { key, status: Some(status), .. } = publication else { continue };
             let (queue, job) = (&status.queue, &key.1);
-            // Autoscalers add nodes for unschedulable pods, which helps only these.
-            let needs_nodes = status.reserved || status.reason == CANNOT_FIT;
             let is_stable = status.phase != JobPhase::Waiting && status.phase != JobPhase::Running;
             let message: std::sync::Arc<str> = match is_stable {
                 true => status.message.as_str().into(),
@@ -256,7 +257,8 @@ impl Engine {
                         .into()
                 }
             };
-            for uid in self.batch.waiting_members(key) {
+            // Autoscalers add nodes for unschedulable pods.
+            for (uid, needs_nodes) in self.batch.waiting_members(key) {
                 if self.pods.get(&uid).is_some_and(|pod| pod.state == State::Waiting && !pod.has_gates) {
                     self.condition(
                         &uid,

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// The longest pause after a planner failed.
 const MAX_BACKOFF: Time = 60 * SECOND;
+/// The shortest time after which statuses are renewed because an expected start has passed.
+const MIN_REFRESH: Time = 30 * SECOND;
 /// The maximum number of windows of advance reservations that a planner sees.
 const MAX_WINDOWS: usize = 100;
 /// The maximum lengths of a status's reason and message.
@@ -77,6 +79,11 @@ impl Engine {
         }
         if self.planning.keeps_passes {
             self.planning.last_pass = Some(self.record(&what_if, &plan));
+        }
+        if report && self.batch.is_published() {
+            let expected = plan.statuses.iter().filter_map(|status| status.expected_start);
+            let earlier = self.planning.stale_at.filter(|at| *at > time);
+            self.planning.stale_at = expected.map(|at| at.max(time + MIN_REFRESH)).chain(earlier).min();
         }
         plan.statuses.into_iter().for_each(|status| self.batch.set_status(status));
         let is_cut_short = what_if.is_cut_short && !what_if.steps.is_empty();

@@ -43,6 +43,25 @@ fn a_job_that_its_queue_does_not_accept_is_told_why_and_blocks_nobody() {
 }
 
 #[test]
+fn only_pods_that_more_nodes_would_help_are_unschedulable() {
+    let mut lab = Lab::new(1);
+    lab.queue("limited", json!({"limit": {"nvidia.com/gpu": 12}}));
+    let jobs = [
+        ("runs", "main", 1),
+        ("next", "main", 1),
+        ("later", "main", 1),
+        ("large", "main", 2),
+        ("over", "limited", 2),
+    ];
+    jobs.iter().for_each(|(name, queue, pods)| {
+        lab.submit(name, Spec { queue: (*queue).into(), ..job(*pods, 8, HOUR) })
+    });
+    lab.pass(MINUTE);
+    let reasons = ["next", "later", "large", "over"].map(|job| lab.conditions[&lab.pods_of(job)[0]].0);
+    assert_eq!(reasons, ["Unschedulable", "Queued", "Unschedulable", "Queued"]);
+}
+
+#[test]
 fn a_failing_planner_starts_nothing_and_stops_nothing() {
     fn reply(response: Value) -> Box<dyn Planner> {
         Box::new(Scripted(move |_: &[u8]| Ok(response.to_string().into_bytes())))

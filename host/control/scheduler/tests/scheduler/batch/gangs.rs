@@ -28,6 +28,18 @@ fn two_gangs_that_do_not_fit_together_run_in_turn() {
 }
 
 #[test]
+fn an_expected_start_that_has_passed_is_renewed() {
+    let mut lab = Lab::new(1);
+    for (name, run_time) in [("history", MINUTE), ("overruns", HOUR), ("waits", HOUR)] {
+        lab.submit(name, Spec { time_limit: Some(HOUR), ..job(1, 8, run_time) });
+        lab.pass(MINUTE);
+    }
+    lab.pass(20 * MINUTE);
+    let expected = lab.status("waits").unwrap().expected_start_time.unwrap().as_millisecond();
+    assert!(expected >= lab.now - 30 * SECOND, "{} s ago", (lab.now - expected) / SECOND);
+}
+
+#[test]
 fn a_gang_waits_for_all_its_pods() {
     let mut lab = Lab::new(1);
     lab.submit("a", job(3, 1, HOUR));
