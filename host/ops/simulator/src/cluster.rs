@@ -138,7 +138,9 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
     };
     cluster.engine.set_clock(cluster.origin, cluster.epoch());
     // Statuses are needed only for the jobs that never start.
-    cluster.engine.set_report_interval(Duration::from_millis(QUIET_PERIOD));
+    let interval =
+        cluster.setup.workload.horizon.map_or(QUIET_PERIOD, |end| (end / 100).clamp(SECOND, QUIET_PERIOD));
+    cluster.engine.set_report_interval(Duration::from_millis(interval));
     cluster.load_objects()?;
     cluster.plan_nodes();
     loop {
