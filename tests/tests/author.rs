@@ -81,7 +81,7 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
     let author = Author { cluster: None, directory: directory.path().to_owned() };
     let refused = author.fails(&["new", "a", "--kind", "scheduler", "--lang", "cobol"])?;
     says(&refused, "no template for a scheduler plugin in `cobol`; available templates: ")?;
-    says(&refused, "rust (admission, cloud, controller, scheduler)")?;
+    says(&refused, "rust (admission, cloud, controller, planner, scheduler)")?;
     for kind in ["scheduler", "controller", "admission"] {
         let name = format!("my-{kind}");
         let made = author.works(&["new", &name, "--kind", kind])?;

@@ -6,8 +6,6 @@ use std::fmt::Write as _;
 
 /// A plan without steps.
 pub const IDLE: &str = r#"{"plan": {}}"#;
-/// Starts the first group that the scheduler saw, if that is possible. [`IDLE`] must follow.
-pub const START_FIRST: &str = r#"{"questions": [{"step": {"op": "start", "group": 1}, "keep": true}]}"#;
 
 /// Ways to misbehave: a description, the response, the code that runs before it, and the reason of the failure.
 pub const BAD: &[(&str, &str, &str, &str)] = &[
@@ -15,19 +13,17 @@ pub const BAD: &[(&str, &str, &str, &str)] = &[
     ("loops", IDLE, "(loop $forever (br $forever))", "Deadline"),
     ("eats memory", IDLE, "(loop $more (drop (memory.grow (i32.const 16))) (br $more))", "MemoryLimit"),
     ("returns invalid JSON", r#"{"plan": "#, "", "BadOutput"),
-    (
-        "starts a group twice",
-        r#"{"plan": {"steps": [{"op": "start", "group": 1}, {"op": "start", "group": 1}]}}"#,
-        "",
-        "BadOutput",
-    ),
-    (
-        "evicts a waiting group",
-        r#"{"plan": {"steps": [{"op": "evict", "group": 1, "message": ""}]}}"#,
-        "",
-        "BadOutput",
-    ),
+    ("returns neither questions nor a plan", "{}", "", "BadOutput"),
+    ("takes an impossible step", r#"{"plan": {"steps": [{"op": "start", "group": 999}]}}"#, "", "BadOutput"),
 ];
+
+/// A planner that starts each group that fits, among those with the first 32 IDs.
+#[must_use]
+pub fn greedy(name: &str) -> Vec<u8> {
+    let start = |group| json!({ "step": { "op": "start", "group": group }, "keep": true });
+    let questions = json!({ "questions": (1..=32).map(start).collect::<Vec<_>>() });
+    scripted(name, &[&questions.to_string(), IDLE], "")
+}
 
 /// A planner whose instances return `responses` in turn, again and again. Each call runs `first` before it returns.
 #[must_use]

@@ -134,7 +134,7 @@ impl Planner for Managed {
         self.planner.name()
     }
 
-    /// A recording replaces the planner, so it begins with the full state anyway.
+    /// Never, because a recording replaces the planner and so begins with the full state anyway.
     fn wants_full(&mut self) -> bool {
         if self.role == Role::Active && self.has_responded {
             // The scheduler accepted the whole previous pass.

@@ -5,6 +5,7 @@
 //! every call reaches the plugin. Fuel and memory are exact, and the same on every host.
 
 mod measure;
+mod planner;
 mod synthetic;
 
 use crate::golden::{Golden, GoldenError};
@@ -55,7 +56,7 @@ pub enum BenchError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cost {
-    /// The divisor of the measurements: the number of nodes, or 1.
+    /// The divisor of the measurements: the number of nodes or of waiting jobs, or 1.
     pub units: u64,
     /// Time per unit.
     pub nanoseconds: f64,
@@ -75,6 +76,9 @@ pub struct Report {
     pub digest: String,
     /// The number of synthetic nodes; 0 for plugins that do not see nodes.
     pub nodes: u32,
+    /// The number of waiting jobs; 0 unless the plugin is a planner.
+    #[serde(default)]
+    pub jobs: u32,
     /// The cost of each hook.
     pub hooks: BTreeMap<String, Cost>,
     /// The peak linear memory of an instance.
@@ -109,6 +113,8 @@ pub struct Bench<'a> {
     pub tests: &'a [Golden],
     /// The number of synthetic nodes.
     pub nodes: u32,
+    /// The number of waiting jobs, for a planner.
+    pub jobs: u32,
     /// The host's adapters and checks.
     pub host: Host,
     /// The cache directory for compiled code.
@@ -142,7 +148,18 @@ impl Bench<'_> {
                         worst(hook, units, 0.0, fuel);
                     })?;
                 }
-                Kind::Cloud | Kind::Planner => return Err(BenchError::Cloud),
+                Kind::Planner => {
+                    planner::passes(
+                        (&timed, &fast),
+                        (&metered, &exact),
+                        test,
+                        self.jobs,
+                        &mut |pass, cost, fuel| {
+                            worst(pass, self.jobs.into(), cost, fuel);
+                        },
+                    )?;
+                }
+                Kind::Cloud => return Err(BenchError::Cloud),
                 Kind::Admission | Kind::Controller => {
                     measure::requests(&timed, &fast, &metered, &exact, test, &mut |hook, cost, fuel| {
                         worst(hook, 1, cost, fuel);
@@ -159,6 +176,7 @@ impl Bench<'_> {
             plugin: manifest.name.clone(),
             digest: fast.digest().to_string(),
             nodes,
+            jobs: if manifest.kind == Kind::Planner { self.jobs } else { 0 },
             hooks,
             memory_bytes: u64::try_from(metered.take_memory()).unwrap_or(u64::MAX),
         })
@@ -221,6 +239,7 @@ mod tests {
             plugin: "p".to_owned(),
             digest: "d".to_owned(),
             nodes: 5000,
+            jobs: 0,
             hooks: [("filter".to_owned(), cost)].into(),
             memory_bytes,
         }

@@ -22,6 +22,9 @@
 //! `responses` in order. A response has `status` (default 200), `headers` and `body`, or `error`. The output shows the
 //! requests that the plugin sent next to its result.
 //!
+//! Planner: `now`; `nodes`, `queues` and `reservations`, which are API objects; the records of past `usage`; and
+//! `running` and `waiting` jobs. The output is the plan of one pass.
+//!
 //! A request may have a `title`, which is copied to the output. Objects get the API server's defaults.
 //!
 //! Anything that a host would reject appears in the output as a failure: a configuration that does not match the
@@ -37,6 +40,7 @@ mod diff;
 mod error;
 mod failures;
 mod objects;
+mod planner;
 mod scheduler;
 
 pub use admission::one as admit;
@@ -45,6 +49,7 @@ pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;
 pub use error::InputError;
 pub use failures::{TestFailure, unexpected as unexpected_failures};
+pub(crate) use planner::Scene;
 pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
 use crate::json_file;
@@ -200,7 +205,7 @@ impl Golden {
         match plugin.manifest().kind {
             Kind::Scheduler => scheduler::run(&input, &self.config(), workbench, plugin),
             Kind::Controller => controller::run(&input, &self.config(), workbench, plugin),
-            Kind::Planner => Err(InputError::MissingSection(Kind::Planner)),
+            Kind::Planner => planner::run(&input, &self.config(), workbench, plugin),
             Kind::Cloud => cloud::run(&input, &self.config(), workbench, plugin),
             Kind::Admission => admission::run(&input, &self.input, &self.config(), workbench, plugin),
         }
@@ -237,7 +242,7 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
         ],
         Kind::Controller => &["config", "now", "requests", "objects", "changes"],
         Kind::Admission => &["config", "requests"],
-        Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "placed", "jobs"],
+        Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "running", "waiting"],
         Kind::Cloud => &["config", "endpoints", "requests"],
     };
     let of_requests: &[&str] = match kind {

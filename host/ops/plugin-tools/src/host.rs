@@ -14,9 +14,16 @@ use orlop_plugin_manager::vocabulary::{self, Known, NameError};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use serde_json::{Map, Value};
 
-/// The real host's adapters and checks, for a workbench.
-pub const HOST: Host =
-    Host { open_scheduler: open, check_config, check_plan, check_object, wakes: wakes::wakes };
+/// The real host's adapters and checks, for a workbench. Only the binary has the built-in scheduler plugins, which a
+/// planner's tests need.
+pub const HOST: Host = Host {
+    open_scheduler: open,
+    check_config,
+    check_plan,
+    check_object,
+    wakes: wakes::wakes,
+    scheduler_plugins: || orlop_simulator::Modules::new([], None),
+};
 
 /// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.
 struct Unsupervised {
@@ -213,7 +220,8 @@ mod tests {
         let bodies = [("plugin.prepare", &*skips), ("plugin.filter", &*list(0, &[]))];
         let wasm = fixture::build(&fixture::manifest(r#"{"hooks": ["filter"]}"#), &OPTIONAL, &bodies);
         let tests = golden(&json!({ "pods": [{ "metadata": { "name": "p" } }] }));
-        let report = Bench { wasm: &wasm, tests: &tests, nodes: 4, host: HOST, cache: None }.run().unwrap();
+        let report =
+            Bench { wasm: &wasm, tests: &tests, nodes: 4, jobs: 1, host: HOST, cache: None }.run().unwrap();
         assert!(report.hooks["prepare"].fuel > 0.0, "{report:?}");
 
         // In a cluster and in golden tests, the cached result is used.

@@ -9,8 +9,8 @@
 //! |---|---|
 //! | `{{name}}` | the project's name, such as `disk-type` |
 //! | `{{snake}}` | `disk_type` |
-//! | `{{camel}}` | `DiskType`: the type, and the manifest name of scheduler and admission plugins |
-//! | `{{kind}}` | `scheduler`, `controller`, `admission` or `cloud` |
+//! | `{{camel}}` | `DiskType`: the type, and the manifest name of scheduler, admission and planner plugins |
+//! | `{{kind}}` | `scheduler`, `controller`, `admission`, `cloud` or `planner` |
 //! | `{{sdk}}` | the directory of the Rust SDK |
 
 use orlop_plugin::Kind;
@@ -353,7 +353,8 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let missing = new("a", "cobol", Kind::Scheduler, parent.path()).make().unwrap_err().to_string();
         assert!(
-            missing.contains("`cobol`") && missing.contains("rust (admission, cloud, controller, scheduler)"),
+            missing.contains("`cobol`")
+                && missing.contains("rust (admission, cloud, controller, planner, scheduler)"),
             "{missing}"
         );
         for name in ["", "A", "a--b", "-a", "a-", "a/b", "1a"] {

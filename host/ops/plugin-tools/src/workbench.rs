@@ -13,7 +13,9 @@ use orlop_plugin_manager::monitor::{answers, reconciled};
 use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_manager::vocabulary::NameError;
-use orlop_scheduler::framework::{self, SchedulerPlugin};
+use orlop_scheduler::framework::{self, PluginFactory, SchedulerPlugin};
+use orlop_scheduler::{Engine, SchedulerError, standalone};
+use orlop_simulator::{Error as SimulatorError, Modules};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -85,6 +87,8 @@ pub struct Host {
     pub check_object: CheckObject,
     /// See [`Wakes`].
     pub wakes: Wakes,
+    /// Loads the built-in scheduler plugins, which evaluate the steps of a planner.
+    pub scheduler_plugins: fn() -> Result<Modules, SimulatorError>,
 }
 
 /// Why the host would reject a controller's response.
@@ -135,6 +139,8 @@ pub struct Workbench {
     meter: Arc<Meter>,
     host: Host,
     deadline_factor: u32,
+    /// Loaded when a planner first needs them.
+    scheduler_plugins: Mutex<Option<Modules>>,
 }
 
 /// An instance of a plugin.
@@ -178,7 +184,13 @@ impl Workbench {
             observer: Some(meter.clone()),
             ..RuntimeOptions::default()
         };
-        Ok(Self { runtime: Runtime::new(&options)?, meter, host, deadline_factor })
+        Ok(Self {
+            runtime: Runtime::new(&options)?,
+            meter,
+            host,
+            deadline_factor,
+            scheduler_plugins: Mutex::default(),
+        })
     }
 
     /// Compiles a module.
@@ -263,6 +275,17 @@ impl Workbench {
     ) -> Result<Box<dyn SchedulerPlugin>, Failure> {
         (self.host.open_scheduler)(&self.runtime, compiled, self.options(compiled, config), call_mode)
             .map_err(|e| orlop_plugin_manager::record::failure_of(&e))
+    }
+
+    /// Creates a scheduler with the default profile.
+    pub(crate) fn engine(&self) -> Result<Engine, SimulatorError> {
+        let mut loaded = self.scheduler_plugins.lock();
+        let (plugins, _) = match &mut *loaded {
+            Some(modules) => modules.factory(),
+            empty => empty.insert((self.host.scheduler_plugins)()?).factory(),
+        };
+        let config = standalone::merge(None, [], &plugins.names()).map_err(SchedulerError::from)?;
+        Ok(standalone::engine(&config, &plugins, 0)?.0)
     }
 
     /// Validates a configuration as the host does.

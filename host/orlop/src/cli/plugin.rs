@@ -176,6 +176,9 @@ pub(crate) struct BenchArgs {
     /// Number of synthetic nodes to generate from those in the golden tests
     #[arg(long, value_name = "COUNT", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     nodes: u32,
+    /// Number of waiting jobs to generate from those in a planner's golden tests, whose nodes are used as they are
+    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    jobs: u32,
     /// Save the results to this file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,

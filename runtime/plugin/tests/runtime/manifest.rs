@@ -20,6 +20,24 @@ fn a_valid_manifest_is_parsed() {
 }
 
 #[test]
+fn a_planner_has_no_section_and_no_permissions() {
+    let planner = json!({ "manifestVersion": 1, "name": "P", "kind": "planner", "world": "orlop:planner/planner@1.0.0" });
+    let manifest = Manifest::parse(planner.to_string().as_bytes()).unwrap();
+    assert_eq!(manifest.limits.deadline(manifest.kind).as_millis(), 1000);
+    let rules = json!([{ "apiGroups": [""], "resources": ["pods"], "verbs": ["delete"] }]);
+    for (field, value, expected) in [
+        ("permissions", rules, "permissions: must be empty"),
+        ("scheduler", json!({}), "scheduler: must not be set"),
+    ] {
+        let got = fault(|m| {
+            m.clone_from(&planner);
+            m[field] = value;
+        });
+        assert!(got.contains(expected), "{got}");
+    }
+}
+
+#[test]
 fn errors_name_the_field() {
     for (got, expected) in [
         (fault(|m| m["manifestVersion"] = json!(2)), "manifestVersion: version 2 is not supported"),

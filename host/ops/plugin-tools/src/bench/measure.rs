@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// A call is repeated for at least this long.
 const MIN_DURATION: Duration = Duration::from_millis(40);
 /// A call is repeated at least this many times.
-const MIN_CALLS: usize = 5;
+pub(super) const MIN_CALLS: usize = 5;
 /// The maximum number of pods measured per input.
 const MAX_PODS: usize = 8;
 
@@ -23,7 +23,7 @@ const MAX_PODS: usize = 8;
 type Take<'a> = &'a mut dyn FnMut(&str, u64, f64);
 
 #[expect(clippy::cast_precision_loss, reason = "the result is only displayed")]
-fn per(cost: u128, units: u64) -> f64 {
+pub(super) fn per(cost: u128, units: u64) -> f64 {
     cost as f64 / units.max(1) as f64
 }
 
@@ -57,7 +57,7 @@ impl Sink for FullSync {
     }
 }
 
-fn failed(hook: &str, error: impl ToString) -> BenchError {
+pub(super) fn failed(hook: &str, error: impl ToString) -> BenchError {
     BenchError::Failed { hook: hook.to_owned(), message: error.to_string() }
 }
 

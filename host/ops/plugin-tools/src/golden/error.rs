@@ -116,6 +116,15 @@ pub enum InputError {
         #[source]
         source: DecodeError,
     },
+    /// A field of an object has a value that the scheduler cannot read.
+    #[error("{at}")]
+    Value {
+        /// The object's path.
+        at: String,
+        /// The parser's error.
+        #[source]
+        source: serde_json::Error,
+    },
     /// An object has invalid metadata.
     #[error("{at}")]
     Object {
@@ -137,6 +146,17 @@ pub enum InputError {
     /// The plugin's patch does not fit the object of the request.
     #[error("cannot apply the plugin's patch")]
     Patch(#[source] PatchError),
+    /// The host keeps a job from the planner, so it would test nothing.
+    #[error("{at}: the planner would not receive this job: {message}")]
+    Withheld {
+        /// The job's path.
+        at: String,
+        /// The message in the job's status.
+        message: String,
+    },
+    /// The scheduler that evaluates a planner's steps does not start.
+    #[error("cannot start the built-in scheduler plugins")]
+    Scheduler(#[source] Box<orlop_simulator::Error>),
     /// The manifest lacks the section for the plugin's kind.
     #[error("the manifest has no {0} section")]
     MissingSection(Kind),

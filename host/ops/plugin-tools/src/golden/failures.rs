@@ -34,7 +34,10 @@ fn all(output: &Value) -> Vec<TestFailure> {
     let requests =
         list(output, "/requests").iter().map(|request| (text(request, "/title"), message(request)));
     let pods = list(output, "/pods").iter().map(|pod| (text(pod, "/pod"), of_pod(pod)));
-    let found = [("", message(output))].into_iter().chain(requests).chain(pods);
+    let found = [("", message(output)), ("the pass", message(&output["plan"]))]
+        .into_iter()
+        .chain(requests)
+        .chain(pods);
     let failure = |(subject, message): (&str, Option<&str>)| {
         Some(TestFailure { subject: subject.to_owned(), message: message?.to_owned() })
     };

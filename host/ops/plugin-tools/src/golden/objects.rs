@@ -8,7 +8,7 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::{list, text};
 use orlop_controller_manager::simulation::project_input;
 use orlop_plugin::{Kind, Manifest, did_you_mean};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The lists in a scheduler input, with the API version and resource of their items.
 const LISTS: [(&str, &str, &str); 8] = [
@@ -20,6 +20,13 @@ const LISTS: [(&str, &str, &str); 8] = [
     ("replicationcontrollers", "v1", "replicationcontrollers"),
     ("replicasets", "apps/v1", "replicasets"),
     ("statefulsets", "apps/v1", "statefulsets"),
+];
+
+/// The same for a planner input.
+const PLANNER_LISTS: [(&str, &str, &str); 3] = [
+    ("nodes", "v1", "nodes"),
+    ("queues", "orlop.dev/v1", "batchqueues"),
+    ("reservations", "orlop.dev/v1", "advancereservations"),
 ];
 
 /// Checks and defaults the objects of an input, and checks the names under which they are passed to the plugin.
@@ -40,7 +47,20 @@ pub(super) fn prepare(input: &mut Value, manifest: &Manifest, check: CheckObject
                 prepare(&format!("requests[{i}]"), request, manifest, check)?;
             }
         }
-        Kind::Cloud | Kind::Planner => {}
+        Kind::Planner => {
+            for (name, api_version, resource) in PLANNER_LISTS {
+                each(name, (api_version, resource), items(input, name, name)?, check)?;
+            }
+            for (i, record) in items(input, "usage", "usage")?.iter().enumerate() {
+                one(
+                    &format!("usage[{i}]"),
+                    ("orlop.dev/v1", "queueusages"),
+                    &mut json!({ "usage": record }),
+                    check,
+                )?;
+            }
+        }
+        Kind::Cloud => {}
     }
     for (kind, objects) in members(input, "objects") {
         let Some(resource) = kind.rsplit_once('/') else {

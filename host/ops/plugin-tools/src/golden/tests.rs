@@ -17,6 +17,7 @@ fn frozen(workbench: &Workbench, name: &str) -> Compiled {
 
 /// A host without scheduler plugins or schemas that accepts everything.
 const HOST: Host = Host {
+    scheduler_plugins: crate::host::HOST.scheduler_plugins,
     open_scheduler: |_, _, _, _| {
         Err(PluginError::Refused { message: "no scheduler plugins here".to_owned() })
     },

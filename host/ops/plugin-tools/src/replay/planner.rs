@@ -8,10 +8,10 @@ use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{PluginError, Slot};
 use orlop_plugin_manager::monitor::reconciled;
 use orlop_plugin_manager::record::{Call, Failure, Outcome};
-use orlop_sdk::planner::{Changes, Cluster, Group, GroupId, Question, Request, Response, Step};
+use orlop_sdk::planner::{Changes, Cluster, Group, GroupId, Question, Request, Response, Step, Time};
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// The number of groups or accounts in one request of the full state.
 const CHUNK: usize = 1000;
@@ -28,8 +28,8 @@ pub(crate) struct Replayer {
 #[derive(Default)]
 struct RecordedState {
     cluster: Cluster,
-    /// The groups for which the last plan had a reservation.
-    reserved: BTreeSet<GroupId>,
+    /// The groups for which the last plan had a reservation, with its time.
+    reserved: BTreeMap<GroupId, Option<Time>>,
     /// The questions that the next request answers.
     questions: Vec<Question>,
     /// The steps that the current pass has kept.
@@ -126,7 +126,13 @@ impl RecordedState {
             if changes.full {
                 self.reserved.clear();
             }
-            self.reserved.extend(changes.groups.iter().filter(|group| group.reserved).map(|group| group.id));
+            self.reserved.extend(
+                changes
+                    .groups
+                    .iter()
+                    .filter(|group| group.reserved)
+                    .map(|group| (group.id, group.reserved_at)),
+            );
             self.cluster.apply(changes);
         }
     }
@@ -135,9 +141,12 @@ impl RecordedState {
         self.questions = response.questions;
         if let Some(plan) = response.plan {
             let steps = self.kept.drain(..).chain(plan.steps);
-            let reservations =
-                steps.filter(|step| matches!(step, Step::Reserve { .. } | Step::Preempt { .. }));
-            self.reserved = reservations.map(|step| step.group()).collect();
+            let reservation = |step| match step {
+                Step::Reserve { group, at, .. } => Some((group, at)),
+                Step::Preempt { group, .. } => Some((group, None)),
+                _ => None,
+            };
+            self.reserved = steps.filter_map(reservation).collect();
         }
     }
 
@@ -159,7 +168,11 @@ impl RecordedState {
         }];
         let groups = cluster.running.values().chain(cluster.waiting.values());
         let groups: Vec<Group> = groups
-            .map(|group| Group { reserved: self.reserved.contains(&group.id), ..group.clone() })
+            .map(|group| Group {
+                reserved: self.reserved.contains_key(&group.id),
+                reserved_at: self.reserved.get(&group.id).copied().flatten(),
+                ..group.clone()
+            })
             .collect();
         parts.extend(groups.chunks(CHUNK).map(|groups| Changes { groups: groups.to_vec(), ..part() }));
         let accounts: Vec<_> = cluster.accounts.values().cloned().collect();
@@ -185,7 +198,8 @@ mod tests {
     /// Two passes. The first reserves for group 1 after a question, and the second takes no step.
     fn recording() -> [(Value, Value); 4] {
         let group = |id: u64| json!({ "id": id, "namespace": "lab", "job": format!("job-{id}") });
-        let reserve = json!({ "questions": [{ "step": { "op": "reserve", "group": 1 }, "keep": true }] });
+        let reserve =
+            json!({ "questions": [{ "step": { "op": "reserve", "group": 1, "at": 9 }, "keep": true }] });
         [
             (
                 json!({ "changes": { "now": 1, "full": true, "groups": [group(1), group(2)] }, "plan": true }),
@@ -244,7 +258,8 @@ mod tests {
         assert_eq!(requests.iter().map(|request| request.plan).collect::<Vec<_>>(), [false, true]);
         let mut cluster = Cluster::default();
         requests.into_iter().filter_map(|request| request.changes).for_each(|changes| cluster.apply(changes));
-        let groups: Vec<_> = cluster.waiting.values().map(|group| (group.id, group.reserved)).collect();
-        assert_eq!((cluster.now, groups), (2, vec![(1, true), (3, false)]));
+        let groups: Vec<_> =
+            cluster.waiting.values().map(|group| (group.id, group.reserved, group.reserved_at)).collect();
+        assert_eq!((cluster.now, groups), (2, vec![(1, true, Some(9)), (3, false, None)]));
     }
 }

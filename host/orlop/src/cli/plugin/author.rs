@@ -14,7 +14,8 @@ use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::project::Project;
 use orlop_plugin_tools::replay;
 use orlop_plugin_tools::template::{New, examples, find_sdk};
-use orlop_plugin_tools::workbench::Workbench;
+use orlop_plugin_tools::workbench::{Host, Workbench};
+use orlop_simulator::Modules;
 use serde_json::Value;
 use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
@@ -89,13 +90,20 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
     Ok(Verdict::Success)
 }
 
+/// The host's adapters, with this binary's scheduler plugins.
+fn host() -> Host {
+    let scheduler_plugins =
+        || Modules::new(crate::embedded::PLUGINS.iter().map(|(_, wasm)| *wasm), compiled());
+    Host { scheduler_plugins, ..HOST }
+}
+
 /// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
 /// seconds to compile.
 pub(super) fn workbench() -> Result<Workbench> {
-    let cached = compiled().and_then(|directory| Workbench::deterministic(HOST, Some(directory)).ok());
+    let cached = compiled().and_then(|directory| Workbench::deterministic(host(), Some(directory)).ok());
     match cached {
         Some(workbench) => Ok(workbench),
-        None => Workbench::deterministic(HOST, None).context("cannot start the plugin runtime"),
+        None => Workbench::deterministic(host(), None).context("cannot start the plugin runtime"),
     }
 }
 
@@ -198,7 +206,8 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
     let tests = golden::load(&project.tests())?;
     let before = args.against.as_deref().map(Report::read).transpose()?;
     let (wasm, _) = load(&module(&project, &args.module)?)?;
-    let bench = Bench { wasm: &wasm, tests: &tests, nodes: args.nodes, host: HOST, cache: None };
+    let bench =
+        Bench { wasm: &wasm, tests: &tests, nodes: args.nodes, jobs: args.jobs, host: host(), cache: None };
     let report = bench.run()?;
     let rows: Vec<[String; 5]> = report
         .hooks
@@ -237,6 +246,9 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
             report.nodes,
             before.nodes
         );
+    }
+    if before.jobs != report.jobs {
+        bail!("the saved results are for {0} jobs, not {1}; use --jobs {0}", before.jobs, report.jobs);
     }
     for hook in report.vanished(&before) {
         writeln!(stdout(), "GONE     {hook}: not measured in this run, so it cannot be compared")?;

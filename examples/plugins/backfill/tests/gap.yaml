@@ -1,0 +1,12 @@
+# `wide` gets a reservation for the time at which `training` ends. `short` ends before that, and `long` would not.
+nodes:
+  - metadata: {name: a}
+    status: {allocatable: {cpu: 4}}
+  - metadata: {name: b}
+    status: {allocatable: {cpu: 4}}
+running:
+  - {name: training, requests: {cpu: 4}, nodes: [a], timeLimit: 2h, ran: 30m}
+waiting:
+  - {name: wide, pods: 2, requests: {cpu: 4}, timeLimit: 1h, waited: 2h}
+  - {name: long, requests: {cpu: 1}, timeLimit: 3h, waited: 20m}
+  - {name: short, requests: {cpu: 1}, timeLimit: 1h, waited: 10m}

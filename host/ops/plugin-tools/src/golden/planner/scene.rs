@@ -1,0 +1,215 @@
+//! The scheduler's engine with the nodes, queues and jobs of an input.
+
+use super::jobs::{self, DEFAULT, Job};
+use crate::golden::{InputError, list};
+use crate::workbench::{Workbench, failure};
+use jiff::Timestamp;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::patch::merge_patch;
+use orlop_batch::{AdvanceReservation, BatchQueue, QueueUsage, reason};
+use orlop_plugin::Slot;
+use orlop_plugin::planner::PlannerWorld;
+use orlop_plugin_manager::record::Failure;
+use orlop_plugin_manager::scheduler::wasm::convert_error;
+use orlop_scheduler::Engine;
+use orlop_scheduler::batch::record_name;
+use orlop_scheduler::engine::BatchKind;
+use orlop_scheduler::framework::PluginError;
+use orlop_scheduler::planner::{PassRecord, Planner, Role};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The default of `now`: 2026-01-01T00:00:00Z.
+const DEFAULT_TIME: Timestamp = Timestamp::constant(1_767_225_600, 0);
+/// The reasons for which the host keeps a job from the planner.
+const WITHHELD: [&str; 3] = [reason::UNKNOWN_QUEUE, reason::INVALID_QUEUE, reason::TIME_LIMIT_TOO_LONG];
+
+/// A pass that the host accepted.
+pub(crate) struct Pass {
+    pub(super) record: PassRecord,
+    /// What the planner received.
+    pub(crate) requests: Vec<Vec<u8>>,
+}
+
+/// The calls of the current pass.
+#[derive(Default)]
+struct Calls {
+    requests: Vec<Vec<u8>>,
+    failure: Option<Failure>,
+}
+
+/// Passes calls to the planner, and keeps them.
+struct Observed {
+    planner: Slot<PlannerWorld>,
+    calls: Arc<Mutex<Calls>>,
+}
+
+impl Observed {
+    fn fail(&mut self, error: &orlop_plugin::PluginError) -> PluginError {
+        self.planner.clear();
+        self.calls.lock().failure = Some(failure(error));
+        convert_error(error)
+    }
+}
+
+impl Planner for Observed {
+    fn name(&self) -> &str {
+        &self.planner.plugin().manifest().name
+    }
+
+    fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        self.calls.lock().requests.push(request.to_vec());
+        let response = self.planner.instance().and_then(|(instance, _)| instance.exchange(request));
+        response.map_err(|error| self.fail(&error))
+    }
+
+    fn reject_output(&mut self, message: String) -> PluginError {
+        self.fail(&orlop_plugin::PluginError::BadOutput { message })
+    }
+}
+
+/// See the module. Nothing carries out the engine's actions.
+pub(crate) struct Scene {
+    engine: Engine,
+    calls: Arc<Mutex<Calls>>,
+    instant: Instant,
+    now: Timestamp,
+    nodes: BTreeSet<String>,
+    jobs: Vec<Job>,
+    names: BTreeSet<String>,
+}
+
+impl Scene {
+    /// `input` has been prepared.
+    pub(crate) fn new(
+        input: &Value,
+        workbench: &Workbench,
+        planner: Slot<PlannerWorld>,
+    ) -> Result<Self, InputError> {
+        let now: Option<Timestamp> = serde_json::from_value(input["now"].clone())
+            .map_err(|_| InputError::mismatch("now", "a time, such as 2026-03-02T09:00:00Z"))?;
+        let (now, instant, calls) = (now.unwrap_or(DEFAULT_TIME), Instant::now(), Arc::default());
+        let mut engine = workbench.engine().map_err(|error| InputError::Scheduler(Box::new(error)))?;
+        engine.set_clock(instant, now.as_millisecond());
+        engine.keep_passes();
+        engine.set_planner(Role::Active, Some(Box::new(Observed { planner, calls: Arc::clone(&calls) })));
+
+        let mut nodes = BTreeSet::new();
+        for node in objects(input, "nodes", |node| {
+            let pods = &mut node["status"]["allocatable"]["pods"];
+            *pods = if pods.is_null() { json!("110") } else { pods.take() };
+        })? {
+            engine.node(node.name(), Some(&node));
+            nodes.insert(node.name().to_owned());
+        }
+        let default = json!({ "queues": [{ "metadata": { "name": DEFAULT } }] });
+        let queues = if input["queues"].is_null() { &default } else { input };
+        let usage = usage(input, now)?;
+        for (kind, objects) in [
+            (BatchKind::Queue, typed::<BatchQueue>(queues, "queues")?),
+            (BatchKind::Reservation, typed::<AdvanceReservation>(input, "reservations")?),
+            (BatchKind::Usage, typed::<QueueUsage>(&usage, "usage")?),
+        ] {
+            objects
+                .iter()
+                .for_each(|object| engine.batch_object(kind, "", object.name(), Some(object), instant));
+        }
+        let mut scene = Self { engine, calls, instant, now, nodes, jobs: Vec::new(), names: BTreeSet::new() };
+        jobs::read(input)?.into_iter().try_for_each(|job| scene.add(job))?;
+        scene.engine.objects_changed(instant);
+        Ok(scene)
+    }
+
+    /// Lets a second pass, and submits a job in the format of `waiting`.
+    pub(crate) fn submit(&mut self, job: &Value) -> Result<(), InputError> {
+        const SECOND: Duration = Duration::from_secs(1);
+        self.instant += SECOND;
+        self.now = self.now.checked_add(SECOND).unwrap_or(self.now);
+        self.add(Job::read("waiting".to_owned(), job, false)?)
+    }
+
+    fn add(&mut self, job: Job) -> Result<(), InputError> {
+        if !self.names.insert(job.name.clone()) {
+            return Err(InputError::mismatch(format!("{}.name", job.at), "unique"));
+        }
+        if !job.nodes.iter().all(|node| self.nodes.contains(node)) {
+            return Err(InputError::mismatch(format!("{}.nodes", job.at), "a list of names from `nodes`"));
+        }
+        for pod in job.pods(self.now)? {
+            self.engine.pod(DEFAULT, pod.name(), Some(&pod), self.instant);
+        }
+        self.jobs.push(job);
+        Ok(())
+    }
+
+    /// Runs the engine until the planner has made one pass, or has failed.
+    pub(crate) fn pass(&mut self) -> Result<Result<Pass, Failure>, InputError> {
+        let is_done = |engine: &Engine, now: Timestamp| {
+            engine.last_pass().is_some_and(|pass| pass.now == now.as_millisecond())
+        };
+        while self.engine.cycle(self.instant)
+            && !is_done(&self.engine, self.now)
+            && self.calls.lock().failure.is_none()
+        {}
+        for job in self.jobs.iter().filter(|job| job.nodes.is_empty()) {
+            let status = self.engine.job_status(DEFAULT, &job.name);
+            if let Some(status) = status.filter(|status| WITHHELD.contains(&status.reason.as_str())) {
+                return Err(InputError::Withheld { at: job.at.clone(), message: status.message });
+            }
+        }
+        let Calls { requests, failure } = std::mem::take(&mut *self.calls.lock());
+        match (failure, self.engine.last_pass()) {
+            (Some(failure), _) => Ok(Err(failure)),
+            (None, Some(record)) => Ok(Ok(Pass { record: record.clone(), requests })),
+            (None, None) => Err(InputError::missing("waiting")),
+        }
+    }
+}
+
+/// Turns the records in `usage` into objects with the names that the scheduler gives them.
+fn usage(input: &Value, now: Timestamp) -> Result<Value, InputError> {
+    let mut names = BTreeSet::new();
+    let mut objects = Vec::new();
+    for (i, record) in list(input, "usage")?.iter().enumerate() {
+        let mut usage = json!({ "queue": DEFAULT, "user": DEFAULT, "asOf": now });
+        merge_patch(&mut usage, record);
+        let name = record_name(&(text(&usage, "/queue").to_owned(), text(&usage, "/user").to_owned()));
+        if !names.insert(name.clone()) {
+            return Err(InputError::mismatch(format!("usage[{i}]"), "the only record of its queue and user"));
+        }
+        objects.push(json!({ "metadata": { "name": name }, "usage": usage }));
+    }
+    Ok(json!({ "usage": objects }))
+}
+
+/// Returns the objects of a list. The engine would ignore those that it cannot read as a `T`.
+fn typed<T: DeserializeOwned>(input: &Value, field: &str) -> Result<Vec<Object>, InputError> {
+    for (i, object) in list(input, field)?.iter().enumerate() {
+        T::deserialize(object).map_err(|source| InputError::Value { at: format!("{field}[{i}]"), source })?;
+    }
+    objects(input, field, |_| {})
+}
+
+/// Returns the objects of a list, after `complete` has changed them.
+fn objects(input: &Value, field: &str, complete: fn(&mut Value)) -> Result<Vec<Object>, InputError> {
+    let mut names = BTreeSet::new();
+    let mut all = Vec::new();
+    for (i, object) in list(input, field)?.iter().enumerate() {
+        let name = text(object, "/metadata/name");
+        if name.is_empty() || !names.insert(name) {
+            return Err(InputError::mismatch(format!("{field}[{i}].metadata.name"), "set and unique"));
+        }
+        let mut object = object.clone();
+        complete(&mut object);
+        all.push(
+            Object::from_value(&object)
+                .map_err(|source| InputError::Object { at: format!("{field}[{i}]"), source })?,
+        );
+    }
+    Ok(all)
+}
