@@ -11,6 +11,7 @@ pub mod dns;
 pub mod expressions;
 pub mod members;
 pub mod mutate;
+pub mod plans;
 pub mod random;
 pub mod seeds;
 pub mod targets;

@@ -35,6 +35,11 @@ fn controller_responses() -> Result<()> {
 }
 
 #[test]
+fn planner_responses() -> Result<()> {
+    bounded("plan", 500)
+}
+
+#[test]
 fn request_bodies() -> Result<()> {
     bounded("document", 4_000)
 }
