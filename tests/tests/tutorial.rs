@@ -13,12 +13,13 @@ use std::path::{Path, PathBuf};
 const DIRECTORY: &str = "docs/extending/tutorials";
 
 /// Every tutorial has a test of its own below.
-const TUTORIALS: [&str; 7] = [
+const TUTORIALS: [&str; 8] = [
     "follow-a-request",
     "control-across-namespaces",
     "schedule-several-pods",
     "ship-a-plugin",
     "write-a-controller",
+    "write-a-planner",
     "write-a-scheduling-plugin",
     "write-an-admission-check",
 ];
@@ -124,6 +125,11 @@ fn a_controller() -> Result<()> {
 }
 
 #[test]
+fn a_planner() -> Result<()> {
+    works("write-a-planner")
+}
+
+#[test]
 fn an_admission_check() -> Result<()> {
     works("write-an-admission-check")
 }
@@ -173,7 +179,7 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
     }
     let mut pages: Vec<PathBuf> =
         TUTORIALS.iter().map(|t| PathBuf::from(format!("{DIRECTORY}/{t}.md"))).collect();
-    pages.push("docs/extending/plugins.md".into());
+    pages.extend(["docs/extending/plugins.md".into(), "docs/extending/planners.md".into()]);
     for page in pages {
         let blocks = blocks(&fs::read_to_string(repository().join(&page))?);
         for quote in blocks.iter().filter(|b| ["rust", "json", "yaml"].contains(&b.language.as_str())) {
