@@ -138,6 +138,34 @@ variants:
 }
 
 #[test]
+fn the_batch_queue_backfills_reclaims_and_keeps_time_limits_and_budgets() -> Result<()> {
+    let scenario = Scenario::new(
+        "
+nodes: [{name: n, count: 2, resources: {cpu: 2}}]
+queues:
+  - {name: guests, budgets: [{resource: cpu, hours: 100, period: Month}]}
+  - {name: owners, guaranteed: {cpu: 1}}
+workloads:
+  - {name: first, queue: guests, count: 1, runTime: 2h, timeLimit: 2h, requests: {cpu: 2}}
+  - {name: gang, queue: guests, count: 1, start: 1m, pods: 2, runTime: 3h, timeLimit: 3h, requests: {cpu: 2}}
+  - {name: endless, queue: guests, count: 1, start: 2m, timeLimit: 1h, requests: {cpu: 1}}
+  - {name: owner, queue: owners, count: 1, start: 3h, runTime: 1h, requests: {cpu: 1}}
+  - {name: costly, queue: guests, count: 1, start: 1d, runTime: 1h, timeLimit: 99h, requests: {cpu: 1}}
+  - {name: huge, queue: owners, count: 1, runTime: 1h, requests: {cpu: 3}}
+",
+    )?;
+    let [queued, plain] = scenario.runs("--disable BatchPlanner --placements placements.csv")?;
+    expect(&queued, &[("/jobs/completed", 4.0), ("/jobs/killed", 1.0), ("/preemptions", 2.0)])?;
+    let reason = "CannotFit: A pod requests 3 CPU, but the largest node has 2 CPU.";
+    ensure!(queued["neverStartedReasons"] == json!([[reason, 1]]), "{queued}");
+    let placements = scenario.file("placements.csv")?;
+    let rows = placements.lines().filter(|line| line.starts_with("baseline"));
+    let hour = |row: &str| Some(row.split(',').nth(5)?.parse::<f64>().ok()? as u64 / 3600);
+    ensure!(rows.filter_map(hour).eq([0, 0, 2, 2, 3, 4, 4, 31 * 24]), "{placements}");
+    expect(&plain, &[("/jobs/killed", 0.0), ("/preemptions", 0.0)])
+}
+
+#[test]
 fn a_job_with_several_pods_runs_only_when_all_are_bound() -> Result<()> {
     let scenario = Scenario::new(
         "
