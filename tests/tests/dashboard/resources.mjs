@@ -46,6 +46,7 @@ async function tokenOf(name, ...grants) {
 }
 
 async function prepare() {
+  await eventually("the built-in plugins", () => kubectl("get plugin node-lifecycle --ignore-not-found"));
   await kubectl('patch plugin node-lifecycle --type=merge -p {"spec":{"enabled":false}}');
   await kubectl("create namespace lab");
   await eventually("a service account", () => kubectl("get serviceaccount default -n lab --ignore-not-found"));
