@@ -2,6 +2,7 @@
 
 mod author;
 mod bad_input;
+mod batch;
 mod cloud;
 mod crash;
 mod crd;
