@@ -17,27 +17,35 @@ use orlop_sdk::planner::{Group, GroupId, Host, State, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// After starting this many pods, a pass ends, and the next one continues.
-const MAX_STARTED_PODS: u32 = 1_000;
+const MAX_STARTED_PODS: u32 = 256;
 /// After this many refusals by the host, a pass leaves the remaining groups to the sweep.
 const MAX_REFUSALS: u32 = 64;
 /// The most groups that a pass goes past in its search for one that can get a reservation.
 const MAX_PASSED: u32 = 32;
-/// The most `check` steps in a pass.
-const MAX_CHECKS: u32 = 64;
-/// After this many questions about reservations and victims, a pass begins no further search for them.
-const MAX_SEARCH_QUESTIONS: u32 = 512;
+/// After `check` steps of this [`cost`], a pass leaves further ones to the next.
+const MAX_CHECK_COST: u32 = 64;
+/// After questions about reservations and victims of this [`cost`], a pass begins no further search for them.
+const MAX_SEARCH_COST: u32 = 512;
+/// The host takes the groups that a question assumes to have ended off their nodes. This many cost like another question.
+const GROUPS_PER_QUESTION: usize = 64;
 /// The most groups that are evicted for advance reservations in a pass.
 const MAX_EVICTIONS: usize = 1_000;
 /// The time before a search that has failed is repeated.
 const RETRY_INTERVAL: Time = 5_000;
 
+/// Returns the cost of a question that assumes this many groups to have ended. A simple question costs 1.
+fn cost(ended: usize) -> u32 {
+    u32::try_from(1 + ended / GROUPS_PER_QUESTION).unwrap_or(u32::MAX)
+}
+
 #[derive(Default)]
 struct Effort {
     started_pods: u32,
     refusals: u32,
-    checks: u32,
+    check_cost: u32,
     passed: u32,
     search_questions: u32,
+    search_cost: u32,
     /// By queue.
     failed_preemptions: BTreeMap<QueueId, u32>,
 }
@@ -322,11 +330,11 @@ impl<'a> Pass<'a> {
         if self.memory.note(group.id).is_checked {
             return Some(true);
         }
-        if self.effort.checks == MAX_CHECKS {
+        if self.effort.check_cost >= MAX_CHECK_COST {
             self.wake(self.view.cluster.now);
             return None;
         }
-        self.effort.checks += 1;
+        self.effort.check_cost += cost(self.view.cluster.running.len());
         match self.host.ask(Step::Check { group: group.id }).await {
             Ok(()) => self.memory.note(group.id).is_checked = true,
             Err(message) => _ = self.unfit.insert(group.id, unfit::by_host(&message)),
@@ -336,6 +344,10 @@ impl<'a> Pass<'a> {
 
     /// Asks a question of a search, and returns whether the step is possible.
     async fn probe(&mut self, step: Step, keep: bool) -> bool {
+        self.effort.search_cost += match &step {
+            Step::Preempt { victims: ended, .. } | Step::Reserve { without: ended, .. } => cost(ended.len()),
+            _ => 1,
+        };
         self.effort.search_questions += 1;
         if keep { self.host.take(step).await } else { self.host.ask(step).await }.is_ok()
     }
@@ -343,7 +355,7 @@ impl<'a> Pass<'a> {
     /// Whether a search can begin that last failed shortly before `retry_after`. If not, a later pass is requested.
     fn may_search(&mut self, retry_after: Option<Time>) -> bool {
         let now = self.view.cluster.now;
-        let is_tired = self.effort.search_questions >= MAX_SEARCH_QUESTIONS;
+        let is_tired = self.effort.search_cost >= MAX_SEARCH_COST;
         let postponed = retry_after.filter(|after| *after > now).or(is_tired.then_some(now + RETRY_INTERVAL));
         postponed.into_iter().for_each(|until| self.wake(until));
         postponed.is_none()
