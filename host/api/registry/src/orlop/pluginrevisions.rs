@@ -101,7 +101,11 @@ impl Strategy for PluginRevisions {
                 ),
                 Column::new("Message", "The most recent change."),
                 AGE_COLUMN,
-                Column::new("Kind", "The kind of plugin: scheduler, controller, admission, cloud or planner.").wide(),
+                Column::new(
+                    "Kind",
+                    "The kind of plugin: scheduler, controller, admission, cloud or planner.",
+                )
+                .wide(),
                 Column::new("Digest", "Digest of the module.").wide(),
                 Column::new("Failures", "Why the revision failed, by condition.").wide(),
             ]
