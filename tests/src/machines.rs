@@ -160,7 +160,10 @@ impl Machines {
     /// Fails if the node is not running, or a process survives.
     pub fn power_off(&mut self, at: u8) -> Result<()> {
         self.kill(at)?;
-        let out = self.orlop(at, &["reset"])?;
+        // A child that was forked just before the kill keeps the node's socket open until it executes its program.
+        let out = crate::eventually("the node's socket to close", || {
+            Ok(Some(self.orlop(at, &["reset"])?).filter(|out| !out.stderr.contains("a node is running")))
+        })?;
         if !out.success {
             bail!("`orlop reset` failed: {}{}", out.stdout, out.stderr);
         }
