@@ -96,6 +96,8 @@ pub(crate) struct Batch {
     pub(crate) startable: usize,
     /// The reservations of the last plan.
     pub(crate) holds: Vec<Hold>,
+    /// The groups that had a reservation under the previous leader, until the next plan.
+    restored_holds: Vec<GroupId>,
     /// Whether a reservation was released since the engine last looked.
     pub(crate) has_released: bool,
     timers: BTreeSet<(Time, Timer)>,

@@ -365,6 +365,7 @@ impl Batch {
             .get_mut(&id)
             .into_iter()
             .for_each(|it| it.reserved = reserved.filter(|_| it.is_startable()));
+        self.restored_holds.extend(reserved.map(|_| id));
         Some(id)
     }
 

@@ -158,7 +158,8 @@ impl Batch {
         };
         let (released, added) = (lacking(&before, &self.holds), lacking(&self.holds, &before));
         self.has_released |= !released.is_empty();
-        let released = released.into_iter().map(|(id, _)| (id, None));
+        let restored = std::mem::take(&mut self.restored_holds);
+        let released = released.into_iter().map(|(id, _)| id).chain(restored).map(|id| (id, None));
         for (id, reserved) in released.chain(added.into_iter().map(|(id, at)| (id, Some(at)))) {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.reserved = reserved;

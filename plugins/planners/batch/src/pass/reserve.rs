@@ -1,6 +1,9 @@
 //! Keeps nodes, or a part of a queue's limit, for a group that has to wait.
 //!
 //! All times come from time limits and never from predictions, so a group that is backfilled cannot delay a reservation.
+//!
+//! Invariant: reservations with a known time never overlap in time. A pass renews them one by one, the earliest first, and
+//! may move each to an earlier time and to other nodes. If they overlapped, that could take the nodes of a later one.
 
 use super::{Pass, RETRY_INTERVAL};
 use crate::memory::Reservation;
@@ -51,7 +54,7 @@ impl<'a> Pass<'a> {
         let questions = self.effort.search_questions;
 
         let mut reservation = before.clone();
-        if let Some(at) = self.reserve_at_time(group, from, horizon, before.at).await {
+        if let Some(at) = self.reserve_without_overlap(group, from, horizon, before.at).await {
             (reservation.at, reservation.without) = (at, Vec::new());
         } else if horizon.is_none() && self.reserve_without(group, &mut reservation).await {
             reservation.at = UNKNOWN;
@@ -69,6 +72,24 @@ impl<'a> Pass<'a> {
         self.holders.reservations.push(reservation);
         self.place(group);
         true
+    }
+
+    /// Reserves before the other reservations with a known time, or else after them.
+    async fn reserve_without_overlap(
+        &mut self,
+        group: &Group,
+        from: Time,
+        horizon: Option<Time>,
+        hint: Time,
+    ) -> Option<Time> {
+        let waiting = &self.view.cluster.waiting;
+        let others = || self.holders.reservations.iter().filter(|other| other.at != UNKNOWN);
+        let first_start = others().map(|other| other.at).min();
+        let last_end = others().filter_map(|other| Some(end_of(waiting.get(&other.group)?, other.at))).max();
+        match (self.reserve_at_time(group, from, horizon.or(first_start), hint).await, horizon, last_end) {
+            (None, None, Some(end)) => self.reserve_at_time(group, from.max(end), None, hint).await,
+            (at, ..) => at,
+        }
     }
 
     /// Reserves at the first deadline or end of a window at which the group fits. `hint` is the time of the last pass.

@@ -1,6 +1,6 @@
 //! Properties of random workloads with node failures and changes of leader.
 
-use super::lab::{GPU, HOUR, Lab, MINUTE, SECOND, Spec};
+use super::lab::{GPU, HOUR, Lab, MINUTE, SECOND, Spec, job};
 use crate::cluster::cases;
 use orlop_batch::Topology;
 use proptest::prelude::*;
@@ -140,6 +140,68 @@ fn check_outcome(lab: &Lab) {
     assert!((lab.gpu_hours() - expected).abs() < 1e-6, "{} GPU hours instead of {expected}", lab.gpu_hours());
 }
 
+/// Every job starts by the earliest time that its status has promised.
+fn check_reservations(events: &[Event]) {
+    let mut promised: BTreeMap<String, i64> = BTreeMap::new();
+    let lab = run(events, false, |lab| {
+        check_capacity_and_limits(lab);
+        for (name, job) in &lab.jobs {
+            assert!([0, job.spec.pods as usize].contains(&lab.nodes_of(name).len()), "{name} is partial");
+            if let Some(time) = lab.status(name).and_then(|status| status.reservation_time) {
+                let earliest = promised.entry(name.clone()).or_insert(i64::MAX);
+                *earliest = time.as_millisecond().min(*earliest);
+            }
+        }
+    });
+    for (name, time) in promised {
+        // A status has whole seconds.
+        assert!(lab.jobs[&name].starts[0] < time + 2 * SECOND, "{name} started after its reservation");
+    }
+    assert!(lab.jobs.values().all(|job| job.evicted_pods == 0));
+    check_outcome(&lab);
+}
+
+/// In this workload, a reservation for an unknown time gets a known one while a second reservation exists.
+#[test]
+fn a_reservation_that_moves_does_not_displace_another() {
+    // Seconds since the last job, queue, user, pods and GPUs, minutes of run time and limit, and whether a rack is required.
+    let jobs = [
+        (0, "a", "ada", (1, 1), 1, None, None),
+        (60, "a", "ada", (2, 8), 35, None, None),
+        (0, "a", "ada", (3, 8), 1, None, None),
+        (0, "a", "bob", (1, 2), 7, Some(10), Some(true)),
+        (308, "main", "ada", (2, 5), 22, Some(6), None),
+        (0, "a", "bob", (2, 8), 38, Some(5), None),
+        (0, "main", "ada", (3, 4), 24, None, None),
+        (0, "a", "ada", (1, 2), 9, Some(59), None),
+        (522, "a", "bob", (3, 4), 25, Some(28), None),
+        (408, "main", "bob", (4, 3), 7, Some(50), Some(false)),
+        (0, "main", "ada", (3, 4), 19, Some(18), Some(true)),
+        (0, "a", "bob", (3, 4), 5, Some(28), None),
+        (0, "b", "bob", (2, 8), 34, Some(6), None),
+        (0, "b", "ada", (3, 4), 17, Some(48), None),
+        (0, "b", "bob", (2, 2), 23, Some(13), None),
+        (0, "b", "ada", (1, 2), 5, Some(22), None),
+        (543, "main", "ada", (3, 8), 1, Some(24), None),
+        (78, "main", "bob", (3, 4), 7, None, None),
+        (0, "main", "ada", (1, 1), 30, Some(44), Some(true)),
+        (0, "b", "bob", (1, 2), 23, Some(59), None),
+        (375, "a", "ada", (1, 8), 7, Some(47), None),
+        (0, "b", "ada", (2, 2), 35, Some(46), None),
+    ];
+    let events = jobs.map(|(seconds, queue, user, (pods, gpus), minutes, limit, rack)| {
+        let spec = Spec {
+            queue: queue.to_owned(),
+            user: user.to_owned(),
+            time_limit: limit.map(|minutes: i64| minutes * MINUTE),
+            topology: rack.map(|required| Topology { key: "rack".into(), required }),
+            ..job(pods, gpus, minutes * MINUTE)
+        };
+        [Event::Wait(seconds * SECOND), Event::Submit(spec)]
+    });
+    check_reservations(events.as_flattened());
+}
+
 fn config() -> ProptestConfig {
     let seed = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok());
     ProptestConfig { rng_seed: RngSeed::Fixed(seed.unwrap_or(1)), failure_persistence: None, ..cases(12) }
@@ -170,22 +232,6 @@ proptest! {
 
     #[test]
     fn no_reservation_is_delayed(events in events(false)) {
-        let mut promised: BTreeMap<String, i64> = BTreeMap::new();
-        let lab = run(&events, false, |lab| {
-            check_capacity_and_limits(lab);
-            for (name, job) in &lab.jobs {
-                assert!([0, job.spec.pods as usize].contains(&lab.nodes_of(name).len()), "{name} is partial");
-                if let Some(time) = lab.status(name).and_then(|status| status.reservation_time) {
-                    let earliest = promised.entry(name.clone()).or_insert(i64::MAX);
-                    *earliest = time.as_millisecond().min(*earliest);
-                }
-            }
-        });
-        for (name, time) in promised {
-            // A status has whole seconds.
-            assert!(lab.jobs[&name].starts[0] < time + 2 * SECOND, "{name} started after its reservation");
-        }
-        assert!(lab.jobs.values().all(|job| job.evicted_pods == 0));
-        check_outcome(&lab);
+        check_reservations(&events);
     }
 }
