@@ -126,6 +126,8 @@ pub(crate) enum Binding {
     OptFlatMap,
     /// `sortBy`: the list sorted by the body's result.
     SortBy,
+    /// `cel.bind`: the body.
+    Let,
 }
 
 /// `value.binding(name, body)`

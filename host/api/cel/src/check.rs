@@ -330,8 +330,9 @@ impl<'e> Checker<'e> {
 
     fn bind(&mut self, at: u32, bind: &Bind) -> Type {
         let value = self.check(bind.value);
-        let inner = self.solver.fresh();
+        let inner = if bind.binding == Binding::Let { value.clone() } else { self.solver.fresh() };
         let (wanted, name) = match bind.binding {
+            Binding::Let => (inner.clone(), "bind"),
             Binding::SortBy => (Type::list(inner.clone()), "@sortByAssociatedKeys"),
             Binding::OptMap | Binding::OptFlatMap => (Type::optional(inner.clone()), "hasValue"),
         };
@@ -342,6 +343,7 @@ impl<'e> Checker<'e> {
         let body = self.check(bind.body);
         self.scope.pop();
         match bind.binding {
+            Binding::Let => body,
             Binding::OptMap => Type::optional(body),
             Binding::OptFlatMap => {
                 let wanted = Type::optional(self.solver.fresh());

@@ -95,7 +95,7 @@ fn walk(value: &Value<'_>) -> u64 {
         Value::Bytes(bytes) => bytes.len() as u64 / 10,
         Value::List(List::Values(items)) => sum(&mut items.iter().map(walk)),
         Value::List(List::Json(items, _)) => sum(&mut items.iter().map(walk_json)),
-        Value::Map(Map::Values(entries)) => {
+        Value::Map(Map::Values(entries) | Map::Domains(entries)) => {
             sum(&mut entries.iter().map(|(key, value)| walk(&key.value()) + walk(value)))
         }
         Value::Map(Map::Json(map, _)) => {

@@ -218,11 +218,17 @@ impl<'p> Estimator<'p> {
                 if bind.binding == Binding::SortBy {
                     return self.sort_by(id, bind, value);
                 }
-                self.locals.push(Local { known, path: Path::None });
+                let is_let = bind.binding == Binding::Let;
+                let size = if is_let { self.size(bind.value) } else { known.size };
+                let path = if is_let { Path::Undeclared } else { Path::None };
+                self.locals.push(Local { known: Known { size, ..known }, path });
                 let body = self.cost(bind.body);
                 self.locals.pop();
                 let (size, entries) = (self.size(bind.body), self.known(bind.body).entries);
                 self.learn(id, Known { size, entries, decl: None });
+                if is_let {
+                    return value.plus(body).plus(Range::exactly(NEW_LIST));
+                }
                 // The value is accessed twice: to test for presence, and to read it.
                 let of = u64::from(bind.binding == Binding::OptMap);
                 let present = value.plus(body).plus(Range::exactly(NEW_LIST + 1 + of));

@@ -6,7 +6,7 @@
 mod fold;
 
 use crate::MAX_LEVELS;
-use crate::ast::{Assignment, Call, Expr, Form, NodeId, Pair};
+use crate::ast::{Assignment, Binding, Call, Expr, Form, NodeId, Pair};
 use crate::cost::{self, NEW_LIST, NEW_MAP, NEW_OBJECT};
 use crate::functions::{Args, Outcome};
 use crate::names::unescape;
@@ -51,6 +51,8 @@ pub struct Activation<'a> {
     composed: Vec<(&'a Program, Option<Outcome<'a>>)>,
     /// The variables bound by macros.
     locals: Vec<Value<'a>>,
+    /// The indexes of the locals whose value failed to evaluate. `cel.bind` fails only if its variable is used.
+    failed: Vec<(usize, Failure)>,
     /// The index of the running program's first local variable.
     base: usize,
     levels: u16,
@@ -61,7 +63,15 @@ impl<'a> Activation<'a> {
     /// Takes the values in the order of the variables' declarations. `None` leaves a variable unbound.
     #[must_use]
     pub fn new(variables: Vec<Option<Value<'a>>>) -> Self {
-        Self { variables, composed: Vec::new(), locals: Vec::new(), base: 0, levels: 0, left: 0 }
+        Self {
+            variables,
+            composed: Vec::new(),
+            locals: Vec::new(),
+            failed: Vec::new(),
+            base: 0,
+            levels: 0,
+            left: 0,
+        }
     }
 
     /// Adds a variable declared with [`crate::Env::compose`], in declaration order. It is evaluated on first use.
@@ -109,6 +119,9 @@ impl<'a> Activation<'a> {
             Expr::Variable(at) => self.variable(program, *at),
             Expr::Local(at) => {
                 self.charge(1)?;
+                if let Some((_, failure)) = self.failed.iter().find(|(local, _)| *local == self.base + at) {
+                    return Err(failure.clone());
+                }
                 self.locals.get(self.base + at).cloned().ok_or_else(Failure::no_overload)
             }
             Expr::Composed(at) => self.composed(*at),
@@ -124,6 +137,7 @@ impl<'a> Activation<'a> {
             Expr::Map(pairs) => self.map(program, pairs),
             Expr::Object { name, fields } => self.object(program, name, fields),
             Expr::Fold(fold) => self.fold(program, fold),
+            Expr::Bind(bind) if bind.binding == Binding::Let => self.bind_variable(program, bind),
             Expr::Bind(bind) => self.bind(program, bind),
             // The type checker removes both.
             Expr::Broken | Expr::Ident(_) => Err(Failure::no_overload()),
@@ -165,7 +179,7 @@ impl<'a> Activation<'a> {
             other => (other, false),
         };
         let found = match &value {
-            Value::Map(map) => map.get(&Value::String(field.into())).transpose()?,
+            Value::Map(map) => map.index(&Value::String(field.into())).transpose()?,
             Value::Built(built) => built.fields.get(&unescape(field).unwrap_or_default()).cloned(),
             _ if form == Form::Test => None,
             _ => return Err(Failure::no_overload()),

@@ -94,7 +94,7 @@ impl<'a> Value<'a> {
                 items.iter().map(Self::to_json).collect::<Result<Vec<_>, _>>()?.into()
             }
             Self::Map(Map::Json(map, _)) => Json::Object((*map).clone()),
-            Self::Map(Map::Values(entries)) => {
+            Self::Map(Map::Values(entries) | Map::Domains(entries)) => {
                 let mut out = serde_json::Map::new();
                 for (key, value) in &**entries {
                     let Key::String(key) = key else { return Err(reason()) };
@@ -167,14 +167,16 @@ impl<'a> Map<'a> {
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Json(map, _) => map.len(),
-            Self::Values(entries) => entries.len(),
+            Self::Values(entries) | Self::Domains(entries) => entries.len(),
         }
     }
 
     /// Looks up a key. For a declared object, the key is the field's escaped identifier.
     pub(crate) fn get(&self, key: &Value<'_>) -> Option<Result<Value<'a>, Failure>> {
         match (self, key) {
-            (Self::Values(entries), key) => entries.get(&Key::of(key)?).cloned().map(Ok),
+            (Self::Values(entries) | Self::Domains(entries), key) => {
+                entries.get(&Key::of(key)?).cloned().map(Ok)
+            }
             (Self::Json(map, decl), Value::String(key)) => match decl {
                 None => map.get(&**key).map(|json| Ok(Value::of_any(json))),
                 Some(decl) if matches!(decl.of, Type::Object(_)) => {
@@ -188,9 +190,15 @@ impl<'a> Map<'a> {
         }
     }
 
+    /// Like [`Self::get`], but returns the default value for an unknown key, if the map has one.
+    pub(crate) fn index(&self, key: &Value<'_>) -> Option<Result<Value<'a>, Failure>> {
+        let empty = || Ok(Value::Map(Self::Values(Arc::default())));
+        self.get(key).or_else(|| matches!(self, Self::Domains(_)).then(empty))
+    }
+
     pub(crate) fn keys(&self) -> Vec<Key> {
         match self {
-            Self::Values(entries) => entries.keys().cloned().collect(),
+            Self::Values(entries) | Self::Domains(entries) => entries.keys().cloned().collect(),
             Self::Json(map, decl) => {
                 let object = decl.filter(|decl| matches!(decl.of, Type::Object(_)));
                 let key = |name: &String| match object {

@@ -18,6 +18,7 @@ mod authorizer;
 mod check;
 mod cost;
 mod declared;
+pub mod device;
 mod estimate;
 mod eval;
 mod functions;

@@ -52,6 +52,10 @@ pub(crate) fn member(
         ("optMap", 2) => return bind(parser, at, Binding::OptMap, target, args),
         ("optFlatMap", 2) => return bind(parser, at, Binding::OptFlatMap, target, args),
         ("sortBy", 2) => return bind(parser, at, Binding::SortBy, target, args),
+        ("bind", 3) if parser.binds && parser.ast.qualified(target).as_deref() == Some("cel") => {
+            let [name, value, body] = args else { return None };
+            return bind(parser, at, Binding::Let, *value, &[*name, *body]);
+        }
         _ => return None,
     };
     let (idents, rest) = args.split_at_checked(names)?;
@@ -86,6 +90,7 @@ fn bind(
         Binding::OptMap => "optMap() variable name must be a simple identifier",
         Binding::OptFlatMap => "optFlatMap() variable name must be a simple identifier",
         Binding::SortBy => IDENTIFIER,
+        Binding::Let => "cel.bind() variable names must be simple identifiers",
     };
     let expr = match ident(parser, *name, reason) {
         Some(name) => Expr::Bind(Box::new(Bind { value, name, binding, body: *body })),

@@ -34,6 +34,8 @@ pub(crate) struct Parser<'s> {
     tokens: Vec<Token<'s>>,
     next: usize,
     levels: u16,
+    /// Whether `cel.bind` is a macro.
+    pub(crate) binds: bool,
     pub(crate) ast: Ast,
     pub(crate) issues: Vec<Issue>,
 }
@@ -42,7 +44,7 @@ pub(crate) struct Parser<'s> {
 ///
 /// # Errors
 /// Returns all syntax errors found.
-pub(crate) fn parse(source: &str) -> Result<(Ast, NodeId), Vec<Issue>> {
+pub(crate) fn parse(source: &str, binds: bool) -> Result<(Ast, NodeId), Vec<Issue>> {
     let length = source.chars().count();
     if length > MAX_CHARACTERS {
         let message =
@@ -51,7 +53,7 @@ pub(crate) fn parse(source: &str) -> Result<(Ast, NodeId), Vec<Issue>> {
     }
     let mut issues = Vec::new();
     let tokens = tokens(source, &mut issues);
-    let mut parser = Parser { tokens, next: 0, levels: 0, ast: Ast::default(), issues };
+    let mut parser = Parser { tokens, next: 0, levels: 0, binds, ast: Ast::default(), issues };
     let root = parser.whole();
     if parser.ast.is_too_deep {
         parser.too_deep();

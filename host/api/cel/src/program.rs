@@ -26,13 +26,15 @@ pub struct Env {
     pub(crate) composed: Option<Vec<(String, Type)>>,
     /// Whether expressions may write `Object{…}`, `Object.field{…}` and `JSONPatch{…}`.
     pub(crate) makes_objects: bool,
+    /// Whether expressions may use `cel.bind`.
+    pub(crate) binds: bool,
 }
 
 impl Env {
     /// Declares the variables. An [`crate::Activation`] takes their values in the same order.
     #[must_use]
     pub fn new(variables: Vec<Variable>) -> Self {
-        Self { variables: Arc::new(variables), composed: None, makes_objects: false }
+        Self { variables: Arc::new(variables), composed: None, makes_objects: false, binds: false }
     }
 
     /// Enables `variables`, whose fields [`Self::compose`] adds.
@@ -63,7 +65,7 @@ impl Env {
     /// # Errors
     /// Returns all issues found.
     pub fn compile(&self, source: &str) -> Result<Program, Issues> {
-        let (ast, root) = parse(source).map_err(|issues| Issues::new(source, issues))?;
+        let (ast, root) = parse(source, self.binds).map_err(|issues| Issues::new(source, issues))?;
         Checker::new(self, ast).run(root).map_err(|issues| Issues::new(source, issues))
     }
 }

@@ -7,6 +7,7 @@ use crate::{
 use serde_json::{Value as Json, json};
 
 mod costs;
+mod devices;
 mod errors;
 mod libraries;
 

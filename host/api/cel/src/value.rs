@@ -154,6 +154,8 @@ pub enum Map<'a> {
     Json(&'a serde_json::Map<String, Json>, Option<&'a Decl>),
     /// Made by an expression.
     Values(Arc<BTreeMap<Key, Value<'a>>>),
+    /// A map of maps, in which indexing with an unknown key gives an empty map.
+    Domains(Arc<BTreeMap<Key, Value<'a>>>),
 }
 
 /// A map key. Equal numbers are the same key, regardless of their type.

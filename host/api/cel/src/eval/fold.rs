@@ -136,6 +136,24 @@ impl<'a> Activation<'a> {
         Ok(None)
     }
 
+    /// Evaluates `cel.bind`.
+    pub(super) fn bind_variable(&mut self, program: &'a Program, bind: &'a Bind) -> Outcome<'a> {
+        let mark = self.failed.len();
+        let value = match self.eval(program, bind.value) {
+            Ok(value) => value,
+            Err(Failure::TooExpensive) => return Err(Failure::TooExpensive),
+            Err(failure) => {
+                self.failed.push((self.locals.len(), failure));
+                Value::Null
+            }
+        };
+        self.locals.push(value);
+        let body = self.eval(program, bind.body);
+        self.locals.pop();
+        self.failed.truncate(mark);
+        body
+    }
+
     pub(super) fn bind(&mut self, program: &'a Program, bind: &'a Bind) -> Outcome<'a> {
         let value = self.eval(program, bind.value)?;
         self.charge(NEW_LIST + 3)?;

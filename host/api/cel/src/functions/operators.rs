@@ -249,7 +249,7 @@ fn at<'a>(of: &Value<'a>, index: &Value<'a>) -> Result<Option<Value<'a>>, Failur
             };
             index.and_then(|index| usize::try_from(index).ok()).and_then(|index| list.get(index)).transpose()
         }
-        Value::Map(map) => map.get(index).transpose(),
+        Value::Map(map) => map.index(index).transpose(),
         _ => Err(Failure::no_overload()),
     }
 }

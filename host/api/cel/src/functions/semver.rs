@@ -40,7 +40,7 @@ impl Ord for Version {
 
 /// The reason a version cannot be parsed. The messages are those of `github.com/blang/semver`.
 #[derive(Debug, thiserror::Error)]
-enum VersionError {
+pub(crate) enum VersionError {
     #[error("Version string empty")]
     Empty,
     #[error("No Major.Minor.Patch elements found")]
@@ -107,7 +107,7 @@ fn normalized(text: &str) -> Result<String, VersionError> {
     Ok(parts.join("."))
 }
 
-fn parse(text: &str) -> Result<Version, VersionError> {
+pub(crate) fn parse(text: &str) -> Result<Version, VersionError> {
     if text.is_empty() {
         return Err(VersionError::Empty);
     }
