@@ -28,7 +28,7 @@ pub const MIN_QUOTA: i64 = 1000;
 /// How long to wait for a cgroup's processes to exit.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The controllers that account for and limit pods.
-const POD_CONTROLLERS: [&str; 4] = ["cpu", "cpuacct", "memory", "pids"];
+const POD_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "memory", "pids", "hugetlb"];
 
 /// The cgroup version of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +95,12 @@ pub fn settings(version: Version, r: &LinuxContainerResources) -> Vec<Setting> {
     let limit = |value: i64, none: &str| if value < 0 { none.to_owned() } else { value.to_string() };
     if !r.cpuset_cpus.is_empty() {
         put("cpuset", "cpuset.cpus", r.cpuset_cpus.clone());
+    }
+    for (size, bytes) in &r.hugepage_limits {
+        let suffix = if version == Version::V1 { "limit_in_bytes" } else { "max" };
+        put("hugetlb", &format!("hugetlb.{size}.{suffix}"), bytes.to_string());
+        // With a limit on reservations, mmap fails instead of the process getting SIGBUS later.
+        put("hugetlb", &format!("hugetlb.{size}.rsvd.{suffix}"), bytes.to_string());
     }
     match version {
         Version::V1 => {
@@ -329,8 +335,8 @@ impl Cgroups {
                 )));
             }
             let file = directory.join(&setting.file);
-            // Not every kernel limits swap.
-            if is_swap_limit(&setting.file) && !file.exists() {
+            // Not every kernel limits swap and huge pages.
+            if (is_swap_limit(&setting.file) || setting.controller == "hugetlb") && !file.exists() {
                 continue;
             }
             if write(&file, &setting.value).is_err() {
@@ -346,6 +352,15 @@ impl Cgroups {
         let file =
             if self.version() == Version::V1 { "memory.memsw.limit_in_bytes" } else { "memory.swap.max" };
         self.directory("memory", path).is_some_and(|directory| directory.join(file).exists())
+    }
+
+    /// Whether the hugetlb controller is available.
+    pub fn limits_huge_pages(&self) -> bool {
+        self.directory("hugetlb", "").is_some_and(|root| {
+            self.version() == Version::V1
+                || fs::read_to_string(root.join("cgroup.controllers"))
+                    .is_ok_and(|all| all.contains("hugetlb"))
+        })
     }
 
     /// Returns the file whose `oom_kill` line counts OOM kills.
@@ -427,7 +442,7 @@ impl Cgroups {
 fn delegate(directory: &Path) -> Result<(), RuntimeError> {
     let available = fs::read_to_string(directory.join("cgroup.controllers")).unwrap_or_default();
     let enabled = fs::read_to_string(directory.join("cgroup.subtree_control")).unwrap_or_default();
-    let missing: Vec<String> = ["cpuset", "cpu", "io", "memory", "pids"]
+    let missing: Vec<String> = ["cpuset", "cpu", "io", "memory", "pids", "hugetlb"]
         .iter()
         .filter(|c| {
             available.split_whitespace().any(|a| a == **c) && !enabled.split_whitespace().any(|e| e == **c)

@@ -63,6 +63,15 @@ pub enum RuntimeError {
         #[source]
         source: crate::cri::NetworkError,
     },
+    /// A CDI device cannot be added to a container. Retryable once its specification exists.
+    #[error("CDI device injection failed")]
+    Cdi(#[source] crate::cdi::CdiError),
+    /// Neither NVIDIA's runtime nor CDI can provide a container's GPUs. An administrator must configure one.
+    #[error(
+        "cannot give the container its NVIDIA GPUs (install the NVIDIA Container Toolkit and create the pod again, or \
+         run `nvidia-ctk cdi generate --output=/var/run/cdi/nvidia.yaml`)"
+    )]
+    Nvidia(#[source] crate::cdi::CdiError),
     /// runc failed (the kubelet's `RunContainerError`).
     #[error("{context}: {message}")]
     Runc {

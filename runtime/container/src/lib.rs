@@ -3,6 +3,7 @@
 //! [`cri`] is the interface that the node uses. [`runc`] is the embedded driver, and [`remote`] is the driver for
 //! containerd and CRI-O.
 
+pub mod cdi;
 pub mod cgroups;
 pub mod cni;
 pub mod cri;
@@ -11,6 +12,7 @@ pub mod image;
 pub mod kernel;
 mod loopback;
 pub mod mount_table;
+pub mod nvidia;
 pub mod oom;
 mod record;
 pub mod remote;

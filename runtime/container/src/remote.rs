@@ -5,6 +5,7 @@
 
 mod cni;
 mod decode;
+mod devices;
 mod encode;
 mod events;
 mod facts;

@@ -10,8 +10,10 @@ mod apparmor;
 mod cleanup;
 mod container;
 mod declared_volumes;
+mod devices;
 mod exec;
 mod facts;
+mod handlers;
 mod mounts;
 mod pty;
 mod records;
@@ -67,6 +69,8 @@ pub struct RuncConfig {
     pub registries: Registries,
     /// Other runc-compatible binaries, by RuntimeClass handler name.
     pub handlers: BTreeMap<String, PathBuf>,
+    /// The directories of CDI specifications, in order of increasing priority.
+    pub cdi_spec_dirs: Vec<PathBuf>,
     /// Every task of the driver is tracked here.
     pub tracker: TaskTracker,
     /// Stops the driver's tasks. Containers keep running.
@@ -85,6 +89,7 @@ impl RuncConfig {
             network: None,
             registries: Registries::default(),
             handlers: BTreeMap::new(),
+            cdi_spec_dirs: crate::cdi::SPEC_DIRS.map(PathBuf::from).into(),
             tracker: TaskTracker::new(),
             cancel: CancellationToken::new(),
         }
@@ -307,17 +312,6 @@ impl Inner {
             pod_sandbox_id: sandbox_id.to_owned(),
             pod,
         });
-    }
-
-    /// Returns the binary for pods that use this handler.
-    pub(crate) fn handler(&self, name: &str) -> Result<PathBuf, RuntimeError> {
-        match self.config.handlers.get(name) {
-            Some(program) => Ok(program.clone()),
-            None if matches!(name, "" | "runc") => Ok(self.runc()?.0),
-            None => Err(RuntimeError::Unavailable(format!(
-                "no runtime for {name:?} is configured: start the node with --runtime-handler {name}=PROGRAM"
-            ))),
-        }
     }
 
     /// runc's path and version.

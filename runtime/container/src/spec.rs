@@ -132,6 +132,8 @@ pub struct HostFacts {
     pub oom_score_adj: i32,
     /// Whether the kernel limits the swap of a cgroup.
     pub limits_swap: bool,
+    /// Whether the hugetlb controller is available.
+    pub limits_huge_pages: bool,
     /// Version of the kernel: major, minor.
     pub kernel: (u32, u32),
 }
@@ -228,6 +230,23 @@ fn environment(input: &SpecInput<'_>) -> Vec<String> {
         set(format!("{}={}", pair.key, pair.value));
     }
     env
+}
+
+/// Returns an environment variable of an OCI specification.
+pub(crate) fn variable<'a>(oci: &'a Value, name: &str) -> Option<&'a str> {
+    oci["process"]["env"].as_array()?.iter().rev().find_map(|entry| value_of(entry, name))
+}
+
+/// Sets an environment variable of an OCI specification.
+pub(crate) fn set_variable(oci: &mut Value, name: &str, value: &str) {
+    if let Some(env) = oci["process"]["env"].as_array_mut() {
+        env.retain(|entry| value_of(entry, name).is_none());
+        env.push(format!("{name}={value}").into());
+    }
+}
+
+fn value_of<'a>(entry: &'a Value, name: &str) -> Option<&'a str> {
+    entry.as_str()?.strip_prefix(name)?.strip_prefix('=')
 }
 
 /// The capabilities of a container.
@@ -386,6 +405,10 @@ fn resources(input: &SpecInput<'_>) -> Value {
     }
     if r.pids_limit != 0 {
         out["pids"] = json!({"limit": r.pids_limit});
+    }
+    if input.host.limits_huge_pages && !r.hugepage_limits.is_empty() {
+        out["hugepageLimits"] =
+            r.hugepage_limits.iter().map(|(size, limit)| json!({"pageSize": size, "limit": limit})).collect();
     }
     if !unified.is_empty() {
         out["unified"] = json!(unified);

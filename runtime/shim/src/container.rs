@@ -13,11 +13,30 @@ use crate::sys;
 /// The lifecycle phase of a container.
 pub(crate) enum Phase {
     /// runc is starting the container. Holds runc's PID and the connection that awaits the reply.
-    Starting { runc: i32, connection: u64 },
+    Starting { runc: i32, connection: u64, step: Step },
     /// The main process is running.
     Running { pid: i32 },
     /// The main process has exited.
     Exited,
+}
+
+/// A command of runc that leads to a running container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Creates and starts it with one process.
+    Run,
+    Create,
+    Start,
+}
+
+impl Step {
+    pub(crate) const fn subcommand(self) -> &'static str {
+        match self {
+            Self::Run => "run",
+            Self::Create => "create",
+            Self::Start => "start",
+        }
+    }
 }
 
 /// A client attached to the streams.

@@ -58,7 +58,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage => {
-                f.write_str("usage: orlop-shim DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE...]")
+                f.write_str("usage: orlop-shim [--create-and-start] DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE...]")
             }
             Self::DiedDuringStartup => f.write_str("the shim died while starting"),
             Self::Startup(message) => f.write_str(message),

@@ -1,9 +1,9 @@
 //! The per-pod shim. It holds the pod's namespaces, launches its containers through runc, reaps them, writes their logs
 //! and records their exit status. It outlives the host process, which reconnects through its socket.
 //!
-//! Usage: `orlop-shim DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE…]`. NAMESPACES is a comma-separated list of
-//! `net`, `ipc`, `uts`, `pid` and `user=FIRST:COUNT`. The command returns once the shim is listening on its socket in
-//! DIR, or prints an error to stderr.
+//! Usage: `orlop-shim [--create-and-start] DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE…]`. NAMESPACES is a
+//! comma-separated list of `net`, `ipc`, `uts`, `pid` and `user=FIRST:COUNT`. The command returns once the shim is
+//! listening on its socket in DIR, or prints an error to stderr.
 //!
 //! Without arguments, the binary is a CNI plugin for runtimes that have their own shims: see [`cni`].
 //!

@@ -10,6 +10,8 @@
 
 /// The protocol version, reported in the reply to [`Request::State`].
 pub const VERSION: u32 = 1;
+/// The shim's option to call `create` and `start` instead of `run`, which wrappers of runc do not intercept.
+pub const CREATE_AND_START: &str = "--create-and-start";
 
 /// The name of the socket in the sandbox's runtime directory.
 pub const SOCKET: &str = "shim.sock";

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use orlop_shim::protocol::{Exit, MAX_MESSAGE, Reply, Request, VERSION};
 
-use crate::container::{Attached, Container, Exec, Phase, open_log, read_pid, take_terminal};
+use crate::container::{Attached, Container, Exec, Phase, Step, open_log, read_pid, take_terminal};
 use crate::error::Error;
 use crate::streams::{Output, Sink};
 use crate::sys;
@@ -19,6 +19,7 @@ const MAX_ORPHANS: usize = 128;
 pub(crate) struct Server {
     runc: String,
     runc_root: String,
+    first_step: Step,
     /// The PID of the pod's init process, or 0 if it has none.
     pause: i32,
     signals: OwnedFd,
@@ -55,6 +56,7 @@ impl Server {
     pub(crate) fn new(
         runc: String,
         runc_root: String,
+        first_step: Step,
         pause: i32,
         signals: OwnedFd,
         listener: OwnedFd,
@@ -62,6 +64,7 @@ impl Server {
         Self {
             runc,
             runc_root,
+            first_step,
             pause,
             signals,
             listener,
@@ -371,7 +374,8 @@ impl Server {
         let file = open_log(&log).map_err(Error::io(format_args!("open the log file {log}")))?;
         let dir = std::path::PathBuf::from(dir);
         let mut command = self.runc(&dir);
-        command.args(["run", "--detach", "--bundle"]).arg(&dir).arg("--pid-file").arg(dir.join("pid"));
+        command.arg(self.first_step.subcommand()).args((self.first_step == Step::Run).then_some("--detach"));
+        command.arg("--bundle").arg(&dir).arg("--pid-file").arg(dir.join("pid"));
         let mut container = Container {
             id: id.clone(),
             dir,
@@ -411,7 +415,7 @@ impl Server {
         }
         let child = command.arg(&id).spawn().map_err(Error::io(format_args!("start {}", self.runc)))?;
         let runc = child.id().cast_signed();
-        container.phase = Phase::Starting { runc, connection: from };
+        container.phase = Phase::Starting { runc, connection: from, step: self.first_step };
         self.containers.push(container);
         Ok(())
     }
@@ -481,7 +485,7 @@ impl Server {
     }
 
     fn launched(&mut self, ci: usize, code: i32) {
-        let Phase::Starting { connection, .. } = self.containers[ci].phase else { return };
+        let Phase::Starting { connection, step, .. } = self.containers[ci].phase else { return };
         let container = &mut self.containers[ci];
         if let Some(console) = container.console.take() {
             container.terminal = take_terminal(&console);
@@ -490,8 +494,11 @@ impl Server {
         let pid = if code == 0 { read_pid(&container.dir) } else { None };
         let Some(pid) = pid else {
             self.containers.remove(ci);
-            return self.fail(connection, &Error::Runc { subcommand: "run", code });
+            return self.fail(connection, &Error::Runc { subcommand: step.subcommand(), code });
         };
+        if step == Step::Create {
+            return self.start_created(ci, connection);
+        }
         if let Some(terminal) = &container.terminal {
             let copies =
                 terminal.try_clone().and_then(|out| Ok((Output::new(out, "stdout")?, terminal.try_clone()?)));
@@ -516,6 +523,24 @@ impl Server {
         }
         if let Some(code) = self.take_orphan(pid, since) {
             self.exited(ci, code);
+        }
+    }
+
+    /// If this fails, the host removes the container's cgroup, which kills the waiting process.
+    fn start_created(&mut self, ci: usize, connection: u64) {
+        let (container, step) = (&self.containers[ci], Step::Start);
+        let mut command = self.runc(&container.dir);
+        command.arg(step.subcommand()).arg(&container.id);
+        match command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
+            Ok(child) => {
+                self.containers[ci].phase =
+                    Phase::Starting { runc: child.id().cast_signed(), connection, step }
+            }
+            Err(error) => {
+                self.containers.remove(ci);
+                let error = Error::io(format_args!("start {}", self.runc))(error);
+                self.fail(connection, &error);
+            }
         }
     }
 

@@ -5,9 +5,10 @@ use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use orlop_shim::protocol::{NETNS, PID_FILE, SOCKET};
+use orlop_shim::protocol::{CREATE_AND_START, NETNS, PID_FILE, SOCKET};
 use orlop_shim::sysctl::file_for;
 
+use crate::container::Step;
 use crate::error::Error;
 use crate::server::Server;
 use crate::sys;
@@ -15,7 +16,9 @@ use crate::sys;
 /// Parses the arguments and forks. The child creates the namespaces and serves until it is shut down. The parent
 /// returns once the child is listening.
 pub(crate) fn run() -> Result<(), Error> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+    let mut args = std::env::args().skip(1).peekable();
+    let launch = if args.next_if_eq(CREATE_AND_START).is_some() { Step::Create } else { Step::Run };
+    let args: Vec<String> = args.collect();
     let [dir, runc, runc_root, namespaces, hostname, sysctls @ ..] = args.as_slice() else {
         return Err(Error::Usage);
     };
@@ -40,7 +43,7 @@ pub(crate) fn run() -> Result<(), Error> {
         Ok((signals, socket, pause)) => {
             let _ = result_pipe.write_all(b"ok");
             drop(result_pipe);
-            Server::new(runc.clone(), runc_root.clone(), pause, signals, socket).serve();
+            Server::new(runc.clone(), runc_root.clone(), launch, pause, signals, socket).serve();
             sys::exit_now(0)
         }
         Err(error) => {

@@ -4,20 +4,19 @@
 //! needed.
 #![forbid(unsafe_code)]
 
+mod authority;
 mod client;
 mod codec;
 mod endpoint;
 mod messages;
 mod once;
 mod server;
-mod single;
 mod socket;
 
 pub use client::Client;
 pub use endpoint::{Endpoint, EndpointError};
 pub use once::OneShotCall;
 pub use server::{Call, Reply, Requests, answer, serve};
-pub use single::serve_single;
 pub use socket::listen;
 pub use tonic::body::Body;
 pub use tonic::{Code, Status};

@@ -1,5 +1,6 @@
 //! The gRPC server.
 
+use crate::authority;
 use crate::codec::{Raw, decode};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
@@ -96,7 +97,7 @@ pub async fn answer(
         .await
 }
 
-pub(crate) type Handler = Arc<dyn Fn(Call) -> Result<Reply, Status> + Send + Sync>;
+type Handler = Arc<dyn Fn(Call) -> Result<Reply, Status> + Send + Sync>;
 
 /// Serves calls until the future is dropped, which also closes its connections.
 pub async fn serve(
@@ -104,10 +105,20 @@ pub async fn serve(
     handler: impl Fn(Call) -> Result<Reply, Status> + Send + Sync + 'static,
 ) {
     let handler: Handler = Arc::new(handler);
-    accept(listener, |stream| connection(stream, handler.clone())).await;
+    accept(listener, |stream| {
+        let ((from, back), (valid, to)) = (stream.into_split(), tokio::io::duplex(16 << 10));
+        let served = connection(tokio::io::join(valid, back), handler.clone());
+        async move {
+            tokio::select! {
+                () = served => {}
+                _ = authority::replace(from, to) => {}
+            }
+        }
+    })
+    .await;
 }
 
-pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
+async fn accept<F: Future<Output = ()> + Send + 'static>(
     listener: UnixListener,
     serve: impl Fn(UnixStream) -> F,
 ) {
@@ -122,10 +133,7 @@ pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-pub(crate) async fn connection(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    handler: Handler,
-) {
+async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, handler: Handler) {
     let service = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
         let (handler, method) =
             (handler.clone(), request.uri().path().rsplit('/').next().unwrap_or_default().to_owned());

@@ -1,5 +1,5 @@
 use crate::*;
-use futures::{FutureExt, stream};
+use futures::stream;
 use prost::Message;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -44,7 +44,7 @@ async fn a_socket_path_is_accepted_as_the_authority() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("s.sock");
     let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-    tokio::spawn(serve_single(listen(&socket).unwrap(), move |call| {
+    tokio::spawn(serve(listen(&socket).unwrap(), move |call| {
         tell.send(call.request::<Word>()?).unwrap();
         Ok(Reply::one(&()))
     }));
@@ -61,9 +61,7 @@ async fn a_socket_path_is_accepted_as_the_authority() {
 
 proptest::proptest! {
     #[test]
-    fn header_replacement_terminates_and_grows_input_by_at_most_a_third(bytes in proptest::collection::vec(0u8..2, 0..200)) {
-        let mut out = Vec::new();
-        single::replace_headers(&bytes[..], &mut out).now_or_never().unwrap().unwrap_err();
-        assert!(out.len() <= bytes.len() * 4 / 3);
+    fn an_authority_is_found_only_within_the_frame(bytes: Vec<u8>, flags: u8) {
+        assert!(authority::find(&bytes, flags).is_none_or(|value| bytes.get(value).is_some()));
     }
 }

@@ -6,6 +6,7 @@ mod predicates;
 mod preemption;
 
 use crate::allocations::cpus::exclusive;
+use crate::allocations::memory::pinned;
 use crate::api::NODES;
 use crate::config::NodeConfig;
 use crate::devices::Devices;
@@ -61,16 +62,25 @@ pub(crate) struct ResizeAdmitter {
     pub(crate) registry: Arc<Registry>,
     pub(crate) facts: Arc<NodeFacts>,
     pub(crate) has_static_cpu_policy: bool,
+    pub(crate) has_static_memory_policy: bool,
 }
 
 impl ResizeAdmitter {
     /// Checks the change of the pod `uid` from `current` to `desired`.
     pub(crate) fn admit(&self, uid: &str, desired: &Pod, current: &Pod) -> ResizeDecision {
         let own_cpus = |pod| all_containers(spec_of(pod)).map(move |c| exclusive(spec_of(pod), &c));
+        let own_memory = |pod| all_containers(spec_of(pod)).map(move |c| pinned(spec_of(pod), &c));
         if self.has_static_cpu_policy && own_cpus(desired).zip(own_cpus(current)).any(|(new, old)| new != old)
         {
             ResizeDecision::Infeasible(
                 "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"".to_owned(),
+            )
+        } else if self.has_static_memory_policy
+            && own_memory(desired).zip(own_memory(current)).any(|(new, old)| new != old)
+        {
+            ResizeDecision::Infeasible(
+                "Resize is infeasible for Guaranteed Pods alongside Memory Manager policy \"Static\""
+                    .to_owned(),
             )
         } else if grows(desired, current) {
             check_capacity(&self.registry, &self.facts.allocatable, uid, desired)
@@ -93,7 +103,7 @@ fn check_capacity(registry: &Registry, allocatable: &Resources, uid: &str, pod: 
         .collect();
     let others: Vec<&Pod> = others.iter().map(AsRef::as_ref).collect();
     let lacks = |others: &[&Pod]| {
-        predicates::shortages(spec_of(pod), host, others).into_iter().find(
+        predicates::shortages(pod, host, others).into_iter().find(
             |m| matches!(m, AdmissionFailure::InsufficientResource { resource, .. } if matches!(&**resource, "cpu" | "memory")),
         )
     };

@@ -1,25 +1,31 @@
-//! Exclusive resources of pods: user ID ranges, CPUs and devices.
+//! Exclusive resources of pods: user ID ranges, CPUs, pinned memory and devices.
 //!
 //! Each pod's allocation is a file in its directory, so it survives a restart of the agent and is removed with the pod.
 
 pub(crate) mod cpus;
+pub(crate) mod memory;
+pub(crate) mod numa;
+mod plan;
 
 use crate::config::NodeConfig;
 use crate::config::cpu_set::CpuSet;
 use crate::devices::{DeviceError, Devices};
-use crate::pod::model::Role;
-use crate::quantity::bytes_of;
+use crate::dra::references::spec_without_dra_resources;
+use crate::pod::handle::Failure;
 use crate::registry::Registry;
 use cpus::Topology;
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use memory::Amounts;
+use numa::NumaSet;
 use orlop_container::Runtime;
 use orlop_container::cri::{ContainerConfig, LinuxContainerResources, USERS};
+use parking_lot::{Mutex, MutexGuard};
+use plan::Planner;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::{Mutex, MutexGuard};
 
 const FILE: &str = "allocations.json";
 /// IDs for user namespaces. They lie above those of `/etc/subuid` and systemd's containers, and below systemd's foreign
@@ -37,17 +43,26 @@ struct PodAllocation {
 /// The allocation of one container. It is kept across restarts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct ContainerAllocation {
+pub(crate) struct ContainerAllocation {
     /// Whether the container runs before the main containers, and whether it runs alongside them. A sidecar does both.
     before: bool,
     beside: bool,
-    cpus: BTreeSet<u16>,
+    pub(crate) cpus: BTreeSet<u16>,
     /// Device IDs by resource name.
-    devices: BTreeMap<String, Vec<String>>,
+    pub(crate) devices: BTreeMap<String, Vec<String>>,
+    pub(crate) memory: Amounts,
+    pub(crate) memory_nodes: NumaSet,
 }
 
 fn all_allocations(allocations: &PodAllocations) -> impl Iterator<Item = &ContainerAllocation> {
     allocations.values().flat_map(|allocation| allocation.containers.values())
+}
+
+fn other_pods<'a>(allocations: &'a PodAllocations, uid: &str) -> impl Iterator<Item = &'a PodAllocation> {
+    allocations
+        .iter()
+        .filter(move |(other, pod)| *other != uid && !pod.containers.is_empty())
+        .map(|(_, pod)| pod)
 }
 
 fn taken_cpus(allocations: &PodAllocations) -> BTreeSet<u16> {
@@ -76,15 +91,29 @@ pub(crate) enum AllocationError {
     CpusUnavailable,
     #[error("all ID ranges for user namespaces are in use")]
     UserIdsExhausted,
+    #[error("Resources cannot be allocated with Topology locality")]
+    TopologyAffinity,
+    #[error("the memory manager found no set of NUMA nodes with enough free memory")]
+    MemoryUnavailable,
+}
+
+impl AllocationError {
+    /// Returns the pod's `status.reason` for an error that is not retried.
+    const fn rejection_reason(&self) -> Option<&'static str> {
+        match self {
+            Self::TopologyAffinity => Some("TopologyAffinityError"),
+            Self::MemoryUnavailable => Some("UnexpectedAdmissionError"),
+            _ => None,
+        }
+    }
 }
 
 /// Allocates and tracks the exclusive resources of all pods.
 pub(crate) struct Allocations {
     pods: PathBuf,
     allocations: Mutex<PodAllocations>,
-    topology: Option<Topology>,
+    planner: Planner,
     registry: Arc<Registry>,
-    devices: Arc<Devices>,
 }
 
 impl Allocations {
@@ -95,12 +124,21 @@ impl Allocations {
         };
         let allocations =
             fs::read_dir(&pods).into_iter().flatten().flatten().filter_map(allocation).collect();
-        Self { pods, allocations: Mutex::new(allocations), topology: Topology::of(config), registry, devices }
+        let sets =
+            if config.numa.is_enabled() { numa::subsets(&crate::config::numa::nodes()) } else { Vec::new() };
+        let planner = Planner {
+            numa: config.numa.clone(),
+            sets,
+            cpus: Topology::of(config),
+            memory: memory::allocatable(config),
+            devices,
+        };
+        Self { pods, allocations: Mutex::new(allocations), planner, registry }
     }
 
     /// Locks the allocations and drops those of finished pods.
-    async fn current(&self) -> MutexGuard<'_, PodAllocations> {
-        let mut allocations = self.allocations.lock().await;
+    fn current(&self) -> MutexGuard<'_, PodAllocations> {
+        let mut allocations = self.allocations.lock();
         allocations.retain(|uid, _| {
             self.registry
                 .get(uid)
@@ -122,86 +160,87 @@ impl Allocations {
         Ok(())
     }
 
-    /// Allocates CPUs and devices to a container that is about to start, and adds them to its configuration.
+    /// Returns what a container holds.
+    pub(crate) fn of_container(&self, uid: &str, name: &str) -> ContainerAllocation {
+        self.allocations.lock().get(uid).and_then(|pod| pod.containers.get(name)).cloned().unwrap_or_default()
+    }
+
+    /// Iterates over the CPUs that can be allocated exclusively.
+    pub(crate) fn allocatable_cpus(&self) -> impl Iterator<Item = u16> {
+        self.planner.cpus.iter().flat_map(Topology::allocatable).map(|(cpu, _)| cpu)
+    }
+
+    /// Returns the memory that can be pinned to each NUMA node.
+    pub(crate) const fn allocatable_memory(&self) -> &BTreeMap<u16, Amounts> {
+        &self.planner.memory
+    }
+
+    /// Adds its exclusive resources to the configuration of a container that is about to start. Fails the pod if a
+    /// NUMA policy rejects it.
     pub(crate) async fn apply_to_container(
         &self,
         uid: &str,
-        (pod, spec, role): (&PodSpec, &Container, Role),
+        pod: &Pod,
+        name: &str,
         config: &mut ContainerConfig,
     ) -> Result<(), AllocationError> {
-        let asked = |name: String| {
-            Some((
-                usize::try_from(bytes_of(spec.resources.as_ref()?.limits.as_ref(), &name)?)
-                    .ok()
-                    .filter(|n| *n > 0)?,
-                name,
-            ))
-        };
-        let wanted: Vec<(usize, String)> = self.devices.counts().into_keys().filter_map(asked).collect();
-        if wanted.is_empty() && self.topology.is_none() {
-            return Ok(());
-        }
-        let mut allocations = self.current().await;
-        let allocation = allocations.entry(uid.to_owned()).or_default();
-        let mut held = allocation.containers.get(&spec.name).cloned().unwrap_or_default();
-        (held.before, held.beside) = (role.is_init(), role != Role::Init);
-        // Containers that never run at the same time reuse resources, as the scheduler assumes.
-        allocation
-            .containers
-            .retain(|_, other| role == Role::Ephemeral || other.beside && (held.beside || other.before));
-        let mut allocation = allocation.clone();
-        for (count, resource) in wanted {
-            if held.devices.contains_key(&resource) {
-                continue;
+        if let Err(error) = self.allocate(uid, &spec_without_dra_resources(pod), name).await {
+            if let Some((reason, handle)) = error.rejection_reason().zip(self.registry.get(uid)) {
+                let message = error.to_string().into();
+                handle.fail(Failure { reason: reason.into(), message, disruption: None, grace: None });
             }
-            let plugin = self.devices.plugin(&resource)?;
-            let taken: BTreeSet<&String> = all_allocations(&allocations)
-                .filter_map(|held| held.devices.get(&resource))
-                .flatten()
-                .collect();
-            let free: Vec<String> = plugin.healthy.iter().filter(|id| !taken.contains(id)).cloned().collect();
-            if free.len() < count {
-                return Err(AllocationError::DevicesUnavailable {
-                    resource,
-                    requested: count,
-                    available: free.len(),
-                });
-            }
-            held.devices.insert(resource, plugin.choose(free, count).await?);
+            return Err(error);
         }
-        if let Some(topology) = &self.topology {
-            let taken = taken_cpus(&allocations);
-            if held.cpus.is_empty() {
-                held.cpus = topology
-                    .take(cpus::exclusive(pod, spec), &taken)
-                    .ok_or(AllocationError::CpusUnavailable)?;
-            }
-            config.resources.cpuset_cpus =
-                if held.cpus.is_empty() { topology.shared(&taken) } else { CpuSet(held.cpus.clone()) }
-                    .to_string();
+        let held = self.of_container(uid, name);
+        if let Some(topology) = &self.planner.cpus {
+            let cpus = if held.cpus.is_empty() {
+                topology.shared(&taken_cpus(&self.current()))
+            } else {
+                CpuSet(held.cpus)
+            };
+            config.resources.cpuset_cpus = cpus.to_string();
         }
-        if held.cpus.is_empty() && held.devices.is_empty() {
-            return Ok(());
+        if !self.planner.memory.is_empty() {
+            config.resources.cpuset_mems = CpuSet(held.memory_nodes).to_string();
         }
-        allocation.containers.insert(spec.name.clone(), held.clone());
-        self.save(&mut allocations, uid, allocation)?;
-        drop(allocations);
         for (resource, ids) in held.devices {
-            self.devices.plugin(&resource)?.apply_to_container(ids, config).await?;
+            self.planner.devices.plugin(&resource)?.apply_to_container(ids, config).await?;
         }
         Ok(())
     }
 
+    /// Allocates for all containers of a pod once the first of them needs something. With a NUMA policy, that happens
+    /// before any container runs.
+    ///
+    /// No lock is held while planning, because a device plugin can hang. An outdated plan is discarded.
+    async fn allocate(&self, uid: &str, pod: &PodSpec, starting: &str) -> Result<(), AllocationError> {
+        loop {
+            let own = self.allocations.lock().get(uid).cloned().unwrap_or_default();
+            let members = self.planner.members(pod, &own);
+            let is_due = |name: &str| name == starting || self.planner.numa.is_enabled();
+            if !members.iter().any(|member| member.needs_allocation() && is_due(&member.name)) {
+                return Ok(());
+            }
+            let others: Vec<_> = other_pods(&self.current(), uid).cloned().collect();
+            let planned = self.planner.plan(&members, own.clone(), &others).await;
+            let mut allocations = self.current();
+            if allocations.get(uid).is_none_or(|now| *now == own) && other_pods(&allocations, uid).eq(&others)
+            {
+                return self.save(&mut allocations, uid, planned?);
+            }
+        }
+    }
+
     /// Keeps containers without exclusive CPUs on the shared pool. Runs until it is dropped.
     pub(crate) async fn reconcile_shared_cpus(self: Arc<Self>, runtime: Arc<dyn Runtime>) {
-        let Some(topology) = &self.topology else { return };
+        let Some(topology) = &self.planner.cpus else { return };
         let mut applied: BTreeMap<Box<str>, String> = BTreeMap::new();
         loop {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             // List the containers before reading the allocations, so that every running container has its allocation.
             let pods: Vec<_> =
                 self.registry.all().iter().map(|pod| (pod.uid.clone(), pod.published().containers)).collect();
-            let allocations = self.current().await.clone();
+            let allocations = self.current().clone();
             let (pool, before) =
                 (topology.shared(&taken_cpus(&allocations)).to_string(), std::mem::take(&mut applied));
             for (uid, containers) in pods {
@@ -227,8 +266,8 @@ impl Allocations {
     }
 
     /// Returns the first host ID of a pod's user namespace, allocating a range if necessary.
-    pub(crate) async fn users(&self, uid: &str) -> Result<u32, AllocationError> {
-        let mut allocations = self.current().await;
+    pub(crate) fn users(&self, uid: &str) -> Result<u32, AllocationError> {
+        let mut allocations = self.current();
         let mut allocation = allocations.get(uid).cloned().unwrap_or_default();
         let taken: BTreeSet<u32> = allocations.values().filter_map(|allocation| allocation.users).collect();
         let free = USER_IDS.step_by(USERS as usize).find(|first| !taken.contains(first));

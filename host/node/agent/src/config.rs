@@ -4,15 +4,18 @@
 
 pub(crate) mod cpu_set;
 pub(crate) mod manifest_url;
+pub(crate) mod numa;
 pub(crate) mod shutdown;
 
 use crate::container::sysctls::SysctlAllowlist;
 use crate::eviction::thresholds::Eviction;
+use crate::huge_pages::HugePages;
 use crate::images::collect::ImageCollection;
 use crate::logs::rotate::LogRotation;
 use cpu_set::CpuSet;
 use k8s_openapi::api::core::v1::Taint;
 use manifest_url::ManifestUrl;
+use numa::Numa;
 use rustls::pki_types::CertificateDer;
 use shutdown::Shutdown;
 use std::collections::BTreeMap;
@@ -68,6 +71,10 @@ pub struct NodeConfig {
     /// Enables the static CPU policy, with the CPUs that are never allocated exclusively. If the set is empty, it is
     /// derived from `reserved_cpu_millis`.
     pub static_cpus: Option<CpuSet>,
+    /// The policies of the topology manager and the memory manager.
+    pub numa: Numa,
+    /// The huge pages that pods can request.
+    pub huge_pages: HugePages,
     /// The thresholds for node-pressure eviction.
     pub eviction: Eviction,
     /// The settings for graceful node shutdown.
@@ -157,6 +164,8 @@ impl NodeConfig {
             reserved_memory_bytes: 0,
             reserved_storage_bytes: 0,
             static_cpus: None,
+            numa: Numa::default(),
+            huge_pages: HugePages::default(),
             eviction: Eviction::default(),
             shutdown: Shutdown::default(),
             labels: BTreeMap::new(),

@@ -8,6 +8,7 @@ pub(crate) mod dns;
 pub(crate) mod env;
 pub(crate) mod fields;
 pub(crate) mod files;
+pub(crate) mod nvidia;
 pub(crate) mod sandbox;
 pub(crate) mod services;
 pub(crate) mod sysctls;

@@ -1,9 +1,14 @@
 //! The device plugin API (`v1beta1`): tracks the plugins' devices and prepares them for containers.
 
+use crate::container::nvidia;
+use crate::dra::health::Health;
+use crate::registry::Registry;
 use crate::rpc::RpcError;
 use futures::TryStreamExt;
 use orlop_apimachinery::ErrorChain;
+use orlop_container::cdi::ANNOTATION_PREFIX;
 use orlop_container::cri::{self, ContainerConfig};
+use orlop_container::nvidia::VISIBLE_DEVICES;
 use orlop_grpc::{Client, Reply, Status, describe};
 use parking_lot::Mutex;
 use prost::Message;
@@ -22,9 +27,11 @@ orlop_grpc::messages! {
     RegisterRequest { version: String = 1, endpoint: String = 2, resource_name: String = 3 }
     Options { pre_start_required: bool = 1, get_preferred_allocation_available: bool = 2 }
     DeviceList { devices: Vec<Device> = 1 }
-    Device { id: String = 1, health: String = 2 }
+    Device { id: String = 1, health: String = 2, topology: Option<TopologyInfo> = 3 }
+    TopologyInfo { nodes: Vec<NumaNode> = 1 }
+    NumaNode { id: i64 = 1 }
     /// Stands for every message that is a list of devices. `size` is the number of preferred devices to return.
-    Ids { ids: Vec<String> = 1, size: u64 = 3 }
+    Ids { ids: Vec<String> = 1, must_include: Vec<String> = 2, size: u64 = 3 }
     IdsOfContainers { containers: Vec<Ids> = 1 }
     AllocateResponse { containers: Vec<Grant> = 1 }
     Grant {
@@ -56,7 +63,8 @@ pub(crate) enum DeviceError {
 pub(crate) struct Plugin {
     client: Client,
     options: Options,
-    all: usize,
+    /// The NUMA nodes of each device. The set is empty if they are unknown.
+    pub(crate) all: BTreeMap<String, BTreeSet<u16>>,
     pub(crate) healthy: BTreeSet<String>,
 }
 
@@ -67,10 +75,12 @@ pub(crate) struct Devices {
     resources: Mutex<BTreeMap<String, Option<Arc<Plugin>>>>,
     watches: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
     pub(crate) changed: Notify,
+    /// Pods are notified when the health of a device may have changed.
+    registry: Arc<Registry>,
 }
 
 impl Devices {
-    pub(crate) fn load(root: &Path) -> Arc<Self> {
+    pub(crate) fn load(root: &Path, registry: Arc<Registry>) -> Arc<Self> {
         let file = root.join("devices.json");
         let known: Vec<String> = crate::state_file::read(&file).unwrap_or_default();
         Arc::new(Self {
@@ -78,7 +88,22 @@ impl Devices {
             resources: Mutex::new(known.into_iter().map(|name| (name, None)).collect()),
             watches: Mutex::default(),
             changed: Notify::new(),
+            registry,
         })
+    }
+
+    /// Has one plugin with healthy devices, each on a NUMA node.
+    #[cfg(test)]
+    pub(crate) fn for_tests(resource: &str, devices: &[(&str, u16)]) -> Arc<Self> {
+        let this = Self::load(Path::new("/nonexistent"), Arc::default());
+        let all: BTreeMap<_, _> =
+            devices.iter().map(|(id, node)| ((*id).to_owned(), [*node].into())).collect();
+        let healthy = all.keys().cloned().collect();
+        this.set(
+            resource,
+            Some(Plugin { client: Client::new(""), options: Options::default(), all, healthy }),
+        );
+        this
     }
 
     /// Returns the total and the healthy number of devices of each resource.
@@ -87,7 +112,7 @@ impl Devices {
             .lock()
             .iter()
             .map(|(name, plugin)| {
-                (name.clone(), plugin.as_ref().map_or([0, 0], |p| [p.all, p.healthy.len()]))
+                (name.clone(), plugin.as_ref().map_or([0, 0], |p| [p.all.len(), p.healthy.len()]))
             })
             .collect()
     }
@@ -99,6 +124,16 @@ impl Devices {
             .cloned()
             .flatten()
             .ok_or_else(|| DeviceError::NotRunning { resource: resource.to_owned() })
+    }
+
+    /// Returns the health of a device, and a message.
+    pub(crate) fn health(&self, resource: &str, id: &str) -> (Health, Option<String>) {
+        match self.plugin(resource) {
+            Err(_) => (Health::Unknown, None),
+            Ok(plugin) if plugin.healthy.contains(id) => (Health::Healthy, None),
+            Ok(plugin) if plugin.all.contains_key(id) => (Health::Unhealthy, None),
+            Ok(_) => (Health::Unhealthy, Some("the device plugin no longer lists it".to_owned())),
+        }
     }
 
     pub(crate) fn register(self: &Arc<Self>, resource: String, client: Client) -> Result<(), DeviceError> {
@@ -133,6 +168,7 @@ impl Devices {
     fn set(&self, resource: &str, plugin: Option<Plugin>) {
         self.resources.lock().insert(resource.to_owned(), plugin.map(Arc::new));
         self.changed.notify_one();
+        self.registry.devices_changed();
     }
 
     async fn watch(&self, resource: &str, client: &Client) -> Result<(), Status> {
@@ -141,7 +177,7 @@ impl Devices {
         let mut lists = client.watch("/v1beta1.DevicePlugin/ListAndWatch", &()).await?;
         while let Some(DeviceList { devices }) = lists.try_next().await? {
             let (all, healthy) = (
-                devices.len(),
+                devices.iter().map(|d| (d.id.clone(), d.numa_nodes())).collect(),
                 devices.into_iter().filter(|d| d.health == "Healthy").map(|d| d.id).collect(),
             );
             self.set(
@@ -179,7 +215,7 @@ impl Devices {
         };
         match orlop_grpc::listen(&own) {
             Ok(listener) => {
-                cancel.run_until_cancelled(orlop_grpc::serve_single(listener, register)).await;
+                cancel.run_until_cancelled(orlop_grpc::serve(listener, register)).await;
             }
             Err(error) => {
                 tracing::warn!(%error, socket = %own.display(), "device plugins cannot register; choose another --kubelet-dir")
@@ -187,6 +223,12 @@ impl Devices {
         }
         cancel.cancelled().await;
         self.watches.lock().clear();
+    }
+}
+
+impl Device {
+    fn numa_nodes(&self) -> BTreeSet<u16> {
+        self.topology.iter().flat_map(|info| &info.nodes).filter_map(|node| node.id.try_into().ok()).collect()
     }
 }
 
@@ -200,17 +242,25 @@ impl Plugin {
         response.map_err(|status| DeviceError::Call { method, status: status.into() })
     }
 
-    /// Picks `count` of the free devices, starting with those that the plugin prefers.
+    /// Picks `count` of the free devices, starting with `required` and then with those that the plugin prefers.
     pub(crate) async fn choose(
         &self,
         mut free: Vec<String>,
+        required: &[String],
         count: usize,
     ) -> Result<Vec<String>, DeviceError> {
         if self.options.get_preferred_allocation_available && free.len() > count {
-            let request = IdsOfContainers { containers: vec![Ids { ids: free.clone(), size: count as u64 }] };
+            let request = IdsOfContainers {
+                containers: vec![Ids {
+                    ids: free.clone(),
+                    must_include: required.to_vec(),
+                    size: count as u64,
+                }],
+            };
             let IdsOfContainers { containers } = self.call("GetPreferredAllocation", &request).await?;
             free.sort_by_key(|id| !containers.iter().any(|preferred| preferred.ids.contains(id)));
         }
+        free.sort_by_key(|id| !required.contains(id));
         free.truncate(count);
         Ok(free)
     }
@@ -221,10 +271,18 @@ impl Plugin {
         ids: Vec<String>,
         config: &mut ContainerConfig,
     ) -> Result<(), DeviceError> {
-        let ids = Ids { ids, size: 0 };
+        let ids = Ids { ids, ..Ids::default() };
         let AllocateResponse { mut containers } =
             self.call("Allocate", &IdsOfContainers { containers: vec![ids.clone()] }).await?;
-        let grant = containers.pop().ok_or(DeviceError::EmptyAllocation)?;
+        let mut grant = containers.pop().ok_or(DeviceError::EmptyAllocation)?;
+        let mut cdi_devices: Vec<String> = grant.cdi_devices.into_iter().map(|device| device.name).collect();
+        // As devices, they are also checked against what the runtime supports.
+        for (_, names) in grant.annotations.extract_if(.., |key, _| key.starts_with(ANNOTATION_PREFIX)) {
+            cdi_devices.extend(names.split(',').map(str::to_owned));
+        }
+        if let Some(gpus) = grant.envs.remove(VISIBLE_DEVICES) {
+            nvidia::allocate(&gpus, !cdi_devices.is_empty(), config);
+        }
         // The pod's own variables come later, so they win.
         config.envs.splice(0..0, grant.envs.into_iter().map(|(key, value)| cri::KeyValue { key, value }));
         config.mounts.extend(grant.mounts.into_iter().map(|m| cri::Mount {
@@ -239,7 +297,11 @@ impl Plugin {
             permissions: d.permissions,
         }));
         config.annotations.extend(grant.annotations);
-        config.cdi_devices.extend(grant.cdi_devices.into_iter().map(|device| device.name));
+        for name in cdi_devices {
+            if !config.cdi_devices.contains(&name) {
+                config.cdi_devices.push(name);
+            }
+        }
         if self.options.pre_start_required { self.call("PreStartContainer", &ids).await } else { Ok(()) }
     }
 }

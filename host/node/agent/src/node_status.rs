@@ -34,6 +34,7 @@ pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources 
         config,
         capacity.cpu_millis - config.reserved_cpu_millis,
         capacity.memory
+            - config.huge_pages.total()
             - config.reserved_memory_bytes
             - config.eviction.hard_threshold(Signal::Memory, capacity.memory),
         (capacity.ephemeral_storage
@@ -44,14 +45,14 @@ pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources 
 }
 
 fn resources(config: &NodeConfig, cpu: i64, memory: i64, storage: i64) -> Resources {
-    BTreeMap::from([
+    let mut all = BTreeMap::from([
         ("cpu".to_owned(), from_millis(cpu.max(0))),
         ("memory".to_owned(), from_bytes(memory.max(0))),
         ("ephemeral-storage".to_owned(), Quantity(storage.to_string())),
-        ("hugepages-2Mi".to_owned(), Quantity("0".to_owned())),
-        ("hugepages-1Gi".to_owned(), Quantity("0".to_owned())),
         ("pods".to_owned(), Quantity(config.max_pods.to_string())),
-    ])
+    ]);
+    all.extend(config.huge_pages.resources().map(|(name, bytes)| (name, from_bytes(bytes))));
+    all
 }
 
 /// The inputs of the node's status.

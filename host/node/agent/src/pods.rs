@@ -10,6 +10,7 @@ use crate::admission::{Admitter, Rejection};
 use crate::api::{PODS, delete_pod};
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
+use crate::dra::Dra;
 use crate::health::Health;
 use crate::pod::actions::containers::Containers;
 use crate::pod::backoff;
@@ -76,6 +77,7 @@ pub(crate) struct Pods {
     pub(crate) client: Arc<dyn ApiClient>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) containers: Arc<Containers>,
+    pub(crate) dra: Arc<Dra>,
     pub(crate) admitter: Admitter,
     pub(crate) health: Arc<Health>,
     /// Passed on to each new worker.
@@ -314,7 +316,8 @@ impl Pods {
         if self.state.done.contains_key(&uid) || (is_static && waits) {
             return;
         }
-        let known = self.state.recovered.get(&uid).is_some_and(|f| !f.runtime_state.is_empty());
+        let known = self.state.recovered.get(&uid).is_some_and(|f| !f.runtime_state.is_empty())
+            || !self.dra.checkpoint.of_pod(&uid).is_empty();
         let refusal =
             if known { Ok(()) } else { self.admitter.admit(&update, is_static, self.state.is_offline).await };
         let refusal = match refusal {
@@ -449,6 +452,7 @@ impl Pods {
         for key in self.static_keys() {
             self.reconcile(&key).await;
         }
+        self.recover_claim_holders();
         for (uid, found) in std::mem::take(&mut self.state.recovered) {
             tracing::info!(namespace = found.namespace, name = found.name, %uid, "terminating an orphaned pod");
             let names: HashSet<&String> =
@@ -473,6 +477,19 @@ impl Pods {
             self.spawn(&uid, false, update, found.runtime_state, None).gone();
         }
         self.sweep_directories().await;
+    }
+
+    /// Treats a deleted pod of which only prepared claims remain as an orphan, whose worker unprepares them.
+    fn recover_claim_holders(&mut self) {
+        for claim in self.dra.checkpoint.all() {
+            for (uid, name) in &claim.pods {
+                let exists = self.cache.get(&claim.namespace, name).is_some_and(|pod| pod.uid() == uid);
+                if !exists && self.registry.get(uid).is_none() {
+                    let found = self.state.recovered.entry(uid.as_str().into()).or_default();
+                    (found.namespace, found.name) = (claim.namespace.clone(), name.clone());
+                }
+            }
+        }
     }
 
     /// Removes the pod directories that a crash has left behind.
@@ -523,6 +540,7 @@ fn parse(object: &Object) -> Option<(Arc<Pod>, ApiObject)> {
         }
     };
     let status = pod.status.take().unwrap_or_default();
+    pod.status = crate::dra::references::in_status(&status);
     pod.metadata.managed_fields = None;
     let side =
         ApiObject { uid: object.uid().to_owned(), resource_version: object.meta().resource_version, status };

@@ -151,7 +151,8 @@ pub(crate) fn request_of(spec: &PodSpec, name: &str) -> i64 {
             amount(own.and_then(|r| r.requests.as_ref())).or(amount(own.and_then(|r| r.limits.as_ref())));
         given.unwrap_or(0)
     };
-    together(spec, of).saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
+    let own = spec.resources.as_ref().and_then(|r| amount(r.requests.as_ref()).or(amount(r.limits.as_ref())));
+    own.unwrap_or_else(|| together(spec, of)).saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
 }
 
 /// Returns the aggregate limit of the containers for a resource other than CPU and memory.

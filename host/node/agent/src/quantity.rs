@@ -34,7 +34,11 @@ pub(crate) fn from_millis(millis: i64) -> Quantity {
 
 /// Formats bytes in Ki, as the kubelet reports memory, or as a plain number if they are not a multiple of 1024.
 pub(crate) fn from_bytes(bytes: i64) -> Quantity {
-    if bytes % 1024 == 0 { Quantity(format!("{}Ki", bytes / 1024)) } else { Quantity(bytes.to_string()) }
+    if bytes != 0 && bytes % 1024 == 0 {
+        Quantity(format!("{}Ki", bytes / 1024))
+    } else {
+        Quantity(bytes.to_string())
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
-//! Registers the CSI drivers and device plugins that place a socket in `plugins_registry`.
+//! Registers the CSI drivers, DRA drivers and device plugins that place a socket in `plugins_registry`.
 
 use crate::csi::Csi;
 use crate::csi::error::CsiError;
 use crate::devices::{DeviceError, Devices};
+use crate::dra::drivers::{self, Drivers};
 use crate::registry::Registry;
 use crate::rpc::RpcError;
 use orlop_apimachinery::ErrorChain;
@@ -36,12 +37,19 @@ enum RegistrationError {
     Device(#[from] DeviceError),
 }
 
+/// A driver that is deregistered when its socket disappears.
+enum Driver {
+    Csi(String, Client),
+    Dra { _registration: drivers::Registration },
+}
+
 /// Registers the plugins whose sockets appear in a directory.
 #[derive(Clone)]
 pub(crate) struct PluginWatcher {
     pub(crate) directory: PathBuf,
     pub(crate) csi: Arc<Csi>,
     pub(crate) devices: Arc<Devices>,
+    pub(crate) dra: Arc<Drivers>,
     /// Pods retry their mounts when a CSI driver registers.
     pub(crate) registry: Arc<Registry>,
 }
@@ -84,7 +92,7 @@ impl PluginWatcher {
             std::future::pending().await
         };
         tokio::select! { () = gone => {} () = tries => {} }
-        if let Some((name, client)) = driver
+        if let Some(Driver::Csi(name, client)) = driver
             && let Err(error) = self.csi.deregister(&name, &client).await
         {
             tracing::warn!(driver = name, error = %ErrorChain(&error), "cannot remove a stopped CSI driver from the CSINode");
@@ -92,11 +100,7 @@ impl PluginWatcher {
         socket
     }
 
-    async fn register(
-        &self,
-        socket: &Path,
-        driver: &mut Option<(String, Client)>,
-    ) -> Result<(), RegistrationError> {
+    async fn register(&self, socket: &Path, driver: &mut Option<Driver>) -> Result<(), RegistrationError> {
         let registrar = Client::new(socket);
         let info = registrar.call("/pluginregistration.Registration/GetInfo", &(), TIMEOUT).await;
         let PluginInfo { kind, name, endpoint, supported_versions } = info.map_err(RpcError::from)?;
@@ -104,16 +108,22 @@ impl PluginWatcher {
         let supports = |version| {
             supported_versions.iter().any(|known| known.trim_start_matches('v').starts_with(version))
         };
-        let done = match kind.as_str() {
-            "CSIPlugin" if supports("1.") => {
+        let dra_service =
+            drivers::SERVICES.into_iter().find(|ours| supported_versions.iter().any(|v| v == ours));
+        let done = match (kind.as_str(), dra_service) {
+            ("DRAPlugin", Some(service)) => {
+                *driver = Some(Driver::Dra { _registration: self.dra.register(name, service, client) });
+                Ok(())
+            }
+            ("CSIPlugin", _) if supports("1.") => {
                 // This failure is not reported to the registrar, which would exit. The API server may only be
                 // unreachable for now.
                 self.csi.register(&name, client.clone()).await?;
-                *driver = Some((name, client));
+                *driver = Some(Driver::Csi(name, client));
                 self.registry.all().iter().for_each(|pod| pod.sources_changed());
                 Ok(())
             }
-            "DevicePlugin" if supports("1beta1") => {
+            ("DevicePlugin", _) if supports("1beta1") => {
                 self.devices.register(name, client).map_err(RegistrationError::from)
             }
             _ => Err(RegistrationError::Unsupported { kind, versions: supported_versions }),

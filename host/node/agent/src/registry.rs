@@ -31,6 +31,10 @@ impl Registry {
         self.handles.lock().values().cloned().collect()
     }
 
+    pub(crate) fn devices_changed(&self) {
+        self.all().iter().for_each(|pod| pod.devices_changed());
+    }
+
     /// Adds a pod with one running container and no worker.
     #[cfg(test)]
     pub(crate) fn put_for_tests(

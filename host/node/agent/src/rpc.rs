@@ -1,4 +1,4 @@
-//! The error of a gRPC call to a CSI driver or device plugin.
+//! The error of a gRPC call to a CSI driver, DRA driver or device plugin.
 
 use orlop_grpc::{Status, describe};
 

@@ -3,6 +3,7 @@
 mod admission;
 mod api_unavailable;
 mod debug;
+mod dra;
 mod pods;
 mod resize;
 mod restart_all;

@@ -32,10 +32,24 @@ const NODE_HEADINGS: Headings = &[
     ("Authentication", &["token-auth-file", "authentication-*", "oidc-*", "requestheader-*"]),
     ("Authorization", &["authorization-*"]),
     ("Audit logging", &["audit-*"]),
-    ("Container runtime", &["runtime*", "registry-mirror", "insecure-registry", "allowed-unsafe-sysctls"]),
+    (
+        "Container runtime",
+        &["runtime*", "cdi-spec-dirs", "registry-mirror", "insecure-registry", "allowed-unsafe-sysctls"],
+    ),
     ("Static pods", &["manifest*"]),
     ("Container logs and images", &["container-log-*", "image-gc-*", "minimum-image-ttl-duration"]),
-    ("Resources", &["max-pods", "pod-max-pids", "system-reserved", "cpu-manager-policy", "reserved-cpus"]),
+    (
+        "Resources",
+        &[
+            "max-pods",
+            "pod-max-pids",
+            "system-reserved",
+            "cpu-manager-policy",
+            "memory-manager-policy",
+            "topology-manager-*",
+            "reserved-*",
+        ],
+    ),
     ("Eviction and shutdown", &["eviction-*", "shutdown-*"]),
     ("Logging and tracing", &["log", "tracing-*"]),
 ];

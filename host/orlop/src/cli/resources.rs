@@ -3,7 +3,10 @@
 use super::duration::duration;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::quantity::Quantity;
-use orlop_node::{CpuSet, Eviction, NodeConfig, Shutdown, Signal, Threshold};
+use orlop_node::{
+    CpuSet, Eviction, HugePages, NodeConfig, Numa, Shutdown, Signal, Threshold, TopologyPolicy, TopologyScope,
+};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The flags for resources and eviction.
@@ -25,6 +28,19 @@ pub(crate) struct ResourceArgs {
     /// CPUs reserved for the host, such as `0-1` [default: the first CPU with the `static` policy]
     #[arg(long, value_name = "LIST")]
     reserved_cpus: Option<CpuSet>,
+    /// Memory manager policy; `Static` pins the memory and huge pages of Guaranteed pods to NUMA nodes
+    #[arg(long, value_name = "POLICY", default_value = "None", value_parser = ["None", "Static"])]
+    memory_manager_policy: String,
+    /// Memory reserved for the host on each NUMA node with the `Static` policy, such as `0:memory=1Gi;1:memory=100Mi`
+    #[arg(long, value_name = "NODE:memory=AMOUNT", value_delimiter = ';', value_parser = numa_reservation)]
+    reserved_memory: Vec<(u16, i64)>,
+    /// How strictly exclusive CPUs, pinned memory and the devices of device plugins are aligned on NUMA nodes
+    #[arg(long, value_name = "POLICY", default_value = "none",
+          value_parser = ["none", "best-effort", "restricted", "single-numa-node"])]
+    topology_manager_policy: String,
+    /// Whether --topology-manager-policy aligns each container separately or a whole pod
+    #[arg(long, value_name = "SCOPE", default_value = "container", value_parser = ["container", "pod"])]
+    topology_manager_scope: String,
     /// Comma-separated thresholds below which pods are evicted immediately
     #[arg(long, value_name = "SIGNAL<AMOUNT", value_delimiter = ',', default_value = Eviction::HARD)]
     eviction_hard: Vec<Threshold>,
@@ -65,6 +81,13 @@ fn reservation(text: &str) -> Result<Reservation> {
         Some(("ephemeral-storage", amount)) => Reservation::StorageBytes(amount.value()),
         _ => bail!("expected a value such as cpu=500m, memory=1Gi or ephemeral-storage=5Gi"),
     })
+}
+
+fn numa_reservation(text: &str) -> Result<(u16, i64)> {
+    match text.split_once(':').map(|(node, amount)| (node.trim().parse(), reservation(amount))) {
+        Some((Ok(node), Ok(Reservation::MemoryBytes(bytes)))) => Ok((node, bytes)),
+        _ => bail!("expected a NUMA node and its memory, such as 0:memory=1Gi"),
+    }
 }
 
 fn grace(text: &str) -> Result<(Signal, Duration)> {
@@ -133,6 +156,27 @@ impl ResourceArgs {
             "--shutdown-grace-period-critical-pods must not be longer than --shutdown-grace-period"
         );
         config.shutdown = Shutdown::new(total, critical);
-        Ok(())
+        config.huge_pages = HugePages::of_host();
+        config.numa = self.numa()?;
+        Ok(config.numa.validate(config)?)
+    }
+
+    fn numa(&self) -> Result<Numa> {
+        let is_static = self.memory_manager_policy == "Static";
+        let reserved: BTreeMap<u16, i64> = self.reserved_memory.iter().copied().collect();
+        ensure!(
+            is_static || reserved.is_empty(),
+            "--reserved-memory requires --memory-manager-policy Static"
+        );
+        ensure!(reserved.len() == self.reserved_memory.len(), "--reserved-memory names a NUMA node twice");
+        let policy = match self.topology_manager_policy.as_str() {
+            "best-effort" => TopologyPolicy::BestEffort,
+            "restricted" => TopologyPolicy::Restricted,
+            "single-numa-node" => TopologyPolicy::SingleNumaNode,
+            _ => TopologyPolicy::None,
+        };
+        let scope =
+            if self.topology_manager_scope == "pod" { TopologyScope::Pod } else { TopologyScope::Container };
+        Ok(Numa { policy, scope, static_memory: is_static.then_some(reserved) })
     }
 }

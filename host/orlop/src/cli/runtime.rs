@@ -27,6 +27,10 @@ pub(crate) struct RuntimeArgs {
     /// repeated
     #[arg(long, value_name = "NAME=BINARY", value_parser = handler)]
     pub(crate) runtime_handler: Vec<(String, PathBuf)>,
+    /// Comma-separated directories of CDI specifications, of which later ones take precedence; runc only [default:
+    /// /etc/cdi,/var/run/cdi]
+    #[arg(long, value_name = "DIR", value_delimiter = ',')]
+    pub(crate) cdi_spec_dirs: Vec<PathBuf>,
     /// Mirror to try first for a registry, or for all registries with `*`; runc only, may be repeated
     #[arg(long, value_name = "REGISTRY=URL")]
     pub(crate) registry_mirror: Vec<Mirror>,

@@ -48,6 +48,10 @@ impl SelectedRuntime {
             "{driver} sets the CNI directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
         );
         ensure!(
+            args.cdi_spec_dirs.is_empty(),
+            "{driver} sets the CDI directories in its own configuration: remove --cdi-spec-dirs"
+        );
+        ensure!(
             args.runtime_handler.is_empty()
                 && args.registry_mirror.is_empty()
                 && args.insecure_registry.is_empty(),
@@ -107,7 +111,7 @@ impl SelectedRuntime {
         } else {
             Arc::new(bridge)
         };
-        let config = RuncConfig {
+        let mut config = RuncConfig {
             network: Some(network),
             registries: Registries {
                 insecure: args.insecure_registry,
@@ -119,6 +123,9 @@ impl SelectedRuntime {
             cancel: tasks.cancel.clone(),
             ..RuncConfig::new(layout.containers(), layout.run(), shim)
         };
+        if !args.cdi_spec_dirs.is_empty() {
+            config.cdi_spec_dirs = args.cdi_spec_dirs;
+        }
         Ok(Arc::new(containers(config, &layout.image_socket()).await?))
     }
 }

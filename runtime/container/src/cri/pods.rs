@@ -335,6 +335,9 @@ pub struct ContainerConfig {
     pub devices: Vec<Device>,
     /// Devices by their names in the Container Device Interface.
     pub cdi_devices: Vec<String>,
+    /// How `NVIDIA_VISIBLE_DEVICES` is treated. Not part of CRI, and needed only to create the container.
+    #[serde(skip)]
+    pub gpu_access: crate::nvidia::GpuAccess,
     /// Labels that list filters can match.
     pub labels: BTreeMap<String, String>,
     /// Opaque to the runtime.
@@ -435,6 +438,9 @@ pub struct LinuxContainerResources {
     /// The maximum number of processes; negative means unlimited. Not part of CRI: the kubelet sets it on the pod's
     /// cgroup.
     pub pids_limit: i64,
+    /// Bytes of huge pages, by page size as the kernel writes it (`2MB`). Here, zero is a limit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub hugepage_limits: BTreeMap<String, u64>,
     /// Raw v2 files, written last. Rejected on v1.
     pub unified: BTreeMap<String, String>,
 }

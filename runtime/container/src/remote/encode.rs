@@ -54,6 +54,11 @@ pub(super) fn resources(r: LinuxContainerResources) -> wire::Resources {
         cpuset_cpus: r.cpuset_cpus,
         cpuset_mems: r.cpuset_mems,
         unified: r.unified,
+        hugepage_limits: r
+            .hugepage_limits
+            .into_iter()
+            .map(|(page_size, limit)| wire::HugepageLimit { page_size, limit })
+            .collect(),
     }
 }
 

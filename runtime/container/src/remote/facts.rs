@@ -1,6 +1,7 @@
 //! Detects a runtime's version and features. Older versions of containerd reveal most features only through their
 //! configuration.
 
+use super::devices::DeviceSupport;
 use super::{QUERY_TIMEOUT, error, path_of, wire};
 use crate::cri::{
     ContainerConfig, Result, RuntimeError, RuntimeFeatures, SupplementalGroupsPolicy, VersionResponse,
@@ -17,6 +18,7 @@ pub(super) struct Facts {
     pub(super) cni_programs: PathBuf,
     pub(super) cni_networks: PathBuf,
     pub(super) sandbox_image: String,
+    pub(super) devices: DeviceSupport,
     ignores_selinux: bool,
 }
 
@@ -74,6 +76,7 @@ impl Facts {
             cni_programs: text("/cni/binDirs/0").or(text("/cni/binDir")).unwrap_or("/opt/cni/bin").into(),
             cni_networks: text("/cni/confDir").unwrap_or("/etc/cni/net.d").into(),
             sandbox_image: text("/sandboxImage").unwrap_or_default().to_owned(),
+            devices: DeviceSupport::new(&runtime_name, runtime_version.trim_start_matches('v'), &config),
             ignores_selinux: config["enableSelinux"] == false && crate::kernel::has_selinux(),
             version: VersionResponse {
                 version,
@@ -95,7 +98,6 @@ impl Facts {
         let wanted = [
             ("an image as a volume", mounts().any(|m| m.image.is_some()), since([2, 1], [1, 31])),
             ("subPath in an image", mounts().any(|m| !m.image_sub_path.is_empty()), since([2, 2], [1, 33])),
-            ("a CDI device", !config.cdi_devices.is_empty(), since([2, 0], [1, 28])),
             (
                 "recursiveReadOnly",
                 mounts().any(|m| m.recursive_read_only),

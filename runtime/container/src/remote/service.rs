@@ -53,6 +53,8 @@ impl RemoteRuntime {
     fn encode_sandbox(&self, config: &PodSandboxConfig) -> wire::PodSandboxConfig {
         let mut config = config.clone();
         let (labels, mut annotations) = (self.owned(take(&mut config.labels)), take(&mut config.annotations));
+        // A runtime can be configured to copy these to the containers, where they would request devices.
+        annotations.retain(|name, _| !name.contains(crate::cdi::ANNOTATION_PREFIX));
         annotations.insert(CONFIG.to_owned(), serde_json::to_string(&config).unwrap_or_default());
         let cgroup = self.cgroups.path(&config.cgroup_parent);
         encode::sandbox(PodSandboxConfig { labels, annotations, ..config }, cgroup)
@@ -180,6 +182,7 @@ impl Runtime for RemoteRuntime {
             )));
         }
         self.facts.check(&config)?;
+        self.pass_devices(&pod.runtime_handler, &mut config).await?;
         config.resources.unified.extend(self.cgroups.container_defaults(&pod.cgroup_parent));
         if let Some(directory) = pod.log_directory.join(&config.log_path).parent() {
             create(directory).await?;

@@ -46,8 +46,9 @@ orlop_grpc::messages! {
     Resources {
         cpu_period: u64 = 1, cpu_quota: i64 = 2, cpu_shares: u64 = 3, memory_limit_in_bytes: i64 = 4,
         oom_score_adj: i32 = 5, cpuset_cpus: String = 6, cpuset_mems: String = 7, unified: Map = 9,
-        memory_swap_limit_in_bytes: i64 = 10,
+        memory_swap_limit_in_bytes: i64 = 10, hugepage_limits: Vec<HugepageLimit> = 8,
     }
+    HugepageLimit { page_size: String = 1, limit: u64 = 2 }
     PodSandboxStatusResponse { status: Option<PodSandboxStatus> = 1 }
     PodSandboxStatus {
         id: String = 1, metadata: Option<PodSandboxMetadata> = 2, state: i32 = 3, created_at: i64 = 4,

@@ -64,9 +64,6 @@ fn prepare(
     id: &str,
     mut config: ContainerConfig,
 ) -> Result<Arc<Container>, RuntimeError> {
-    if !config.cdi_devices.is_empty() {
-        return Err(RuntimeError::Unimplemented("a device that its plugin identifies only by a CDI name"));
-    }
     let (image, lease) = inner.store.acquire(&config.image.image)?;
     let directory = inner.directories.container(id);
     let rootfs = directory.join("rootfs");
@@ -122,6 +119,8 @@ fn prepare(
             .map_err(|e| RuntimeError::io(format!("create {}", parent.display()), e))?;
     }
     let mut spec = spec(inner, pod, &config, &image.config, &user, &rootfs, &cgroup)?;
+    let has_nvidia_runtime = inner.is_nvidia_runtime(&pod.config.runtime_handler);
+    super::devices::inject(&inner.config.cdi_spec_dirs, has_nvidia_runtime, &config, &mut spec)?;
     let declared =
         declared_volumes::create(&directory, &rootfs, image.config.volumes.keys(), &config.mounts, users)?;
     if let Some(mounts) = spec["mounts"].as_array_mut() {
@@ -423,7 +422,13 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
     let _ = shim::call(&run, &Request::Forget { id: id.to_owned() }, &[]).await;
     let on_thread = inner.clone();
     let doomed = record.clone();
-    blocking(move || clear(&on_thread, &doomed.id, &doomed.cgroup)).await?;
+    let handler =
+        inner.sandbox(&record.sandbox_id).map(|pod| pod.record.lock().config.runtime_handler.clone());
+    blocking(move || {
+        on_thread.delete_with_handler(&handler.unwrap_or_default(), &doomed.id);
+        clear(&on_thread, &doomed.id, &doomed.cgroup)
+    })
+    .await?;
     inner.writable.lock().remove(id);
     inner.store.touch(&record.image_id);
     inner.publish(&record.sandbox_id, id, ContainerEventType::Deleted);

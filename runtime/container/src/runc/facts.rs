@@ -54,7 +54,7 @@ fn is_new_enough(version: &str) -> bool {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= MIN_RUNC_VERSION
 }
 
-fn in_path(name: &str) -> Option<PathBuf> {
+pub(super) fn in_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // A service's PATH often lacks the sbin directories.
     let extra = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/bin"].map(PathBuf::from);
@@ -91,6 +91,7 @@ pub(crate) fn host_facts(cgroups: &Cgroups, pod: &str) -> HostFacts {
     let score = fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
     HostFacts {
         cgroups: cgroups.version(),
+        limits_huge_pages: cgroups.limits_huge_pages(),
         limits_swap: cgroups.limits_swap(pod),
         capabilities: u64::from_str_radix(hex, 16).unwrap_or(0),
         oom_score_adj: score.trim().parse().unwrap_or(0),

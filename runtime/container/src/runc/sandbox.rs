@@ -202,6 +202,7 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
         shim: &inner.config.shim,
         directory: &directory,
         runc: &runc,
+        is_plain_runc: inner.is_plain_runc(&config.runtime_handler),
         runc_root: &inner.directories.runc_root(),
         namespaces: &namespaces(config),
         hostname: &config.hostname,

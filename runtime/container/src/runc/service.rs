@@ -86,9 +86,8 @@ impl Runtime for RuncRuntime {
             reason: if ready.is_ok() { String::new() } else { "NetworkPluginNotReady".to_owned() },
             message: ready.err().map(|error| ErrorChain(&error).to_string()).unwrap_or_default(),
         };
-        let others = self.inner.config.handlers.keys().filter(|name| *name != "runc").cloned();
         let features = RuntimeFeatures {
-            handlers: others.chain(["runc".to_owned()]).collect(),
+            handlers: self.inner.handler_names(),
             // Linux 6.3 added ID-mapped mounts of tmpfs, which holds service account tokens.
             user_namespaces: crate::kernel::version() >= (6, 3),
             recursive_read_only_mounts: crate::kernel::version() >= (5, 12),

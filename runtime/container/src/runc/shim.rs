@@ -30,6 +30,7 @@ pub(crate) struct Launch<'a> {
     pub(crate) shim: &'a Path,
     pub(crate) directory: &'a Path,
     pub(crate) runc: &'a Path,
+    pub(crate) is_plain_runc: bool,
     pub(crate) runc_root: &'a Path,
     pub(crate) namespaces: &'a [String],
     pub(crate) hostname: &'a str,
@@ -42,6 +43,7 @@ pub(crate) struct Launch<'a> {
 /// `Unavailable` if the binary is missing, or `ShimStart` if the shim fails.
 pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
     let output = Command::new(l.shim)
+        .args((!l.is_plain_runc).then_some(orlop_shim::protocol::CREATE_AND_START))
         .arg(l.directory)
         .arg(l.runc)
         .arg(l.runc_root)

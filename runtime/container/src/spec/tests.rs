@@ -7,6 +7,7 @@ fn host() -> HostFacts {
         cgroups: Version::V1,
         capabilities: 0x1ff_feff_ffff,
         oom_score_adj: 0,
+        limits_huge_pages: true,
         limits_swap: true,
         kernel: (6, 1),
     }

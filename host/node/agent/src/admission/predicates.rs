@@ -2,6 +2,7 @@
 //!
 //! Source: `pkg/kubelet/lifecycle/predicate.go` and the scheduler plugins that it calls.
 
+use crate::dra::references::spec_without_dra_resources;
 use crate::pod::model::spec_of;
 use crate::qos::{request_of, requests_of};
 use crate::quantity::{Resources, bytes_of, cpu_millis};
@@ -66,7 +67,7 @@ pub(super) fn admission_failures(
     others: &[&Pod],
 ) -> Vec<AdmissionFailure> {
     let spec = spec_of(pod);
-    let mut found = shortages(spec, host, others);
+    let mut found = shortages(pod, host, others);
     let mut fails = |name, why| found.push(AdmissionFailure::Predicate { name, why });
     if host.node.is_some_and(|node| !matches_node(spec, host.name, node)) {
         fails("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
@@ -90,7 +91,9 @@ pub(super) fn admission_failures(
 }
 
 /// Returns the insufficient resources.
-pub(super) fn shortages(spec: &PodSpec, host: Host<'_>, others: &[&Pod]) -> Vec<AdmissionFailure> {
+pub(super) fn shortages(pod: &Pod, host: Host<'_>, others: &[&Pod]) -> Vec<AdmissionFailure> {
+    let spec = &*spec_without_dra_resources(pod);
+    let others: Vec<_> = others.iter().map(|other| spec_without_dra_resources(other)).collect();
     let given = host.node.and_then(|n| n.status.as_ref()?.allocatable.as_ref());
     let capacity = |name: &str| match name {
         "cpu" => cpu_millis(Some(host.allocatable)),
@@ -106,7 +109,7 @@ pub(super) fn shortages(spec: &PodSpec, host: Host<'_>, others: &[&Pod]) -> Vec<
             None => 0,
         };
         let requested = request(spec, name);
-        let used = others.iter().fold(0_i64, |sum, other| sum.saturating_add(request(spec_of(other), name)));
+        let used = others.iter().fold(0_i64, |sum, other| sum.saturating_add(request(other, name)));
         (requested > 0 && used.saturating_add(requested) > capacity).then(|| {
             AdmissionFailure::InsufficientResource { resource: name.into(), requested, used, capacity }
         })
@@ -117,7 +120,8 @@ pub(super) fn shortages(spec: &PodSpec, host: Host<'_>, others: &[&Pod]) -> Vec<
 fn resource_names(spec: &PodSpec) -> impl Iterator<Item = &str> {
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let requests = containers.filter_map(|c| c.resources.as_ref()?.requests.as_ref());
-    requests.chain(&spec.overhead).flatten().map(|(name, _)| name.as_str())
+    let own = spec.resources.iter().flat_map(|resources| &resources.limits);
+    requests.chain(&spec.overhead).chain(own).flatten().map(|(name, _)| name.as_str())
 }
 
 /// Checks `spec.nodeSelector` and the required node affinity.

@@ -17,8 +17,8 @@ pub(crate) fn exclusive(pod: &PodSpec, container: &Container) -> usize {
 
 pub(super) struct Topology {
     /// The NUMA node and core of each CPU.
-    places: BTreeMap<u16, (u16, u16)>,
-    reserved: BTreeSet<u16>,
+    pub(super) places: BTreeMap<u16, (u16, u16)>,
+    pub(super) reserved: BTreeSet<u16>,
 }
 
 impl Topology {
@@ -46,6 +46,19 @@ impl Topology {
     /// Returns the shared pool, on which all other containers run.
     pub(super) fn shared(&self, taken: &BTreeSet<u16>) -> CpuSet {
         CpuSet(self.places.keys().filter(|cpu| !taken.contains(cpu)).copied().collect())
+    }
+
+    /// Iterates over the CPUs that can be allocated exclusively, each with its NUMA node.
+    pub(super) fn allocatable(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.places
+            .iter()
+            .filter(|(cpu, _)| !self.reserved.contains(cpu))
+            .map(|(cpu, (node, _))| (*cpu, *node))
+    }
+
+    /// Like [`Self::take`], from the given CPUs only.
+    pub(super) fn take_from(&self, count: usize, candidates: &[u16]) -> Option<BTreeSet<u16>> {
+        self.take(count, &self.places.keys().filter(|cpu| !candidates.contains(cpu)).copied().collect())
     }
 
     /// Picks `count` free CPUs from as few NUMA nodes and cores as possible, preferring the fullest ones that suffice.

@@ -91,6 +91,7 @@ pub(crate) fn container_config(
         mounts: inputs.mounts,
         devices: Vec::new(),
         cdi_devices: Vec::new(),
+        gpu_access: orlop_container::nvidia::GpuAccess::Denied,
         labels: labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
         annotations: annotations.map(|(k, v)| (k.to_owned(), v)).into(),
         log_path: log_path(&spec.name, inputs.attempt),

@@ -112,6 +112,7 @@ pub(crate) fn config(
         labels,
         cgroup_parent: qos::cgroup_parent(&node.cgroup_root, pod, uid),
         resources: LinuxContainerResources {
+            hugepage_limits: node.huge_pages.pod_limits(spec),
             pids_limit: node.pod_max_pids.unwrap_or(0),
             ..pod_resources(spec)
         },

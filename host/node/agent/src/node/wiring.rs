@@ -9,7 +9,11 @@ use crate::api::{NODES, PODS};
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::csi::Csi;
+use crate::device_health::DeviceHealth;
 use crate::devices::Devices;
+use crate::dra::Dra;
+use crate::dra::drivers::Drivers;
+use crate::dra::slices::SliceWiper;
 use crate::events::Recorder;
 use crate::eviction::{EvictionCounts, Evictor};
 use crate::health::Health;
@@ -25,6 +29,7 @@ use crate::pod::actions::sandboxes::Sandboxes;
 use crate::pod::actions::start::ContainerStarter;
 use crate::pod::probe::Prober;
 use crate::pod::worker::WorkerDeps;
+use crate::pod_resources::PodResourcesServer;
 use crate::pods::runtime_events::RuntimeWatcher;
 use crate::pods::{Pods, Queue, SyncState};
 use crate::qos_cgroups::QosCgroups;
@@ -124,7 +129,10 @@ pub(super) async fn start(
         objects: objects.clone(),
         recorder: recorder.clone(),
     });
-    let devices = Devices::load(&config.root_dir);
+    let devices = Devices::load(&config.root_dir, registry.clone());
+    let drivers = Drivers::new(registry.clone());
+    let boot_id = host_facts::system_info("", "").boot_id;
+    let dra = Arc::new(Dra::load(&config.root_dir, boot_id, client.clone(), drivers.clone()));
     let allocations = Arc::new(Allocations::load(config, registry.clone(), devices.clone()));
 
     // Pod workers, and the loop that starts them.
@@ -153,6 +161,7 @@ pub(super) async fn start(
         },
         images: images.clone(),
         volumes: volumes.clone(),
+        dra: dra.clone(),
         allocations: allocations.clone(),
         containers: containers.clone(),
         starts,
@@ -162,6 +171,12 @@ pub(super) async fn start(
         client: client.clone(),
         recorder: recorder.clone(),
         volumes,
+        dra: dra.clone(),
+        device_health: DeviceHealth {
+            dra: dra.clone(),
+            devices: devices.clone(),
+            allocations: allocations.clone(),
+        },
         images,
         sandboxes,
         starter,
@@ -171,6 +186,7 @@ pub(super) async fn start(
             registry: registry.clone(),
             facts: facts.clone(),
             has_static_cpu_policy: config.static_cpus.is_some(),
+            has_static_memory_policy: config.numa.static_memory.is_some(),
         },
         volume_sync_period: config.sync_period,
     });
@@ -188,6 +204,7 @@ pub(super) async fn start(
         client: client.clone(),
         runtime: runtime.clone(),
         containers,
+        dra: dra.clone(),
         admitter,
         health: health.clone(),
         worker_deps,
@@ -249,6 +266,7 @@ pub(super) async fn start(
         directory: config.kubelet_dir.join("plugins_registry"),
         csi: csi.clone(),
         devices: devices.clone(),
+        dra: drivers.clone(),
         registry: registry.clone(),
     };
     let qos_cgroups = QosCgroups {
@@ -259,11 +277,26 @@ pub(super) async fn start(
     };
     let shutdown = ShutdownManager { shutdown: config.shutdown.clone(), registry: registry.clone() };
     let manifests = UrlPoller { config: config.clone(), recorder: recorder.clone() };
+    let slices = SliceWiper {
+        node_name: config.node_name.clone(),
+        client: client.clone(),
+        drivers,
+        recorder: recorder.clone(),
+    };
+    let pod_resources = PodResourcesServer {
+        registry: registry.clone(),
+        allocations: allocations.clone(),
+        devices: devices.clone(),
+        dra,
+    };
+    let pod_resources = pod_resources.serve(config.kubelet_dir.join("pod-resources/kubelet.sock"));
     let cpusets = allocations.reconcile_shared_cpus(runtime.clone());
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
         tokio::join!(
             evictor.run(),
             plugins.run(),
+            slices.run(),
+            pod_resources,
             shutdown.run(),
             csi.retry_releases(),
             cpusets,

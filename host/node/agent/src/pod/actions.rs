@@ -10,6 +10,7 @@ pub(crate) mod start;
 use super::lifecycle::HookError;
 use super::model::Instance;
 use super::probe::{ProbeKind, ProbeResult};
+use crate::dra::error::DraError;
 use crate::images::ImageFailure;
 use crate::volumes::error::VolumeError;
 use crate::volumes::mounted::Mounted;
@@ -26,6 +27,8 @@ use std::sync::Arc;
 pub(crate) enum Outcome {
     Volumes(Result<Mounted, VolumeError>),
     Refreshed(Result<Mounted, VolumeError>),
+    ClaimsPrepared(Result<(), DraError>),
+    ClaimsUnprepared(Result<(), DraError>),
     Unmounted(std::io::Result<()>),
     Sandbox { attempt: u32, result: Result<PodSandboxStatus, SandboxError> },
     SandboxStopped(Result<(), RuntimeError>),

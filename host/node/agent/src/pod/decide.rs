@@ -5,8 +5,8 @@
 //!
 //! Source: `computePodActions` in `pkg/kubelet/kuberuntime`.
 
+use super::model::{Claims, Stop, Volumes, spec_hash};
 use super::model::{ContainerModel, FailedProbe, Image, Op, PodModel, Removal, Role, SandboxOp, State};
-use super::model::{Stop, Volumes, spec_hash};
 use super::restart_all;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
@@ -18,6 +18,7 @@ mod tests;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     MountVolumes,
+    PrepareClaims,
     CreateSandbox {
         attempt: u32,
     },
@@ -43,6 +44,7 @@ pub(crate) enum Action {
         id: Box<str>,
     },
     UnmountVolumes,
+    UnprepareClaims,
     /// All containers have finished, so the pod terminates.
     Finish,
     /// `activeDeadlineSeconds` passed: the pod fails.
@@ -165,6 +167,11 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
         }
         return;
     }
+    match m.claims {
+        Claims::Unprepared { .. } | Claims::Prepared => plan.push(Action::UnprepareClaims),
+        Claims::UnprepareFailed { retry_at } if plan.due(retry_at, now) => plan.push(Action::UnprepareClaims),
+        _ => {}
+    }
     match m.volumes {
         Volumes::Gone => {}
         Volumes::Leaving => return,
@@ -179,7 +186,11 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
             return;
         }
     }
-    if stop.removes() && m.removal == Removal::Open && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now)) {
+    if stop.removes()
+        && m.claims.are_released()
+        && m.removal == Removal::Open
+        && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now))
+    {
         plan.push(Action::Forget);
     }
 }
@@ -216,6 +227,11 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
         Volumes::Failed { retry_at } if plan.due(retry_at, now) => plan.push(Action::MountVolumes),
         _ => {}
     }
+    if let Claims::Unprepared { retry_at } = m.claims
+        && plan.due(retry_at, now)
+    {
+        plan.push(Action::PrepareClaims);
+    }
     let sandbox_ready = match &m.sandbox {
         Some(s) if s.ready => m.sandbox_op.is_none(),
         Some(s) => {
@@ -239,7 +255,7 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     if superseded_runs {
         return;
     }
-    let ready = sandbox_ready && m.volumes == Volumes::Ready;
+    let ready = sandbox_ready && m.volumes == Volumes::Ready && m.claims.are_ready();
     restart_unhealthy(m, now, plan);
     let (to_start, _) = next_to_start(m);
     // A container's postStart hook must finish before the next container starts.
@@ -284,7 +300,12 @@ fn rebuild_sandbox(m: &PodModel, stopped: bool, now: Timestamp, plan: &mut Plan)
 }
 
 fn create_sandbox(m: &PodModel, attempt: u32, now: Timestamp, plan: &mut Plan) {
-    if m.sandbox_op.is_none() && wants_sandbox(m) && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now)) {
+    // Drivers of network devices act when the sandbox is created.
+    if m.sandbox_op.is_none()
+        && wants_sandbox(m)
+        && m.claims.are_ready()
+        && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now))
+    {
         plan.push(Action::CreateSandbox { attempt });
     }
 }

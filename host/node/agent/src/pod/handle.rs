@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 /// A new version of a pod from its source.
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
-    /// The pod without its status.
+    /// The pod without its status, except for the names of its ResourceClaims.
     pub(crate) pod: Arc<Pod>,
     /// The API object that carries the status: the pod itself, or a static pod's mirror.
     pub(crate) api: Option<ApiObject>,
@@ -56,6 +56,7 @@ pub(super) struct Inbox {
     pub(super) containers: BTreeSet<Box<str>>,
     pub(super) sandboxes: BTreeSet<Box<str>>,
     pub(super) sources: bool,
+    pub(super) devices: bool,
     pub(super) failure: Option<Failure>,
 }
 
@@ -171,6 +172,11 @@ impl Handle {
     /// A ConfigMap or Secret of the pod changed.
     pub(crate) fn sources_changed(&self) {
         self.post(|inbox| inbox.sources = true);
+    }
+
+    /// A DRA driver connected or disconnected, or the health of a device changed.
+    pub(crate) fn devices_changed(&self) {
+        self.post(|inbox| inbox.devices = true);
     }
 
     /// The node rejects or evicts the pod.

@@ -283,6 +283,34 @@ pub(crate) enum Volumes {
     Gone,
 }
 
+/// State of the pod's ResourceClaims.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claims {
+    /// The pod has none.
+    Absent,
+    /// At least one may not be prepared yet.
+    Unprepared {
+        retry_at: Timestamp,
+    },
+    /// Being prepared or unprepared.
+    Busy,
+    Prepared,
+    UnprepareFailed {
+        retry_at: Timestamp,
+    },
+    Released,
+}
+
+impl Claims {
+    pub(crate) const fn are_ready(self) -> bool {
+        matches!(self, Self::Absent | Self::Prepared)
+    }
+
+    pub(crate) const fn are_released(self) -> bool {
+        matches!(self, Self::Absent | Self::Released)
+    }
+}
+
 /// The pod's newest sandbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sandbox {
@@ -349,6 +377,7 @@ pub(crate) struct PodModel {
     /// The specs of the ephemeral containers, which come last in `containers`.
     pub(crate) ephemeral: Vec<Container>,
     pub(crate) volumes: Volumes,
+    pub(crate) claims: Claims,
     pub(crate) sandbox: Option<Sandbox>,
     pub(crate) sandbox_op: Option<SandboxOp>,
     pub(crate) sandbox_retry_at: Option<Timestamp>,
@@ -393,6 +422,7 @@ impl PodModel {
             containers,
             ephemeral: Vec::new(),
             volumes: Volumes::Unset,
+            claims: Claims::Absent,
             sandbox: None,
             sandbox_op: None,
             sandbox_retry_at: None,

@@ -17,6 +17,8 @@ use super::probe::{self, ProbeKind, ProbeResult, ProbeState, Prober};
 use super::publish::status_patch;
 use super::status::{HostFacts, crash_loop_message, phase, pod_status};
 use crate::admission::ResizeAdmitter;
+use crate::device_health::{self, DeviceHealth};
+use crate::dra::Dra;
 use crate::events::{Recorder, Severity};
 use crate::images::ImagePuller;
 use crate::node_facts::NodeFacts;
@@ -35,6 +37,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 mod apply;
+mod claims;
 mod metrics;
 mod outcome;
 mod recovery;
@@ -58,6 +61,8 @@ pub(crate) struct WorkerDeps {
     pub(crate) client: Arc<dyn ApiClient>,
     pub(crate) recorder: Recorder,
     pub(crate) volumes: Arc<VolumeSet>,
+    pub(crate) dra: Arc<Dra>,
+    pub(crate) device_health: DeviceHealth,
     pub(crate) images: Arc<ImagePuller>,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) starter: ContainerStarter,
@@ -87,6 +92,7 @@ pub(crate) struct Worker {
     refreshing: bool,
     deletion_grace: Option<i64>,
     volume_tries: u32,
+    claim_failures: u32,
     starting: Starting,
     syncs: Syncs,
     start_permits: Arc<Semaphore>,
@@ -118,6 +124,7 @@ impl Worker {
             refreshing: false,
             deletion_grace: None,
             volume_tries: 0,
+            claim_failures: 0,
             starting,
             syncs: Syncs::new(!ran),
             start_permits: Arc::new(Semaphore::new(MAX_PARALLEL_STARTS)),
@@ -243,6 +250,9 @@ impl Worker {
                 Outcome::SandboxSeen { id, result }
             }));
         }
+        if inbox.devices {
+            self.retry_claims(now);
+        }
         if inbox.sources {
             self.sources_changed(now);
         }
@@ -283,6 +293,7 @@ impl Worker {
         let pod = self.admit_resize(update.pod.clone(), now);
         let old = std::mem::replace(&mut self.model.pod, pod);
         self.model.take_ephemeral();
+        self.track_claims();
         for at in 0..self.model.containers.len() {
             if image_changed(&self.model, at, &old)
                 && let Some(c) = self.model.containers.get_mut(at)
@@ -391,6 +402,13 @@ impl Worker {
         // The API server set the QoS class at creation, and it is immutable.
         let class = known.and_then(|s| s.qos_class.clone()).filter(|class| !class.is_empty());
         status.qos_class = class.or(status.qos_class);
+        self.deps.device_health.add_to(
+            &self.model.pod,
+            &self.model.uid,
+            &mut status,
+            self.last_status.as_deref().or(known),
+        );
+        self.withhold_terminal_phase(&mut status, known);
         status
     }
 
@@ -413,6 +431,10 @@ impl Worker {
     fn publish(&mut self, now: Timestamp) -> Option<Timestamp> {
         let status = Arc::new(self.compute(now));
         self.starting.observe_status(&status);
+        let previous = self.last_status.as_deref().or(self.api.as_ref().map(|api| &api.status));
+        for message in device_health::new_failures(previous, &status) {
+            self.warn("DeviceUnhealthy", &message);
+        }
         self.update_snapshot(status.clone());
         let is_urgent = is_urgent(&status) || self.model.stop.is_some();
         self.last_status = Some(status.clone());

@@ -1,4 +1,4 @@
-//! tmpfs mounts, which keep secrets off the disk and back an `emptyDir` with `medium: Memory`.
+//! tmpfs and hugetlbfs mounts, which keep secrets off the disk and back an `emptyDir` in memory.
 
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
@@ -37,6 +37,17 @@ pub(crate) fn mount_at(directory: &Path, size: i64) -> io::Result<()> {
         // Kernels before 6.4.
         Err(Errno::EINVAL) => once(&options)?,
         other => other?,
+    }
+    Ok(())
+}
+
+/// Mounts a hugetlbfs. Idempotent.
+pub(super) fn mount_huge_pages(directory: &Path, page_size: i64) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    if !is_mounted(directory)? {
+        let _stable = super::teardown::MOUNTS.read();
+        let options = format!("mode=0777,pagesize={page_size}");
+        mount(Some("nodev"), directory, Some("hugetlbfs"), MsFlags::empty(), Some(&*options))?;
     }
     Ok(())
 }

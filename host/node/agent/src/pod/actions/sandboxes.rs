@@ -3,7 +3,7 @@
 use crate::allocations::{AllocationError, Allocations};
 use crate::config::NodeConfig;
 use crate::container::files::HostnameTooLong;
-use crate::container::{dns, sandbox};
+use crate::container::{dns, nvidia, sandbox};
 use crate::events::{Recorder, Severity};
 use crate::pod::model::spec_of;
 use crate::{api, logs, state_file};
@@ -64,7 +64,7 @@ impl Sandboxes {
         config.log_directory = logs::layout::publish(&self.config, &config.log_directory);
         config.runtime_handler = self.runtime_handler(pod, uid).await?;
         if spec_of(pod).host_users == Some(false) {
-            config.security_context.namespace_options.users = Some(self.allocations.users(uid).await?);
+            config.security_context.namespace_options.users = Some(self.allocations.users(uid)?);
         }
         let id = self.runtime.run_pod_sandbox(config).await?;
         Ok(self.runtime.pod_sandbox_status(&id).await?)
@@ -72,6 +72,10 @@ impl Sandboxes {
 
     /// Returns the handler of the pod's RuntimeClass. It is saved on disk, so later sandboxes need no API server.
     async fn runtime_handler(&self, pod: &Pod, uid: &str) -> Result<String, SandboxError> {
+        if nvidia::wants_runtime(pod, &self.config.kubelet_dir) {
+            let mut handlers = self.runtime.status().await?.features.handlers.into_iter();
+            return Ok(handlers.find(|name| name == orlop_container::nvidia::HANDLER).unwrap_or_default());
+        }
         let Some(class) = spec_of(pod).runtime_class_name.as_deref().filter(|name| !name.is_empty()) else {
             return Ok(String::new());
         };

@@ -5,7 +5,8 @@ use super::environment::EnvironmentResolver;
 use crate::allocations::Allocations;
 use crate::config::NodeConfig;
 use crate::container::config::{Inputs, container_config, message_file, message_path, verify_non_root};
-use crate::container::{admit, files};
+use crate::container::{admit, files, nvidia};
+use crate::dra::Dra;
 use crate::events::{Recorder, Severity};
 use crate::images::{self, ImagePuller};
 use crate::node_facts::NodeFacts;
@@ -88,6 +89,7 @@ pub(crate) struct ContainerStarter {
     pub(crate) environment: EnvironmentResolver,
     pub(crate) images: Arc<ImagePuller>,
     pub(crate) volumes: Arc<VolumeSet>,
+    pub(crate) dra: Arc<Dra>,
     pub(crate) allocations: Arc<Allocations>,
     pub(crate) containers: Arc<Containers>,
     /// Limits how many sandboxes and containers the node creates at a time.
@@ -164,10 +166,25 @@ impl ContainerStarter {
             config.annotations.insert(crate::pod::restart_all::EPOCH.to_owned(), inputs.epoch.to_string());
         }
         config.devices = inputs.mounted.devices(spec).map_err(StartError::config)?;
+        config.cdi_devices = self.dra.cdi_devices(pod, uid, spec).map_err(StartError::config)?;
         self.allocations
-            .apply_to_container(uid, (spec_of(pod), spec, inputs.role), &mut config)
+            .apply_to_container(uid, pod, &spec.name, &mut config)
             .await
             .map_err(StartError::config)?;
+        config.resources.hugepage_limits = self.config.huge_pages.container_limits(spec_of(pod), spec);
+        if nvidia::restrict(pod, spec, &self.config.kubelet_dir, &mut config)
+            && self.facts.runtime_name == "runc"
+        {
+            let about = Some((inputs.role, spec.name.as_str()));
+            self.recorder.pod_event(
+                pod,
+                uid,
+                about,
+                Severity::Warning,
+                "GPUNotRequested",
+                nvidia::NOT_REQUESTED,
+            );
+        }
         if let Some(target) = &inputs.target {
             let missing = || StartError::config(ConfigError::TargetNotRunning { name: target.name.clone() });
             let id = target.id.as_ref().ok_or_else(missing)?;

@@ -278,6 +278,7 @@ impl World {
         let count = plan.actions.len();
         for action in plan.actions {
             match action {
+                Action::PrepareClaims | Action::UnprepareClaims => unreachable!("the pod has no claims"),
                 Action::MountVolumes => {
                     self.m.volumes = Volumes::Busy;
                     self.pending.push(Pending::Mount);

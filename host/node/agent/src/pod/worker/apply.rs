@@ -8,7 +8,7 @@ use crate::pod::actions::Outcome;
 use crate::pod::actions::containers::KillInputs;
 use crate::pod::actions::start::{StartInputs, TargetContainer};
 use crate::pod::decide::{Action, KillReason};
-use crate::pod::model::{Image, Op, Removal, SandboxOp, State, StopKind, Volumes};
+use crate::pod::model::{Claims, Image, Op, Removal, SandboxOp, State, StopKind, Volumes};
 use jiff::Timestamp;
 
 impl Worker {
@@ -22,6 +22,17 @@ impl Worker {
                 self.measure("Mount volumes", None, async move {
                     Outcome::Volumes(deps.volumes.mount(&pod, &uid, &facts).await)
                 });
+            }
+            Action::PrepareClaims => {
+                self.model.claims = Claims::Busy;
+                self.ops.push(Box::pin(async move {
+                    Outcome::ClaimsPrepared(deps.dra.prepare(&pod, &uid).await)
+                }));
+            }
+            Action::UnprepareClaims => {
+                self.model.claims = Claims::Busy;
+                self.ops
+                    .push(Box::pin(async move { Outcome::ClaimsUnprepared(deps.dra.unprepare(&uid).await) }));
             }
             Action::CreateSandbox { attempt } => {
                 self.model.sandbox_op = Some(SandboxOp::Creating);

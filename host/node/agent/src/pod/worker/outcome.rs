@@ -9,6 +9,8 @@ impl Worker {
     pub(super) fn take_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         match outcome {
             Outcome::Volumes(result) => self.volumes_done(result, now),
+            Outcome::ClaimsPrepared(result) => self.claims_prepared(result, now),
+            Outcome::ClaimsUnprepared(result) => self.claims_unprepared(result, now),
             Outcome::Refreshed(result) => {
                 self.refreshing = false;
                 self.plan_refresh(now);
@@ -148,7 +150,7 @@ impl Worker {
         }
     }
 
-    fn warn(&self, reason: &'static str, message: &str) {
+    pub(super) fn warn(&self, reason: &'static str, message: &str) {
         self.deps.recorder.pod_event(
             &self.model.pod,
             &self.model.uid,
