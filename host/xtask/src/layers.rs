@@ -12,7 +12,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/yaml",
     ],
     &["host/api/batch", "host/api/cel", "host/lib/grpc", "host/lib/record", "host/lib/spdy"],
-    &["host/trust/pki"],
+    &["host/api/devices", "host/trust/pki"],
     &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
     &["host/api/cacher"],
     &["host/api/auth"],
@@ -29,6 +29,7 @@ const LAYERS: &[&[&str]] = &[
         "host/node/network",
         "host/node/network-policy",
         "host/node/proxy",
+        "host/ops/device-report",
         "host/storage/encryption",
         "host/storage/raft",
         "host/trust/join",
@@ -60,6 +61,8 @@ const GROUPS: &[(&str, &[&str])] = &[
 
 /// Pure types and rules, which every group and every plugin may use.
 const MACHINERY: &str = "host/api/machinery";
+/// The pure rules of device allocation, which plugins may use too.
+const DEVICES: &str = "host/api/devices";
 
 /// Reports a crate of `host/` that has no layer, because its dependencies could not be checked.
 pub(crate) fn unlisted(directory: &str) -> Option<String> {
@@ -72,7 +75,7 @@ pub(crate) fn violation(from: &str, to: &str) -> Option<String> {
     if to == MACHINERY {
         return None;
     }
-    if from.starts_with("plugins/") && layer(to).is_some() && !to.starts_with("host/lib/") {
+    if from.starts_with("plugins/") && layer(to).is_some() && !to.starts_with("host/lib/") && to != DEVICES {
         return Some(format!("{from}: a plugin may not depend on {to}"));
     }
     if layer(to)? >= layer(from)? {

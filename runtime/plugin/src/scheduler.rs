@@ -9,6 +9,7 @@
 
 mod calls;
 mod check;
+mod devices;
 mod placing;
 mod rebalancing;
 mod world;

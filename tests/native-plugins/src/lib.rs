@@ -26,7 +26,7 @@ macro_rules! builtin {
     };
 }
 
-fn builtins() -> [(&'static str, Make); 22] {
+fn builtins() -> [(&'static str, Make); 23] {
     [
         builtin!("scheduling-gates", orlop_plugin_scheduling_gates::SchedulingGates),
         builtin!("priority-sort", orlop_plugin_priority_sort::PrioritySort),
@@ -51,6 +51,7 @@ fn builtins() -> [(&'static str, Make); 22] {
         builtin!("image-locality", orlop_plugin_image_locality::ImageLocality),
         builtin!("default-binder", orlop_plugin_default_binder::DefaultBinder),
         builtin!("node-declared-features", orlop_plugin_node_declared_features::NodeDeclaredFeatures),
+        builtin!("gpu-packing", orlop_plugin_gpu_packing::GpuPacking),
         builtin!("node-load", orlop_plugin_node_load::NodeLoad),
         builtin!("rebalancer", orlop_plugin_rebalancer::Rebalancer),
     ]
@@ -249,6 +250,23 @@ impl SchedulerPlugin for Native {
 
     fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
         Ok(self.plugin.sort_key(&json(pod)))
+    }
+
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        Ok(serde_json::to_vec(&self.plugin.offer_devices(&json(pod), slot)).unwrap_or_default())
+    }
+
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        Ok(self.plugin.score_devices(
+            &json(pod),
+            slot,
+            &serde_json::from_slice::<Vec<_>>(offer).unwrap_or_default(),
+        ))
+    }
+
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        self.plugin.prefer_devices(&json(pod), order.to_vec());
+        Ok(())
     }
 
     fn reserve(&mut self, p: &Placement) -> Result<(), PluginError> {

@@ -45,6 +45,7 @@ const PARTS: &[Part] = &[
             "export orlop:scheduler/placing@2.0.0",
             "export orlop:scheduler/preemption@2.0.0",
             "export orlop:scheduler/rebalancing@2.0.0",
+            "export orlop:scheduler/devices@2.0.0",
         ],
     },
 ];

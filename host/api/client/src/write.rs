@@ -44,6 +44,9 @@ pub struct Write {
     /// For a patch: whether the body is a JSON patch rather than a merge patch.
     #[serde(default)]
     pub json_patch: bool,
+    /// For a patch: whether the body is a strategic merge patch.
+    #[serde(default)]
+    pub strategic_merge: bool,
     /// For a delete: the grace period.
     #[serde(default)]
     pub grace_period_seconds: Option<i64>,
@@ -169,7 +172,8 @@ impl Write {
             }
             Op::Patch => {
                 let patch = Bytes::from(self.conditional().to_string());
-                client.patch(at, PatchType::Merge, patch, &options).await.map(Some)
+                let kind = if self.strategic_merge { PatchType::StrategicMerge } else { PatchType::Merge };
+                client.patch(at, kind, patch, &options).await.map(Some)
             }
             Op::Delete => client.delete(at, &self.deletion()).await.map(|()| None),
             Op::DeleteCollection | Op::Event => Err(Status::bad_request(format!(

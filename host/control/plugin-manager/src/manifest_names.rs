@@ -14,7 +14,7 @@ use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
 use orlop_plugin::{Manifest, did_you_mean};
 
 /// Fields of pods that the host computes, as `wit/scheduler` lists them.
-const COMPUTED: [&str; 9] = [
+const COMPUTED: [&str; 11] = [
     "requests",
     "nonZeroRequests",
     "hostPorts",
@@ -24,6 +24,8 @@ const COMPUTED: [&str; 9] = [
     "priority",
     "requestedClaims",
     "resourceClaims",
+    "extendedResourceClaim",
+    "claimant",
 ];
 
 /// Verbs that some resource of Kubernetes has.

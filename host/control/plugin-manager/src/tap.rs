@@ -166,6 +166,21 @@ impl SchedulerPlugin for Tap {
         self.note(answer, || Call::SortKey { pod: text(pod) }, record::numbers)
     }
 
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        let answer = self.inner.offer_devices(pod, slot);
+        self.note(answer, || Call::OfferDevices { pod: text(pod), slot }, |offer| text(&offer).into())
+    }
+
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let answer = self.inner.score_devices(pod, slot, offer);
+        self.note(answer, || Call::ScoreDevices { pod: text(pod), slot, offer: text(offer) }, record::numbers)
+    }
+
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        let answer = self.inner.prefer_devices(pod, order);
+        self.note(answer, || Call::PreferDevices { pod: text(pod), order: order.to_vec() }, |()| Value::Null)
+    }
+
     fn reserve(&mut self, placement: &Placement) -> Result<(), PluginError> {
         let answer = self.inner.reserve(placement);
         self.note(answer, || Call::Reserve { placement: placement.into() }, |()| Value::Null)

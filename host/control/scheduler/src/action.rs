@@ -79,6 +79,14 @@ pub enum Action {
         /// The node.
         node: Arc<str>,
     },
+    /// Removes an unbound pod's reservation from a ResourceClaim, and deallocates the claim if it has no other. Later writes
+    /// for the pod wait for this.
+    ReleaseClaim {
+        /// The pod.
+        pod: PodRef,
+        /// The claim's name.
+        claim: Arc<str>,
+    },
     /// Clears `status.nominatedNodeName`.
     Withdraw {
         /// The pod.

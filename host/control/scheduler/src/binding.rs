@@ -33,8 +33,7 @@ const CONCURRENT_PATCHES: usize = 16;
 /// The number of tracked patches above which completed ones are dropped.
 const MAX_TRACKED_PATCHES: usize = 1024;
 
-/// The latest status patch of each pod. The channel closes when the patch completes. The pod's next patch and its
-/// binding wait for that.
+/// The latest write for each pod. The channel closes when it completes. The pod's next write and its binding wait for that.
 type Patches = HashMap<Uid, oneshot::Receiver<()>>;
 
 /// Executes actions against the API server.
@@ -92,7 +91,7 @@ impl Executor {
             }
             Action::Write { pod, plugin, user, writes, ticket } => {
                 let client = (self.clients)(&user);
-                self.tracker.spawn(async move {
+                self.in_order(pod.uid.clone(), last, async move {
                     let result = write_all(client.as_ref(), &plugin, &writes).await;
                     drop(permit);
                     inbox.report(Report::Written(pod.uid, ticket, result));
@@ -108,6 +107,13 @@ impl Executor {
             Action::Withdraw { pod } => {
                 self.patch(pod, json!({ "nominatedNodeName": null }), permit, last);
             }
+            Action::ReleaseClaim { pod, claim } => self.in_order(pod.uid.clone(), last, async move {
+                if let Err(error) = crate::devices::release(client.as_ref(), &pod, &claim).await {
+                    let (namespace, name) = (&*pod.namespace, &*claim);
+                    tracing::warn!(namespace, name, %error, "ResourceClaim could not be released");
+                }
+                drop(permit);
+            }),
             Action::Evict { pod, by, since, message } => {
                 let recorder = self.recorder.clone();
                 self.tracker.spawn(async move {
@@ -166,16 +172,24 @@ impl Executor {
 
     /// Patches a pod's status once its previous patch has completed.
     fn patch(&self, pod: PodRef, status: Value, permit: OwnedSemaphorePermit, last: &mut Patches) {
+        let client = self.client.clone();
+        self.in_order(pod.uid.clone(), last, async move {
+            patch_status(client.as_ref(), &pod, status).await;
+            drop(permit);
+        });
+    }
+
+    /// Makes requests for a pod once its previous ones have completed.
+    fn in_order(&self, uid: Uid, last: &mut Patches, requests: impl Future<Output = ()> + Send + 'static) {
         if last.len() >= MAX_TRACKED_PATCHES {
             last.retain(|_, end| matches!(end.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
         }
         let (under_way, end) = oneshot::channel::<()>();
-        let before = last.insert(pod.uid.clone(), end);
-        let client = self.client.clone();
+        let before = last.insert(uid, end);
         self.tracker.spawn(async move {
             ended(before).await;
-            patch_status(client.as_ref(), &pod, status).await;
-            drop((permit, under_way));
+            requests.await;
+            drop(under_way);
         });
     }
 }

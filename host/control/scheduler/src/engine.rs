@@ -7,6 +7,7 @@
 //! assumption.
 
 mod cycle;
+mod devices;
 mod explaining;
 mod hints;
 mod objects;
@@ -24,6 +25,7 @@ pub use crate::action::{Action, BindResult, PodRef, Termination};
 use crate::batch::Batch;
 pub use crate::batch::BatchKind;
 use crate::decisions::Decisions;
+use crate::devices::Devices;
 use crate::disruption::Budgets;
 use crate::framework::EventSet;
 use crate::nominated::Nominated;
@@ -119,6 +121,7 @@ pub struct Engine {
     /// Counts changes of `budgets`.
     budget_changes: u64,
     surroundings: Surroundings,
+    devices: Devices,
     siblings: Siblings,
     pods: HashMap<Uid, Pod>,
     by_key: HashMap<Key, Uid>,
@@ -154,6 +157,7 @@ impl Engine {
             budgets: Budgets::default(),
             budget_changes: 0,
             surroundings: Surroundings::default(),
+            devices: Devices::default(),
             siblings: Siblings::default(),
             pods: HashMap::new(),
             by_key: HashMap::new(),

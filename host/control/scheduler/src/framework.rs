@@ -4,13 +4,16 @@
 //! Call order, semantics and units are those of `wit/scheduler/scheduler.wit`. One thread owns all plugins and calls
 //! them sequentially.
 
+mod factory;
+mod hooks;
 mod parts;
 mod rebalancing;
 
+pub use factory::PluginFactory;
+pub use hooks::Hooks;
 pub use rebalancing::{Proposal, RebalanceSettings};
 
 use crate::columns::{self, ColumnSet};
-use crate::planner::{Planner, Role};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -149,71 +152,6 @@ impl EventSet {
             "pod/update" => Self::POD_UPDATE,
             _ => return None,
         })
-    }
-}
-
-/// The extension points that a plugin implements, one bit each.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Hooks(pub u32);
-
-impl Hooks {
-    /// PreFilter and Filter.
-    pub const FILTER: Self = Self(1);
-    /// PreScore and Score.
-    pub const SCORE: Self = Self(1 << 1);
-    /// Filters hypothetical rows.
-    pub const OVERLAY: Self = Self(1 << 2);
-    /// PreEnqueue.
-    pub const PRE_ENQUEUE: Self = Self(1 << 3);
-    /// QueueSort.
-    pub const QUEUE_SORT: Self = Self(1 << 4);
-    /// Reserve and Unreserve.
-    pub const RESERVE: Self = Self(1 << 5);
-    /// Permit.
-    pub const PERMIT: Self = Self(1 << 6);
-    /// PreBind.
-    pub const PRE_BIND: Self = Self(1 << 7);
-    /// Bind.
-    pub const BIND: Self = Self(1 << 8);
-    /// PostBind.
-    pub const POST_BIND: Self = Self(1 << 9);
-    /// PostFilter, that is preemption.
-    pub const POST_FILTER: Self = Self(1 << 10);
-    /// Moves running pods to better nodes.
-    pub const REBALANCE: Self = Self(1 << 11);
-
-    /// Name in manifests, and bit.
-    pub const TABLE: [(&'static str, Self); 12] = [
-        ("filter", Self::FILTER),
-        ("score", Self::SCORE),
-        ("overlay", Self::OVERLAY),
-        ("pre-enqueue", Self::PRE_ENQUEUE),
-        ("queue-sort", Self::QUEUE_SORT),
-        ("reserve", Self::RESERVE),
-        ("permit", Self::PERMIT),
-        ("pre-bind", Self::PRE_BIND),
-        ("bind", Self::BIND),
-        ("post-bind", Self::POST_BIND),
-        ("post-filter", Self::POST_FILTER),
-        ("rebalance", Self::REBALANCE),
-    ];
-
-    /// Returns the union.
-    #[must_use]
-    pub const fn or(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    /// Whether all of `other` is in the set.
-    #[must_use]
-    pub const fn has(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    /// Whether the sets share a hook.
-    #[must_use]
-    pub const fn intersects(self, other: Self) -> bool {
-        self.0 & other.0 != 0
     }
 }
 
@@ -767,6 +705,24 @@ pub trait SchedulerPlugin: Send {
         Err(undeclared("post-filter"))
     }
 
+    /// Returns the devices of a node that could serve a pod, as JSON. Requires [`Hooks::OFFER_DEVICES`].
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        let _ = (pod, slot);
+        Err(undeclared("offer-devices"))
+    }
+
+    /// Returns a score for each device of an offer. Requires [`Hooks::SCORE_DEVICES`].
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let _ = (pod, slot, offer);
+        Err(undeclared("score-devices"))
+    }
+
+    /// Sets the order in which the next `reserve` tries the offered devices. Requires [`Hooks::OFFER_DEVICES`].
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        let _ = (pod, order);
+        Err(undeclared("offer-devices"))
+    }
+
     /// Returns the limits on rebalancing. This and the next two methods require [`Hooks::REBALANCE`].
     fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
         Err(undeclared("rebalance"))
@@ -787,53 +743,4 @@ pub trait SchedulerPlugin: Send {
 
 fn undeclared(hook: &str) -> PluginError {
     PluginError::Refused { message: format!("the plugin does not implement {hook}") }
-}
-
-/// Creates plugins by name.
-pub trait PluginFactory: Send + Sync + 'static {
-    /// The names that [`PluginFactory::open`] knows.
-    fn names(&self) -> Vec<String>;
-
-    /// Returns the names of known but disabled plugins, which profiles omit.
-    fn off(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Whether the named plugin implements a hook. Called only for exclusive hooks.
-    fn implements(&self, name: &str, hook: Hooks) -> bool {
-        crate::config::EXCLUSIVE_HOOKS.iter().any(|it| it.hook == hook && it.default_plugin == name)
-    }
-
-    /// Returns a value that changes whenever [`PluginFactory::open`] would return a different plugin for the same
-    /// arguments, or `None` if it always would. A plugin with an unchanged stamp is not reopened.
-    fn stamp(&self, name: &str) -> Option<String> {
-        let _ = name;
-        None
-    }
-
-    /// Returns a configured plugin. `args` is a JSON object.
-    ///
-    /// # Errors
-    /// Fails if the plugin is unknown, cannot start, or rejects its arguments.
-    fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError>;
-
-    /// Returns an unstarted plugin after [`PluginFactory::open`] failed, or `None` if there is no such plugin. Its
-    /// calls fail until a [`SchedulerPlugin::reset`] succeeds, so the normal failure policy applies to it.
-    fn open_later(&self, name: &str, args: &Value) -> Option<Box<dyn SchedulerPlugin>> {
-        let _ = (name, args);
-        None
-    }
-
-    /// Returns a value that changes whenever [`PluginFactory::open_planner`] would return a different planner, or `None`
-    /// if no planner has this role.
-    fn planner_stamp(&self, role: Role) -> Option<String> {
-        let _ = role;
-        None
-    }
-
-    /// Returns the planner with this role. It has no instance until its first pass.
-    fn open_planner(&self, role: Role) -> Option<Box<dyn Planner>> {
-        let _ = role;
-        None
-    }
 }

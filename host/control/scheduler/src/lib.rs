@@ -15,6 +15,7 @@ pub mod class;
 pub mod columns;
 pub mod config;
 pub mod decisions;
+pub mod devices;
 mod disruption;
 pub mod engine;
 mod events;

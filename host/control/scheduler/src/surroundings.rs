@@ -22,17 +22,26 @@ pub enum Surrounding {
     StatefulSet,
     /// Affects only preemption, not computed fields.
     PodDisruptionBudget,
+    /// Can back extended resources.
+    DeviceClass,
+    /// Affects only the capacity that a planner sees.
+    ResourceSlice,
+    /// Affects only the requests of queued pods, and is released after a failed placement.
+    ResourceClaim,
 }
 
 impl Surrounding {
     /// All kinds.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 9] = [
         Self::Namespace,
         Self::Service,
         Self::ReplicationController,
         Self::ReplicaSet,
         Self::StatefulSet,
         Self::PodDisruptionBudget,
+        Self::DeviceClass,
+        Self::ResourceSlice,
+        Self::ResourceClaim,
     ];
 
     /// Returns the resource of this kind.
@@ -45,6 +54,9 @@ impl Surrounding {
             Self::ReplicaSet => Gvr::new("apps", "v1", "replicasets"),
             Self::StatefulSet => Gvr::new("apps", "v1", "statefulsets"),
             Self::PodDisruptionBudget => Gvr::new("policy", "v1", "poddisruptionbudgets"),
+            Self::DeviceClass => Gvr::new("resource.k8s.io", "v1", "deviceclasses"),
+            Self::ResourceSlice => Gvr::new("resource.k8s.io", "v1", "resourceslices"),
+            Self::ResourceClaim => Gvr::new("resource.k8s.io", "v1", "resourceclaims"),
         }
     }
 

@@ -239,6 +239,8 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "replicationcontrollers",
             "replicasets",
             "statefulsets",
+            "deviceclasses",
+            "devices",
         ],
         Kind::Controller => &["config", "now", "requests", "objects", "changes"],
         Kind::Admission => &["config", "requests"],

@@ -92,9 +92,9 @@ impl Planner for BatchPlanner {
             self.backlog.unfit.insert(id, message);
         }
         Plan {
-            steps: Vec::new(),
             statuses,
             wake_at: [wake_at, reconsider_at, self.reporter.next_report(cluster)].into_iter().flatten().min(),
+            ..Plan::default()
         }
     }
 }

@@ -1,6 +1,8 @@
-//! DynamicResources: waits for a pod's ResourceClaims and reserves them.
+//! DynamicResources: allocates devices for a pod's ResourceClaims and extended resources.
 
-mod claim;
+mod args;
+mod binding;
+mod fit;
 mod resources;
 
 pub use resources::DynamicResources;

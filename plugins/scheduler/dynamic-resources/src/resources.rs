@@ -1,124 +1,115 @@
-//! The plugin.
+//! The plugin's hooks.
 
-use crate::claim::{Requested, consumers, is_allocated, is_being_deleted, is_reserved_for, requested};
-use orlop_sdk::apimachinery::selector::NodeSelector;
-use orlop_sdk::controller::Meta;
+use crate::binding::Reserved;
+use crate::fit::{self, Fit, Unfit};
+use orlop_claims::{BUDGET, PodClaims, RowCache, Tracker};
+use orlop_devices::{Candidate, Demand, Located, Selectors, Unsatisfied};
 use orlop_sdk::scheduler::{
-    Asked, BatchPlugin, Decision, Delta, Explanation, Mirror, Node, ObjectChange, Objects, Placement,
-    Prepared, Reason, Stale, Synced, Verdict, Write,
+    BatchPlugin, Decision, Delta, Explanation, MAX_OFFERED, Mirror, Node, ObjectChange, OfferedDevice,
+    Placement, Prepared, Reason, Stale, Synced, Verdict, Write, dictionary, pack,
 };
 use orlop_sdk::serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
-const GROUP: &str = "resource.k8s.io/v1";
-/// The finalizer that protects an allocated claim.
-const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
-
-/// The plugin; it has no arguments.
-#[derive(Debug, Default)]
+/// The plugin.
 pub struct DynamicResources {
+    binding_timeout: Duration,
     mirror: Mirror,
-    objects: Objects,
-    /// The node selectors of each class's claims. Claims that are available on all nodes have none.
-    classes: HashMap<u32, Vec<NodeSelector>>,
-    /// The claims that are being allocated, each with the ID of its pod.
-    pending: HashMap<String, u64>,
+    tracker: Tracker,
+    cache: RowCache<Fit>,
+    /// Those that have claims.
+    classes: BTreeMap<u32, PodClaims>,
+    /// A pod, and the order in which its devices are tried.
+    preferred: Option<(PodClaims, Vec<String>)>,
+    reserved: HashMap<u64, Reserved>,
 }
 
 impl DynamicResources {
-    /// Returns the node selectors of all claims, or the reason that one is unusable.
-    fn nodes(&self, claims: &[Requested]) -> Result<Vec<NodeSelector>, String> {
-        let mut selectors = Vec::new();
-        for claim in claims {
-            selectors.extend(claim.nodes(claim.find(&self.objects)?)?);
-        }
-        Ok(selectors)
+    fn evaluate(&mut self, class: u32, rows: &[u32]) -> Vec<Fit> {
+        let Some(pod) = self.classes.get(&class) else { return Vec::new() };
+        fit::evaluate((&mut self.tracker, &mut self.cache), &self.mirror, pod, rows, &mut { BUDGET })
     }
 
-    fn writes(&self, placement: &Placement) -> Result<Vec<Write>, String> {
-        let mut writes = Vec::new();
-        for requested in requested(&placement.fields)? {
-            let key = requested.key();
-            let claim = self.objects.get(0, &requested.namespace, &requested.name);
-            let claim = claim.filter(|claim| !is_being_deleted(claim));
-            let claim = claim.ok_or_else(|| format!("claim {key} got deleted in the meantime"))?;
-            if !is_reserved_for(claim, &placement.uid) {
-                reserve(&requested, claim, placement, &mut writes);
-            }
+    /// Passes the placed pods of a delta to the tracker, instead of the mirror.
+    fn follow(&mut self, delta: &mut Delta) {
+        self.tracker.sync(delta);
+        delta.take_dictionary(dictionary::PODS);
+    }
+
+    fn finish(&mut self, placement: &Placement) {
+        if let Some(reserved) = self.reserved.remove(&placement.pod) {
+            self.tracker.finish(placement.pod, &reserved.pod, &self.mirror);
         }
-        Ok(writes)
     }
 }
 
-/// Allocates a claim without devices if it is unallocated, and reserves it for the pod.
-fn reserve(requested: &Requested, claim: &Value, placement: &Placement, writes: &mut Vec<Write>) {
-    let field = |pointer: &str| claim.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_owned();
-    let meta = Meta {
-        name: requested.name.clone(),
-        namespace: requested.namespace.clone(),
-        uid: field("/metadata/uid"),
-        resource_version: field("/metadata/resourceVersion"),
-        ..Meta::default()
-    };
-    let patch = |body: Value| Write::patch(GROUP, "resourceclaims", &meta, body);
-    let mut reserved = consumers(claim).to_vec();
-    reserved.push(json!({"resource": "pods", "name": placement.name, "uid": placement.uid}));
-    let mut status = json!({ "reservedFor": reserved });
-    let mut protected = true;
-    if !is_allocated(claim) {
-        let finalizers = claim.pointer("/metadata/finalizers").and_then(Value::as_array);
-        let mut finalizers = finalizers.cloned().unwrap_or_default();
-        protected = finalizers.iter().any(|f| f == FINALIZER);
-        if !protected {
-            finalizers.push(FINALIZER.into());
-            writes.push(patch(json!({"metadata": {"finalizers": finalizers}})).at_revision(&meta));
-        }
-        if let Some(status) = status.as_object_mut() {
-            status.insert("allocation".to_owned(), json!({"devices": {}}));
-        }
+fn offered(candidate: &Candidate<'_>) -> OfferedDevice {
+    let (Located { slice, device, .. }, (used, used_after)) = (candidate.located, candidate.fullness());
+    OfferedDevice {
+        driver: slice.driver.clone(),
+        pool: slice.pool.name.clone(),
+        name: device.name.clone(),
+        request: candidate.request.to_owned(),
+        attributes: json!(device.attributes),
+        capacity: device.capacity.iter().map(|(name, capacity)| (name.clone(), capacity.value)).collect(),
+        allow_multiple_allocations: device.allow_multiple_allocations,
+        used,
+        used_after,
     }
-    let write = patch(json!({ "status": status })).subresource("status");
-    // Adding the finalizer changes the `resourceVersion`, so the next write cannot use it as a precondition.
-    writes.push(if protected { write.at_revision(&meta) } else { write });
 }
 
 impl BatchPlugin for DynamicResources {
-    fn new(_args: &[u8]) -> Result<Self, String> {
-        Ok(Self::default())
+    fn new(args: &[u8]) -> Result<Self, String> {
+        Ok(Self {
+            binding_timeout: crate::args::binding_timeout(args)?,
+            mirror: Mirror::default(),
+            tracker: Tracker::new(Selectors::default()),
+            cache: RowCache::default(),
+            classes: BTreeMap::new(),
+            preferred: None,
+            reserved: HashMap::new(),
+        })
     }
 
-    fn sync(&mut self, delta: Delta) -> Synced {
+    fn sync(&mut self, mut delta: Delta) -> Synced {
+        self.follow(&mut delta);
         self.mirror.apply(delta);
-        Synced::rows(self.mirror.checksum())
+        // A pod on one node can take devices, or allocate a shared claim, that matter on others.
+        Synced {
+            checksum: self.mirror.checksum(),
+            stale: Stale::Classes(self.classes.keys().copied().collect()),
+        }
     }
 
     fn objects(&mut self, full: bool, changes: Vec<ObjectChange>) -> Stale {
-        self.objects.apply(full, changes);
+        self.tracker.objects(full, changes);
         // Every class that has claims is prepared again.
         Stale::Nothing
     }
 
     fn pre_enqueue(&mut self, pod: &Value) -> Option<String> {
-        let claims = match requested(pod) {
-            Ok(claims) => claims,
-            Err(message) => return Some(message),
-        };
-        claims.iter().find_map(|claim| claim.find(&self.objects).err())
+        self.tracker.check(&PodClaims::of(pod)?).err()
     }
 
     fn prepare(&mut self, class: u32, pod: &Value) -> Result<Prepared, String> {
-        self.classes.remove(&class);
-        let claims = requested(pod);
-        if claims.as_ref().is_ok_and(Vec::is_empty) {
-            return Ok(Prepared::skip());
-        }
-        let mut prepared = Prepared { skip_score: true, reads_objects: true, ..Prepared::default() };
-        match claims.and_then(|claims| self.nodes(&claims)) {
-            Ok(selectors) if selectors.is_empty() => prepared.skip_filter = true,
-            Ok(selectors) => _ = self.classes.insert(class, selectors),
-            Err(message) => prepared.rejected = Some(Reason::unresolvable(message)),
-        }
-        Ok(prepared)
+        let Some(pod) = PodClaims::of(pod) else { return Ok(Prepared::skip()) };
+        let needs = self.tracker.needs(&pod, &self.mirror);
+        self.classes.insert(class, pod);
+        let skip_score = !needs.as_ref().is_ok_and(|needs| needs.has_alternatives());
+        // As in Kubernetes, a selector that fails on one node stops the pod, so that the mistake is noticed.
+        let rejected = needs.err().or_else(|| {
+            self.evaluate(class, &[]).iter().find_map(|fit| match fit.as_ref().err()?.as_ref() {
+                Unfit::Devices(error @ Unsatisfied::Selector { .. }) => Some(error.to_string()),
+                _ => None,
+            })
+        });
+        Ok(Prepared {
+            skip_score,
+            reads_objects: true,
+            rejected: rejected.map(Reason::unresolvable),
+            ..Prepared::default()
+        })
     }
 
     fn release(&mut self, class: u32) {
@@ -126,56 +117,76 @@ impl BatchPlugin for DynamicResources {
     }
 
     fn filter(&mut self, class: u32, rows: &[u32]) -> Vec<u64> {
-        let selectors = self.classes.get(&class).map_or(&[][..], |s| s);
-        Asked::new(rows, self.mirror.slots()).mask(|slot| {
-            let node = Node::new(&self.mirror, slot);
-            selectors.iter().all(|selector| selector.matches(node.name(), |key| node.label(key)))
-        })
+        let fits = self.evaluate(class, rows);
+        pack(fits.len(), |row| fits.get(row).is_some_and(Result::is_ok))
     }
 
-    fn explain(&mut self, _class: u32, rows: &[u32]) -> Explanation {
+    fn score_raw(&mut self, class: u32, rows: &[u32]) -> Vec<i64> {
+        self.evaluate(class, rows).into_iter().map(|fit| fit.unwrap_or(0).try_into().unwrap_or(0)).collect()
+    }
+
+    fn explain(&mut self, class: u32, rows: &[u32]) -> Explanation {
         let mut explanation = Explanation::default();
-        for _ in rows {
-            explanation.because(Reason::unresolvable("resourceclaim not available on the node"));
+        for fit in self.evaluate(class, rows) {
+            // As in Kubernetes, no pod is preempted for its devices.
+            fit.err()
+                .into_iter()
+                .for_each(|unfit| explanation.because(Reason::unresolvable(unfit.to_string())));
             explanation.end_row();
         }
         explanation
     }
 
+    fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
+        self.follow(&mut delta);
+        let (pod, mut budget) = (self.classes.get(&class), BUDGET);
+        self.mirror.overlay(delta, |mirror, slot| {
+            let (Some(pod), Ok(row)) = (pod, u32::try_from(slot)) else { return true };
+            self.tracker.row_changed(slot);
+            let fits = fit::evaluate((&mut self.tracker, &mut self.cache), mirror, pod, &[row], &mut budget);
+            self.tracker.row_changed(slot);
+            fits.iter().all(Result::is_ok)
+        })
+    }
+
+    fn offer_devices(&mut self, pod: &Value, slot: u32) -> Vec<OfferedDevice> {
+        let Some(pod) = PodClaims::of(pod) else { return Vec::new() };
+        let node = Node::new(&self.mirror, slot as usize);
+        let needs = self.tracker.needs_of_placed(&pod, &self.mirror);
+        let demands = needs.and_then(|needs| self.tracker.demands(&pod, &needs, &node)).unwrap_or_default();
+        let demands: Vec<&Demand> = demands.iter().map(AsRef::as_ref).collect();
+        let candidates = self.tracker.allocator(&node, true).candidates(&demands, &mut { BUDGET });
+        let mut seen = BTreeSet::new();
+        candidates.iter().filter(|it| seen.insert(it.located.id())).take(MAX_OFFERED).map(offered).collect()
+    }
+
+    fn prefer_devices(&mut self, pod: &Value, devices: Vec<String>) {
+        self.preferred = PodClaims::of(pod).map(|pod| (pod, devices));
+    }
+
     fn reserve(&mut self, placement: Placement) -> Result<(), String> {
-        let mut mine = Vec::new();
-        for requested in requested(&placement.fields)? {
-            let claim = requested.find(&self.objects)?;
-            if is_allocated(claim) {
-                continue;
-            }
-            requested.nodes(claim)?;
-            let key = requested.key();
-            if self.pending.get(&key).is_some_and(|pod| *pod != placement.pod) {
-                return Err(format!("resource claim {key} is in the process of being allocated"));
-            }
-            mine.push(key);
-        }
-        self.pending.extend(mine.into_iter().map(|key| (key, placement.pod)));
+        let Some(pod) = PodClaims::of(&placement.fields) else { return Ok(()) };
+        let (_, preferred) = self.preferred.take().filter(|(other, _)| *other == pod).unwrap_or_default();
+        let node = Node::new(&self.mirror, placement.slot as usize);
+        let claims = self.tracker.reserve(placement.pod, &pod, &node, &preferred)?;
+        self.reserved.insert(placement.pod, Reserved { pod, claims, is_written: false });
         Ok(())
     }
 
     fn unreserve(&mut self, placement: Placement) -> Vec<Decision> {
-        self.pending.retain(|_, pod| *pod != placement.pod);
+        self.finish(&placement);
         Vec::new()
     }
 
     fn pre_bind(&mut self, placement: Placement) -> (Verdict, Vec<Write>) {
-        match self.writes(&placement) {
-            Ok(writes) => (Verdict::Allow, writes),
-            Err(message) => (Verdict::reject(message), Vec::new()),
+        match self.reserved.get_mut(&placement.pod) {
+            Some(reserved) => reserved.pre_bind(&placement, &self.tracker, self.binding_timeout),
+            None if PodClaims::of(&placement.fields).is_none() => (Verdict::Allow, Vec::new()),
+            None => (Verdict::reject("the pod's devices are no longer reserved"), Vec::new()),
         }
     }
 
     fn post_bind(&mut self, placement: Placement) {
-        self.pending.retain(|_, pod| *pod != placement.pod);
+        self.finish(&placement);
     }
 }
-
-#[cfg(test)]
-mod tests;

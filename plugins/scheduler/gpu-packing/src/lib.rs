@@ -4,6 +4,7 @@
 //! a node has left, and [`cost`] rates that. [`packing`] connects them to the host.
 
 mod capacity;
+mod claims;
 mod cost;
 mod ledger;
 mod packing;

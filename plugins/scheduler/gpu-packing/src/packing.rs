@@ -1,14 +1,16 @@
 //! The plugin's hooks.
 
 use crate::capacity::Capacity;
+use crate::claims::{Claims, score_device};
 use crate::cost::{Demand, slack};
 use crate::ledger::{Ledger, Reservation};
 use crate::request::{self, Request};
+use orlop_claims::PodClaims;
 use orlop_sdk::controller::Meta;
 use orlop_sdk::scheduler::gpu::DEVICE_LABEL;
 use orlop_sdk::scheduler::{
-    Asked, BatchPlugin, Decision, Delta, Explanation, Mirror, Placement, Prepared, Reason, Stale, Synced,
-    Verdict, Write, column, each_bit,
+    Asked, BatchPlugin, Decision, Delta, Explanation, Mirror, ObjectChange, OfferedDevice, Placement,
+    Prepared, Reason, Stale, Synced, Verdict, Write, column, each_bit,
 };
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::{Value, json};
@@ -49,11 +51,12 @@ struct Row {
 }
 
 /// The plugin.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct GpuPacking {
     strategy: Strategy,
     mirror: Mirror,
     ledger: Ledger,
+    claims: Claims,
     rows: Vec<Row>,
     classes: HashMap<u32, Request>,
     /// The device of each pod between `reserve` and the end of its binding.
@@ -76,6 +79,13 @@ impl GpuPacking {
         self.totals.0 += i64::from(new.capacity.gpus) - i64::from(row.capacity.gpus);
         self.totals.1 = self.totals.1.wrapping_add(new.cpu).wrapping_sub(row.cpu);
         *row = new;
+    }
+
+    /// Returns the filter of a class. DynamicResources judges the nodes whose GPUs come from a DRA driver.
+    fn fits(&self, class: u32) -> impl Fn(&Capacity) -> bool + use<> {
+        let request = self.classes.get(&class).copied().unwrap_or_default();
+        let is_backed = request.fraction == 0 && self.claims.backs_gpus(class);
+        move |node| node.fits(&request) || is_backed && node.gpus == 0
     }
 
     /// Learns the demand from the placed pods, and returns whether it changed.
@@ -157,6 +167,7 @@ impl BatchPlugin for GpuPacking {
         if delta.full {
             (self.rows, self.totals, self.changes_left) = (Vec::new(), (0, 0), 0);
         }
+        self.claims.tracker.sync(&delta);
         self.ledger.take_pods(&mut delta);
         let replaced = self.mirror.exchange(delta);
         self.rows.resize_with(self.mirror.slots(), Row::default);
@@ -179,7 +190,9 @@ impl BatchPlugin for GpuPacking {
             Err(message) => return Ok(Prepared::reject(Reason::unresolvable(message))),
         };
         self.classes.insert(class, request);
+        self.claims.classes.extend(PodClaims::of(pod).map(|claims| (class, claims)));
         Ok(Prepared {
+            reads_objects: self.claims.classes.contains_key(&class),
             skip_filter: request.milli_gpu() == 0,
             skip_placing: request.fraction == 0,
             ..Prepared::default()
@@ -188,19 +201,31 @@ impl BatchPlugin for GpuPacking {
 
     fn release(&mut self, class: u32) {
         self.classes.remove(&class);
+        self.claims.classes.remove(&class);
+    }
+
+    fn objects(&mut self, full: bool, changes: Vec<ObjectChange>) -> Stale {
+        self.claims.tracker.objects(full, changes);
+        Stale::Nothing
+    }
+
+    fn score_devices(&mut self, _pod: &Value, _slot: u32, devices: &[OfferedDevice]) -> Vec<u8> {
+        devices.iter().map(score_device).collect()
     }
 
     fn filter(&mut self, class: u32, rows: &[u32]) -> Vec<u64> {
-        let request = self.classes.get(&class).copied().unwrap_or_default();
+        let fits = self.fits(class);
         Asked::new(rows, self.mirror.slots())
-            .mask(|slot| self.rows.get(slot).is_some_and(|row| row.capacity.fits(&request)))
+            .mask(|slot| self.rows.get(slot).is_some_and(|row| fits(&row.capacity)))
     }
 
     fn score_raw(&mut self, class: u32, rows: &[u32]) -> Vec<i64> {
         let request = self.classes.get(&class).copied().unwrap_or_default();
         let mut after = std::mem::take(&mut self.scratch);
-        let scores =
-            Asked::new(rows, self.mirror.slots()).map(|slot| self.raw_score(slot, &request, &mut after));
+        let mut of_claims = self.claims.scores(class, &self.mirror, rows).into_iter();
+        let scores = Asked::new(rows, self.mirror.slots()).map(|slot| {
+            of_claims.next().flatten().unwrap_or_else(|| self.raw_score(slot, &request, &mut after))
+        });
         self.scratch = after;
         scores
     }
@@ -241,9 +266,10 @@ impl BatchPlugin for GpuPacking {
     }
 
     fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
-        let request = self.classes.get(&class).copied().unwrap_or_default();
+        let fits = self.fits(class);
+        self.claims.tracker.sync(&delta);
         self.ledger.take_pods(&mut delta);
-        self.mirror.overlay(delta, |mirror, slot| self.ledger.capacity(mirror, slot, None).fits(&request))
+        self.mirror.overlay(delta, |mirror, slot| fits(&self.ledger.capacity(mirror, slot, None)))
     }
 
     fn reserve(&mut self, placement: Placement) -> Result<(), String> {

@@ -30,6 +30,8 @@ struct Extended {
     units: i64,
     /// Whether the filter checks it. Scoring always considers it.
     is_compared: bool,
+    /// Whether a DeviceClass provides it on nodes that have none. DynamicResources checks those.
+    is_backed: bool,
 }
 
 impl Request {
@@ -52,7 +54,8 @@ impl Request {
                 _ if units == 0 => {}
                 _ => {
                     let is_compared = !args.ignores(name);
-                    request.extended.push(Extended { name: name.clone(), units, is_compared });
+                    let is_backed = pod["computed"]["extendedResourceClaim"]["resources"].get(name).is_some();
+                    request.extended.push(Extended { name: name.clone(), units, is_compared, is_backed });
                 }
             }
         }
@@ -70,6 +73,8 @@ struct Compared<'a> {
     wanted: i64,
     /// The number of the `allocatable` column, or 0 if there is none.
     column: u32,
+    /// See [`Extended::is_backed`].
+    is_backed: bool,
     allocatable: &'a [i64],
     requested: &'a [i64],
 }
@@ -82,12 +87,14 @@ impl Compared<'_> {
 
     fn fits(&self, slot: usize) -> bool {
         let (allocatable, requested) = self.at(slot);
-        self.wanted <= allocatable - requested
+        self.wanted <= allocatable - requested || self.is_backed && allocatable == 0
     }
 
     /// Returns the nodes in a block of 64 that have too little free capacity.
     fn full(&self, block: usize) -> u64 {
-        if self.allocatable.is_empty() {
+        if self.is_backed {
+            return (0..64).filter(|bit| !self.fits(block * 64 + bit)).fold(0, |word, bit| word | 1 << bit);
+        } else if self.allocatable.is_empty() {
             // No node has ever advertised this resource.
             return u64::MAX;
         }
@@ -143,12 +150,19 @@ impl Request {
             if wanted > 0 {
                 let (column, allocatable, requested) =
                     (allocatable, mirror.s64(allocatable), mirror.s64(requested));
-                all.push(Compared { name, wanted, column, allocatable, requested });
+                all.push(Compared { name, wanted, column, is_backed: false, allocatable, requested });
             }
         }
-        for Extended { name, units, .. } in self.extended.iter().filter(|r| r.is_compared) {
+        for Extended { name, units, is_backed, .. } in self.extended.iter().filter(|r| r.is_compared) {
             let (allocatable, requested) = extended(mirror, name);
-            all.push(Compared { name, wanted: *units, column: 0, allocatable, requested });
+            all.push(Compared {
+                name,
+                wanted: *units,
+                column: 0,
+                is_backed: *is_backed,
+                allocatable,
+                requested,
+            });
         }
         all
     }
@@ -265,6 +279,7 @@ impl BatchPlugin for NodeResourcesFit {
             name: "",
             wanted: 1,
             column: column::ALLOCATABLE_PODS,
+            is_backed: false,
             allocatable: most,
             requested: taken,
         };

@@ -89,6 +89,9 @@ pub struct Write {
     /// The body is a JSON patch.
     #[serde(skip_serializing_if = "is_false")]
     pub json_patch: bool,
+    /// The body is a strategic merge patch.
+    #[serde(skip_serializing_if = "is_false")]
+    pub strategic_merge: bool,
     /// The grace period of a deletion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<i64>,
@@ -180,6 +183,13 @@ impl Write {
     #[must_use]
     pub fn at_revision(mut self, meta: &Meta) -> Self {
         self.resource_version.clone_from(&meta.resource_version);
+        self
+    }
+
+    /// Makes a patch a strategic merge patch, which adds to lists such as `finalizers` instead of replacing them.
+    #[must_use]
+    pub const fn strategic(mut self) -> Self {
+        self.strategic_merge = true;
         self
     }
 

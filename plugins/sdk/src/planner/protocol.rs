@@ -350,6 +350,19 @@ pub struct Plan {
     /// When to begin the next pass if nothing changes.
     #[serde(skip_serializing_if = "is_default")]
     pub wake_at: Option<Time>,
+    /// For groups that the plan starts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub preferred_devices: Vec<PreferredDevices>,
+}
+
+/// The devices that the ResourceClaims of a group should get, if its nodes have them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PreferredDevices {
+    /// The group.
+    pub group: GroupId,
+    /// A CEL expression, as in a ResourceClaim.
+    pub selector: String,
 }
 
 /// What the user of a waiting group is told.

@@ -1,8 +1,8 @@
 //! The batch interface.
 
 use super::{
-    Binder, CandidatePods, Decision, Delta, Explanation, ObjectChange, Placement, Prepared, Proposal,
-    RebalanceSettings, Stale, Synced, Verdict,
+    Binder, CandidatePods, Decision, Delta, Explanation, ObjectChange, OfferedDevice, Placement, Prepared,
+    Proposal, RebalanceSettings, Stale, Synced, Verdict,
 };
 use crate::controller::Write;
 use serde_json::Value;
@@ -238,5 +238,24 @@ pub trait BatchPlugin: 'static {
     fn approve_move(&mut self, pod: &Value, proposal: &Proposal) -> Result<(), String> {
         let _ = (pod, proposal);
         Err("the plugin does not move pods".to_owned())
+    }
+
+    /// The `offer-devices` hook, for the plugin that allocates devices: returns those on the chosen node that could serve
+    /// the pod, at most [`MAX_OFFERED`](super::MAX_OFFERED).
+    fn offer_devices(&mut self, pod: &Value, slot: u32) -> Vec<OfferedDevice> {
+        let _ = (pod, slot);
+        Vec::new()
+    }
+
+    /// The `score-devices` hook: returns a score from 0 to 100 for each device. The pod's claims get the best devices that
+    /// satisfy them.
+    fn score_devices(&mut self, pod: &Value, slot: u32, devices: &[OfferedDevice]) -> Vec<u8> {
+        let _ = (pod, slot);
+        vec![0; devices.len()]
+    }
+
+    /// The `offer-devices` hook: sets the order in which the next `reserve` should try the offered devices.
+    fn prefer_devices(&mut self, pod: &Value, devices: Vec<String>) {
+        let _ = (pod, devices);
     }
 }

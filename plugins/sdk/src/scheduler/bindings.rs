@@ -1514,7 +1514,7 @@ pub mod exports {
                 /// A write that the host makes as the plugin's own user. The manifest's `permissions` must request it, and the user
                 /// must be authorized through RBAC or `spec.grants`. It is JSON like a write in a plan of `orlop:controller`, with `op`
                 /// (`create`, `update`, `patch`, `delete`), `apiVersion`, `resource`, `namespace`, `name`, `subresource`, `body`,
-                /// `uid`, `resourceVersion` and `ignore`. A result can have at most 256.
+                /// `uid`, `resourceVersion`, `strategicMerge` and `ignore`. A result can have at most 256.
                 pub type Write = _rt::Vec<u8>;
                 #[doc(hidden)]
                 #[allow(non_snake_case, unused_unsafe)]
@@ -2745,6 +2745,205 @@ pub mod exports {
                     [::core::mem::MaybeUninit::uninit(); 16 + 1 * ::core::mem::size_of::<*const u8>()],
                 );
             }
+            /// Lets plugins influence which devices a pod's ResourceClaims get on the chosen node. The plugin that allocates devices has
+            /// the hook `offer-devices`, and any number of others have `score-devices`. If no plugin or planner scores devices, none of
+            /// these functions is called. `pod` is JSON with the declared fields, and the mirror already includes the pod.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod devices {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() =
+                    super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_offer_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                    arg2: i32,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        let result1 = {
+                            let len0 = arg1;
+                            T_::offer(
+                                <_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                    arg0.cast(),
+                                    len0,
+                                    len0,
+                                )),
+                                arg2 as u32,
+                            )
+                        };
+                        let ptr2 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        let vec3 = <_ as Into<_rt::Vec<_>>>::into(result1).into_boxed_slice();
+                        let ptr3 = vec3.as_ptr().cast::<u8>();
+                        let len3 = vec3.len();
+                        ::core::mem::forget(vec3);
+                        *ptr2.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len3;
+                        *ptr2.add(0).cast::<*mut u8>() = ptr3.cast_mut();
+                        ptr2
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_offer<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = *arg0.add(0).cast::<*mut u8>();
+                        let l1 = *arg0.add(::core::mem::size_of::<*const u8>()).cast::<usize>();
+                        let base2 = l0;
+                        let len2 = l1;
+                        _rt::cabi_dealloc(base2, len2 * 1, 1);
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_score_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                    arg2: i32,
+                    arg3: *mut u8,
+                    arg4: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        let result2 = {
+                            let len0 = arg1;
+                            let len1 = arg4;
+                            T_::score(
+                                <_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                    arg0.cast(),
+                                    len0,
+                                    len0,
+                                )),
+                                arg2 as u32,
+                                <_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                    arg3.cast(),
+                                    len1,
+                                    len1,
+                                )),
+                            )
+                        };
+                        let ptr3 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        let vec4 = <_ as Into<_rt::Vec<_>>>::into(result2).into_boxed_slice();
+                        let ptr4 = vec4.as_ptr().cast::<u8>();
+                        let len4 = vec4.len();
+                        ::core::mem::forget(vec4);
+                        *ptr3.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len4;
+                        *ptr3.add(0).cast::<*mut u8>() = ptr4.cast_mut();
+                        ptr3
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_score<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = *arg0.add(0).cast::<*mut u8>();
+                        let l1 = *arg0.add(::core::mem::size_of::<*const u8>()).cast::<usize>();
+                        let base2 = l0;
+                        let len2 = l1;
+                        _rt::cabi_dealloc(base2, len2 * 1, 1);
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_prefer_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                    arg2: *mut u8,
+                    arg3: usize,
+                ) {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        _rt::run_ctors_once();
+                        {
+                            let len0 = arg1;
+                            let base4 = arg2;
+                            let len4 = arg3;
+                            let mut result4 = _rt::Vec::with_capacity(len4);
+                            for i in 0..len4 {
+                                let base = base4.add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                let e4 = {
+                                    let l1 = *base.add(0).cast::<*mut u8>();
+                                    let l2 = *base.add(::core::mem::size_of::<*const u8>()).cast::<usize>();
+                                    let len3 = l2;
+                                    let bytes3 = _rt::Vec::from_raw_parts(l1.cast(), len3, len3);
+                                    _rt::string_lift(bytes3)
+                                };
+                                result4.push(e4);
+                            }
+                            _rt::cabi_dealloc(
+                                base4,
+                                len4 * (2 * ::core::mem::size_of::<*const u8>()),
+                                ::core::mem::size_of::<*const u8>(),
+                            );
+                            T_::prefer(
+                                <_ as From<_rt::Vec<_>>>::from(_rt::Vec::from_raw_parts(
+                                    arg0.cast(),
+                                    len0,
+                                    len0,
+                                )),
+                                result4,
+                            )
+                        };
+                    }
+                }
+                pub trait Guest {
+                    /// Returns the devices of a node that could serve the pod, as a JSON array of at most 256 objects:
+                    ///
+                    /// | Field | Meaning |
+                    /// |---|---|
+                    /// | `driver`, `pool`, `name` | identify the device |
+                    /// | `request` | the first request that it could serve |
+                    /// | `attributes`, `allowMultipleAllocations` | as in the ResourceSlice |
+                    /// | `capacity` | quantities by name |
+                    /// | `used`, `usedAfter` | the part of the device that is allocated without and with the request, from 0 to 1 |
+                    #[allow(async_fn_in_trait)]
+                    fn offer(pod: _rt::Vec<u8>, slot: u32) -> _rt::Vec<u8>;
+                    /// Returns a score from 0 to 100 for each device of an offer. The host adds them up with the plugins' score weights.
+                    #[allow(async_fn_in_trait)]
+                    fn score(pod: _rt::Vec<u8>, slot: u32, devices: _rt::Vec<u8>) -> _rt::Vec<u8>;
+                    /// Gives the offering plugin the order in which the next `reserve` should try the devices, as `driver/pool/name`. It is
+                    /// only a preference: selectors and constraints still apply.
+                    #[allow(async_fn_in_trait)]
+                    fn prefer(pod: _rt::Vec<u8>, devices: _rt::Vec<_rt::String>) -> ();
+                }
+                #[doc(hidden)]
+                #[macro_export]
+                macro_rules! __export_orlop_scheduler_devices_2_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:scheduler/devices@2.0.0#offer")] unsafe extern "C" fn
+                        export_offer(arg0 : * mut u8, arg1 : usize, arg2 : i32,) -> * mut
+                        u8 { unsafe { $($path_to_types)*:: _export_offer_cabi::<$ty >
+                        (arg0, arg1, arg2) } } #[unsafe (export_name =
+                        "cabi_post_orlop:scheduler/devices@2.0.0#offer")] unsafe extern
+                        "C" fn _post_return_offer(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_offer::<$ty > (arg0) } }
+                        #[unsafe (export_name = "orlop:scheduler/devices@2.0.0#score")]
+                        unsafe extern "C" fn export_score(arg0 : * mut u8, arg1 : usize,
+                        arg2 : i32, arg3 : * mut u8, arg4 : usize,) -> * mut u8 { unsafe
+                        { $($path_to_types)*:: _export_score_cabi::<$ty > (arg0, arg1,
+                        arg2, arg3, arg4) } } #[unsafe (export_name =
+                        "cabi_post_orlop:scheduler/devices@2.0.0#score")] unsafe extern
+                        "C" fn _post_return_score(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_score::<$ty > (arg0) } }
+                        #[unsafe (export_name = "orlop:scheduler/devices@2.0.0#prefer")]
+                        unsafe extern "C" fn export_prefer(arg0 : * mut u8, arg1 : usize,
+                        arg2 : * mut u8, arg3 : usize,) { unsafe { $($path_to_types)*::
+                        _export_prefer_cabi::<$ty > (arg0, arg1, arg2, arg3) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub use __export_orlop_scheduler_devices_2_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea([::core::mem::MaybeUninit<u8>; 2 * ::core::mem::size_of::<*const u8>()]);
+                static mut _RET_AREA: _RetArea =
+                    _RetArea([::core::mem::MaybeUninit::uninit(); 2 * ::core::mem::size_of::<*const u8>()]);
+            }
         }
     }
 }
@@ -2914,13 +3113,16 @@ macro_rules! __export_scheduler_impl {
         $($path_to_types_root)*::
         exports::orlop::scheduler::rebalancing::__export_orlop_scheduler_rebalancing_2_0_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::orlop::scheduler::rebalancing);
+        $($path_to_types_root)*::
+        exports::orlop::scheduler::devices::__export_orlop_scheduler_devices_2_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::scheduler::devices);
         const _ : () = { #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
         "component-type:wit-bindgen:0.61.1:orlop:sdk-scheduler:scheduler:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 2095] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 2229] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xaf\x0f\x01A\x02\x01\
-A\x0f\x01B-\x01px\x01r\x02\x06columny\x06values\0\x04\0\x0as64-column\x03\0\x01\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb5\x10\x01A\x02\x01\
+A\x11\x01B-\x01px\x01r\x02\x06columny\x06values\0\x04\0\x0as64-column\x03\0\x01\x01\
 py\x01r\x02\x06columny\x06values\x03\x04\0\x0au32-column\x03\0\x04\x01pw\x01r\x03\
 \x06columny\x07offsets\x03\x06values\x06\x04\0\x0blist-column\x03\0\x07\x01ps\x01\
 r\x03\x0adictionaryy\x05firsty\x07entries\x09\x04\0\x0adictionary\x03\0\x0a\x01p\
@@ -2964,9 +3166,12 @@ max-podsy\x0dmax-evictionsy\x07dry-run\x7f\x04\0\x06limits\x03\0\0\x01ps\x01r\x0
 \x08proposal\x03\0\x03\x01@\0\0\x01\x04\0\x08settings\x01\x05\x01p}\x01j\0\x01s\x01\
 @\x01\x03pod\x06\0\x07\x04\0\x07movable\x01\x08\x01@\x02\x03pod\x06\x08proposal\x04\
 \0\x07\x04\0\x0capprove-move\x01\x09\x04\0!orlop:scheduler/rebalancing@2.0.0\x05\
-\x07\x04\0\x1dorlop:sdk-scheduler/scheduler\x04\0\x0b\x0f\x01\0\x09scheduler\x03\
-\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
-bindgen-rust\x060.61.1";
+\x07\x01B\x08\x01p}\x01@\x02\x03pod\0\x04sloty\0\0\x04\0\x05offer\x01\x01\x01@\x03\
+\x03pod\0\x04sloty\x07devices\0\0\0\x04\0\x05score\x01\x02\x01ps\x01@\x02\x03pod\
+\0\x07devices\x03\x01\0\x04\0\x06prefer\x01\x04\x04\0\x1dorlop:scheduler/devices\
+@2.0.0\x05\x08\x04\0\x1dorlop:sdk-scheduler/scheduler\x04\0\x0b\x0f\x01\0\x09sch\
+eduler\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258\
+.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }

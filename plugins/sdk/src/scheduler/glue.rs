@@ -1,7 +1,7 @@
 //! Adapts [`BatchPlugin`] to the generated exports.
 
 use super::bindings::exports::orlop::scheduler::{
-    objects, overlay, placing, plugin as wit, preemption, queue, rebalancing,
+    devices, objects, overlay, placing, plugin as wit, preemption, queue, rebalancing,
 };
 use super::{
     BatchPlugin, Binder, CandidatePods, Decision, Delta, DictionaryDelta, ListCells, ObjectChange, Placement,
@@ -103,6 +103,21 @@ impl<P: BatchPlugin> queue::Guest for Glue<P> {
 
     fn sort_key(pod: Vec<u8>) -> Vec<i64> {
         with(|plugin| plugin.sort_key(&json(&pod)))
+    }
+}
+
+impl<P: BatchPlugin> devices::Guest for Glue<P> {
+    fn offer(pod: Vec<u8>, slot: u32) -> Vec<u8> {
+        serde_json::to_vec(&with(|plugin| plugin.offer_devices(&json(&pod), slot))).unwrap_or_default()
+    }
+
+    fn score(pod: Vec<u8>, slot: u32, devices: Vec<u8>) -> Vec<u8> {
+        let devices: Vec<_> = serde_json::from_slice(&devices).unwrap_or_default();
+        with(|plugin| plugin.score_devices(&json(&pod), slot, &devices))
+    }
+
+    fn prefer(pod: Vec<u8>, devices: Vec<String>) {
+        with(|plugin| plugin.prefer_devices(&json(&pod), devices));
     }
 }
 

@@ -60,7 +60,7 @@ const MAX_WATCHES: usize = 32;
 const HOOKS_1: [&str; 2] = ["filter", "score"];
 
 /// Hooks of 2.0.
-const HOOKS_2: [&str; 12] = [
+const HOOKS_2: [&str; 14] = [
     "filter",
     "score",
     "overlay",
@@ -73,6 +73,8 @@ const HOOKS_2: [&str; 12] = [
     "post-bind",
     "post-filter",
     "rebalance",
+    "offer-devices",
+    "score-devices",
 ];
 
 impl SchedulerManifest {

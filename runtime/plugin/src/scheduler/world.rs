@@ -26,7 +26,9 @@ pub(super) mod v2 {
 }
 
 use v1::exports::orlop::scheduler::plugin as plugin_v1;
-use v2::exports::orlop::scheduler::{objects, overlay, placing, plugin, preemption, queue, rebalancing};
+use v2::exports::orlop::scheduler::{
+    devices, objects, overlay, placing, plugin, preemption, queue, rebalancing,
+};
 
 const PLUGIN_1: &str = "orlop:scheduler/plugin@1.0.0";
 const PLUGIN_2: &str = "orlop:scheduler/plugin@2.0.0";
@@ -46,6 +48,7 @@ pub struct SchedulerWorld {
     pub(super) placing: Option<placing::Guest>,
     pub(super) preemption: Option<preemption::Guest>,
     pub(super) rebalancing: Option<rebalancing::Guest>,
+    pub(super) devices: Option<devices::Guest>,
     /// The number of slots in the node table at the last `sync`.
     pub(super) slots: usize,
     /// Classes that are prepared and not released.
@@ -64,7 +67,7 @@ fn exports<T>(pre: &InstancePre<T>, interface: &str) -> bool {
 fn optional(
     pre: &InstancePre<HostState>,
     manifest: &Manifest,
-) -> [(&'static str, wasmtime::Result<()>, Option<String>); 6] {
+) -> [(&'static str, wasmtime::Result<()>, Option<String>); 7] {
     let section = manifest.scheduler.as_ref();
     let hook = |names: &[&str]| {
         let hooks = section.map(|s| s.hooks.as_slice()).unwrap_or_default();
@@ -83,6 +86,7 @@ fn optional(
         ),
         ("preemption", preemption::GuestIndices::new(pre).map(drop), hook(&["post-filter"])),
         ("rebalancing", rebalancing::GuestIndices::new(pre).map(drop), hook(&["rebalance"])),
+        ("devices", devices::GuestIndices::new(pre).map(drop), hook(&["offer-devices", "score-devices"])),
     ]
 }
 
@@ -143,6 +147,7 @@ impl World for SchedulerWorld {
             placing: find!(pre, placing),
             preemption: find!(pre, preemption),
             rebalancing: find!(pre, rebalancing),
+            devices: find!(pre, devices),
             slots: 0,
             classes: HashSet::new(),
         })

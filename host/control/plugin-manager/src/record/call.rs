@@ -95,6 +95,29 @@ pub enum Call {
         /// JSON.
         pod: String,
     },
+    /// Returns the devices that could serve a pod.
+    OfferDevices {
+        /// JSON.
+        pod: String,
+        /// The chosen node.
+        slot: u32,
+    },
+    /// Scores offered devices.
+    ScoreDevices {
+        /// JSON.
+        pod: String,
+        /// The chosen node.
+        slot: u32,
+        /// JSON.
+        offer: String,
+    },
+    /// Sets the order in which devices are tried.
+    PreferDevices {
+        /// JSON.
+        pod: String,
+        /// The best device first.
+        order: Vec<String>,
+    },
     /// Reserves resources for a pod.
     Reserve {
         /// The pod and its node.
@@ -202,6 +225,9 @@ impl Call {
             Self::Objects { .. } => "objects",
             Self::PreEnqueue { .. } => "pre-enqueue",
             Self::SortKey { .. } => "sort-key",
+            Self::OfferDevices { .. } => "offer-devices",
+            Self::ScoreDevices { .. } => "score-devices",
+            Self::PreferDevices { .. } => "prefer-devices",
             Self::Reserve { .. } => "reserve",
             Self::Unreserve { .. } => "unreserve",
             Self::Permit { .. } => "permit",

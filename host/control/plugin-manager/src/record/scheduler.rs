@@ -29,6 +29,15 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
         }
         Call::PreEnqueue { pod } => of(plugin.pre_enqueue(pod.as_bytes()), |held| json!(held)),
         Call::SortKey { pod } => of(plugin.sort_key(pod.as_bytes()), numbers),
+        Call::OfferDevices { pod, slot } => {
+            of(plugin.offer_devices(pod.as_bytes(), *slot), |offer| String::from_utf8_lossy(&offer).into())
+        }
+        Call::ScoreDevices { pod, slot, offer } => {
+            of(plugin.score_devices(pod.as_bytes(), *slot, offer.as_bytes()), numbers)
+        }
+        Call::PreferDevices { pod, order } => {
+            of(plugin.prefer_devices(pod.as_bytes(), order), |()| Value::Null)
+        }
         Call::Reserve { placement } => of(plugin.reserve(&placement.into()), |()| Value::Null),
         Call::Unreserve { placement } => of(plugin.unreserve(&placement.into()), |d| decisions(&d)),
         Call::Permit { placement } => of(plugin.permit(&placement.into()), permitted),

@@ -280,6 +280,18 @@ impl SchedulerPlugin for WasmPlugin {
         self.answer(|i| i.sort_key(pod))
     }
 
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        self.answer(|i| i.offer_devices(pod, slot))
+    }
+
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        self.answer(|i| i.score_devices(pod, slot, offer))
+    }
+
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        self.answer(|i| i.prefer_devices(pod, order))
+    }
+
     fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
         refused(self.answer(|i| i.reserve(&placement(at)))?)
     }

@@ -360,8 +360,8 @@ impl Batch {
                     format!("The job starts with {size} pods, and {usable} are ready to be scheduled.");
                 if unusable > 0 {
                     message += &format!(
-                        " {unusable} more have scheduling gates, are being deleted, or name a scheduler that is not a \
-                         profile of this one."
+                        " {unusable} more have scheduling gates, lack a ResourceClaim, are being deleted, or name a \
+                         scheduler that is not a profile of this one."
                     );
                 }
                 (JobPhase::Waiting, reason::WAITING_FOR_PODS, message)

@@ -220,6 +220,7 @@ impl Engine {
             message: message.clone(),
         });
         self.condition(uid, reason, message);
+        self.release_claims(uid);
     }
 
     /// Requests the condition PodScheduled=False unless the API server already has it, along with any nomination that

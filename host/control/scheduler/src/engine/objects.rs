@@ -51,8 +51,16 @@ impl Engine {
         object: Option<&Object>,
         now: Instant,
     ) {
-        if kind == Surrounding::PodDisruptionBudget {
-            return self.budget(namespace, name, object);
+        match kind {
+            Surrounding::PodDisruptionBudget => return self.budget(namespace, name, object),
+            Surrounding::DeviceClass => return self.device_class(name, object, now),
+            Surrounding::ResourceClaim => return self.resource_claim(namespace, name, object, now),
+            Surrounding::ResourceSlice => {
+                self.planning.surroundings_changed();
+                self.batch.is_changed = true;
+                return self.devices.set_slice(name, object);
+            }
+            _ => {}
         }
         let affected = self.surroundings.change(kind, namespace, name, object);
         // A deleted controller is tracked again only once one of its pods is read.
@@ -77,6 +85,7 @@ impl Engine {
     pub(super) fn facts(&mut self, object: &Object) -> PodFacts {
         let mut facts = PodFacts::from_object(object);
         self.surroundings.complete(&mut facts.value);
+        self.devices.complete(object, &mut facts.value);
         facts
     }
 
@@ -85,6 +94,7 @@ impl Engine {
         for pod in self.pods.values_mut().filter(|p| affected(p)) {
             let mut facts = PodFacts::from_object(&pod.object);
             self.surroundings.complete(&mut facts.value);
+            self.devices.complete(&pod.object, &mut facts.value);
             let footprint = facts.footprint(&mut self.table);
             if footprint == pod.footprint {
                 continue;

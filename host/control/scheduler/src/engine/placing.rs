@@ -4,6 +4,7 @@
 //! progress. A record ends with the binding or with [`Engine::requeue`], which undoes reservations in reverse order.
 
 mod binding;
+mod devices;
 mod exchange;
 mod requeue;
 mod waits;
@@ -67,6 +68,8 @@ struct Record {
     mark: u64,
     /// Identifies the write in progress.
     ticket: u64,
+    /// The hints' position when that write began.
+    write_mark: u64,
 }
 
 /// Why a pod goes back to the queue.
@@ -187,7 +190,9 @@ impl Engine {
             parked: false,
             mark: self.hints.mark(),
             ticket: 0,
+            write_mark: 0,
         };
+        self.rank_devices(&record, now);
         let cause = self.reserve(&record, now).or_else(|| self.permit(&mut record, now));
         let deadline = record.deadline();
         let number = record.base.pod;
@@ -195,7 +200,7 @@ impl Engine {
             self.hints.note(EventSet::POD_ADD);
             record.parked = true;
             record.mark = self.hints.mark();
-            if deadline.is_some() || self.has_any(&record, Hooks::PRE_BIND) {
+            if deadline.is_some() {
                 self.expect(uid, record.base.node.clone());
             }
         }
@@ -262,11 +267,6 @@ impl Engine {
         pod.nominated = Some(node.clone());
         pod.unconfirmed = true;
         self.actions.push(Action::Nominate { pod: pod.reference(uid), node });
-    }
-
-    fn has_any(&self, record: &Record, hook: Hooks) -> bool {
-        let profile = self.profiles.get(record.profile);
-        profile.is_some_and(|profile| profile.with_hook(hook).any(|p| record.plugins.contains(&p)))
     }
 
     /// The record's plugins with a hook.

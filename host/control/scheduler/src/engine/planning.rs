@@ -16,7 +16,9 @@ use crate::framework::EventSet;
 use crate::planner::{PassRecord, Planner, Role};
 use orlop_apimachinery::Object;
 use orlop_batch::{JobPhase, JobStatus, Span, reason};
+use orlop_devices::{Selector, Selectors};
 use orlop_sdk::planner::{self, Time};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const NO_PLANNER: &str = "No planner plugin is active. `orlop plugin list` shows the plugins.";
@@ -61,6 +63,9 @@ pub(super) struct Planning {
     /// Whether a round of publications is in progress.
     is_publishing: bool,
     domains: placement::Domains,
+    selectors: Selectors,
+    /// The devices that the plan prefers for the group that is being started.
+    pub(super) preferred_devices: Option<Arc<Selector>>,
 }
 
 impl Planning {
@@ -250,7 +255,7 @@ impl Engine {
             let Publication::Job { key, status: Some(status), .. } = publication else { continue };
             let (queue, job) = (&status.queue, &key.1);
             let is_stable = status.phase != JobPhase::Waiting && status.phase != JobPhase::Running;
-            let message: std::sync::Arc<str> = match is_stable {
+            let message: Arc<str> = match is_stable {
                 true => status.message.as_str().into(),
                 false => {
                     format!("The pod waits in the queue {queue:?}. `kubectl get queuedjob {job}` shows why.")

@@ -96,6 +96,7 @@ impl Engine {
     }
 
     pub(super) fn forget(&mut self, uid: &Uid, now: Instant) {
+        self.devices.remove_pod(uid);
         let Some(pod) = self.pods.remove(uid) else { return };
         if self.by_key.get(&pod.key) == Some(uid) {
             self.by_key.remove(&pod.key);
@@ -240,6 +241,7 @@ impl Engine {
             evicting: false,
         };
         self.pods.insert(uid.clone(), pod);
+        self.release_claims(uid);
         let Some((at, def)) = class.filter(|_| !self.is_queued(uid, object)) else {
             self.queue.remove(uid);
             self.remove_nomination(uid);
@@ -306,9 +308,15 @@ impl Engine {
                 return Ok(None);
             }
         };
+        // Every pod with a claim template waits like this for a moment, until the controller updates the pod.
+        let is_routine =
+            self.devices.awaits_templates(uid) && def.pod()["computed"].get("claimant").is_some();
+        let events = if is_routine { EventSet::NONE } else { events };
         let group = self.hints.group(at, def, events, WaitReason::Gate, priority);
         if has_gates {
             self.condition(uid, "SchedulingGated", GATED.into());
+        } else if is_routine {
+            self.pods.get_mut(uid).into_iter().for_each(|pod| pod.gated = Some(message.clone()));
         } else {
             self.gated(uid, Some(message));
         }

@@ -101,7 +101,9 @@ fn update_results(
                     return Ok(());
                 }
             }
-            loaded.sync_mirror(table, now)?;
+            if standing.known || !loaded.skips(&class.pod) || !loaded.may_lag(table) {
+                loaded.sync_mirror(table, now)?;
+            }
             let standing = Validity::of(loaded, answers, class.id);
             if !standing.known || standing.stale {
                 ask = PendingCall::All;
@@ -259,12 +261,17 @@ pub(super) fn prepare_class(
     pod: &serde_json::Value,
     answers: &mut Answers,
 ) -> Result<(), PluginError> {
-    let prepared = match loaded.enabled.plugin.prepare(id, &loaded.projection.text(pod)) {
+    let fields = loaded.projection.text(pod);
+    let prepared = match loaded.enabled.plugin.prepare(id, &fields) {
         Err(PluginError::Refused { message }) if loaded.filters() => {
             Prepared { rejected: Some(refusal(&message)), ..Prepared::default() }
         }
         other => other?,
     };
+    if fields == b"{}" {
+        let is_constant = !prepared.reads_objects && !prepared.until_stale;
+        loaded.skips_empty = prepared.skip_filter && prepared.skip_score && is_constant;
+    }
     answers.clear();
     answers.begin();
     answers.generation = loaded.generation;

@@ -58,6 +58,11 @@ impl Profile {
         self.plugins.get(plugin).map_or("", |p| p.descriptor.name.as_str())
     }
 
+    /// A plugin's score weight.
+    pub(crate) fn weight(&self, plugin: usize) -> i64 {
+        self.plugins.get(plugin).map_or(0, |p| p.enabled.weight)
+    }
+
     /// A plugin's declared events.
     pub(crate) fn plugin_events(&self, plugin: usize) -> EventSet {
         self.plugins.get(plugin).map_or(EventSet::ALL, |p| p.descriptor.events)

@@ -44,6 +44,8 @@ pub(crate) struct Loaded {
     /// Counts the updates of watched objects that it received.
     pub(super) objects_round: u64,
     pub(super) needs_reset: bool,
+    /// Whether it skips pods that have none of its fields, whatever the state of the cluster.
+    pub(super) skips_empty: bool,
     pub(super) failures: u32,
     resting: Option<(Instant, String)>,
     pub(super) quarantine: Quarantine,
@@ -56,7 +58,7 @@ impl Loaded {
     pub(super) fn new(enabled: Enabled) -> Self {
         let descriptor = enabled.plugin.descriptor().clone();
         Self {
-            hooks: Hooks(enabled.hooks.0 & descriptor.hooks.0),
+            hooks: Hooks(enabled.hooks.with_implied().0 & descriptor.hooks.0),
             projection: Projection::new(descriptor.pod_fields.iter().map(String::as_str)),
             state: MirrorState::of(&descriptor),
             objects: SyncState::new(&enabled.user, &descriptor.watches),
@@ -67,6 +69,7 @@ impl Loaded {
             stale: HashSet::new(),
             objects_round: 0,
             needs_reset: false,
+            skips_empty: false,
             failures: 0,
             resting: None,
             quarantine: Quarantine::default(),
@@ -187,6 +190,11 @@ impl Loaded {
     /// Whether its result for a row applies to every row with the same values.
     pub(super) fn answers_by_row(&self) -> bool {
         self.descriptor.row_by_row && !self.normalize().is_own()
+    }
+
+    /// Whether it is known to skip a pod, and thus needs no current mirror to prepare it.
+    pub(super) fn skips(&self, pod: &Value) -> bool {
+        self.skips_empty && self.projection.text(pod) == b"{}"
     }
 
     /// Whether the latest table changes may be deferred and sent with later ones.

@@ -140,12 +140,12 @@ fn kept_plugins_finish_writes_and_bindings_in_progress() {
     let (mut engine, now) =
         engine(vec![fit(), scripted("Goes", Hooks::POST_BIND, &goes), scripted("Stays", hooks, &stays)]);
     put(&mut engine, &pod("binding", "1", 0), now);
-    assert_eq!(summarize(&run(&mut engine, now)), ["nominate binding for a", "bind binding to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind binding to a"]);
     follow(&mut engine, vec![kept("Stays"), kept("NodeResourcesFit")], now);
     stays.lock().unwrap().pre_bind.push_back((Verdict::Allow, vec![b"1".to_vec()]));
     put(&mut engine, &pod("written", "1", 0), now);
     let actions = run(&mut engine, now);
-    assert_eq!(summarize(&actions), ["nominate written for a", "write written of Stays: 1"]);
+    assert_eq!(summarize(&actions), ["write written of Stays: 1"]);
     follow(&mut engine, vec![Planned::Opened(fit()), kept("Stays")], now);
     calls(&stays);
     engine.written(&"uid-written".into(), ticket(&actions), Ok(()), now);

@@ -41,7 +41,7 @@ fn every_hook_is_called_in_order() {
     let script = Shared::default();
     let (mut engine, now) = engine(vec![fit(), scripted("S", PLACING, &script)]);
     put(&mut engine, &pod("p", "1", 0), now);
-    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p for a", "bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, now)), ["bind p to a"]);
     assert_eq!(calls(&script), ["S reserve p", "S permit p", "S pre-bind p", "S bind p"]);
     bound(&mut engine, "p", "a", now);
     put(&mut engine, &on(pod("p", "1", 0), "a"), now);
@@ -246,7 +246,7 @@ fn writes_come_before_the_binding_and_a_failed_one_stops_it() {
     }
     put(&mut engine, &pod("p", "1", 0), now);
     let actions = run(&mut engine, now);
-    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 1 2"]);
+    assert_eq!(summarize(&actions), ["write p of S: 1 2"]);
     // A result with another ticket is ignored.
     engine.written(&"uid-p".into(), ticket(&actions) + 1000, Ok(()), now);
     assert_eq!(engine.take_actions(), []);
@@ -257,10 +257,10 @@ fn writes_come_before_the_binding_and_a_failed_one_stops_it() {
         now,
     );
     let failed = "p SchedulerError: running PreBind plugin \"S\": conflict";
-    assert_eq!(summarize(&engine.take_actions()), ["withdraw p", failed]);
+    assert_eq!(summarize(&engine.take_actions()), [failed]);
     let later = now + Duration::from_secs(1);
     let actions = run(&mut engine, later);
-    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 3"]);
+    assert_eq!(summarize(&actions), ["write p of S: 3"]);
     engine.written(&"uid-p".into(), ticket(&actions), Ok(()), later);
     let actions = engine.take_actions();
     assert_eq!(summarize(&actions), ["write p of S: bind"]);
@@ -285,7 +285,7 @@ fn pre_bind_is_called_again_when_objects_change_until_it_times_out() {
     assert_eq!(summarize(&run(&mut engine, now + Duration::from_secs(30))), ["withdraw p", timed_out]);
     // The next try is allowed at once, after the backoff.
     let later = now + Duration::from_secs(31);
-    assert_eq!(summarize(&run(&mut engine, later)), ["nominate p for a", "bind p to a"]);
+    assert_eq!(summarize(&run(&mut engine, later)), ["bind p to a"]);
 }
 
 #[test]
@@ -296,12 +296,12 @@ fn a_pre_bind_refusal_is_retried_without_an_event() {
     script.lock().unwrap().pre_bind.extend([(reject(), vec![]), (reject(), vec![b"1".to_vec()])]);
     put(&mut engine, &pod("p", "1", 0), now);
     let failed = "p SchedulerError: running PreBind plugin \"S\": the disk is gone";
-    assert_eq!(summarize(&run(&mut engine, now)), ["nominate p for a", "withdraw p", failed]);
+    assert_eq!(summarize(&run(&mut engine, now)), [failed]);
     let later = now + Duration::from_secs(1);
     let actions = run(&mut engine, later);
-    assert_eq!(summarize(&actions), ["nominate p for a", "write p of S: 1"]);
+    assert_eq!(summarize(&actions), ["write p of S: 1"]);
     engine.written(&"uid-p".into(), ticket(&actions), Ok(()), later);
-    assert_eq!(summarize(&engine.take_actions()), ["withdraw p", failed]);
+    assert_eq!(summarize(&engine.take_actions()), [failed]);
     assert_eq!(engine.queue().depths(), [0, 1, 0, 0]);
 }
 

@@ -11,7 +11,7 @@ use orlop_plugin::{Kind, Manifest, did_you_mean};
 use serde_json::{Value, json};
 
 /// The lists in a scheduler input, with the API version and resource of their items.
-const LISTS: [(&str, &str, &str); 8] = [
+const LISTS: [(&str, &str, &str); 9] = [
     ("nodes", "v1", "nodes"),
     ("placed", "v1", "pods"),
     ("pods", "v1", "pods"),
@@ -20,6 +20,7 @@ const LISTS: [(&str, &str, &str); 8] = [
     ("replicationcontrollers", "v1", "replicationcontrollers"),
     ("replicasets", "apps/v1", "replicasets"),
     ("statefulsets", "apps/v1", "statefulsets"),
+    ("deviceclasses", "resource.k8s.io/v1", "deviceclasses"),
 ];
 
 /// The same for a planner input.

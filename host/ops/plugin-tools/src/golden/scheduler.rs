@@ -12,6 +12,7 @@ use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Compiled, did_you_mean};
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_manager::tap::{Sink, Tap};
+use orlop_scheduler::devices::Devices;
 use orlop_scheduler::framework::{Descriptor, Hooks, Placement, SchedulerPlugin};
 use orlop_scheduler::objects::WatchKey;
 use orlop_scheduler::pod::PodFacts;
@@ -42,6 +43,9 @@ pub(crate) struct SimulatedCluster {
     pub(crate) profile: Profile,
     pub(crate) table: NodeTable,
     surroundings: Surroundings,
+    devices: Devices,
+    /// The devices for `score-devices`.
+    offered: Vec<Value>,
     prepared: Prepared,
     placed: u64,
 }
@@ -73,7 +77,15 @@ impl SimulatedCluster {
         for (i, node) in list(input, "nodes")?.iter().enumerate() {
             table.set_node(named(node, "nodes", i)?, &NodeFacts::from_value(node));
         }
-        let mut this = Self { profile, table, surroundings: Surroundings::default(), prepared, placed: 0 };
+        let mut this = Self {
+            profile,
+            table,
+            surroundings: Surroundings::default(),
+            devices: Devices::default(),
+            offered: list(input, "devices")?.to_vec(),
+            prepared,
+            placed: 0,
+        };
         this.surround(input)?;
         this.watched(input)?;
         this.measure(input)?;
@@ -103,7 +115,10 @@ impl SimulatedCluster {
                 let parsed = Object::from_value(object)
                     .map_err(|source| InputError::Object { at: format!("{resource}: {name}"), source })?;
                 let namespace = if kind == Surrounding::Namespace { "" } else { namespace(object) };
-                self.surroundings.change(kind, namespace, name, Some(&parsed));
+                match kind {
+                    Surrounding::DeviceClass => _ = self.devices.set_class(name, Some(&parsed)),
+                    _ => _ = self.surroundings.change(kind, namespace, name, Some(&parsed)),
+                }
             }
         }
         Ok(())
@@ -116,7 +131,9 @@ impl SimulatedCluster {
         if let Some(metadata) = pod.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.insert("namespace".to_owned(), named.into());
         }
+        let object = Object::from_value(&pod);
         let mut facts = PodFacts::from_value(pod);
+        object.iter().for_each(|object| self.devices.complete(object, &mut facts.value));
         self.surroundings.complete(&mut facts.value);
         facts
     }
@@ -217,6 +234,17 @@ impl SimulatedCluster {
                     out.insert("rejected".to_owned(), prepared["rejected"].clone());
                 } else if self.has(Hooks::FILTER) || self.has(Hooks::SCORE) {
                     self.nodes(class, &mut out);
+                }
+                if self.has(Hooks::SCORE_DEVICES)
+                    && !self.offered.is_empty()
+                    && let Some(slot) = self.best(class)
+                {
+                    let call = Call::ScoreDevices {
+                        pod: fields.clone(),
+                        slot,
+                        offer: json!(self.offered).to_string(),
+                    };
+                    out.insert("deviceScores".to_owned(), plain(self.call(&call)));
                 }
                 if place && let Some(slot) = self.best(class) {
                     let placing = self.place(pod, fields, slot, class);

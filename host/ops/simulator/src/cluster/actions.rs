@@ -49,6 +49,7 @@ impl Cluster<'_> {
             | Action::Condition { .. }
             | Action::Publish(_)
             | Action::Nominate { .. }
+            | Action::ReleaseClaim { .. }
             | Action::Withdraw { .. } => {}
         }
         Ok(())

@@ -102,6 +102,18 @@ impl SchedulerPlugin for Absent {
         Ok(None)
     }
 
+    fn offer_devices(&mut self, _pod: &[u8], _slot: u32) -> Result<Vec<u8>, PluginError> {
+        Ok(b"[]".to_vec())
+    }
+
+    fn score_devices(&mut self, _pod: &[u8], _slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        Ok(vec![0; serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(offer).map_or(0, |it| it.len())])
+    }
+
+    fn prefer_devices(&mut self, _pod: &[u8], _order: &[String]) -> Result<(), PluginError> {
+        Ok(())
+    }
+
     fn reserve(&mut self, _placement: &Placement) -> Result<(), PluginError> {
         Ok(())
     }

@@ -398,6 +398,18 @@ impl SchedulerPlugin for Canary {
         self.active.sort_key(pod)
     }
 
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        self.of_pod(pod, |plugin| plugin.offer_devices(pod, slot))
+    }
+
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        self.of_pod(pod, |plugin| plugin.score_devices(pod, slot, offer))
+    }
+
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        self.of_pod(pod, |plugin| plugin.prefer_devices(pod, order))
+    }
+
     fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
         self.reserve_both(at)
     }

@@ -408,6 +408,20 @@ impl SchedulerPlugin for Shadow {
         self.call_for_pod("queueSort", pod, |plugin, pod| plugin.sort_key(pod))
     }
 
+    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        self.call_for_pod("offerDevices", pod, move |plugin, pod| plugin.offer_devices(pod, slot))
+    }
+
+    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let offer = offer.to_vec();
+        self.call_for_pod("scoreDevices", pod, move |plugin, pod| plugin.score_devices(pod, slot, &offer))
+    }
+
+    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        let order = order.to_vec();
+        self.call_for_pod("preferDevices", pod, move |plugin, pod| plugin.prefer_devices(pod, &order))
+    }
+
     fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
         self.call_placing("reserve", at, |plugin, at| plugin.reserve(at))
     }

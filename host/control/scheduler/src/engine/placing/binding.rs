@@ -3,7 +3,7 @@
 use super::super::{Engine, State};
 use super::{Cause, From, HOST, MAX_WAIT, Record, Stage, Work};
 use crate::action::{Action, BindResult, WriteError};
-use crate::framework::{Binder, Hooks, Verdict};
+use crate::framework::{Binder, EventSet, Hooks, Verdict};
 use crate::pod::Uid;
 use crate::profile::CallError;
 use orlop_apimachinery::ErrorChain;
@@ -27,7 +27,11 @@ impl Engine {
                 record.pre_bind_since = None;
             }
             let first = *record.pre_bind_since.get_or_insert(now);
-            match self.ask(&record, plugin, now, |p, placement| p.pre_bind(placement)) {
+            let answer = self.ask(&record, plugin, now, |p, placement| p.pre_bind(placement));
+            if matches!(answer, Ok((Verdict::Wait { .. }, _))) {
+                self.expect(uid, record.base.node.clone());
+            }
+            match answer {
                 Ok((verdict, writes)) if !writes.is_empty() => {
                     record.stage = Stage::PreBindWrites(plugin, verdict);
                     self.write(uid, &mut record, plugin, writes);
@@ -122,6 +126,7 @@ impl Engine {
         let Some(profile) = self.profiles.get(record.profile) else { return };
         self.placing.next += 1;
         record.ticket = self.placing.next;
+        record.write_mark = self.hints.mark();
         self.in_flight += 1;
         self.actions.push(Action::Write {
             pod: pod.reference(uid),
@@ -145,7 +150,10 @@ impl Engine {
                     Verdict::Wait { timeout, message } => {
                         let deadline = record.pre_bind_since.unwrap_or(now) + timeout.min(MAX_WAIT);
                         record.stage = Stage::PreBindWaits(plugin, deadline, message);
-                        if let Some(record) = self.placing.records.remove(uid) {
+                        // What the plugin waits for may have happened during its writes.
+                        if now < deadline && self.hints.since(record.write_mark, EventSet::OBJECTS) {
+                            self.pre_bind(uid, From::Again(plugin), now);
+                        } else if let Some(record) = self.placing.records.remove(uid) {
                             self.put_back(uid, record);
                         }
                     }

@@ -25,7 +25,11 @@ impl Engine {
         let mut is_as_planned = true;
         for (step, placed) in what_if.steps {
             match step {
-                Step::Start { group, .. } => is_as_planned &= self.start_group(group, &placed, now),
+                Step::Start { group, .. } => {
+                    self.planning.preferred_devices = what_if.preferred_devices.get(&group).cloned();
+                    is_as_planned &= self.start_group(group, &placed, now);
+                    self.planning.preferred_devices = None;
+                }
                 Step::Evict { group, message } => self.evict_group(group, &message.into(), now),
                 Step::Preempt { group, victims } => {
                     let queue = self.batch.groups.get(&group).map_or("", |group| &group.submission.queue);

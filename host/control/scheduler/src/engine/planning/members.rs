@@ -78,10 +78,15 @@ impl Engine {
         let is_placed = pod.slot().is_some();
         let is_usable = match pod.state {
             State::Foreign => false,
-            State::Waiting => !pod.has_gates,
+            State::Waiting => !pod.has_gates && !self.devices.lacks_claims(uid),
             State::Assumed(_) | State::Bound(_) => !pod.object.is_being_deleted(),
         };
-        let requests = self.batch.resources.of_pod(&pod.footprint, &self.table);
+        let mut requests = self.batch.resources.of_pod(&pod.footprint, &self.table);
+        for (name, devices) in
+            self.devices.requests(uid, |name| self.batch.resources.position(name).is_some())
+        {
+            *requests.entry(self.batch.resources.number(&name)) = devices;
+        }
         let since = || bound_at(&status_of(&pod.object)).unwrap_or(time).min(time);
         let Some(member) = self.batch.members.get(uid) else {
             let Some((job, submission)) = Submission::of(&pod.object) else { return };

@@ -7,8 +7,8 @@ use crate::engine::Engine;
 use crate::framework::{EventSet, PluginError};
 use crate::planner::{PassRecord, Planner, Role};
 use orlop_sdk::planner::{
-    Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, Request, Response, State, Status, Step,
-    Time, Window,
+    Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, PreferredDevices, Request, Response, State,
+    Status, Step, Time, Window,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -22,6 +22,8 @@ const MAX_WINDOWS: usize = 100;
 /// The maximum lengths of a status's reason and message.
 const MAX_REASON: usize = 64;
 const MAX_MESSAGE: usize = 1024;
+/// The maximum length of a device selector, as in a ResourceClaim.
+const MAX_SELECTOR: usize = 10 * 1024;
 
 /// The events after which a group that could not fit may fit.
 const STRUCTURAL: EventSet = EventSet::NODE_ADD
@@ -56,8 +58,7 @@ impl Engine {
             self.planning.next_report =
                 time.saturating_add(interval.as_millis().try_into().unwrap_or(Time::MAX));
         }
-        let capacity = self.batch.resources.capacity(&self.table, self.table.live_slots());
-        let capacity = Capacity { revision: self.planning.revision, ..capacity };
+        let capacity = Capacity { revision: self.planning.revision, ..self.capacity() };
         let changes = Changes {
             now: time,
             report,
@@ -90,6 +91,21 @@ impl Engine {
         let is_as_planned = self.commit(what_if, now);
         // The planner knows what its plan has changed, but not which of its pods could not be placed.
         (self.planning.mark, self.batch.is_changed) = (self.hints.mark(), !is_as_planned || is_cut_short);
+    }
+
+    /// Returns the resources of all nodes, with the devices of DRA drivers.
+    fn capacity(&mut self) -> Capacity {
+        let mut capacity = self.batch.resources.capacity(&self.table, self.table.live_slots());
+        for (name, devices) in self.devices.capacity() {
+            let Some(resource) = self.batch.resources.position(&name) else { continue };
+            let running = self.batch.deadlines.iter().filter_map(|(_, id)| self.batch.groups.get(id));
+            let used = running.map(|group| group.requests.get(resource)).fold(0, i64::saturating_add);
+            let all = capacity.allocatable.get(resource).saturating_add(devices);
+            *capacity.allocatable.entry(resource) = all;
+            *capacity.largest.entry(resource) = all;
+            *capacity.free.entry(resource) = all.saturating_sub(used).max(0);
+        }
+        capacity
     }
 
     /// Runs one planner's pass, and handles its failure. The table is as before afterwards.
@@ -183,6 +199,20 @@ impl Engine {
                     planner.reject_output(format!("the step for group {id} is not possible: {reason}"))
                 );
             }
+        }
+        for PreferredDevices { group, selector } in &plan.preferred_devices {
+            let is_first =
+                what_if.started.contains_key(group) && !what_if.preferred_devices.contains_key(group);
+            let selector = match is_first && selector.len() <= MAX_SELECTOR {
+                true => self.planning.selectors.get(selector).map_err(|error| error.to_string()),
+                false => {
+                    Err(format!("a group that starts can have one selector of up to {MAX_SELECTOR} bytes"))
+                }
+            };
+            let invalid = |error| {
+                planner.reject_output(format!("the preferred devices of group {group} are invalid: {error}"))
+            };
+            what_if.preferred_devices.insert(*group, selector.map_err(invalid)?);
         }
         let is_word = |it: &Status| {
             (1..=MAX_REASON).contains(&it.reason.len())

@@ -153,17 +153,21 @@ impl Engine {
         let home =
             members.find_map(|uid| self.pods.get(uid)?.slot().filter(|slot| self.table.is_live(*slot)));
         let previous = search.previous.values().min();
+        // The table does not have the devices of DRA drivers.
+        let mut requests = group.requests.clone();
+        for (amount, name) in requests.0.iter_mut().zip(self.batch.resources.names()) {
+            *amount *= i64::from(!self.devices.provides(name));
+        }
         let rank = |domain: &'a Vec<Slot>| {
             let open = domain.iter().copied().filter(|slot| !bit(&search.closed.0, *slot as usize));
             let free = self.batch.resources.capacity(&self.table, open).free;
-            let room = group
-                .requests
+            let room = requests
                 .iter()
                 .map(|(it, amount)| i128::from(free.get(it)) * 1000 / i128::from(amount))
                 .min();
             let is_new = previous.is_none_or(|slot| domain.binary_search(slot).is_err());
             let is_home = home.is_none_or(|slot| domain.binary_search(&slot).is_ok());
-            (is_home && group.requests.fits_in(&free)).then_some(((is_new, room), domain.as_slice()))
+            (is_home && requests.fits_in(&free)).then_some(((is_new, room), domain.as_slice()))
         };
         let mut ranked: Vec<_> = domains.iter().filter_map(rank).collect();
         ranked.sort_by_key(|(rank, _)| *rank);

@@ -8,8 +8,10 @@ use crate::batch::{Hold, NEVER, UNKNOWN};
 use crate::engine::Engine;
 use crate::pod::Uid;
 use crate::table::Slot;
+use orlop_devices::Selector;
 use orlop_sdk::planner::{GroupId, State, Step, Time};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The state of one pass.
@@ -29,6 +31,7 @@ pub(super) struct WhatIf {
     /// Their pods, by node.
     pub(super) started_on: HashMap<Slot, Vec<Uid>>,
     pub(super) holds: Vec<Hold>,
+    pub(super) preferred_devices: BTreeMap<GroupId, Arc<Selector>>,
     /// The groups whose pods are out of the table.
     pub(super) absent: BTreeSet<GroupId>,
 }

@@ -1,5 +1,6 @@
 //! A cluster of GPU nodes in virtual time: the API's objects, a Job controller, and leaders that can crash.
 
+use super::claims::{Dra, Gpus};
 use crate::scripted::{object, run};
 use crate::world::plugins;
 use jiff::Timestamp;
@@ -64,12 +65,23 @@ pub(super) struct Spec {
     pub(super) time_limit: Option<i64>,
     pub(super) priority: i32,
     pub(super) topology: Option<Topology>,
+    pub(super) source: Gpus,
 }
 
 /// A job in the queue `main` that runs exactly until its time limit.
 pub(super) fn job(pods: u32, gpus: i64, run_time: i64) -> Spec {
     let (queue, user) = ("main".to_owned(), "ada".to_owned());
-    Spec { queue, user, pods, gpus, run_time, time_limit: Some(run_time), priority: 0, topology: None }
+    Spec {
+        queue,
+        user,
+        pods,
+        gpus,
+        run_time,
+        time_limit: Some(run_time),
+        priority: 0,
+        topology: None,
+        source: Gpus::Resource,
+    }
 }
 
 #[derive(Debug)]
@@ -124,6 +136,7 @@ pub(super) struct Lab {
     runs_before_takeover: usize,
     /// The reason and message of each pod's condition.
     pub(super) conditions: BTreeMap<String, (&'static str, String)>,
+    pub(super) dra: Dra,
 }
 
 impl Lab {
@@ -150,6 +163,7 @@ impl Lab {
             unrecoverable: 0,
             runs_before_takeover: 0,
             conditions: BTreeMap::new(),
+            dra: Dra::default(),
         };
         lab.change_leader(0);
         (0..nodes).for_each(|number| lab.add_node(number));
@@ -157,7 +171,7 @@ impl Lab {
         lab
     }
 
-    fn instant(&self) -> Instant {
+    pub(super) fn instant(&self) -> Instant {
         self.origin + Duration::from_millis((self.now - START) as u64)
     }
 
@@ -165,7 +179,7 @@ impl Lab {
         let name = format!("n{number}");
         let node = json!({
             "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "rack": format!("r{}", number / 2)}},
-            "status": {"allocatable": {"cpu": "64", "memory": "64Gi", "pods": "110", GPU: "8"}},
+            "status": {"allocatable": {"cpu": "64", "memory": "64Gi", "pods": "110", GPU: if self.dra.is_on() { "0" } else { "8" }}},
         });
         self.engine.node(&name, Some(&object(&node)));
         self.nodes.insert(name, node);
@@ -258,6 +272,7 @@ impl Lab {
             value["metadata"]["labels"] = json!({JOB_LABEL: job});
             value["metadata"]["annotations"] = json!({SUBMISSION_ANNOTATION: json!(submission).to_string()});
         }
+        self.add_claim(&mut value, &spec.clone());
         self.engine.pod("ns", &name, Some(&object(&value)), self.instant());
         self.pods.insert(name.clone(), Pod { job: job.to_owned(), value, bound: None });
         name
@@ -327,6 +342,7 @@ impl Lab {
         self.engine.set_clock(now, self.now);
         self.engine.set_report_interval(Duration::from_secs(5));
         self.engine.set_planner(Role::Active, Some(builtin()));
+        self.announce_devices();
         self.nodes.iter().for_each(|(name, node)| self.engine.node(name, Some(&object(node))));
         self.pods.iter().for_each(|(name, pod)| self.engine.pod("ns", name, Some(&object(&pod.value)), now));
         self.objects
@@ -366,6 +382,10 @@ impl Lab {
                 _ = actions.into_iter().try_for_each(|action| self.perform(action));
                 continue;
             }
+            // The scheduler always learns that a pod has ended before its claims are deallocated.
+            if self.deallocate() {
+                continue;
+            }
             check(self);
             let wakeup = self
                 .engine
@@ -398,6 +418,12 @@ impl Lab {
                 }
                 self.replace(&pod.name);
             }
+            Action::Write { pod, writes, ticket, .. } => {
+                let result =
+                    writes.iter().try_for_each(|write| self.write(&serde_json::from_slice(write).unwrap()));
+                self.engine.written(&pod.uid, ticket, result, self.instant());
+            }
+            Action::ReleaseClaim { pod, claim } => self.unreserve(&claim, &pod.uid),
             Action::Evict { pod, .. } => self.replace(&pod.name),
             Action::Condition { pod, reason, message, .. } => {
                 self.conditions.insert(pod.name.to_string(), (reason, message.to_string()));
@@ -446,7 +472,8 @@ impl Lab {
         pod.value["spec"]["nodeName"] = json!(node);
         let scheduled =
             json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": timestamp(self.now)});
-        pod.value["status"] = json!({"phase": "Running", "conditions": [scheduled]});
+        pod.value["status"]["phase"] = json!("Running");
+        pod.value["status"]["conditions"] = json!([scheduled]);
         self.engine.bound(&uid, node, BindResult::Bound, now);
         self.engine.pod("ns", name, Some(&object(&pod.value)), now);
         let name = pod.job.clone();

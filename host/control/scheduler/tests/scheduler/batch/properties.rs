@@ -1,5 +1,6 @@
 //! Properties of random workloads with node failures and changes of leader.
 
+use super::claims::Gpus;
 use super::lab::{GPU, HOUR, Lab, MINUTE, SECOND, Spec, job};
 use crate::cluster::cases;
 use orlop_batch::Topology;
@@ -24,6 +25,8 @@ enum Event {
     RejectBinding,
     /// Takes a node down, or brings it back.
     ToggleNode(usize),
+    /// Makes a DRA driver provide the GPUs. Every second job then uses claims. It must be the first event.
+    UseDriver,
 }
 
 fn spec(has_priorities: bool) -> impl Strategy<Value = Spec> {
@@ -51,6 +54,7 @@ fn spec(has_priorities: bool) -> impl Strategy<Value = Spec> {
             run_time: times.0 * MINUTE,
             time_limit: times.1.map(|minutes| minutes * MINUTE),
             priority,
+            source: Gpus::Resource,
             topology: topology.map(|required| Topology {
                 key: "rack".into(),
                 required: required && size.0 * size.1 as u32 <= 16,
@@ -70,12 +74,16 @@ fn events(has_faults: bool) -> impl Strategy<Value = Vec<Event>> {
         (2 * faults, (0..NODES).prop_map(Event::ToggleNode).boxed()),
     ];
     let kinds = kinds.into_iter().filter(|(weight, _)| *weight > 0).collect();
-    prop::collection::vec(prop::strategy::Union::new_weighted(kinds), 20..70)
+    let events = prop::collection::vec(prop::strategy::Union::new_weighted(kinds), 20..70);
+    (prop::option::of(Just(Event::UseDriver)), events)
+        .prop_map(|(first, rest)| first.into_iter().chain(rest).collect())
 }
 
 /// Runs the events, and then all jobs to their end. `check` is called whenever the scheduler is idle.
 fn run(events: &[Event], has_guarantees: bool, mut check: impl FnMut(&Lab)) -> Lab {
     let mut lab = Lab::new(NODES);
+    // Reclaim can evict a gang while its claims are being written.
+    lab.dra.is_lenient = has_guarantees;
     let guaranteed = if has_guarantees { json!({GPU: 8}) } else { json!({}) };
     let budgets = json!([{"resource": GPU, "hours": BUDGET, "period": "Month", "perUser": true}]);
     lab.queue("lab", json!({"limit": {GPU: LIMITS[0].1}, "guaranteed": guaranteed}));
@@ -83,7 +91,15 @@ fn run(events: &[Event], has_guarantees: bool, mut check: impl FnMut(&Lab)) -> L
     lab.queue("b", json!({"parent": "lab", "weight": 2, "defaultTimeLimit": "30m", "budgets": budgets}));
     for (number, event) in events.iter().enumerate() {
         match event {
-            Event::Submit(spec) => lab.submit(&format!("job{number}"), spec.clone()),
+            Event::UseDriver => lab = lab.with_driver(&json!({})),
+            Event::Submit(spec) => {
+                let source = if lab.dra.is_on() && number % 2 == 0 {
+                    Gpus::Template(json!({}))
+                } else {
+                    Gpus::Resource
+                };
+                lab.submit(&format!("job{number}"), Spec { source, ..spec.clone() });
+            }
             Event::Wait(time) => lab.pass_checking(*time, &mut check),
             Event::ChangeLeader(outage) => lab.change_leader(*outage),
             Event::CrashAfterBindings(count) => lab.crashes_after = Some(*count),
@@ -108,6 +124,10 @@ fn check_capacity_and_limits(lab: &Lab) {
             bound().filter(|(on, _)| *on == node).map(|(_, spec)| spec.gpus).sum::<i64>() <= 8,
             "{node} is overfull"
         );
+    }
+    if lab.dra.is_on() {
+        let gpus: i64 = bound().map(|(_, spec)| spec.gpus).sum();
+        assert_eq!(lab.dra.used("").len() as i64, gpus, "exactly the bound pods must hold devices");
     }
     for (queues, limit) in LIMITS {
         let used: i64 =
@@ -204,7 +224,7 @@ fn a_reservation_that_moves_does_not_displace_another() {
 
 fn config() -> ProptestConfig {
     let seed = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok());
-    ProptestConfig { rng_seed: RngSeed::Fixed(seed.unwrap_or(1)), failure_persistence: None, ..cases(12) }
+    ProptestConfig { rng_seed: RngSeed::Fixed(seed.unwrap_or(1)), failure_persistence: None, ..cases(16) }
 }
 
 proptest! {

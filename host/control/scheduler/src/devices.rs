@@ -1,0 +1,146 @@
+//! What the host knows about Dynamic Resource Allocation. A plugin allocates devices. The host tells it which claims a pod
+//! has, counts devices for the batch queue, and releases claims after a failed placement.
+
+mod accounting;
+mod release;
+
+pub(crate) use release::release;
+
+use crate::action::Key;
+use crate::pod::Uid;
+use accounting::{Accounts, Wanted};
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use orlop_devices::Classes;
+use orlop_devices::api::ResourceClaim;
+use orlop_devices::extended::ExtendedClaim;
+use serde_json::{Value, json};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// A ResourceClaim.
+struct Claim {
+    /// As JSON.
+    spec: Box<[u8]>,
+    /// The UIDs of the pods that a scheduler has reserved it for.
+    reserved_for: Vec<String>,
+}
+
+/// A pod that has claims.
+#[derive(Default)]
+struct Claimant {
+    /// Those of `spec.resourceClaims`, and whether each is created for this pod alone.
+    claims: Vec<(Key, bool)>,
+    /// Whether a claim from a template has no name yet.
+    is_incomplete: bool,
+    extended: Option<(Key, ExtendedClaim)>,
+    /// What it counts as in its queue.
+    counted: Wanted,
+}
+
+impl Claimant {
+    fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.claims.iter().map(|(key, _)| key).chain(self.extended.iter().map(|(key, _)| key))
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub struct Devices {
+    classes: Classes,
+    claims: HashMap<Key, Claim>,
+    pods: HashMap<Uid, Claimant>,
+    /// The pods that refer to each claim.
+    users: HashMap<Key, BTreeSet<Uid>>,
+    accounts: Accounts,
+}
+
+impl Devices {
+    /// Records a change of a DeviceClass, and returns whether it matters.
+    pub fn set_class(&mut self, name: &str, object: Option<&Object>) -> bool {
+        let is_changed = self.classes.set(name, object.and_then(|object| object.parse().ok()));
+        if is_changed {
+            self.accounts.classes_changed();
+        }
+        is_changed
+    }
+
+    /// Records a change of a ResourceClaim, and returns the pods that refer to it.
+    pub(crate) fn set_claim(&mut self, key: Key, object: Option<&Object>) -> Vec<Uid> {
+        let users = self.users.get(&key).into_iter().flatten().cloned().collect();
+        let Some(object) = object else {
+            self.claims.remove(&key);
+            return users;
+        };
+        let protected = object.parse::<ResourceClaim>().ok().filter(ResourceClaim::is_protected);
+        let reserved_for =
+            protected.into_iter().flat_map(|it| it.status.reserved_for).map(|it| it.uid).collect();
+        let spec = object.part("spec").as_deref().unwrap_or_default().into();
+        self.claims.insert(key, Claim { spec, reserved_for });
+        users
+    }
+
+    /// Notes the claims of a pod, and adds `computed.claimant` and `computed.extendedResourceClaim` to it.
+    pub fn complete(&mut self, object: &Object, pod: &mut Value) {
+        let counted =
+            self.pods.get_mut(object.uid()).map(|pod| std::mem::take(&mut pod.counted)).unwrap_or_default();
+        self.remove_pod(object.uid());
+        let extended = ExtendedClaim::of(pod, &self.classes);
+        if extended.is_none() && pod["computed"].get("resourceClaims").is_none() {
+            return self.accounts.add_wanted(&counted, -1);
+        }
+        let mut identity =
+            json!({"namespace": object.namespace(), "name": object.name(), "uid": object.uid()});
+        if !text(&pod["spec"]["nodeName"]).is_empty() {
+            identity["bound"] = true.into();
+        }
+        pod["computed"]["claimant"] = identity;
+        extended.iter().for_each(|claim| pod["computed"]["extendedResourceClaim"] = json!(claim));
+        let key = |name: &str| -> Key { (object.namespace().into(), name.into()) };
+        let claims = || items(&pod["computed"]["resourceClaims"]);
+        let claimant = Claimant {
+            claims: claims()
+                .filter_map(|it| Some((key(it["name"].as_str()?), it.get("pod").is_some())))
+                .collect(),
+            is_incomplete: claims().any(|it| it.get("name").is_none()),
+            extended: extended.map(|claim| (key(&claim.name), claim)),
+            counted,
+        };
+        let uid: Uid = object.uid().into();
+        claimant.keys().for_each(|key| _ = self.users.entry(key.clone()).or_default().insert(uid.clone()));
+        self.pods.insert(uid, claimant);
+    }
+
+    pub(crate) fn remove_pod(&mut self, uid: &str) {
+        let Some(claimant) = self.pods.remove(uid) else { return };
+        self.accounts.add_wanted(&claimant.counted, -1);
+        for key in claimant.keys() {
+            if self.users.get_mut(key).is_some_and(|users| users.remove(uid) && users.is_empty()) {
+                self.users.remove(key);
+            }
+        }
+    }
+
+    pub(crate) fn has_claims(&self, uid: &str) -> bool {
+        self.pods.contains_key(uid)
+    }
+
+    /// Whether the controller has yet to create a pod's claims from their templates.
+    pub(crate) fn awaits_templates(&self, uid: &str) -> bool {
+        self.pods.get(uid).is_some_and(|pod| pod.is_incomplete)
+    }
+
+    /// Whether one of a pod's `spec.resourceClaims` does not exist.
+    pub(crate) fn lacks_claims(&self, uid: &str) -> bool {
+        let is_missing = |(key, _): &(Key, bool)| !self.claims.contains_key(key);
+        self.pods.get(uid).is_some_and(|pod| pod.is_incomplete || pod.claims.iter().any(is_missing))
+    }
+
+    /// Returns the names of the claims that a scheduler has reserved for a pod.
+    pub(crate) fn reserved_for<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
+        let is_reserved = move |key: &&Key| {
+            self.claims.get(*key).is_some_and(|it| it.reserved_for.iter().any(|it| it == uid))
+        };
+        self.pods.get(uid).into_iter().flat_map(Claimant::keys).filter(is_reserved).map(|(_, name)| name)
+    }
+}
