@@ -1,6 +1,7 @@
-//! Fuzzes CEL rules, which anyone who may define a CRD or a policy can write.
+//! Fuzzes CEL rules and device selectors, which anyone who may create a CRD, a policy or a ResourceClaim can write.
 
 use anyhow::{Context, Result, ensure};
+use orlop_cel::device::{Attribute, Input, Selector};
 use orlop_cel::{Activation, Decl, Env, Type, Value, Variable};
 use serde_json::json;
 
@@ -25,6 +26,8 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
         "self.names.join(',').replace('a', r'\\d').find('[0-9]{1,3}').upperAscii()",
         "url('https://a.b:80/c?d=e').getQuery()['d'] == ['e'] && cidr('10.0.0.0/8').containsIP('10.1.1.1')",
         "semver('1.2.3-rc.1').isLessThan(semver('1.2.3')) && format.dns1123Label().validate('a').hasValue()",
+        "cel.bind(a, device.attributes['d'], cel.bind(x, a.none, a.v.major() == 1 || x))",
+        "device.attributes.exists(d, d == device.driver) && !has(device.capacity['x'].memory)",
     ];
     Ok(sources.iter().map(|source| source.as_bytes().to_vec()).collect())
 }
@@ -33,6 +36,7 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
 /// deterministically within its cost limit.
 pub(crate) fn run(input: &[u8]) -> Result<()> {
     let Ok(source) = std::str::from_utf8(input) else { return Ok(()) };
+    device_selector(source)?;
     let schema = json!({"type": "object", "properties": {
         "replicas": {"type": "integer"},
         "names": {"type": "array", "maxItems": 10, "items": {"type": "string", "maxLength": 10}}}});
@@ -62,5 +66,16 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
     let (value, cost) = run()?;
     ensure!(cost <= BUDGET + 1, "the cost {cost} exceeds the limit");
     ensure!(run()? == (value, cost), "evaluation is not deterministic");
+    Ok(())
+}
+
+fn device_selector(source: &str) -> Result<()> {
+    let Ok(selector) = Selector::compile(source) else { return Ok(()) };
+    let _ = selector.estimate();
+    let version = Attribute::Version("1.2.3".into());
+    let device = Input::new("d", false, [("v", &version)].into_iter(), std::iter::empty());
+    let (result, cost) = selector.matches(&device, BUDGET);
+    ensure!(cost <= BUDGET + 1, "the cost {cost} exceeds the limit");
+    ensure!(selector.matches(&device, BUDGET) == (result, cost), "evaluation is not deterministic");
     Ok(())
 }

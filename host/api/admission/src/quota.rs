@@ -7,6 +7,10 @@
 //! A quota takes effect as soon as its status lists it. The writer of that status decides when usage is recounted, but the server
 //! does the counting, because only the server sees all objects at one revision.
 
+mod devices;
+
+pub use devices::DeviceUsage;
+
 use crate::metadata;
 use crate::offload::offload_in_place;
 use crate::target::Target;
@@ -66,11 +70,12 @@ pub struct Charge {
 pub struct Quotas {
     cache: Arc<WatchCache>,
     locks: NamespaceLocks,
+    pub devices: DeviceUsage,
 }
 
 impl Quotas {
     pub fn new(cache: Arc<WatchCache>) -> Self {
-        Self { cache, locks: NamespaceLocks::default() }
+        Self { devices: DeviceUsage::new(cache.clone()), cache, locks: NamespaceLocks::default() }
     }
 
     /// Returns the cached quotas of a namespace.
@@ -103,7 +108,7 @@ impl Quotas {
             return None;
         }
         let now = jiff::Timestamp::now();
-        let of = |object: Option<&Value>| object.map(|object| Footprint::of(gvr, object, now));
+        let of = |object: Option<&Value>| object.map(|object| self.devices.increment(gvr, object, now));
         let (old, new) = (of(old), of(new));
         let is_limited = new.is_some() && (old.is_none() || may_grow);
         (old != new).then_some(Consumption { old, new, is_limited })
@@ -190,7 +195,7 @@ impl Quotas {
             let footprint = |(gvr, entry): (_, Arc<Entry>)| {
                 // For most types only the number of objects matters.
                 let object = if Footprint::varies(gvr) { entry.object().to_value() } else { Value::Null };
-                Footprint::of(gvr, &object, now)
+                self.devices.footprint(gvr, &object, now)
             };
             quota::count(quota, objects.into_iter().map(footprint))
         });

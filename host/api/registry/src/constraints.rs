@@ -11,7 +11,7 @@ mod volumes;
 
 use crate::json::{items, text};
 use crate::schemas;
-use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_long};
+use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_long, too_many};
 use orlop_apimachinery::names;
 use orlop_apimachinery::schema::{Resolved, Shape, TypeId};
 use orlop_apimachinery::status::Cause;
@@ -38,6 +38,9 @@ enum Rule {
     AtMost(usize),
     /// List items must be unique by this field, or as strings if there is none.
     Unique(Option<&'static str>),
+    /// Like `Unique`, but the error is reported for the item and not for its field.
+    Set(&'static str),
+    MaxItems(usize),
     With(fn(&Value, &Path, &mut Vec<Cause>)),
 }
 
@@ -58,7 +61,24 @@ fn each<'v>(of: &'v Value, list: &'v str, path: &'v Path) -> impl Iterator<Item 
     items(of, &[list]).iter().enumerate().map(move |(i, item)| (item, path.child(list).index(i)))
 }
 
+/// Returns the items of a list whose string at `key` occurred earlier, as indexes and strings.
+fn repeated<'v>(list: &'v Value, key: Option<&'v str>) -> impl Iterator<Item = (usize, &'v str)> {
+    let mut seen = BTreeSet::new();
+    let all = items(list, &[]).iter().map(move |item| text(item, key.as_slice())).enumerate();
+    all.filter(move |(_, one)| !seen.insert(*one))
+}
+
 impl Rule {
+    /// Reports only the first rule that fails.
+    fn check_all(rules: &[Self], value: &Value, path: &Path, errors: &mut Vec<Cause>) {
+        let before = errors.len();
+        for rule in rules {
+            if errors.len() == before {
+                rule.check(value, path, errors);
+            }
+        }
+    }
+
     fn check(&self, value: &Value, path: &Path, errors: &mut Vec<Cause>) {
         let (said, number) = (value.as_str().unwrap_or_default(), value.as_i64().unwrap_or_default());
         match self {
@@ -82,11 +102,15 @@ impl Rule {
             }
             Self::AtMost(maximum) if said.len() > *maximum => errors.push(too_long(path, *maximum)),
             Self::Unique(key) => {
-                let mut seen = BTreeSet::new();
-                let all = items(value, &[]).iter().map(|item| text(item, key.as_slice())).enumerate();
-                for (i, twice) in all.filter(|(_, one)| !seen.insert(*one)) {
+                for (i, twice) in repeated(value, *key) {
                     errors.push(duplicate(&key.iter().fold(path.index(i), |at, key| at.child(key)), twice));
                 }
+            }
+            Self::Set(key) => {
+                errors.extend(repeated(value, Some(key)).map(|(i, twice)| duplicate(&path.index(i), twice)))
+            }
+            Self::MaxItems(maximum) if items(value, &[]).len() > *maximum => {
+                errors.push(too_many(path, items(value, &[]).len(), *maximum));
             }
             Self::With(check) => check(value, path, errors),
             _ => {}
@@ -143,15 +167,7 @@ pub fn check(id: TypeId, new: &Value, old: Option<&Value>, errors: &mut Vec<Caus
 
 fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, errors: &mut Vec<Cause>) {
     let (Some(one), Some(fields)) = (schemas().get(id), value.as_object()) else { return };
-    // Report only the first rule that fails.
-    let mut apply = |rules: &[Rule], value, path: &Path| {
-        let before = errors.len();
-        for rule in rules {
-            if errors.len() == before {
-                rule.check(value, path, errors);
-            }
-        }
-    };
+    let mut apply = |rules: &[Rule], value, path: &Path| Rule::check_all(rules, value, path, errors);
     for (path, of_items, rules) in RULES.get(&id).into_iter().flatten() {
         match path.as_str() {
             "" => apply(rules, value, path),

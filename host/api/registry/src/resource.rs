@@ -2,6 +2,8 @@
 
 mod devices;
 
+pub(crate) use devices::device_id;
+
 use crate::row::{Resource, Subresource};
 
 pub(crate) fn rows() -> Vec<Resource> {

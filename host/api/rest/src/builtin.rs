@@ -13,6 +13,7 @@ pub(crate) mod namespaces;
 pub mod pods;
 pub mod policy_status;
 pub(crate) mod queues;
+pub(crate) mod resource_claims;
 pub(crate) mod resource_quotas;
 pub(crate) mod reviews;
 pub mod secrets;

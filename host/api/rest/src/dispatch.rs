@@ -5,6 +5,7 @@ use crate::builtin::namespaces::finalize;
 use crate::builtin::pods::PodHooks;
 use crate::builtin::pods::binding::{Binding, Bindings};
 use crate::builtin::pods::eviction::Evictions;
+use crate::builtin::resource_claims::{self, ResourceClaimHooks};
 use crate::builtin::resource_quotas::ResourceQuotaHooks;
 use crate::builtin::reviews::Reviews;
 use crate::builtin::secrets::SecretHooks;
@@ -104,11 +105,13 @@ impl Rest {
         let services = ServiceHooks { allocator: parts.services, authorizer: authorizer.clone() };
         let secrets =
             SecretHooks { reader: reader.clone(), authorizer: authorizer.clone(), tokens: tokens.clone() };
+        let claims = ResourceClaimHooks::new(cache.clone(), &quotas);
         let hooks = Arc::new(HookTable(vec![
             (Gvr::new("", "v1", "pods"), Box::new(PodHooks)),
             (Gvr::new("", "v1", "resourcequotas"), Box::new(ResourceQuotaHooks(quotas.clone()))),
             (Gvr::new("", "v1", "secrets"), Box::new(secrets)),
             (Gvr::new("", "v1", "services"), Box::new(services)),
+            (Gvr::new(resource_claims::GROUP, "v1", "resourceclaims"), Box::new(claims)),
         ]));
         let transactions = Arc::new(Transactions {
             store,

@@ -82,6 +82,16 @@ pub(crate) trait TypeHooks: Send + Sync {
         Ok(None)
     }
 
+    /// Replaces [`Self::reserve`] for an update in which the client has chosen the values.
+    fn reserve_chosen<'a>(
+        &'a self,
+        _update: Update<'a>,
+        _new: &'a Value,
+        _old: &Value,
+    ) -> Option<HookFuture<'a, Box<dyn Reserved>>> {
+        None
+    }
+
     /// Returns the operations that free an object's allocations in the transaction that deletes it.
     fn release_operations(&self, _object: &Value) -> Vec<Op> {
         Vec::new()

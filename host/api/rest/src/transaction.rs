@@ -29,7 +29,7 @@ pub enum Removal {
     Lost,
 }
 
-/// The conditions and writes that accompany the write of a Service.
+/// The conditions and writes that accompany the write of a Service or a ResourceClaim.
 #[derive(Debug, Default)]
 pub struct Claims {
     pub compares: Vec<Compare>,

@@ -333,7 +333,11 @@ impl Writer {
             Some(hook) => hook.await?,
             None => None,
         };
-        let reservation = hooks.reserve(row, &mut new, Some(&old))?;
+        let reservation = if let Some(hook) = hooks.reserve_chosen(update, &new, &old) {
+            Some(hook.await?)
+        } else {
+            hooks.reserve(row, &mut new, Some(&old))?
+        };
         let changes_nothing = same(&new, &old);
         // The cached object may be stale, and only a commit would detect that. This write may be reverting a change
         // that was acknowledged a moment ago.

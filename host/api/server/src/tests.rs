@@ -12,6 +12,7 @@ mod clients;
 mod conversions;
 mod crds;
 mod deletion;
+mod devices;
 mod eviction;
 mod fairness;
 mod identity;

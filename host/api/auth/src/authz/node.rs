@@ -191,6 +191,7 @@ fn refers(pod: &Value, resource: &str, name: &str) -> bool {
             };
             named("/spec/resourceClaims", "resourceClaimName")
                 || named("/status/resourceClaimStatuses", "resourceClaimName")
+                || pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"] == name
         }
         "secrets" => mentions(
             spec,

@@ -103,6 +103,8 @@ impl Strategy for Pods {
         let class = qos_class(new.get("spec").unwrap_or(&Value::Null));
         if let Some(status) = new.get_mut("status").and_then(Value::as_object_mut) {
             status.insert("qosClass".into(), class.into());
+            // The feature `DRANodeAllocatableResources` is off.
+            status.remove("nodeAllocatableResourceClaimStatuses");
         }
     }
 

@@ -3,6 +3,7 @@
 use super::escalation::Guards;
 use super::pods::topology::label_with_topology;
 use super::queues::QueueAdmission;
+use super::resource_claims::authorization;
 use futures::future::BoxFuture;
 use orlop_admission::chain::BuiltinAdmission;
 use orlop_admission::change::WriteRequest;
@@ -51,6 +52,17 @@ impl BuiltinAdmission for NativeAdmission {
         write: &'a WriteRequest<'a>,
         new: &'a mut Value,
     ) -> Option<BoxFuture<'a, Result<(), Status>>> {
+        if let Some(old) = write.change.old().filter(|_| authorization::applies(&cx.user, target)) {
+            let (authorizer, new, old) = (&*self.guards.authorizer, &new["status"], &old["status"]);
+            return Some(Box::pin(authorization::authorize(
+                authorizer,
+                &cx.user,
+                target,
+                write.query,
+                new,
+                old,
+            )));
+        }
         self.queues.complete(cx, target, write, new)
     }
 

@@ -34,18 +34,17 @@ impl Guards {
         old: Option<&Value>,
     ) -> Result<(), Status> {
         const LABEL: &str = "resource.kubernetes.io/admin-access";
-        let asked = |object: &Value| {
+        let asked = |object: &Value, path: &str| {
+            let list = orlop_registry::at_dotted(object, path)?.as_array()?;
+            let at = list.iter().position(|one| one.get("exactly").unwrap_or(one)["adminAccess"] == true)?;
+            Some(field::Path::new(path).index(at).child("adminAccess"))
+        };
+        // Each allocation is checked too, so that removing the label also affects existing claims.
+        let added =
             ["spec.devices.requests", "spec.spec.devices.requests", "status.allocation.devices.results"]
                 .into_iter()
-                .find_map(|path| {
-                    let list = orlop_registry::at_dotted(object, path)?.as_array()?;
-                    let at = list
-                        .iter()
-                        .position(|one| one.get("exactly").unwrap_or(one)["adminAccess"] == true)?;
-                    Some(field::Path::new(path).index(at).child("adminAccess"))
-                })
-        };
-        let Some(path) = asked(new).filter(|_| old.and_then(asked).is_none()) else { return Ok(()) };
+                .find_map(|path| asked(new, path).filter(|_| old.and_then(|old| asked(old, path)).is_none()));
+        let Some(path) = added else { return Ok(()) };
         let namespaces =
             orlop_registry::find("", "v1", "namespaces").ok_or_else(orlop_cacher::status::no_such_path)?;
         if self

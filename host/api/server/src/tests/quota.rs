@@ -7,18 +7,18 @@ use orlop_client::{ApiClient, ResourceRef, WriteOptions};
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 
 /// Stores a quota and writes its status as the controller would. The status defines the enforced limits.
-async fn limit(f: &Fixture, name: &str, spec: Value) {
+pub(super) async fn limit(f: &Fixture, name: &str, spec: Value) {
     f.post(QUOTAS, &json!({"metadata": {"name": name}, "spec": spec})).await.ok();
     settle(f, name, &spec["hard"]).await;
 }
 
-async fn settle(f: &Fixture, name: &str, hard: &Value) -> Value {
+pub(super) async fn settle(f: &Fixture, name: &str, hard: &Value) -> Value {
     let status = json!([{"op": "add", "path": "/status", "value": {"hard": hard, "used": {}}}]);
     let settled = f.patch(&format!("{QUOTAS}/{name}/status"), "json-patch+json", &status).await.ok();
     settled["status"]["used"].clone()
 }
 
-async fn used(f: &Fixture, name: &str) -> Value {
+pub(super) async fn used(f: &Fixture, name: &str) -> Value {
     f.get(&format!("{QUOTAS}/{name}")).await.ok()["status"]["used"].clone()
 }
 

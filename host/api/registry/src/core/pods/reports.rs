@@ -11,9 +11,10 @@ use serde_json::Value;
 
 /// The fields that a node may not change through a pod's status: the labels that select the pod, and its resource
 /// claims.
-const PROTECTED_FIELDS: [(&[&str], &str); 2] = [
+const PROTECTED_FIELDS: [(&[&str], &str); 3] = [
     (&["metadata", "labels"], "cannot update labels through pod status"),
     (&["status", "resourceClaimStatuses"], "cannot update resource claim statuses"),
+    (&["status", "extendedResourceClaimStatus"], "cannot update extended resource claim status"),
 ];
 
 /// Validates a status update by `user`.

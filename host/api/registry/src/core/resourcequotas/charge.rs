@@ -1,6 +1,6 @@
 //! Computes how a write changes a quota's usage, and whether the quota allows it.
 
-use super::footprint::{Footprint, counted};
+use super::footprint::{Footprint, counted, is_extended_request};
 use super::{Amounts, amounts, scopes};
 use crate::at;
 use crate::json::text;
@@ -96,7 +96,7 @@ pub fn charge(quota: &Value, consumption: &Consumption) -> Result<Option<Value>,
     let used = amounts(at(quota, &["status", "used"]));
     let of = |footprint: &Option<Footprint>| {
         let counted = footprint.as_ref().filter(|footprint| counts(quota, footprint));
-        counted.map(|footprint| footprint.amounts.clone()).unwrap_or_default()
+        counted.map(|footprint| footprint.charged_to(quota)).unwrap_or_default()
     };
     let (before, after) = (of(&consumption.old), of(&consumption.new));
     let (mut now, mut requested, mut exceeded) = (used.clone(), Amounts::new(), BTreeSet::new());
@@ -142,7 +142,9 @@ fn list(amounts: &Amounts) -> Value {
 #[must_use]
 pub fn tracked(quota: &Value) -> BTreeSet<(String, String)> {
     let hard = amounts(at(quota, &["status", "hard"]));
-    let known = hard.keys().filter_map(|name| counted(name));
+    let claims =
+        hard.keys().any(|name| is_extended_request(name)).then_some(("resource.k8s.io", "resourceclaims"));
+    let known = hard.keys().filter_map(|name| counted(name)).chain(claims);
     known.map(|(group, resource)| (group.to_owned(), resource.to_owned())).collect()
 }
 
@@ -152,7 +154,7 @@ pub fn count(quota: &Value, objects: impl Iterator<Item = Footprint>) -> Value {
     let names = hard.into_keys().filter(|name| counted(name).is_some());
     let mut used: Amounts = names.map(|name| (name, Quantity::default())).collect();
     for footprint in objects.filter(|footprint| counts(quota, footprint)) {
-        for (name, amount) in footprint.amounts {
+        for (name, amount) in footprint.charged_to(quota) {
             if let Some(sum) = used.get_mut(&name) {
                 *sum = sum.add(amount);
             }

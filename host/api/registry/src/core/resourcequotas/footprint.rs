@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const CLASS: &str = ".storageclass.storage.k8s.io/";
 const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
+/// Every DeviceClass backs the extended resource with this prefix and its name.
+pub(super) const IMPLICIT_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 /// The maximum number of devices in one claim. A request for all devices is charged this number.
 const MAX_DEVICES: i64 = 32;
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
@@ -24,6 +26,8 @@ pub struct Footprint {
     pub(super) group: String,
     pub(super) resource: String,
     pub(super) amounts: Amounts,
+    /// The part of `amounts` that is already charged to another object.
+    covered: Amounts,
     /// The properties that scopes match. Only pods and PersistentVolumeClaims have them.
     pub(super) facts: Option<Facts>,
     /// The resources that a pod's containers omit, each with the names of those containers.
@@ -41,6 +45,7 @@ impl Footprint {
             group: gvr.group.to_string(),
             resource: gvr.resource.to_string(),
             amounts: Amounts::new(),
+            covered: Amounts::new(),
             facts: None,
             unspecified: Vec::new(),
         };
@@ -64,6 +69,44 @@ impl Footprint {
         }
         out.amounts = all;
         out
+    }
+
+    /// Also charges a claim's devices to the extended resources of their classes. `explicit` returns the
+    /// `extendedResourceName` of a class.
+    pub fn add_extended_resources(&mut self, explicit: impl Fn(&str) -> Option<String>) {
+        for (name, count) in self.amounts.clone() {
+            let Some(class) = name.strip_suffix(DEVICES) else { continue };
+            for resource in explicit(class).into_iter().chain([format!("{IMPLICIT_PREFIX}{class}")]) {
+                let sum = self.amounts.entry(format!("requests.{resource}")).or_default();
+                *sum = sum.add(count);
+            }
+        }
+    }
+
+    /// Leaves out what `other` is charged for. One of the two is a pod, and the other its claim for extended resources.
+    pub fn discount(&mut self, other: &Self) {
+        for (name, amount) in other.uncovered() {
+            let Some(own) = self.amounts.get(&name) else { continue };
+            let covered = self.covered.entry(name).or_default();
+            *covered = covered.add(amount).min(*own);
+        }
+    }
+
+    fn uncovered(&self) -> Amounts {
+        let mut amounts = self.amounts.clone();
+        for (name, covered) in &self.covered {
+            amounts.entry(name.clone()).and_modify(|amount| *amount = amount.sub(*covered));
+        }
+        amounts
+    }
+
+    /// Returns the amounts for a quota. A quota with scopes counts no claims, so it counts pods in full.
+    pub(super) fn charged_to(&self, quota: &Value) -> Amounts {
+        if !self.covered.is_empty() && super::scopes::match_all(quota, None) {
+            self.uncovered()
+        } else {
+            self.amounts.clone()
+        }
     }
 
     /// Returns whether an object's usage depends on its content, and not only on its existence.
@@ -160,7 +203,12 @@ pub(super) fn counted(name: &str) -> Option<(&str, &str)> {
     match name {
         "services" | "services.loadbalancers" | "services.nodeports" => of_core("services"),
         _ if super::is_standard(name) => of_core("pods"),
-        _ if !is_native(name) && name.starts_with("requests.") => of_core("pods"),
+        _ if is_extended_request(name) => of_core("pods"),
         _ => None,
     }
+}
+
+/// Returns whether a quota name limits an extended resource. ResourceClaims count towards it, in addition to pods.
+pub(super) fn is_extended_request(name: &str) -> bool {
+    name.strip_prefix("requests.").is_some_and(|name| !is_native(name) || name.starts_with(IMPLICIT_PREFIX))
 }

@@ -2,6 +2,7 @@
 //!
 //! Source: `pkg/quota/v1/evaluator/core/pods.go`, `component-helpers/resource`.
 
+use super::footprint::IMPLICIT_PREFIX;
 use super::{Amounts, amounts};
 use crate::at;
 use crate::json::{items, number, text};
@@ -44,7 +45,7 @@ fn named(requests: &Amounts, limits: &Amounts) -> Amounts {
         if is_own {
             out.insert(name.clone(), *amount);
         }
-        if is_own || is_extended(name) {
+        if is_own || is_extended(name) || name.starts_with(IMPLICIT_PREFIX) {
             out.insert(format!("requests.{name}"), *amount);
         }
     }
