@@ -2,9 +2,11 @@
 //! taint on their devices.
 //!
 //! A key is an allocated ResourceClaim. The memo records when an eviction first became due. That time is used for
-//! taints without `timeAdded`.
+//! taints without `timeAdded`. A key without a namespace is the name of a pool, which is checked for missing devices.
 //!
 //! Source of the behavior and messages: `k8s.io/kubernetes/pkg/controller/devicetainteviction`.
+
+mod missing;
 
 use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Condition, Controller, Event, Item, Object, Plan, Write, parse_time};
@@ -28,15 +30,19 @@ impl Controller for DeviceTaintEviction {
 
 orlop_sdk::export_controller!(DeviceTaintEviction);
 
-/// Returns when pods must be evicted from an allocated device, if ever. Only the newest generation of its pool is
-/// considered.
-fn deadline(result: &Value, slices: &[Object<Value>], since: i64) -> Option<i64> {
+/// Returns the specs of the newest generation of an allocated device's pool.
+fn newest_slices<'a>(slices: &'a [Object<Value>], result: &Value) -> Vec<&'a Value> {
     let pool = slices.iter().map(|slice| &slice.spec);
     let pool =
         pool.filter(|spec| spec["driver"] == result["driver"] && spec["pool"]["name"] == result["pool"]);
     let generation = |spec: &Value| spec["pool"]["generation"].as_i64();
-    let newest = pool.clone().map(generation).max()?;
-    let mut devices = pool.filter(|spec| generation(spec) == newest).flat_map(|spec| items(&spec["devices"]));
+    let newest = pool.clone().filter_map(generation).max();
+    pool.filter(|spec| generation(spec) == newest).collect()
+}
+
+/// Returns when pods must be evicted from an allocated device, if ever.
+fn deadline(result: &Value, slices: &[Object<Value>], since: i64) -> Option<i64> {
+    let mut devices = newest_slices(slices, result).into_iter().flat_map(|spec| items(&spec["devices"]));
     let taints =
         Vec::<Taint>::deserialize(&devices.find(|device| device["name"] == result["device"])?["taints"])
             .ok()?;
@@ -54,7 +60,13 @@ fn deadline(result: &Value, slices: &[Object<Value>], since: i64) -> Option<i64>
 
 fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let mut plan = Plan::default();
-    let Some(claim) = item.object::<Object<Value>>()? else { return Ok(plan) };
+    let Some(claim) = item.object::<Object<Value>>()? else {
+        let holders = item.input("holders")?;
+        if !holders.is_empty() {
+            plan.writes = missing::warnings(&item.input("pool")?, &holders);
+        }
+        return Ok(plan);
+    };
     let (slices, since) = (item.input("slices")?, item.memo["since"].as_i64());
     let results = items(&claim.status["allocation"]["devices"]["results"]);
     let end = results.filter_map(|result| deadline(result, &slices, since.unwrap_or(now))).min();

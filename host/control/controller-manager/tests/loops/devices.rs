@@ -78,3 +78,38 @@ async fn pods_are_evicted_from_a_tainted_device_when_their_toleration_expires() 
     c.becomes("resourceclaims/now", "/status/allocation", ()).await;
     c.stop().await;
 }
+
+#[tokio::test]
+async fn an_unreserved_claim_for_extended_resources_is_deleted_when_its_pod_ends() {
+    let c = start();
+    c.set("pods/p", json!({"spec": {"nodeName": "a"}}));
+    let mut claim = allocated(json!([]));
+    claim["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p",
+        "uid": c.get("pods/p", "/metadata/uid"), "controller": true}]);
+    claim["status"]["reservedFor"] = json!([{"resource": "pods", "name": "gone", "uid": "gone"}]);
+    c.set("resourceclaims/extended", claim);
+    c.becomes("resourceclaims/extended", "/status/allocation", ()).await;
+    c.set("pods/p", json!({"status": {"phase": "Failed"}}));
+    c.becomes("resourceclaims/extended", "", ()).await;
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn a_pod_is_warned_when_its_device_leaves_the_pool() {
+    let c = start();
+    let slice = |device: &str| json!({"spec": {"driver": "d", "pool": {"name": "p", "resourceSliceCount": 1}, "devices": [{"name": device}]}});
+    c.set("resourceslices/s", slice("gpu"));
+    c.set("resourceclaims/c", allocated(json!([])));
+    c.set(
+        "pods/p",
+        json!({"spec": {"nodeName": "a", "resourceClaims": [{"name": "g", "resourceClaimName": "c"}]}}),
+    );
+    c.becomes("resourceclaims/c", "/status/reservedFor/0/name", "p").await;
+    // The second reservation shows that the first has reached the controllers' cache.
+    c.set("pods/q", json!({"spec": c.get("pods/p", "/spec")}));
+    c.becomes("resourceclaims/c", "/status/reservedFor/1/name", "q").await;
+    c.set("resourceslices/s", slice("other"));
+    c.await_event("DeviceMissing", "Device d/p/gpu of ResourceClaim c is no longer published").await;
+    assert!(c.get("pods/p", "/metadata/deletionTimestamp").is_null());
+    c.stop().await;
+}
