@@ -65,6 +65,12 @@ fn a_user_follows_holds_and_cancels_queued_jobs() -> Result<()> {
 }
 
 #[test]
+fn a_user_sees_devices_their_holders_and_why_a_claim_waits() -> Result<()> {
+    let cluster = Cluster::start()?;
+    browse(&cluster, "devices.mjs", cluster.dir()).map(drop)
+}
+
+#[test]
 fn a_user_has_only_their_own_permissions_and_other_pages_have_none() -> Result<()> {
     let (issuer, directory) = (rcgen::generate_simple_self_signed([DESK.to_owned()])?, tempfile::tempdir()?);
     fs::write(directory.path().join("issuer.crt"), issuer.cert.pem())?;

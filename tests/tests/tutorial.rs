@@ -4,7 +4,7 @@ mod markdown;
 
 use anyhow::{Context, Result, ensure};
 use markdown::{Block, blocks, fits, links};
-use orlop_tests::{Cluster, Machines, binary, capture, repository, succeed};
+use orlop_tests::{Cluster, Machines, binary, capture, eventually, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -72,9 +72,11 @@ fn compare(blocks: &[Block], seen: &str) -> Result<()> {
 
 /// Runs the blocks of a tutorial in one shell, and compares.
 fn works(tutorial: &str) -> Result<()> {
-    let blocks = read(tutorial)?;
-    let c = Cluster::start()?;
-    let before = state(&c)?;
+    works_on(&Cluster::start()?, &read(tutorial)?)
+}
+
+fn works_on(c: &Cluster, blocks: &[Block]) -> Result<()> {
+    let before = state(c)?;
     let root = repository().canonicalize()?;
     let place = c.dir().join("reader");
     fs::create_dir(&place)?;
@@ -83,7 +85,7 @@ fn works(tutorial: &str) -> Result<()> {
     let path = format!("{}:{path}", binary.parent().context("a folder")?.display());
     let output = capture(
         c.command("bash")
-            .args(["-c", &script(&blocks)])
+            .args(["-c", &script(blocks)])
             .current_dir(&place)
             .env("PATH", path)
             .env("TMPDIR", &place)
@@ -99,9 +101,9 @@ fn works(tutorial: &str) -> Result<()> {
     let seen = &output.stdout;
     ensure!(output.success, "the tutorial fails:\n{seen}\n{}", c.log_tail());
 
-    compare(&blocks, seen)?;
+    compare(blocks, seen)?;
     // The tutorial must have cleaned up.
-    let after = state(&c)?;
+    let after = state(c)?;
     let other: Vec<&String> = after.symmetric_difference(&before).collect();
     ensure!(other.is_empty(), "objects are left behind, or missing: {other:?}");
     ensure!(names(&place)?.is_empty(), "files are left behind: {:?}", names(&place)?);
@@ -153,6 +155,36 @@ fn a_request() -> Result<()> {
         &blocks,
         &succeed(reader.args(["-c", &script(&blocks)])).with_context(|| m.log_tail(0) + &m.log_tail(1))?,
     )
+}
+
+/// Its `console` blocks need a GPU. Its `yaml` block needs a DRA driver to run, but not to be scheduled.
+#[test]
+fn a_queued_gpu_job() -> Result<()> {
+    const MOCK_DRIVER: &str = "
+{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: gpu.nvidia.com}, spec: {extendedResourceName: nvidia.com/gpu}}
+---
+{apiVersion: orlop.dev/v1, kind: BatchQueue, metadata: {name: gpu}, spec: {namespaces: [default]}}
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceSlice
+metadata: {name: gpus}
+spec:
+  driver: gpu.nvidia.com
+  allNodes: true
+  pool: {name: mock, resourceSliceCount: 1}
+  devices: [{name: small, capacity: {memory: {value: 16Gi}}}, {name: large, capacity: {memory: {value: 80Gi}}}]";
+    let blocks = blocks(&fs::read_to_string(repository().join("docs/devices/tutorial.md"))?);
+    let c = Cluster::start()?;
+    works_on(&c, &blocks)?;
+
+    let job = blocks.iter().find(|block| block.language == "yaml").context("no Job with a claim")?;
+    let file = c.dir().join("claim.yaml");
+    fs::write(&file, format!("{}\n---{MOCK_DRIVER}", job.lines.join("\n")))?;
+    c.kubectl(&["apply", "-f", &file.to_string_lossy()])?;
+    let fields = r"jsonpath={..results[*].device} {..status.allocated.nvidia\.com/gpu}";
+    eventually("the large GPU to be allocated, and counted by the queue", || {
+        Ok((c.kubectl(&["get", "resourceclaims,batchqueues", "-o", fields])? == "large 1").then_some(()))
+    })
 }
 
 #[test]

@@ -68,7 +68,7 @@ async function fromDist(route) {
     route
       .request()
       .url()
-      .match(/(editor|terminal|queues)\.js$/)?.[0] ?? "index.html";
+      .match(/(editor|terminal|queues|devices)\.js$/)?.[0] ?? "index.html";
   const body = gunzipSync(readFileSync(`${WEB}/../dist/${name}.gz`)).toString();
   const response = await route.fetch();
   const headers = {

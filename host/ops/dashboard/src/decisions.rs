@@ -5,6 +5,7 @@
 //! node other than the pod's own, and only the plugins' reasons that the pod's condition also reports.
 
 mod batch;
+mod devices;
 mod explanation;
 mod fit;
 mod masters;

@@ -12,11 +12,12 @@ use std::sync::LazyLock;
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PAGE: &[u8] = include_bytes!("../dist/index.html.gz");
 /// The name, content type and gzipped content of each file.
-const FILES: [(&str, &str, &[u8]); 5] = [
+const FILES: [(&str, &str, &[u8]); 6] = [
     ("", "text/html; charset=utf-8", PAGE),
     ("editor.js", SCRIPT, include_bytes!("../dist/editor.js.gz")),
     ("terminal.js", SCRIPT, include_bytes!("../dist/terminal.js.gz")),
     ("queues.js", SCRIPT, include_bytes!("../dist/queues.js.gz")),
+    ("devices.js", SCRIPT, include_bytes!("../dist/devices.js.gz")),
     ("licenses.txt", "text/plain; charset=utf-8", include_bytes!("../dist/licenses.txt.gz")),
 ];
 
@@ -98,7 +99,7 @@ mod tests {
     #[test]
     fn all_files_together_are_small() {
         let size: usize = FILES.iter().map(|(_, _, packed)| packed.len()).sum();
-        assert!(size < 304_000, "{size} bytes");
+        assert!(size < 308_000, "{size} bytes");
     }
 
     #[test]

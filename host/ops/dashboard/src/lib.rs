@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod decisions;
+mod devices;
 mod files;
 mod modules;
 mod overview;
@@ -73,6 +74,7 @@ struct Dashboard {
     tallies: overview::Tallies,
     searches: Semaphore,
     plans: Semaphore,
+    inventories: Semaphore,
     replays: Semaphore,
 }
 
@@ -85,6 +87,7 @@ pub fn serve(api: &Arc<ApiServer>, options: Options) {
         tallies: overview::Tallies::default(),
         searches: Semaphore::new(2),
         plans: Semaphore::new(1),
+        inventories: Semaphore::new(1),
         replays: Semaphore::new(1),
     }));
 }
@@ -165,6 +168,10 @@ impl Pages for Dashboard {
             (&Method::GET, "queues") => {
                 let _turn = self.plans.acquire().await;
                 queues::page::answer(&user_request).await
+            }
+            (&Method::GET, "devices") => {
+                let _turn = self.inventories.acquire().await;
+                devices::answer(&user_request).await
             }
             (&Method::GET, "decisions") => decisions::answer(&user_request, &self.options).await,
             (&Method::GET, "why") => decisions::why(&user_request, &self.options).await,

@@ -45,6 +45,7 @@ const files = {
     .replace("<script></script>", () => `<script>${script}</script>`),
   "editor.js": await bundle("src/editor/editor.ts"),
   "terminal.js": await bundle("src/terminal.ts"),
+  "devices.js": await bundle("src/devices/devices.tsx", { plugins: [shared] }),
   "queues.js": await bundle("src/queues/queues.tsx", {
     plugins: [shared],
     define: { STYLE: JSON.stringify(await bundle("src/queues/style.css")) },

@@ -209,7 +209,14 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;
     objects::events(&events, Timestamp::now(), report);
     let mut pods = objects::Pods::new(&events, Timestamp::now());
-    match each(client, "/api/v1/pods", "status.phase!%3DSucceeded", |pod| pods.observe(pod)).await {
+    let mut with_devices = Vec::new();
+    let observe = |pod: &Value| match orlop_device_report::uses_devices(pod) {
+        true => with_devices.extend(Object::from_value(pod).map(Arc::new)),
+        false => pods.observe(pod, None),
+    };
+    let listed = each(client, "/api/v1/pods", "status.phase!%3DSucceeded", observe).await;
+    crate::devices::examine(client, &with_devices, listed.is_ok(), &mut pods, report).await;
+    match listed {
         Ok(()) => report.mark_examined("pods"),
         Err(error) => report.not_examined.push(format!("pods: {}", ErrorChain(&error))),
     }

@@ -6,8 +6,10 @@
 
 mod batch;
 mod cluster;
+mod devices;
 mod exits;
 mod finding;
+mod gpus;
 mod machine;
 mod masters;
 mod nodes;

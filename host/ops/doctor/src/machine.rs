@@ -25,6 +25,7 @@ pub(crate) fn examine(target: &Target, run: &Run, report: &mut Report) {
     }
     if target.runs {
         kernel(report);
+        crate::gpus::examine(report);
     } else {
         ports(run, report);
         crate::exits::explain(run, report);

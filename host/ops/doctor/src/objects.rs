@@ -5,6 +5,7 @@ use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
 use jiff::Timestamp;
 use orlop_apimachinery::json::pointer::text;
+use orlop_device_report::{Kind, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -153,6 +154,7 @@ pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
                 "policy-not-in-force",
                 "fix the file on that master; the previous configuration is still in effect",
             ),
+            "DRADriverUnavailable" => Kind::DriverDown.advice(),
             "AddressInUse" => {
                 ("address-in-use", "remove the address from its AddressPool, or from that host")
             }
@@ -238,6 +240,15 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
         Some(event) if matches!(text(event, "/reason"), "FailedMount" | "FailedAttachVolume") => {
             Some(("pod-volume", said(event), "create the volume's source, or start its server or driver"))
         }
+        Some(event) if event["reason"] == "FailedPrepareDynamicResources" => {
+            let (code, remedy) = Kind::DriverDown.advice();
+            Some((code, said(event), remedy))
+        }
+        Some(event) if event["reason"] == "FailedResourceClaimCreation" => Some((
+            Kind::NoClaim.advice().0,
+            said(event),
+            "fix its ResourceClaimTemplate, or the ResourceQuota or policy that rejects the claim",
+        )),
         Some(event) if event["reason"] == "FailedCreatePodSandBox" => {
             Some(("pod-not-starting", said(event), "run `orlop doctor` on its node"))
         }
@@ -269,9 +280,14 @@ impl<'e> Pods<'e> {
         Self { warned, now, problems: BTreeMap::new() }
     }
 
-    pub(crate) fn observe(&mut self, one: &Value) {
+    /// A problem with the pod's devices is the likely cause of any other, so it is reported instead.
+    pub(crate) fn observe(&mut self, one: &Value, of_devices: Option<&Problem>) {
+        let is_queued = one["metadata"]["labels"][orlop_batch::JOB_LABEL].is_string();
+        let of_devices = of_devices
+            .filter(|it| !(is_queued && matches!(it.kind, Kind::InUse | Kind::Constraint | Kind::OtherNodes)))
+            .map(|it| (it.code, it.cause.clone(), it.remedy));
         let warned = self.warned.get(text(one, "/metadata/uid")).copied();
-        if let Some((code, cause, remedy)) = pod(one, warned, self.now) {
+        if let Some((code, cause, remedy)) = of_devices.or_else(|| pod(one, warned, self.now)) {
             let name = format!("{}/{}", text(one, "/metadata/namespace"), text(one, "/metadata/name"));
             self.problems.entry((code, remedy)).or_insert((name, cause, 0)).2 += 1;
         }
@@ -303,7 +319,7 @@ mod tests {
         ];
         let mut report = Report::default();
         let mut pods = Pods::new(&[], Timestamp::now());
-        all.iter().for_each(|pod| pods.observe(pod));
+        all.iter().for_each(|pod| pods.observe(pod, None));
         pods.add_findings(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
         assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);

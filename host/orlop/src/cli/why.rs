@@ -1,5 +1,6 @@
 //! `orlop why`: explains a pod's state.
 
+mod devices;
 mod text;
 
 use super::{ApiAccess, block_on, terminal};

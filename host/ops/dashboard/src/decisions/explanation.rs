@@ -3,7 +3,7 @@
 use super::fit::Fit;
 use super::placement::Placement;
 use super::related::Event;
-use super::{PODS, batch, placement, related, runtime, scheduling};
+use super::{PODS, batch, devices, placement, related, runtime, scheduling};
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_client::{ApiClient, ApiError, ResourceRef};
 use orlop_scheduler::decisions::{SchedulingState, Wait};
@@ -59,6 +59,9 @@ pub struct Explanation {
     pub(super) fit: Option<Fit>,
     pub(super) waiting: Vec<Wait>,
     pub(super) placement: Option<Placement>,
+    /// Only for an unfinished pod that requests devices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) devices: Option<devices::Devices>,
     pub(super) events: Vec<Event>,
 }
 
@@ -97,6 +100,7 @@ pub(super) async fn explain(client: &dyn ApiClient, pod: &Value, view: &Schedule
     let mut explanation = of_pod(pod, view);
     batch::add(client, pod, &mut explanation).await;
     related::add(client, pod, &mut explanation).await;
+    devices::add(client, pod, &mut explanation).await;
     explanation
 }
 

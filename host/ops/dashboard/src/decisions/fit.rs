@@ -5,6 +5,9 @@ use orlop_scheduler::decisions::{Diagnosis, ReasonCount, RejectedNode, Rejection
 use serde::Serialize;
 use serde_json::Value;
 
+/// The plugin that allocates the devices of claims.
+const DEVICES_PLUGIN: &str = "DynamicResources";
+
 /// How a pod fits the current nodes. See [`Diagnosis`] for the counts.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -56,6 +59,21 @@ impl Fit {
             closest: diagnosis.closest.iter().filter(|_| sees_nodes).map(close).collect(),
         }
     }
+
+    /// Returns the reasons in the form of the `PodScheduled` condition's message.
+    pub(super) fn message(&self) -> String {
+        let reasons = self.reasons.iter().map(|it| match self.large_enough {
+            Some(_) => format!("{} {}", it.nodes, it.reason),
+            None => it.reason.clone(),
+        });
+        format!("0/{} nodes are available: {}.", self.nodes, reasons.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Whether nodes have too little of an extended resource, and none is rejected for a claim.
+    pub(super) fn lacks_only_amounts(&self) -> bool {
+        self.reasons.iter().all(|it| it.plugin != DEVICES_PLUGIN)
+            && self.reasons.iter().flat_map(|it| &it.resource).any(|it| it.name.contains('/'))
+    }
 }
 
 /// Explains a pod that fits on no node.
@@ -63,6 +81,7 @@ pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Expl
     explanation.conclude(State::Unschedulable, summary(diagnosis));
     let Some(large_enough) = diagnosis.large_enough.filter(|_| diagnosis.nodes > 0) else { return };
     let Explanation { details, hints, .. } = explanation;
+    let is_rejected_by = |plugin: &str| diagnosis.reasons.iter().any(|it| it.rejection.plugin == plugin);
     if large_enough == 0 {
         details.push("No node is large enough for the pod, even if it were empty.".to_owned());
         let mut shortages = diagnosis.reasons.iter().filter_map(|it| it.rejection.shortage.as_ref());
@@ -77,7 +96,8 @@ pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Expl
     } else if diagnosis.resolvable > 0 {
         details
             .push(format!("{} could fit the pod if other pods left.", counted(diagnosis.resolvable, "node")));
-    } else {
+    } else if !is_rejected_by(DEVICES_PLUGIN) {
+        // That plugin's reasons are unresolvable only because no pod is preempted for its devices.
         let scope = if large_enough < diagnosis.nodes { " that is large enough" } else { "" };
         details.push(format!(
             "Waiting for other pods to finish will not help: every node{scope} is rejected even if they leave."
@@ -89,7 +109,6 @@ pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Expl
             "The free capacity of {nodes} is held for nominated pods of equal or higher priority."
         ));
     }
-    let is_rejected_by = |plugin: &str| diagnosis.reasons.iter().any(|it| it.rejection.plugin == plugin);
     if is_rejected_by("NodeAffinity")
         && let Some(selector) = pod["spec"]["nodeSelector"].as_object().filter(|labels| !labels.is_empty())
     {

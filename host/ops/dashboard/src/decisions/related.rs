@@ -41,7 +41,11 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
         add_node(client, explanation).await;
     }
     // In the other states, Events would only repeat the scheduler's answer.
-    if is_on_node || matches!(explanation.state, State::Failed | State::OtherScheduler | State::Unknown) {
+    let lacks_claim = explanation.state == State::Gated && !pod["spec"]["resourceClaims"].is_null();
+    if is_on_node
+        || lacks_claim
+        || matches!(explanation.state, State::Failed | State::OtherScheduler | State::Unknown)
+    {
         let is_placed = explanation.node.is_some();
         let is_relevant = |event: &Value| match text(event, "/reason") {
             "FailedScheduling" => !is_placed,

@@ -90,7 +90,7 @@ export const random = () => base64url(crypto.getRandomValues(new Uint8Array(32))
 const loaded: Record<string, Promise<Json>> = {};
 
 /** Loads a part of the dashboard that the first view does not need. */
-export const load = <T>(name: "editor" | "terminal" | "queues"): Promise<T> =>
+export const load = <T>(name: "editor" | "terminal" | "queues" | "devices"): Promise<T> =>
   (loaded[name] ??= new Promise((resolve, reject) => {
     const script = document.createElement("script");
     script.src = `${name}.js`;

@@ -3,6 +3,7 @@ import { render } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { call, hasCode, load, request, token, type Json } from "./api";
 import { useAnswer } from "./live";
+import { Devices } from "./pages/devices";
 import { Create } from "./pages/edit";
 import { Kinds, List } from "./pages/list";
 import { Login } from "./pages/login";
@@ -56,6 +57,13 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
   if (!group) return <Overview namespace={namespace} />;
   if (group === "create") return <Create namespace={namespace || "default"} />;
   if (group === "kinds") return <Kinds />;
+  if (group === "devices")
+    return (
+      <>
+        <Head title="Devices" />
+        <Devices key={namespace} namespace={namespace} />
+      </>
+    );
   if (group === "queues")
     return <Queues key={namespace + search} query={query} namespace={query.namespace ?? namespace} />;
   if (found.error) return <Failed error={found.error} />;
@@ -239,6 +247,7 @@ function Frame({ user }: { user?: Json }) {
             <p aria-hidden="true">{title}</p>
             {resources.map((resource) => item(listPage(resource), resource.title))}
             {title === "Workloads" && item("#/queues", "Queues")}
+            {title === "Cluster" && item("#/devices", "Devices")}
           </div>
         ))}
         {item("#/kinds", "All kinds")}

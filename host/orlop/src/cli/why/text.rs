@@ -1,5 +1,6 @@
 //! Renders an explanation for a terminal. It reads JSON, so that it also shows the states of newer servers.
 
+use super::devices;
 use crate::cli::terminal::{Block, join, printable, table};
 use jiff::Timestamp;
 use orlop_apimachinery::duration::GoDuration;
@@ -15,6 +16,9 @@ pub(super) fn render(why: &Value, now: Timestamp) -> String {
         lines("/details"),
         reasons(why),
         closest(why),
+        devices::claims(why),
+        devices::devices(why),
+        devices::extended_resources(why),
         scores(why),
         events(why, now),
         lines("/hints"),

@@ -4,6 +4,7 @@ import { call, patch, type Json } from "../api";
 import { useObject } from "../live";
 import { isKnown, listPage, objectPage, pathOfObject, selectorText, type Resource } from "../resources";
 import { Action, Badge, Head, Loaded } from "../ui";
+import { Devices } from "./devices";
 import { Drain } from "./drain";
 import { Edit } from "./edit";
 import { History } from "./history";
@@ -37,6 +38,7 @@ function tabs(shown: Shown): Record<string, [string, () => ComponentChildren]> {
       logs: ["Logs", () => <Logs pods={[object]} />],
       terminal: ["Terminal", () => <Terminal pod={object} />],
     }),
+    ...(isKnown(resource, "nodes") && { devices: ["Devices", () => <Devices node={object.metadata.name} />] }),
     ...(selection.labels && { logs: ["Logs", () => <LogsOfPods selection={selection} />] }),
     ...(isKnown(resource, ...ROLLED) && { history: ["History", () => <History {...shown} />] }),
     ...(isPlugin &&

@@ -4,6 +4,7 @@ import { call, sleep, type Json } from "../api";
 import { useAnswer, usePolled } from "../live";
 import { known, objectPage, planPage } from "../resources";
 import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
+import { Devices } from "./devices";
 
 const PAGE = 25;
 const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score ?? 0) * plugins[at].weight;
@@ -258,7 +259,7 @@ function Now({ pod }: Json) {
   );
 }
 
-const isSettled = (why: Json) => ["Running", "Succeeded"].includes(why.state);
+const isSettled = (why: Json) => ["Running", "Succeeded"].includes(why.state) && !why.devices?.problem;
 
 export function Why({ pod }: { pod: Json }) {
   const { namespace, name } = pod.metadata;
@@ -271,6 +272,7 @@ export function Why({ pod }: { pod: Json }) {
         <>
           {/* For a healthy pod, a decision with all its nodes says the same in more detail. */}
           {!(isSettled(why) && seesNodes && recorded.length) && <Explanation key="why" why={why} />}
+          {why.devices && <Devices key="devices" ofPod={why.devices} />}
           {recorded.toReversed().map((decision: Json) => (
             <Decision key={decision.id} decision={decision} seesNodes={seesNodes} />
           ))}

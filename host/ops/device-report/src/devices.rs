@@ -1,0 +1,229 @@
+//! The devices of DRA drivers, with their holders and states.
+
+use crate::cluster::{Cluster, device_id};
+use crate::pod;
+use crate::problem::{Kind, Problem};
+use orlop_apimachinery::Quantity;
+use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::toleration::Taint;
+use orlop_devices::api::{DeviceClass, Quantities};
+use orlop_devices::{Classes, Located};
+use serde::Serialize;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+/// Whether a device can be allocated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum State {
+    /// No claim holds it.
+    Free,
+    /// Claims hold shares of it.
+    Shared,
+    /// One claim holds all of it.
+    Allocated,
+    /// It has no visible holder, and only a claim that tolerates its taints can get it.
+    Tainted,
+    /// It has no visible holder, but cannot be allocated. A note gives the reason.
+    Unavailable,
+    /// It is allocated, but no longer published.
+    Missing,
+    /// It has no visible holder, but may have one that the user cannot see.
+    #[default]
+    Unknown,
+}
+
+/// A device that is published or allocated.
+#[derive(Debug, Default, Serialize)]
+pub struct Device {
+    /// The driver's name.
+    pub driver: String,
+    /// The pool's name.
+    pub pool: String,
+    /// Its name in the pool.
+    pub name: String,
+    /// `None` if several nodes can use it, or its ResourceSlice is missing or hidden.
+    pub node: Option<String>,
+    /// The DeviceClasses that select it.
+    pub classes: Vec<String>,
+    /// Whether it can be allocated.
+    pub state: State,
+    /// Its capacities, by name.
+    pub capacity: BTreeMap<String, Capacity>,
+    /// The visible claims that have it.
+    pub holders: Vec<Holder>,
+    /// Each as `key=value:effect`.
+    pub taints: Vec<String>,
+    /// `Healthy`, `Unhealthy` or `Unknown`. Nodes report it only in the status of a pod that uses the device.
+    pub health: Option<String>,
+    /// Why it is unavailable or unhealthy.
+    pub notes: Vec<String>,
+}
+
+/// One capacity of a device.
+#[derive(Debug, Serialize)]
+pub struct Capacity {
+    /// What the device has.
+    pub total: Quantity,
+    /// What claims consume. `None` unless the device can be shared, and the user can list all claims.
+    pub consumed: Option<Quantity>,
+}
+
+/// A claim's use of a device.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Holder {
+    /// The namespace of the claim and its pods.
+    pub namespace: String,
+    /// The claim's name.
+    pub claim: String,
+    /// The pods for which it is reserved.
+    pub pods: Vec<String>,
+    /// What it consumes, or `None` if it has the whole device.
+    pub share: Option<Quantities>,
+    /// Admin access does not keep other claims from the device.
+    pub admin_access: bool,
+}
+
+impl Device {
+    /// Returns `driver/pool/device`.
+    #[must_use]
+    pub fn id(&self) -> String {
+        format!("{}/{}/{}", self.driver, self.pool, self.name)
+    }
+
+    fn new(driver: &str, pool: &str, name: &str) -> Self {
+        Self { driver: driver.to_owned(), pool: pool.to_owned(), name: name.to_owned(), ..Self::default() }
+    }
+
+    /// Adds what its ResourceSlice says, after the holders.
+    fn describe(&mut self, cluster: &Cluster<'_>, located: Located<'_>, is_overlapped: bool) {
+        let (snapshot, device) = (cluster.snapshot, located.device);
+        self.node = located.node_name().map(str::to_owned);
+        for (name, capacity) in &device.capacity {
+            let shares = located.holds().iter().filter_map(|hold| match &hold.share {
+                Some(share) => share.get(name).copied(),
+                None => Some(capacity.value),
+            });
+            let is_known = device.allow_multiple_allocations && snapshot.claims.is_complete();
+            let consumed = is_known.then(|| shares.reduce(Quantity::add).unwrap_or_default());
+            self.capacity.insert(name.clone(), Capacity { total: capacity.value, consumed });
+        }
+        let taints = || device.taints.iter().map(Taint::from_value);
+        self.taints.extend(taints().map(|Taint { key, value, effect }| match value {
+            "" => format!("{key}:{effect}"),
+            _ => format!("{key}={value}:{effect}"),
+        }));
+        self.notes
+            .extend(located.pool.problem().map(|problem| format!("its pool cannot be used: {problem}")));
+        self.notes.extend(is_overlapped.then(|| "an overlapping partition is allocated".to_owned()));
+        let node = located.node_name().filter(|_| snapshot.nodes.is_complete());
+        if node.is_some_and(|name| cluster.nodes.get(name).is_none_or(|node| !node.is_ready)) {
+            self.notes.push("its node is not ready".to_owned());
+        }
+        self.state = match self.state {
+            held @ (State::Allocated | State::Shared) => held,
+            _ if !self.notes.is_empty() => State::Unavailable,
+            _ if taints().any(|taint| matches!(taint.effect, "NoSchedule" | "NoExecute")) => State::Tainted,
+            _ if snapshot.claims.is_complete() => State::Free,
+            _ => State::Unknown,
+        };
+    }
+}
+
+pub(crate) fn list(cluster: &Cluster<'_>, classes: &mut Classes) -> Vec<Device> {
+    let (mut held, overlapped, mut all) = (held(cluster), overlapped(cluster), Vec::new());
+    for located in cluster.inventory.pools().flat_map(|(_, pool)| pool.devices()) {
+        let (id, Located { slice, device, .. }) = (located.id(), located);
+        let mut row =
+            held.remove(&id).unwrap_or_else(|| Device::new(&slice.driver, &slice.pool.name, &device.name));
+        row.classes = classes.of_device(&slice.driver, device);
+        row.describe(cluster, located, overlapped.contains(&id));
+        all.push(row);
+    }
+    all.extend(held.into_values());
+    all.sort_by(|a, b| (&a.driver, &a.pool).cmp(&(&b.driver, &b.pool)));
+    all
+}
+
+/// Returns what claims and pods say about devices, by ID.
+fn held(cluster: &Cluster<'_>) -> BTreeMap<String, Device> {
+    let mut held = BTreeMap::new();
+    for claim in cluster.claims.values() {
+        let pods = claim.parsed.status.reserved_for.iter().filter(|it| it.resource == "pods");
+        for result in claim.results() {
+            let (id, admin_access) = (device_id(result), result.admin_access == Some(true));
+            let is_missing = cluster.missing.contains(&id);
+            let device =
+                held.entry(id).or_insert_with(|| Device::new(&result.driver, &result.pool, &result.device));
+            device.state = match result.share_id {
+                _ if is_missing => State::Missing,
+                _ if admin_access => device.state,
+                Some(_) => State::Shared,
+                None => State::Allocated,
+            };
+            device.holders.push(Holder {
+                namespace: claim.object.namespace().to_owned(),
+                claim: claim.object.name().to_owned(),
+                pods: pods.clone().map(|pod| pod.name.clone()).collect(),
+                share: result.share_id.as_ref().map(|_| result.consumed_capacity.clone()),
+                admin_access,
+            });
+        }
+    }
+    for (id, entry) in cluster.pods.iter().flat_map(|it| pod::health(cluster, it)) {
+        if let Some(device) = held.get_mut(&id).filter(|it| it.health.as_deref() != Some("Unhealthy")) {
+            device.health = Some(text(entry, "/health").to_owned());
+            let message = entry["message"].as_str().filter(|_| entry["health"] == "Unhealthy");
+            device.notes.extend(message.map(str::to_owned));
+        }
+    }
+    held
+}
+
+/// Returns the IDs of idle partitions that the allocator would not even give to a claim that accepts any device.
+fn overlapped(cluster: &Cluster<'_>) -> HashSet<String> {
+    let mut classes = Classes::default();
+    classes.set("any", Some(DeviceClass::default()));
+    let request = json!({"deviceClassName": "any", "tolerations": [{"operator": "Exists"}]});
+    let spec = json!({"devices": {"requests": [{"name": "any", "exactly": request}]}});
+    let Ok(any) = classes.resolve(&spec.to_string()) else { return HashSet::new() };
+    let mut offers: HashMap<&str, HashSet<String>> = HashMap::new();
+    let mut overlapped = HashSet::new();
+    let pools = cluster.inventory.pools().filter(|(_, it)| it.problem().is_none() && !it.holds().is_empty());
+    let devices = pools.flat_map(|(_, pool)| pool.devices());
+    for located in devices.filter(|it| it.holds().is_empty() && !it.device.consumes_counters.is_empty()) {
+        let mut nodes = located.node_name().into_iter().chain(cluster.nodes.keys().copied()).chain([""]);
+        let Some(node) = nodes.find(|name| cluster.on_node(name, |node| located.is_on(node))) else {
+            continue;
+        };
+        let offered = offers.entry(node).or_insert_with(|| {
+            let candidates = cluster.allocator(node).candidates(&[&any], &mut { u64::MAX });
+            candidates.iter().map(|candidate| candidate.located.id()).collect()
+        });
+        overlapped.extend(Some(located.id()).filter(|id| !offered.contains(id)));
+    }
+    overlapped
+}
+
+/// Reports the pools that cannot be used, or that have lost allocated devices.
+pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem> {
+    let mut missing: HashMap<(&str, &str), BTreeSet<&str>> = HashMap::new();
+    for device in devices.iter().filter(|device| device.state == State::Missing) {
+        missing.entry((&device.driver, &device.pool)).or_default().insert(&device.name);
+    }
+    let problems = cluster.inventory.pools().filter_map(|(id, pool)| {
+        let names =
+            missing.get(&(&*id.driver, &*id.pool)).map(|it| Vec::from_iter(it.iter().copied()).join(", "));
+        let diagnosis = match pool.problem() {
+            Some(problem) => (Kind::Pool, format!("none of its devices can be allocated: {problem}")),
+            // A node deletes the ResourceSlices of a driver that has stopped.
+            None if pool.devices().next().is_none() => (
+                Kind::DriverDown,
+                format!("its driver publishes no devices, but claims still hold {}", names?),
+            ),
+            None => (Kind::Missing, format!("claims hold devices that are no longer published: {}", names?)),
+        };
+        Some(Problem::new(format!("device pool {id}"), diagnosis))
+    });
+    problems.collect()
+}

@@ -1,0 +1,81 @@
+//! Extended resources, as which device plugins advertise their devices. The API has only their number on each node.
+
+use crate::cluster::Cluster;
+use crate::problem::{Kind, Problem};
+use orlop_apimachinery::resources::{self, ResourceList};
+use orlop_devices::extended::IMPLICIT_PREFIX;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Positive numbers of devices, by resource.
+pub(crate) type Amounts = BTreeMap<String, i64>;
+
+/// One resource of one node.
+#[derive(Debug, Serialize)]
+pub struct ExtendedResource {
+    /// For example `nvidia.com/gpu`.
+    pub name: String,
+    /// The node's name.
+    pub node: String,
+    /// The number of devices.
+    pub capacity: i64,
+    /// The number of healthy devices.
+    pub allocatable: i64,
+    /// `None` unless the user can list all pods.
+    pub free: Option<i64>,
+    /// The visible pods that have some.
+    pub holders: Vec<Requester>,
+}
+
+/// A placed pod's request for an extended resource.
+#[derive(Clone, Debug, Serialize)]
+pub struct Requester {
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The pod's name.
+    pub pod: String,
+    /// The number of devices.
+    pub count: i64,
+}
+
+impl ExtendedResource {
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let Self { name, node, capacity, allocatable, .. } = self;
+        let kind = if *allocatable == 0 { Kind::DriverDown } else { Kind::Unhealthy };
+        let cause = format!("{allocatable} of its {capacity} {name} are healthy");
+        (allocatable < capacity).then(|| Problem::new(format!("node {node}"), (kind, cause)))
+    }
+}
+
+pub(crate) fn is_device(resource: &str) -> bool {
+    resources::is_extended(resource) || resource.starts_with(IMPLICIT_PREFIX)
+}
+
+pub(crate) fn amounts(list: ResourceList) -> Amounts {
+    let all = list.into_iter().map(|(name, amount)| (name, amount.value()));
+    all.filter(|(name, count)| *count > 0 && is_device(name)).collect()
+}
+
+pub(crate) fn requests(pod: &Value) -> Amounts {
+    amounts(resources::pod_requests(&pod["spec"]))
+}
+
+pub(crate) fn list(cluster: &Cluster<'_>) -> Vec<ExtendedResource> {
+    let mut all = Vec::new();
+    for (node_name, node) in &cluster.nodes {
+        let sees_all = cluster.snapshot.pods.is_complete() && cluster.snapshot.covers(node_name);
+        all.extend(node.capacity.iter().map(|(name, capacity)| {
+            let allocatable = node.allocatable.get(name).copied().unwrap_or(0);
+            ExtendedResource {
+                name: name.clone(),
+                node: (*node_name).to_owned(),
+                capacity: *capacity,
+                allocatable,
+                free: sees_all.then(|| (allocatable - node.requested(name)).max(0)),
+                holders: node.requesters.get(name).cloned().unwrap_or_default(),
+            }
+        }));
+    }
+    all
+}
