@@ -105,7 +105,7 @@ fn errors_have_the_right_paths() {
         ("LimitRangeItem", json!({"type": "Pod", "max": {"cpu": "1", "cpus": "1"}}), "max[cpus]"),
         (
             "resource.Device",
-            json!({"attributes": {"a": {}, "b": {"int": 1}, "c": {"int": 1, "bool": true}}}),
+            json!({"name": "d", "attributes": {"a": {}, "b": {"int": 1}, "c": {"int": 1, "bool": true}}}),
             "attributes[a] attributes[c]",
         ),
         (

@@ -4,7 +4,7 @@ use super::quota::{limit, settle, used};
 use super::*;
 use futures::future::join_all;
 use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{PatchType, ResourceRef, WriteOptions};
 
 const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
 const MERGE: &str = "merge-patch+json";
