@@ -6,7 +6,7 @@ use orlop_devices::{Cause, Unsatisfied};
 /// Precedes the reason of a node, and follows the number of such nodes.
 const REJECTION: &str = " cannot allocate all claims (";
 
-/// Classifies the text of an [`Unsatisfied`] or a [`orlop_devices::DemandError`].
+/// Classifies the text of an [`Unsatisfied`] or a [`orlop_devices::DemandError`], or a reason about an allocated claim.
 pub(crate) fn kind(text: &str) -> Option<Kind> {
     use Cause::{Consumed, InUse, NoDevices, NoMatch, Tainted, TooFew, TooSmall};
     let causes = [NoDevices, NoMatch, TooFew, TooSmall, Tainted, InUse, Consumed];
@@ -20,6 +20,8 @@ pub(crate) fn kind(text: &str) -> Option<Kind> {
         ("a pool of the driver ", Kind::Pool),
         (": selector #", Kind::Selector),
         (": device class ", Kind::NoClass),
+        ("resourceclaim not available on the node", Kind::OtherNodes),
+        ("resourceclaim in use", Kind::InUse),
         ("exceeds the claim limit", Kind::TooFew),
     ];
     let known = causes.map(|it| (it.to_string(), Kind::from(it))).into_iter();
@@ -30,7 +32,7 @@ pub(crate) fn kind(text: &str) -> Option<Kind> {
 
 /// Reads a message such as `0/3 nodes are available: 2 cannot allocate all claims (…), 1 Insufficient cpu.`
 pub(crate) fn diagnose(message: &str) -> Option<Diagnosis> {
-    let message = message.split(" preemption: ").next()?;
+    let message = message.split(" preemption: ").next()?.split(" no new claims to deallocate").next()?;
     let (head, reasons) = message.split_once(" nodes are available: ").unwrap_or(("", message));
     if !reasons.contains(REJECTION) {
         return Some((kind(reasons)?, reasons.trim_end_matches('.').to_owned()));

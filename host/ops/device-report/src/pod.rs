@@ -91,6 +91,11 @@ impl PodReport {
             "" => absent_claim(cluster, pod).or_else(|| unplaced(cluster, search, pod, &claims, message)),
             _ => absent_claim(cluster, pod).or_else(|| broken_device(cluster, pod, &claims)),
         };
+        // Waiting for devices is what a queue is for.
+        let is_queued = pod["metadata"]["labels"][orlop_batch::JOB_LABEL].is_string();
+        let diagnosis = diagnosis.filter(|(kind, _)| {
+            !(is_queued && matches!(kind, Kind::InUse | Kind::Constraint | Kind::OtherNodes))
+        });
         let describe = |claim: &&Claim<'_>| {
             let spec: ResourceClaimSpec = field(claim.object, "spec").unwrap_or_default();
             let requests = spec.devices.requests.iter().flat_map(DeviceRequest::alternatives);

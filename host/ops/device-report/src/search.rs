@@ -95,7 +95,7 @@ impl Search {
         best.map_or(Ok(()), |((kind, reason), node)| match kind {
             Kind::Selector => Err((kind, reason)),
             Kind::NoDriver | Kind::NoMatch => Err((kind, format!("no node has such devices ({reason})"))),
-            _ => Err((kind, format!("no node can provide the devices; the closest is {node} ({reason})"))),
+            _ => Err((kind, format!("no node fits; the closest is {node} ({reason})"))),
         })
     }
 }

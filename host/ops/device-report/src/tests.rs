@@ -131,6 +131,14 @@ fn an_extended_resource_comes_from_a_device_plugin_or_a_class() {
 }
 
 #[test]
+fn a_queued_pod_has_no_problem_while_it_waits_for_its_turn() {
+    let mut queued = requester("team/p", "", 1);
+    queued["metadata"]["labels"] = json!({orlop_batch::JOB_LABEL: "train"});
+    assert_eq!(diagnosis(&snapshot(&[node("d", 1, 1), requester("rivals/x", "d", 1)]), &queued), None);
+    assert_eq!(diagnosis(&snapshot(&[]), &queued), Some(Kind::NoDriver));
+}
+
+#[test]
 fn nothing_is_concluded_from_hidden_objects() {
     let shared =
         json!({"name": "s", "allowMultipleAllocations": true, "capacity": {"memory": {"value": "8Gi"}}});
@@ -218,6 +226,7 @@ fn nodes_without_devices_do_not_imply_a_missing_driver() {
         (format!("3 {none}"), Some(Kind::NoDriver)),
         (format!("1 {busy}, 2 {none}"), Some(Kind::InUse)),
         (format!("1 node(s) had untolerated taint(s), 2 {none}"), Some(Kind::OtherNodes)),
+        ("1 Insufficient cpu, 2 resourceclaim not available on the node".to_owned(), Some(Kind::OtherNodes)),
         ("3 Insufficient cpu".to_owned(), None),
     ] {
         let text = format!("0/3 nodes are available: {reasons}. preemption: 0/3 nodes are available: 3 no.");

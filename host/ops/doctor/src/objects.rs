@@ -282,10 +282,7 @@ impl<'e> Pods<'e> {
 
     /// A problem with the pod's devices is the likely cause of any other, so it is reported instead.
     pub(crate) fn observe(&mut self, one: &Value, of_devices: Option<&Problem>) {
-        let is_queued = one["metadata"]["labels"][orlop_batch::JOB_LABEL].is_string();
-        let of_devices = of_devices
-            .filter(|it| !(is_queued && matches!(it.kind, Kind::InUse | Kind::Constraint | Kind::OtherNodes)))
-            .map(|it| (it.code, it.cause.clone(), it.remedy));
+        let of_devices = of_devices.map(|it| (it.code, it.cause.clone(), it.remedy));
         let warned = self.warned.get(text(one, "/metadata/uid")).copied();
         if let Some((code, cause, remedy)) = of_devices.or_else(|| pod(one, warned, self.now)) {
             let name = format!("{}/{}", text(one, "/metadata/namespace"), text(one, "/metadata/name"));

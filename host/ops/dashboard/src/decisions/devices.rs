@@ -72,13 +72,12 @@ fn explain(Problem { kind, cause, remedy, .. }: &Problem, explanation: &mut Expl
     match (explanation.state, kind) {
         // The amounts of a device plugin's resource already say this.
         (_, Kind::NoDriver | Kind::TooFew | Kind::InUse) if is_short => return,
-        // Waiting for devices is what a queue is for.
-        (State::InBatchQueue, Kind::InUse) => return,
         (_, Kind::OtherNodes) => {}
         (State::Unschedulable | State::Gated, _) => {
             explanation.summary = sentence("The pod cannot get its devices", cause);
             explanation.hints.retain(|_| !is_short);
         }
+        _ if explanation.summary.contains(cause) => {}
         _ => explanation.details.push(capitalized(cause)),
     }
     explanation.hints.insert(0, capitalized(remedy));

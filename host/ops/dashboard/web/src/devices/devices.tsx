@@ -50,7 +50,7 @@ function Inventory({ namespace, node }: Json) {
         <>
           {data.hidden.length > 0 && (
             <p class="notice">
-              You may not list {data.hidden.join(", ")}, so devices or their holders can be missing here.
+              You may not list {data.hidden.join(" or ")}, so devices or their holders can be missing here.
               {!namespace && !node && " To see your own, type the name of your namespace into the field at the top."}
             </p>
           )}
@@ -59,7 +59,7 @@ function Inventory({ namespace, node }: Json) {
             <input
               type="search"
               aria-label="Filter devices"
-              placeholder="Node, class, state or holder…"
+              placeholder="Filter devices…"
               onChange={(event) => select({ filter: event.currentTarget.value.trim(), offset: 0 })}
             />
           </div>
