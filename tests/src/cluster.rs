@@ -134,6 +134,9 @@ impl Cluster {
             runtime = format!("unix://{}", containerd.socket().display());
             cluster.containerd = Some(containerd);
         }
+        if options.driver == Driver::Runc {
+            cluster.args.push(format!("--cdi-spec-dirs={}", cluster.dir().join("cdi").display()));
+        }
         cluster.args.push(format!("--runtime={runtime}"));
         if !cluster.args.iter().any(|arg| arg.starts_with("--eviction-hard")) {
             cluster.args.push(ANY_DISK.to_owned());

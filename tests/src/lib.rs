@@ -6,6 +6,7 @@
 pub mod api;
 pub mod cluster;
 pub mod containerd;
+pub mod dra_driver;
 pub mod fixture;
 pub mod fleet;
 pub mod lan;
@@ -16,6 +17,7 @@ pub mod reloads;
 mod watched;
 
 pub use cluster::{Cluster, Driver, Options, Output, binary, capture, plugin_cache, repository};
+pub use dra_driver::DraDriver;
 pub use fleet::Fleet;
 pub use lan::Lan;
 pub use machines::Machines;

@@ -1,6 +1,7 @@
 //! A node's guarantees to a pod: its files, environment, probes, limits and termination.
 
 mod access;
+mod devices;
 mod failures;
 mod isolation;
 mod manifests;

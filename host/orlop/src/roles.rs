@@ -19,6 +19,7 @@ mod paths;
 mod pod_network;
 mod role_label;
 mod runtime;
+mod runtime_class;
 mod settings;
 mod store;
 mod store_health;

@@ -622,4 +622,14 @@ mod tests {
             assert!(cgroups.create(bad).is_err(), "{bad}");
         }
     }
+
+    #[test]
+    fn a_huge_page_limit_of_zero_is_written() {
+        let limits =
+            LinuxContainerResources { hugepage_limits: [("2MB".into(), 0)].into(), ..Default::default() };
+        let files =
+            |version| settings(version, &limits).into_iter().map(|s| format!("{}={}", s.file, s.value));
+        assert!(files(Version::V1).eq(["hugetlb.2MB.limit_in_bytes=0", "hugetlb.2MB.rsvd.limit_in_bytes=0"]));
+        assert!(files(Version::V2).eq(["hugetlb.2MB.max=0", "hugetlb.2MB.rsvd.max=0"]));
+    }
 }

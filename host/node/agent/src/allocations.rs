@@ -47,6 +47,8 @@ pub(crate) struct ContainerAllocation {
     /// Whether the container runs before the main containers, and whether it runs alongside them. A sidecar does both.
     before: bool,
     beside: bool,
+    /// Its place in the order in which the pod's containers start.
+    position: usize,
     pub(crate) cpus: BTreeSet<u16>,
     /// Device IDs by resource name.
     pub(crate) devices: BTreeMap<String, Vec<String>>,

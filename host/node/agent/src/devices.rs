@@ -57,6 +57,8 @@ pub(crate) enum DeviceError {
     Call { method: &'static str, status: RpcError },
     #[error("the device plugin allocated nothing")]
     EmptyAllocation,
+    #[error("cannot create {path}, which the device plugin mounts")]
+    MountSource { path: PathBuf, source: std::io::Error },
 }
 
 /// The plugin of one resource.
@@ -285,6 +287,12 @@ impl Plugin {
         }
         // The pod's own variables come later, so they win.
         config.envs.splice(0..0, grant.envs.into_iter().map(|(key, value)| cri::KeyValue { key, value }));
+        // containerd creates a missing source as a directory, and some plugins rely on that.
+        for path in grant.mounts.iter().map(|mount| Path::new(&mount.host_path)).filter(|path| !path.exists())
+        {
+            std::fs::create_dir_all(path)
+                .map_err(|source| DeviceError::MountSource { path: path.to_owned(), source })?;
+        }
         config.mounts.extend(grant.mounts.into_iter().map(|m| cri::Mount {
             container_path: m.container_path,
             host_path: m.host_path.into(),

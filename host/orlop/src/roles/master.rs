@@ -299,6 +299,7 @@ async fn start(
     super::versions::of_master(&master).await?;
     super::notes::of_master(&master);
     super::role_label::of_master(&master);
+    super::runtime_class::of_master(&master);
     let reporter = Reporter::start(&master, revision);
     telemetry::of_master(&master)?;
     dashboard::of_master(&master)?;

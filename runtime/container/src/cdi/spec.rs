@@ -237,9 +237,10 @@ impl Edits {
             let is_valid = permissions == "none" || permissions.chars().all(|c| "rwm".contains(c));
             require(is_valid, "deviceNodes.permissions", permissions, "letters of rwm, or none")?;
         }
-        for Hook { hook_name, path, .. } in &self.hooks {
+        for Hook { hook_name, path, timeout, .. } in &self.hooks {
             require(HOOKS.contains(&&**hook_name), "hookName", hook_name, "the name of an OCI hook")?;
-            require(!path.is_empty(), "hooks.path", path, "a path")?;
+            require(path.starts_with('/'), "hooks.path", path, "an absolute path")?;
+            require(timeout.is_none_or(|seconds| seconds > 0), "hook", path, "a positive timeout")?;
         }
         for Mount { host_path, container_path, .. } in &self.mounts {
             require(!host_path.is_empty(), "mounts.hostPath", host_path, "a path")?;

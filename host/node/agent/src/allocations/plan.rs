@@ -89,9 +89,8 @@ impl Holders<'_> {
             self.concurrent.iter().map(|c| (c.memory_nodes.clone(), c.memory.clone())).collect();
         used.extend(self.sequential.iter().map(|c| (c.memory_nodes.clone(), Amounts::new())));
         for pod in self.other_pods {
-            // For each set of nodes: the sidecars, then the other init containers, then the main containers.
             let mut all: Vec<_> = pod.containers.values().collect();
-            all.sort_by_key(|c| (&c.memory_nodes, !c.before, !c.beside));
+            all.sort_by_key(|c| (&c.memory_nodes, c.position));
             for group in all.chunk_by(|a, b| a.memory_nodes == b.memory_nodes) {
                 let amounts: Vec<_> = group.iter().map(|c| (&c.memory, c.beside)).collect();
                 used.push((group[0].memory_nodes.clone(), peaks(&amounts)));
@@ -165,7 +164,7 @@ impl Planner {
             let requests = self.requests(&member.demand, &holders)?;
             let nodes = if of_pod.is_some() { of_pod } else { self.align(&requests)? };
             let held = own.containers.entry(member.name.clone()).or_default();
-            (held.before, held.beside) = (member.is_init, member.keeps_running);
+            (held.before, held.beside, held.position) = (member.is_init, member.keeps_running, at);
             self.take(requests, nodes, held).await?;
         }
         Ok(own)

@@ -88,6 +88,10 @@ impl Drivers {
         best.cloned().ok_or_else(|| DraError::NotRegistered { driver: driver.to_owned() })
     }
 
+    pub(super) fn registered(&self) -> BTreeSet<String> {
+        self.endpoints.lock().iter().map(|e| e.driver.clone()).collect()
+    }
+
     pub(super) fn connected(&self) -> BTreeSet<String> {
         self.endpoints.lock().iter().filter(|e| e.is_connected()).map(|e| e.driver.clone()).collect()
     }

@@ -37,6 +37,9 @@ impl SliceWiper {
         };
         loop {
             sleep(INTERVAL).await;
+            for driver in self.drivers.registered() {
+                last_seen.entry(driver).or_insert_with(Instant::now);
+            }
             last_seen.extend(self.drivers.connected().into_iter().map(|driver| (driver, Instant::now())));
             let Some(driver) =
                 last_seen.iter().find(|(_, at)| at.elapsed() >= WIPING_DELAY).map(|(name, _)| name.clone())
