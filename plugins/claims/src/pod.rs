@@ -42,7 +42,7 @@ impl PodClaims {
             let key = item["name"]
                 .as_str()
                 .map(qualified)
-                .filter(|key| this.claims.iter().all(|it| *it.0 == **key));
+                .filter(|key| this.claims.iter().all(|it| *it.0 != **key));
             this.claims.extend(key.map(|key| (key.into(), item.get("pod").is_some())));
         }
         Some(this)

@@ -7,6 +7,8 @@
 //! The tests run a bounded number of cases of each target, and every file below `corpus/`, which holds inputs that once
 //! failed. For a long run: `cargo run --release -p orlop-fuzz -- TARGET --seconds 3600`.
 
+pub mod cdi;
+pub mod devices;
 pub mod dns;
 pub mod expressions;
 pub mod members;

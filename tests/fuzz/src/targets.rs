@@ -1,6 +1,6 @@
 //! The fuzz targets and their invariants.
 
-use crate::{dns, expressions, members, plans, seeds, traces, watch};
+use crate::{cdi, devices, dns, expressions, members, plans, seeds, traces, watch};
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
 use orlop_apimachinery::{FieldSelector, Quantity, Selector};
@@ -28,12 +28,13 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 17] = [
+pub const ALL: [Target; 19] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
     Target { name: "load", seeds: seeds::plugins, run: load },
     Target { name: "answer", seeds: seeds::answers, run: answer },
+    Target { name: "devices", seeds: devices::seeds, run: devices::run },
     Target { name: "plan", seeds: plans::seeds, run: plans::run },
     Target { name: "document", seeds: seeds::manifests, run: document },
     Target { name: "yaml", seeds: seeds::yaml, run: yaml },
@@ -48,6 +49,7 @@ pub const ALL: [Target; 17] = [
     },
     Target { name: "members", seeds: members::seeds, run: members::run },
     Target { name: "trace", seeds: traces::seeds, run: traces::run },
+    Target { name: "cdi", seeds: cdi::seeds, run: cdi::run },
     Target { name: "dns", seeds: dns::seeds, run: dns::run },
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
 ];

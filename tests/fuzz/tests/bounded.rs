@@ -35,6 +35,11 @@ fn controller_responses() -> Result<()> {
 }
 
 #[test]
+fn device_allocation() -> Result<()> {
+    bounded("devices", 2000)
+}
+
+#[test]
 fn planner_responses() -> Result<()> {
     bounded("plan", 500)
 }
@@ -87,6 +92,11 @@ fn dns_queries() -> Result<()> {
 #[test]
 fn expressions() -> Result<()> {
     bounded("expression", 4_000)
+}
+
+#[test]
+fn cdi_specifications() -> Result<()> {
+    bounded("cdi", 2_000)
 }
 
 #[test]

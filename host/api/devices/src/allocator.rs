@@ -132,7 +132,14 @@ impl<'a> Allocator<'a> {
     pub fn allocate(&self, claims: &[&'a Demand], budget: &mut u64) -> Result<Solution<'a>, Unsatisfied> {
         let mut left =
             budget.saturating_add(ALLOWANCE_PER_NODE + ALLOWANCE_PER_DEVICE * self.devices.len() as u64);
-        let result = search::run(self, claims, &mut left);
+        // A single request usually gets its first candidates, which saves evaluating selectors for the other devices.
+        let is_quick = matches!(claims, [only] if only.requests.len() == 1 && !only.has_alternatives());
+        let result = match search::run(self, claims, is_quick, &mut left) {
+            Err(Unsatisfied::Together | Unsatisfied::Constraint(_)) if is_quick => {
+                search::run(self, claims, false, &mut left)
+            }
+            result => result,
+        };
         *budget = left.min(*budget);
         result.map_err(|reason| match (&reason, &self.broken) {
             (
@@ -146,7 +153,7 @@ impl<'a> Allocator<'a> {
     /// Returns the devices that could serve each request, regardless of the other requests.
     pub fn candidates(&self, claims: &[&'a Demand], budget: &mut u64) -> Vec<Candidate<'a>> {
         let alternatives = claims.iter().flat_map(|claim| claim.requests.iter().flatten());
-        let choices = alternatives.filter_map(|alternative| self.choices(alternative, budget).ok());
+        let choices = alternatives.filter_map(|alternative| self.choices(alternative, false, budget).ok());
         choices.flat_map(|it| it.candidates).filter(|it| it.error.is_none()).collect()
     }
 
@@ -155,14 +162,23 @@ impl<'a> Allocator<'a> {
         located.holds().iter().filter(move |hold| !(hold.is_leaving && ignores_leaving))
     }
 
-    /// Returns the candidates for an alternative, or why there are too few.
-    fn choices(&self, alternative: &'a Alternative, budget: &mut u64) -> Result<Choices<'a>, Unsatisfied> {
+    /// Returns the candidates for an alternative, or why there are too few. With `is_quick`, it returns only as many
+    /// as it needs.
+    fn choices(
+        &self,
+        alternative: &'a Alternative,
+        is_quick: bool,
+        budget: &mut u64,
+    ) -> Result<Choices<'a>, Unsatisfied> {
         let count = alternative.request.exact_count();
         if let (None, Some(broken)) = (count, &self.broken) {
             return Err(broken.clone());
         }
         let (mut candidates, mut causes) = (Vec::new(), Vec::new());
         for (position, located) in self.devices.iter().copied().enumerate() {
+            if is_quick && count == Some(candidates.len()) {
+                break;
+            }
             *budget = budget
                 .checked_sub(1 + alternative.selectors.len() as u64)
                 .ok_or(Unsatisfied::TooExpensive)?;

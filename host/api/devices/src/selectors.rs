@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of compiled selectors at which all are dropped.
 const MAX_COMPILED: usize = 256;
 /// The number of selectors whose result a device remembers.
-const MAX_VERDICTS: usize = 16;
+const MAX_VERDICTS: usize = 64;
 
 /// Why a selector has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

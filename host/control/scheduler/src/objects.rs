@@ -157,7 +157,11 @@ impl SyncState {
             for key in keys {
                 let object = feed.and_then(|f| f.objects.get(&key));
                 let json = object.map_or_else(Vec::new, |o| match projection {
-                    Some(projection) => projection.apply(&o.to_value()).to_string().into_bytes(),
+                    Some(projection) => projection.text(&if projection.touches("metadata.managedFields") {
+                        o.to_value()
+                    } else {
+                        o.to_unmanaged_value()
+                    }),
                     None => o.bytes().to_vec(),
                 });
                 let mut hasher = DefaultHasher::new();

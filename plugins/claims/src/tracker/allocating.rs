@@ -8,8 +8,9 @@ use orlop_devices::{Allocator, Demand, MAX_CONSUMERS, NodeRef};
 use orlop_sdk::scheduler::{Mirror, Node};
 use std::sync::Arc;
 
-/// The number of resolved specs at which all are dropped.
+/// The number of resolved specs, and their total length, at which all are dropped.
 const MAX_DEMANDS: usize = 256;
+const MAX_DEMAND_BYTES: usize = 1 << 20;
 
 /// Whether a node provides an extended resource through DRA. A device plugin takes precedence.
 pub(super) fn uses_dra(node: &Node<'_>, resource: &str) -> bool {
@@ -89,7 +90,9 @@ impl Tracker {
         if let Some(known) = self.demands.get(spec) {
             return Ok(known.clone());
         }
-        if self.demands.len() >= MAX_DEMANDS {
+        if self.demands.len() >= MAX_DEMANDS
+            || self.demands.keys().map(|it| it.len()).sum::<usize>() > MAX_DEMAND_BYTES
+        {
             self.demands.clear();
         }
         let demand = Arc::new(self.classes.resolve(spec).map_err(|error| error.to_string())?);

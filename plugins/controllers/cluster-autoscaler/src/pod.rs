@@ -60,7 +60,9 @@ impl From<Value> for Pod {
                 && term["namespaceSelector"].is_null()
         };
         // Only the scheduler can evaluate rules that involve pods on other nodes.
-        let is_understood = items(apart).all(is_plain)
+        let has_claims = items(&spec["resourceClaims"]).next().is_some();
+        let is_understood = !has_claims
+            && items(apart).all(is_plain)
             && items(&spec["affinity"]["podAffinity"][REQUIRED]).next().is_none()
             && !items(&spec["topologySpreadConstraints"])
                 .any(|it| it["whenUnsatisfiable"] == "DoNotSchedule");

@@ -182,6 +182,7 @@ fn a_node_with_an_unmovable_pod_is_kept() {
         json!({ "metadata": { "ownerReferences": [] } }),
         json!({ "metadata": { "annotations": { "cluster-autoscaler.kubernetes.io/safe-to-evict": "false" } } }),
         json!({ "spec": { "volumes": [{ "emptyDir": {} }] } }),
+        json!({ "spec": { "resourceClaims": [{ "name": "gpu" }] } }),
         json!({ "spec": { "nodeSelector": { "kubernetes.io/hostname": "a" } } }),
         json!({ "spec": { "topologySpreadConstraints": [{ "whenUnsatisfiable": "DoNotSchedule" }] } }),
     ] {

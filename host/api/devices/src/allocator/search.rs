@@ -38,12 +38,14 @@ struct Search<'s, 'a> {
 pub(super) fn run<'a>(
     allocator: &Allocator<'a>,
     claims: &[&'a Demand],
+    is_quick: bool,
     budget: &mut u64,
 ) -> Result<Solution<'a>, Unsatisfied> {
     let mut levels = Vec::new();
     for (claim, demand) in claims.iter().enumerate() {
         for alternatives in &demand.requests {
-            let choices: Vec<_> = alternatives.iter().map(|it| allocator.choices(it, budget)).collect();
+            let choices: Vec<_> =
+                alternatives.iter().map(|it| allocator.choices(it, is_quick, budget)).collect();
             if choices.iter().all(Result::is_err) {
                 let reason = choices.into_iter().filter_map(Result::err).min_by_key(|it| !is_fatal(it));
                 return Err(reason.unwrap_or(Unsatisfied::Together));

@@ -79,7 +79,12 @@ impl Devices {
     }
 
     /// Counts a pod as queued, and returns its devices by resource. `is_known` tells the resources that queues name.
-    pub(crate) fn requests(&mut self, uid: &str, is_known: impl Fn(&str) -> bool) -> BTreeMap<String, i64> {
+    pub(crate) fn requests(
+        &mut self,
+        uid: &str,
+        is_placed: bool,
+        is_known: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, i64> {
         let mut requests = BTreeMap::new();
         let Some(pod) = self.pods.get_mut(uid) else { return requests };
         let mut wanted = Wanted::new();
@@ -103,6 +108,10 @@ impl Devices {
                     add(&mut wanted, class, Count { all, inexact: if is_exact { 0 } else { all } }, 1);
                 }
             }
+        }
+        // A running pod keeps its devices even if its user removes the finalizer and deletes or replaces the claim.
+        if is_placed && !pod.counted.is_empty() {
+            wanted.clone_from(&pod.counted);
         }
         // Users can invent the names of classes.
         wanted.retain(|class, _| self.classes.names().any(|name| name == class));

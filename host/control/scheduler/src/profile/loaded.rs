@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of objects per call, so that a plugin meets its deadline in a cluster of any size.
 const OBJECTS_PER_CALL: usize = 500;
+/// A call ends with the object that exceeds this size. A plugin needs many times as much memory to parse them.
+const OBJECT_BYTES_PER_CALL: usize = 256 << 10;
 
 /// The maximum number of rows per call. Rows are also copied into the plugin's memory, which never shrinks.
 const ROWS_PER_CALL: usize = 1024;
@@ -176,12 +178,17 @@ impl Loaded {
     fn send_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
         self.wake(now)?;
         let Some(news) = self.objects.news(table.objects()) else { return Ok(false) };
-        let (first, rest) = news.changes.split_at(news.changes.len().min(OBJECTS_PER_CALL));
-        let stale = self.enabled.plugin.objects(news.full, first)?;
-        self.mark(stale);
-        for part in rest.chunks(OBJECTS_PER_CALL) {
-            let stale = self.enabled.plugin.objects(false, part)?;
+        let (mut full, mut rest) = (news.full, news.changes.as_slice());
+        while full || !rest.is_empty() {
+            let mut bytes = 0;
+            let last = rest.iter().take(OBJECTS_PER_CALL).position(|change| {
+                bytes += change.object.len();
+                bytes > OBJECT_BYTES_PER_CALL
+            });
+            let (part, later) = rest.split_at(last.map_or(rest.len().min(OBJECTS_PER_CALL), |last| last + 1));
+            let stale = self.enabled.plugin.objects(full, part)?;
             self.mark(stale);
+            (full, rest) = (false, later);
         }
         self.objects_round += 1;
         Ok(true)

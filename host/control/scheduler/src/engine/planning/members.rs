@@ -83,7 +83,7 @@ impl Engine {
         };
         let mut requests = self.batch.resources.of_pod(&pod.footprint, &self.table);
         for (name, devices) in
-            self.devices.requests(uid, |name| self.batch.resources.position(name).is_some())
+            self.devices.requests(uid, is_placed, |name| self.batch.resources.position(name).is_some())
         {
             *requests.entry(self.batch.resources.number(&name)) = devices;
         }

@@ -21,8 +21,8 @@ pub(super) enum Gpus {
     Resource,
     /// Each with a claim of its own, whose request has these further fields.
     Template(Value),
-    /// Through this claim.
-    Claim(&'static str),
+    /// Through these claims.
+    Claims(&'static [&'static str]),
 }
 
 #[derive(Default)]
@@ -121,7 +121,9 @@ impl Lab {
         let name = text(&pod["metadata"]["name"]).to_owned();
         pod["spec"]["resourceClaims"] = match &spec.source {
             Gpus::Resource => return,
-            Gpus::Claim(claim) => json!([{"name": "gpu", "resourceClaimName": claim}]),
+            Gpus::Claims(claims) => {
+                claims.iter().map(|it| json!({"name": it, "resourceClaimName": it})).collect()
+            }
             Gpus::Template(more) => {
                 let mut claim = claim(spec.gpus, more);
                 let owner =

@@ -82,13 +82,25 @@ fn a_faulty_claim_stops_only_its_own_pod() {
 fn pods_wait_for_a_shared_claim_and_follow_it_to_one_node() {
     for queue in ["", "main"] {
         let mut lab = lab(3);
-        lab.submit("job", Spec { source: Gpus::Claim("shared"), queue: queue.to_owned(), ..job(5, 0, HOUR) });
+        lab.submit(
+            "job",
+            Spec { source: Gpus::Claims(&["shared"]), queue: queue.to_owned(), ..job(5, 0, HOUR) },
+        );
         lab.pass(MINUTE);
         lab.store(ResourceClaim, "shared", claim(8, &json!({})));
         lab.pass(MINUTE);
         let node = devices(&lab, "shared")[0].replace("/g0", "");
         assert_eq!((lab.starts("job"), lab.nodes_of("job")), (vec![60], vec![&*node; 5]));
     }
+}
+
+#[test]
+fn each_claim_of_a_pod_is_allocated_once() {
+    let mut lab = lab(1);
+    ["a", "b"].iter().for_each(|name| lab.store(ResourceClaim, name, claim(4, &json!({}))));
+    lab.submit("job", Spec { source: Gpus::Claims(&["a", "b", "a"]), ..plain(1, 0, json!({})) });
+    lab.pass(0);
+    assert_eq!((lab.starts("job"), devices(&lab, "").len()), (vec![0], 8));
 }
 
 #[test]
@@ -177,6 +189,16 @@ fn a_gang_of_fractions_can_have_more_pods_than_there_are_gpus() {
     assert_eq!(devices(&lab, "").len(), 5);
     lab.pass(HOUR);
     assert_eq!((lab.starts("first"), lab.starts("second")), (vec![0], vec![3600]));
+}
+
+#[test]
+fn deleting_the_claim_of_a_running_job_does_not_stop_its_accounting() {
+    let mut lab = lab(1);
+    lab.submit("job", queued(1, 4, json!({})));
+    lab.pass(MINUTE);
+    lab.store(ResourceClaim, "job-1", Value::Null);
+    lab.pass(2 * HOUR);
+    assert!((lab.gpu_hours() - 4.0).abs() < 1e-6);
 }
 
 #[test]
