@@ -175,5 +175,5 @@ fn invalid_requests_and_arguments_are_explained() {
         reason(pod(1, 1, json!({ "orlop.dev/gpu-fraction": "0.5" })))
             .contains("cannot also request whole GPUs")
     );
-    assert!(GpuPacking::new(br#"{"strategy": "Tight"}"#).unwrap_err().contains("BestFit"));
+    assert!(GpuPacking::new(br#"{"strategy": "Tight"}"#).err().unwrap().contains("BestFit"));
 }
