@@ -7,7 +7,8 @@ use wit_component::StringEncoding;
 use wit_parser::{Resolve, WorldId, WorldKey};
 
 /// The interfaces of `orlop:scheduler` that its WIT declares optional.
-const OPTIONAL: [&str; 6] = ["overlay", "objects", "queue", "placing", "preemption", "rebalancing"];
+const OPTIONAL: [&str; 7] =
+    ["overlay", "objects", "queue", "placing", "preemption", "rebalancing", "devices"];
 
 /// Why a module cannot be completed.
 #[derive(Debug, thiserror::Error)]
