@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-env-changed=ORLOP_XTASK");
     let is_alone = env::var("PROFILE")? == "release" && env::var_os("ORLOP_XTASK").is_none();
     let artifacts = if is_alone { build(&manifest.join("../.."))? } else { target }.join("orlop");
-    let plugins_dir = artifacts.join("plugins");
+    let plugins_dir = artifacts.join("embedded");
     let shim = artifacts.join("orlop-shim");
     if !is_alone {
         println!("cargo::rerun-if-changed={}", plugins_dir.display());
@@ -28,7 +28,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(entries) => entries.filter_map(|e| e.ok().map(|e| e.path())).collect(),
         Err(_) => Vec::new(),
     };
-    plugins.retain(|p| p.extension().is_some_and(|e| e == "wasm"));
     plugins.sort();
     if plugins.is_empty() || !shim.is_file() {
         println!(

@@ -1,19 +1,18 @@
 //! The artifacts under `target/orlop/` that the `orlop` binary embeds and the tests use.
 //!
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
+//! - `embedded/<name>.gz`: the same, compressed for the binary
 //! - `orlop-shim`: the per-pod shim
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
 use crate::progress;
 use crate::shell::{cargo, root, run, step, target, which};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-
+use std::process::Command;
 use std::thread;
-
-const KINDS: [&str; 5] = ["scheduler", "controllers", "admission", "clouds", "planners"];
 
 /// The directory of all artifacts.
 pub(crate) fn directory() -> PathBuf {
@@ -94,26 +93,23 @@ fn release_packages() -> Result<Vec<String>> {
 /// Builds the built-in plugins.
 fn guests() -> Result<()> {
     step("building the plugins (WebAssembly)");
-    let packages = guest_packages()?;
-    let mut chosen: Vec<String> = packages.iter().map(|package| format!("--package={package}")).collect();
-    chosen.push(format!("--target={}", orlop_preflight::WASM));
-    progress::build("plugins", &chosen, &["--profile", "guest"])?;
-
-    let out = directory().join("plugins");
-    fs::create_dir_all(&out)?;
+    let (plain, compressed) = (directory().join("plugins"), directory().join("embedded"));
+    fs::create_dir_all(&plain)?;
+    fs::create_dir_all(&compressed)?;
     let mut current = BTreeSet::new();
-    for package in &packages {
-        let module = format!("{}.wasm", package.replace('-', "_"));
-        let from = target().join("wasm32-unknown-unknown/guest").join(module);
-        let name = format!("{}.wasm", package.trim_start_matches("orlop-plugin-"));
-        copy_if_changed(&from, &out.join(&name))?;
-        current.insert(name);
+    for (name, from) in crate::modules::build()? {
+        let gzip = Command::new("gzip").arg("-nc").arg(&from).output().context("cannot run gzip")?;
+        ensure!(gzip.status.success(), "cannot compress {}", from.display());
+        let files = [plain.join(format!("{name}.wasm")), compressed.join(format!("{name}.gz"))];
+        copy_if_changed(&from, &files[0])?;
+        write_if_changed(&files[1], &gzip.stdout)?;
+        current.extend(files);
     }
     // A plugin that was deleted from the tree must not stay in the binary.
-    for entry in fs::read_dir(&out)? {
-        let entry = entry?;
-        if !current.contains(entry.file_name().to_string_lossy().as_ref()) {
-            fs::remove_file(entry.path())?;
+    for entry in fs::read_dir(&plain)?.chain(fs::read_dir(&compressed)?) {
+        let file = entry?.path();
+        if !current.contains(&file) {
+            fs::remove_file(file)?;
         }
     }
     Ok(())
@@ -142,32 +138,6 @@ fn test_image() -> Result<()> {
     write_if_changed(&image_file(), &bytes)
 }
 
-fn guest_packages() -> Result<Vec<String>> {
-    let mut all = Vec::new();
-    for kind in KINDS {
-        all.extend(packages(&format!("plugins/{kind}"))?);
-    }
-    all.sort();
-    Ok(all)
-}
-
-/// The names of the packages in a directory of the tree.
-fn packages(directory: &str) -> Result<Vec<String>> {
-    let directory = root().join(directory);
-    let mut packages = Vec::new();
-    for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
-        let manifest = entry?.path().join("Cargo.toml");
-        if manifest.is_file() {
-            let text = fs::read_to_string(&manifest)?;
-            let name = text.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
-            packages.push(
-                name.with_context(|| format!("{} has no package name", manifest.display()))?.to_owned(),
-            );
-        }
-    }
-    Ok(packages)
-}
-
 fn copy_if_changed(from: &Path, to: &Path) -> Result<()> {
     let bytes = fs::read(from).with_context(|| format!("cannot read {}", from.display()))?;
     write_if_changed(to, &bytes)?;
@@ -176,7 +146,7 @@ fn copy_if_changed(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Keeps the modification time of an unchanged file, so that cargo does not rebuild the crate that embeds it.
-fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
+pub(crate) fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     if fs::read(to).is_ok_and(|old| old == bytes) {
         return Ok(());
     }

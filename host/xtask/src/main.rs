@@ -13,6 +13,7 @@ mod dependencies;
 mod image;
 mod layers;
 mod lints;
+mod modules;
 mod package;
 mod prerequisites;
 mod progress;

@@ -1,6 +1,6 @@
 //! The Rust SDK for Orlop plugins.
 //!
-//! A plugin is a crate of type `["cdylib", "rlib"]` with a `manifest.json` next to its `Cargo.toml`. Keep the logic in
+//! A plugin is a crate of type `cdylib` with a `manifest.json` next to its `Cargo.toml`. Keep the logic in
 //! modules that do not depend on WebAssembly, and pass one type to an export macro in `src/lib.rs`. The macros generate
 //! exports only when compiling to WebAssembly, so you can test the logic natively with `cargo test`.
 //!

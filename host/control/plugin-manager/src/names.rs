@@ -53,7 +53,7 @@ impl NameRegistry {
 
     fn embedded(&self) -> &BTreeMap<&'static str, (Kind, Names)> {
         let read = |(object, bytes): &(&'static str, &'static [u8])| {
-            let manifest = orlop_plugin::manifest_of(bytes).ok()?;
+            let manifest = orlop_plugin::manifest_of(&crate::object::unpack(bytes.to_vec()).ok()?).ok()?;
             Some((*object, (manifest.kind, Names::of(&manifest))))
         };
         self.embedded.get_or_init(|| self.builtins.iter().filter_map(read).collect())

@@ -6,6 +6,7 @@ use orlop_apimachinery::ErrorChain;
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
 use orlop_plugin_manager::object::config;
+use orlop_plugin_manager::object::unpack;
 use orlop_plugin_manager::planner::WasmPlanner;
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::{access, sections};
@@ -13,7 +14,6 @@ use orlop_scheduler::framework::{Descriptor, Hooks, PluginError, PluginFactory, 
 use orlop_scheduler::planner::Planner;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -24,7 +24,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A module, which is compiled when a profile first uses it.
 struct Module {
-    wasm: Cow<'static, [u8]>,
+    wasm: Vec<u8>,
+    is_builtin: bool,
     manifest: Manifest,
     compiled: Mutex<Option<Arc<Compiled>>>,
 }
@@ -47,7 +48,7 @@ const fn is_simulated(kind: Kind) -> bool {
 }
 
 impl Modules {
-    /// Takes the scheduler and planner plugins among `builtins`. `cache` is a directory for compiled code; it is not used if it cannot
+    /// Takes the scheduler and planner plugins among `builtins`, which may be gzipped. `cache` is a directory for compiled code; it is not used if it cannot
     /// be created.
     ///
     /// # Errors
@@ -65,9 +66,9 @@ impl Modules {
             missing: BTreeMap::new(),
             planner: None,
         };
-        for wasm in builtins.into_iter().filter(|wasm| manifest_of(wasm).is_ok_and(|m| is_simulated(m.kind)))
-        {
-            this.add(wasm.into(), "that is built in")?;
+        let builtins = builtins.into_iter().filter_map(|wasm| unpack(wasm.to_vec()).ok());
+        for wasm in builtins.filter(|wasm| manifest_of(wasm).is_ok_and(|m| is_simulated(m.kind))) {
+            this.add(wasm, "that is built in", true)?;
         }
         Ok(this)
     }
@@ -79,10 +80,10 @@ impl Modules {
     /// If the file is not a scheduler or planner plugin.
     pub fn add_file(&mut self, path: &Path) -> Result<String, Error> {
         let wasm = std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
-        self.add(wasm.into(), &path.display().to_string())
+        self.add(wasm, &path.display().to_string(), false)
     }
 
-    fn add(&mut self, wasm: Cow<'static, [u8]>, origin: &str) -> Result<String, Error> {
+    fn add(&mut self, wasm: Vec<u8>, origin: &str, is_builtin: bool) -> Result<String, Error> {
         let manifest = manifest_of(&wasm).and_then(|manifest| sections::check(&manifest).map(|()| manifest));
         let manifest = manifest.map_err(|source| Error::Module { plugin: origin.to_owned(), source })?;
         if !is_simulated(manifest.kind) {
@@ -95,7 +96,10 @@ impl Modules {
         if manifest.kind == Kind::Planner {
             self.planner = Some(name.clone());
         }
-        self.modules.insert(name.clone(), Arc::new(Module { wasm, manifest, compiled: Mutex::default() }));
+        self.modules.insert(
+            name.clone(),
+            Arc::new(Module { wasm, is_builtin, manifest, compiled: Mutex::default() }),
+        );
         Ok(name)
     }
 
@@ -105,7 +109,7 @@ impl Modules {
         for plugin in plugins {
             let own = self.modules.get(&plugin.name).map(|module| Digest::of(&module.wasm).to_string());
             match plugin.module()? {
-                Some(wasm) => _ = self.add(wasm.into(), &plugin.name)?,
+                Some(wasm) => _ = self.add(wasm, &plugin.name, false)?,
                 None if own.as_ref() == Some(&plugin.digest) => {}
                 None if plugin.builtin && own.is_some() => other_builds += 1,
                 None => _ = self.missing.insert(plugin.name.clone(), plugin.digest.clone()),
@@ -162,7 +166,7 @@ impl Modules {
     }
 
     pub(crate) fn is_builtin(&self, name: &str) -> bool {
-        self.modules.get(name).is_some_and(|module| matches!(module.wasm, Cow::Borrowed(_)))
+        self.modules.get(name).is_some_and(|module| module.is_builtin)
     }
 
     /// Forgets the configuration from a Plugin object.

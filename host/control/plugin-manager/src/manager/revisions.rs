@@ -140,7 +140,7 @@ impl RevisionStore {
         let Some((recorded, kept)) = self.find(plugin, uid, number) else { return false };
         let same_source = match (&spec.source.inline, kept) {
             (Some(text), Some(kept)) => {
-                unpack_text(text).is_ok_and(|m| Digest::of(&m) == Digest::of(kept.module.as_ref()))
+                unpack_text(text).is_ok_and(|m| Digest::of(&m) == Digest::of(&kept.module))
             }
             (Some(_), None) => false,
             (None, _) => spec.source == recorded.source,

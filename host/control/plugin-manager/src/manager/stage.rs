@@ -233,10 +233,10 @@ impl Stager {
         let verify = {
             let (object, spec, policy) = (object.clone(), spec.clone(), policy.clone());
             move || -> Result<_, StageError> {
-                let (facts, manifest) = verify(&object, &spec, &policy, module.as_ref(), signature)?;
+                let (facts, manifest) = verify(&object, &spec, &policy, &module, signature)?;
                 let facts = Arc::new(facts);
                 if let Some(keeper) = keeper {
-                    keeper.keep(&facts, module.as_ref());
+                    keeper.keep(&facts, &module);
                 }
                 Ok((facts, manifest, module))
             }
@@ -268,8 +268,7 @@ impl Stager {
         progress.enter(Stage::Compile);
         let runtime = self.runtime.clone();
         let digest = facts.digest;
-        let compile =
-            move || -> Result<_, StageError> { Ok(runtime.compile_known(module.as_ref(), digest)?) };
+        let compile = move || -> Result<_, StageError> { Ok(runtime.compile_known(&module, digest)?) };
         let compiled = blocking(compile).await?;
         progress.enter(Stage::Link);
         let (runtime, code, wanted) = (self.runtime.clone(), compiled.clone(), options.clone());

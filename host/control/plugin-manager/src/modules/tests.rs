@@ -69,7 +69,7 @@ async fn a_fetched_module_is_found_by_its_digest() {
     let other = Arc::new(ModuleStore::open(directory));
     assert!(other.is_used());
     let found = other.recall(&facts.spec).await.unwrap();
-    assert_eq!((found.module.as_ref(), found.signature), (MODULE, None));
+    assert_eq!((&found.module[..], found.signature), (MODULE, None));
     assert_eq!(other.digests().await, [digest(MODULE)]);
 }
 

@@ -32,30 +32,16 @@ pub struct Source {
     pub image: Option<String>,
 }
 
-/// A module's bytes, gunzipped.
-pub(crate) enum Module {
-    Builtin(&'static [u8]),
-    Owned(Vec<u8>),
-}
-
-impl AsRef<[u8]> for Module {
-    fn as_ref(&self) -> &[u8] {
-        match self {
-            Self::Builtin(bytes) => bytes,
-            Self::Owned(bytes) => bytes,
-        }
-    }
-}
-
 /// A module, and the signature that came with it.
 pub(crate) struct Fetched {
-    pub(crate) module: Module,
+    /// Decompressed.
+    pub(crate) module: Vec<u8>,
     pub(crate) signature: Option<String>,
 }
 
 impl Fetched {
     pub(crate) const fn owned(module: Vec<u8>) -> Self {
-        Self { module: Module::Owned(module), signature: None }
+        Self { module, signature: None }
     }
 }
 
@@ -95,8 +81,8 @@ impl Source {
         let (failed, unreadable) = (StageError::Fetch, |error| StageError::Fetch(FetchError::Module(error)));
         if let Some(name) = &self.builtin {
             let found = builtins.iter().find(|(n, _)| n == name);
-            let (_, bytes) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
-            return Ok(Fetched { module: Module::Builtin(bytes), signature: None });
+            let &(_, bytes) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
+            return Ok(Fetched::owned(blocking(|| unpack(bytes.to_vec())).await.map_err(unreadable)?));
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(
@@ -230,7 +216,7 @@ mod tests {
         for text in [text.clone(), format!("{}\n {}", &text[..8], &text[8..]), STANDARD.encode(b"\0asm1234")]
         {
             let source = Source { inline: Some(text), ..Source::default() };
-            assert_eq!(source.fetch(&[]).await.unwrap().module.as_ref(), b"\0asm1234");
+            assert_eq!(source.fetch(&[]).await.unwrap().module, b"\0asm1234");
         }
         let source = Source { inline: Some("?".into()), ..Source::default() };
         let error = source.fetch(&[]).await.err().unwrap();
