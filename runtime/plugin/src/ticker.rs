@@ -12,7 +12,7 @@ use wasmtime::Engine;
 pub(crate) const TICK: Duration = Duration::from_millis(2);
 
 /// The number of ticks after the last call, so that a busy host does not wake the thread for every call.
-const LINGER: u32 = 250;
+const LINGER: u32 = 4;
 
 struct Shared {
     calls: AtomicUsize,

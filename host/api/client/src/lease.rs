@@ -7,6 +7,9 @@
 //! Invariant: a process considers itself the leader for at most [`LeaderConfig::renew_deadline`] after the start of its
 //! last successful renewal. That is shorter than the time after which another process may take over. Work done as the
 //! leader carries a [`Fence`] and checks [`Leader::holds`] before each write.
+//!
+//! The only master of a cluster has no competitor, and its renewals would be most of an idle cluster's disk writes. It
+//! announces a longer duration, and between renewals only checks that the Lease is unchanged.
 
 use crate::api::{ApiClient, ApiError, ResourceRef, WriteOptions};
 use bytes::Bytes;
@@ -21,6 +24,20 @@ use tokio_util::sync::CancellationToken;
 
 /// The Lease resource.
 pub static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
+
+/// The duration that the only master announces, and how often it renews the Lease.
+const SOLE_DURATION: Duration = Duration::from_secs(120);
+const SOLE_RENEWAL: Duration = Duration::from_secs(100);
+
+/// Tells whether this process is currently the only master.
+#[derive(Clone)]
+pub struct IsSole(pub Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl std::fmt::Debug for IsSole {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        (self.0)().fmt(f)
+    }
+}
 
 /// The Lease, identity and timings of an election.
 #[derive(Clone, Debug)]
@@ -40,6 +57,8 @@ pub struct LeaderConfig {
     pub retry_period: Duration,
     /// Whether to release the Lease on shutdown, so that another process takes over immediately.
     pub release_on_cancel: bool,
+    /// Must turn false before another master can read the Lease.
+    pub is_sole: IsSole,
 }
 
 impl LeaderConfig {
@@ -54,6 +73,7 @@ impl LeaderConfig {
             renew_deadline: Duration::from_secs(10),
             retry_period: Duration::from_secs(2),
             release_on_cancel: true,
+            is_sole: IsSole(Arc::new(|| false)),
         }
     }
 }
@@ -121,6 +141,10 @@ pub struct LeaderElector {
     valid_until: Arc<Mutex<Option<Instant>>>,
     /// The Lease as last seen, and when it last changed.
     observed: Option<(Arc<Object>, Instant)>,
+    /// Until when the duration that this process has announced as the only master needs no renewal.
+    covered_until: Option<Instant>,
+    /// How long the observed Lease must stay unchanged before this process takes it.
+    takeover_after: Duration,
 }
 
 impl LeaderElector {
@@ -134,7 +158,16 @@ impl LeaderElector {
         let (leadership, receiver) = watch::channel(Leadership::Standby { holder: String::new() });
         let valid_until = Arc::new(Mutex::new(None));
         let leader = Leader { leadership: receiver, valid_until: valid_until.clone() };
-        let elector = Self { client, config, leadership, valid_until, observed: None };
+        let takeover_after = config.lease_duration;
+        let elector = Self {
+            client,
+            config,
+            leadership,
+            valid_until,
+            observed: None,
+            covered_until: None,
+            takeover_after,
+        };
         (leader, elector.run(cancel))
     }
 
@@ -227,23 +260,29 @@ impl LeaderElector {
 
     async fn acquire_or_renew(&mut self) -> Result<Option<Arc<Object>>, ApiError> {
         let leading = matches!(*self.leadership.borrow(), Leadership::Leading(_));
+        let (namespace, name) = (self.config.namespace.clone(), self.config.name.clone());
+        let at = ResourceRef::new(&LEASES, &namespace, &name);
         // The leader renews the Lease that it last wrote without reading it again.
         if leading && let Some((known, _)) = self.observed.clone() {
+            if self.is_sole()
+                && self.covered_until.is_some_and(|until| Instant::now() < until)
+                && self.client.get(at).await.is_ok_and(|current| current.meta() == known.meta())
+            {
+                return Ok(Some(known));
+            }
             match self.write(&known).await {
                 Ok(object) => return Ok(Some(self.observe(object))),
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
                 Err(error) => return Err(error),
             }
         }
-        let (namespace, name) = (self.config.namespace.clone(), self.config.name.clone());
-        let at = ResourceRef::new(&LEASES, &namespace, &name);
         let current = match self.client.get(at).await {
             Ok(object) => object,
             Err(error) if error.is_not_found() => {
                 let body = json!({
                     "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
                     "metadata": {"name": name, "namespace": namespace},
-                    "spec": self.spec(&Value::Null),
+                    "spec": self.spec(&Value::Null, self.config.lease_duration),
                 });
                 let created = self.client.create(at, encode(&body), &WriteOptions::default()).await?;
                 return Ok(Some(self.observe(created)));
@@ -253,7 +292,7 @@ impl LeaderElector {
         let current = self.observe(current);
         let held_by = holder(&current.to_value());
         let seen = self.observed.as_ref().map_or_else(Instant::now, |(_, at)| *at);
-        let expired = seen.elapsed() >= self.config.lease_duration;
+        let expired = seen.elapsed() >= self.takeover_after;
         if !held_by.is_empty() && held_by != self.config.identity && !expired {
             return Ok(None);
         }
@@ -264,14 +303,24 @@ impl LeaderElector {
         }
     }
 
-    async fn write(&self, current: &Object) -> Result<Arc<Object>, ApiError> {
-        let mut body = current.to_value();
-        body["spec"] = self.spec(&body["spec"]);
-        let at = ResourceRef::new(&LEASES, &self.config.namespace, &self.config.name);
-        self.client.update(at, encode(&body), &WriteOptions::default()).await
+    fn is_sole(&self) -> bool {
+        (self.config.is_sole.0)()
     }
 
-    fn spec(&self, old: &Value) -> Value {
+    async fn write(&mut self, current: &Object) -> Result<Arc<Object>, ApiError> {
+        let (began, usual) = (Instant::now(), self.config.lease_duration);
+        // The usual duration must remain at the last check before a renewal.
+        let is_sole = self.is_sole() && SOLE_RENEWAL + usual <= SOLE_DURATION;
+        self.covered_until = None;
+        let mut body = current.to_value();
+        body["spec"] = self.spec(&body["spec"], if is_sole { SOLE_DURATION } else { usual });
+        let at = ResourceRef::new(&LEASES, &self.config.namespace, &self.config.name);
+        let written = self.client.update(at, encode(&body), &WriteOptions::default()).await?;
+        self.covered_until = is_sole.then_some(began + SOLE_RENEWAL);
+        Ok(written)
+    }
+
+    fn spec(&self, old: &Value, duration: Duration) -> Value {
         let now = micro_time();
         let mine = old["holderIdentity"].as_str() == Some(self.config.identity.as_str());
         let transitions = match old["leaseTransitions"].as_i64() {
@@ -282,7 +331,7 @@ impl LeaderElector {
         let acquired = old.get("acquireTime").filter(|_| mine).cloned().unwrap_or_else(|| json!(now));
         json!({
             "holderIdentity": self.config.identity,
-            "leaseDurationSeconds": self.config.lease_duration.as_secs(),
+            "leaseDurationSeconds": duration.as_secs(),
             "acquireTime": acquired,
             "renewTime": now,
             "leaseTransitions": transitions,
@@ -295,6 +344,11 @@ impl LeaderElector {
             o.uid() == object.uid() && o.meta().resource_version == object.meta().resource_version
         });
         if !known {
+            // The only master has succeeded any other holder, for example after a backup was restored.
+            let announced = object.written("spec.leaseDurationSeconds").filter(|_| !self.is_sole());
+            let seconds = announced.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(0);
+            self.takeover_after =
+                Duration::from_secs(seconds).min(SOLE_DURATION).max(self.config.lease_duration);
             self.observed = Some((object.clone(), Instant::now()));
         }
         object

@@ -1,10 +1,12 @@
 //! Tests of leader election against an in-memory API, with paused time.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use orlop_client::lease::LEASES;
+use orlop_client::lease::{IsSole, LEASES};
 use orlop_client::{ApiError, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 use orlop_testkit::{MemoryApi, Verb};
 use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -100,4 +102,38 @@ async fn the_same_identity_regains_leadership_immediately() {
     leads(&again).await;
     assert!(began.elapsed() < Duration::from_secs(1));
     assert_eq!(spec(&api)["leaseTransitions"], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_master_rarely_renews_until_another_joins() {
+    let (api, tasks, is_sole) = (MemoryApi::new(), TaskTracker::new(), Arc::new(AtomicBool::new(true)));
+    let flag = is_sole.clone();
+    let config = LeaderConfig {
+        is_sole: IsSole(Arc::new(move || flag.load(Ordering::Relaxed))),
+        release_on_cancel: false,
+        ..LeaderConfig::new("kube-system", "kube-controller-manager", "one")
+    };
+    let cancel = CancellationToken::new();
+    let (leader, run) = LeaderElector::start(api.client(), config, cancel.clone());
+    tasks.spawn(run);
+    let one = Member { leader, cancel };
+    let fence = leads(&one).await;
+    // A candidate of which the holder knows nothing respects the announced duration.
+    let two = join(&api, "two", &tasks);
+    let mut renewals = std::collections::BTreeSet::new();
+    for _ in 0..1000 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(one.leader.holds(fence) && two.leader.fence().is_none());
+        renewals.insert(spec(&api).to_string());
+    }
+    assert!((10..=12).contains(&renewals.len()), "{renewals:?}");
+    assert_eq!(spec(&api)["leaseDurationSeconds"], 120);
+
+    is_sole.store(false, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(spec(&api)["leaseDurationSeconds"], 15);
+    one.cancel.cancel();
+    let died = Instant::now();
+    leads(&two).await;
+    assert!(died.elapsed() < Duration::from_secs(25));
 }

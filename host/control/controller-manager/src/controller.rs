@@ -114,14 +114,7 @@ impl Controller {
     }
 
     async fn work(self: &Arc<Self>, tasks: &TaskTracker) {
-        let thread = match PluginThread::start(self.spec.plugin.clone()) {
-            Ok(thread) => thread,
-            Err(error) => {
-                tracing::error!(plugin = %self.name, %error, "cannot start the controller's thread");
-                self.status.update(|s| s.last_failure = format!("cannot start a thread: {error}"));
-                return;
-            }
-        };
+        let thread = PluginThread::new(self.spec.plugin.clone());
         let watches =
             Watches::start(&self.name, self.spec.plugin.clone(), self.caches.clone(), self.queue.clone());
         let Some(mut watches) = watches.await else { return };

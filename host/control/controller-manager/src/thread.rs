@@ -1,11 +1,12 @@
 //! The thread on which a plugin's calls run.
 //!
-//! Each controller has one, which sleeps between calls. Its instance is created on demand, and dropped after a failure
-//! or a minute without calls.
+//! A controller's thread and instance are created on demand, and dropped after a minute without calls. The instance is
+//! also dropped after a failure.
 
 use crate::framework::{ControllerPlugin, PluginFailure};
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use parking_lot::Mutex;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -20,46 +21,62 @@ struct Call {
     answer: oneshot::Sender<Answer>,
 }
 
+/// The way to the thread, while it runs. The lock is held to send a call and to end the thread, so no call is lost.
+type Running = Mutex<Option<SyncSender<Call>>>;
+
 /// Calls a plugin on its thread. The thread exits after this is dropped and the current call returns.
 pub(crate) struct PluginThread {
-    questions: SyncSender<Call>,
+    plugin: Arc<dyn ControllerPlugin>,
+    running: Arc<Running>,
 }
 
 impl PluginThread {
-    pub(crate) fn start(plugin: Arc<dyn ControllerPlugin>) -> std::io::Result<Self> {
-        let (questions, inbox) = sync_channel(1);
-        let name: String = plugin.declaration().name.chars().take(15).collect();
-        std::thread::Builder::new().name(name).spawn(move || serve(plugin.as_ref(), &inbox))?;
-        Ok(Self { questions })
+    pub(crate) fn new(plugin: Arc<dyn ControllerPlugin>) -> Self {
+        Self { plugin, running: Arc::default() }
     }
 
     /// Sends a request with `items` items and waits for the response. Calls run one at a time.
     pub(crate) async fn ask(&self, request: Vec<u8>, items: usize) -> Answer {
         let (answer, answered) = oneshot::channel();
-        let lost = || PluginFailure::Trap("the plugin's thread exited".into());
-        self.questions.try_send(Call { request, items, answer }).map_err(|_| lost())?;
+        self.send(Call { request, items, answer })?;
         answered.await.unwrap_or_else(|_| Err(lost()))
+    }
+
+    fn send(&self, call: Call) -> Result<(), PluginFailure> {
+        let mut running = self.running.lock();
+        let calls = running.take().map_or_else(|| self.spawn(), Ok)?;
+        calls.try_send(call).map_err(|_| lost())?;
+        *running = Some(calls);
+        Ok(())
+    }
+
+    fn spawn(&self) -> Result<SyncSender<Call>, PluginFailure> {
+        let (calls, inbox) = sync_channel(1);
+        let (plugin, running) = (self.plugin.clone(), Arc::downgrade(&self.running));
+        std::thread::Builder::new()
+            .name(plugin.declaration().name.chars().take(15).collect())
+            .spawn(move || serve(plugin.as_ref(), &inbox, &running))
+            .map_err(|error| PluginFailure::Trap(format!("cannot start the plugin's thread: {error}")))?;
+        Ok(calls)
     }
 }
 
-fn serve(plugin: &dyn ControllerPlugin, inbox: &Receiver<Call>) {
+fn lost() -> PluginFailure {
+    PluginFailure::Trap("the plugin's thread exited".into())
+}
+
+/// Waits for a call. Returns `None` if the thread must exit.
+fn next_call(inbox: &Receiver<Call>, running: &Weak<Running>) -> Option<Call> {
+    inbox.recv_timeout(IDLE).ok().or_else(|| {
+        let running = running.upgrade()?;
+        let mut running = running.lock();
+        inbox.try_recv().inspect_err(|_| *running = None).ok()
+    })
+}
+
+fn serve(plugin: &dyn ControllerPlugin, inbox: &Receiver<Call>, running: &Weak<Running>) {
     let mut instance = None;
-    loop {
-        let question = if instance.is_some() {
-            match inbox.recv_timeout(IDLE) {
-                Ok(question) => question,
-                Err(RecvTimeoutError::Timeout) => {
-                    instance = None;
-                    continue;
-                }
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-        } else {
-            match inbox.recv() {
-                Ok(question) => question,
-                Err(_) => return,
-            }
-        };
+    while let Some(question) = next_call(inbox, running) {
         let mut current = match instance.take() {
             Some(current) => current,
             None => match plugin.instantiate() {

@@ -2,23 +2,30 @@
 //!
 //! The file has four ring buffers of 720 records, with resolutions from 15 seconds to one hour. Each record has a
 //! timestamp and a checksum, so a stale, torn or foreign record reads as a gap. The file is never synced.
+//!
+//! Samples go only into the finest ring buffer, so that each rewrites one page. The others are derived from it before it
+//! wraps around, and when they are read.
 
 mod series;
 
 use crate::metrics::Snapshot;
 use serde::Serialize;
 use series::{Kind, SERIES, Sampler};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
 
 /// The resolution of each ring buffer, in seconds.
 const STEPS: [u64; 4] = [15, 120, 900, 3_600];
 const RECORDS: u64 = 720;
+/// How often the coarser ring buffers are updated, in seconds. The finest must outlast this by the longest step.
+const AGGREGATION_INTERVAL: u64 = 3_600;
 /// The number of series that fit in a record.
 const MAX_SERIES: usize = 32;
 /// A record holds a timestamp, a value and a sample count for each series, and a checksum.
@@ -79,14 +86,31 @@ fn decode(time: u64, bytes: &[u8]) -> Option<Record> {
     values.collect::<Vec<_>>().try_into().ok()
 }
 
-struct History(File);
+/// Adds `count` samples whose aggregate is `value` to a series.
+fn merge(kind: &Kind, (kept, samples): &mut (f32, u8), (value, count): (f32, u8)) {
+    if count == 0 {
+        return;
+    }
+    *samples = samples.saturating_add(count);
+    *kept = match kind {
+        // Averaging percentiles would hide a short latency spike.
+        Kind::Percentile => kept.max(value),
+        Kind::Level | Kind::Rate => *kept + (value - *kept) * f32::from(count) / f32::from(*samples),
+    };
+}
+
+struct History {
+    file: File,
+    /// When the coarser ring buffers were last updated.
+    aggregated: AtomicU64,
+}
 
 impl History {
     fn open(path: &Path) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
         file.set_len(STEPS.len() as u64 * RECORDS * RECORD as u64)?;
-        Ok(Self(file))
+        Ok(Self { file, aggregated: AtomicU64::new(0) })
     }
 
     /// Returns the file offset of the record for `time` in a ring buffer.
@@ -96,27 +120,51 @@ impl History {
 
     fn record(&self, ring: usize, step: u64, time: u64) -> io::Result<Record> {
         let mut bytes = [0; RECORD];
-        self.0.read_exact_at(&mut bytes, Self::offset(ring, step, time))?;
+        self.file.read_exact_at(&mut bytes, Self::offset(ring, step, time))?;
         Ok(decode(time, &bytes).unwrap_or_default())
     }
 
-    /// Adds one sample of each series to all ring buffers.
+    /// Adds one sample of each series.
     fn add(&self, now: u64, sample: &[Option<f64>]) -> io::Result<()> {
-        for (ring, step) in STEPS.into_iter().enumerate() {
-            let time = now - now % step;
-            let mut record = self.record(ring, step, time)?;
-            for ((kept, samples), (definition, value)) in record.iter_mut().zip(SERIES.iter().zip(sample)) {
-                let Some(value) = value.map(|value| value as f32).filter(|value| value.is_finite()) else {
-                    continue;
-                };
-                *samples = samples.saturating_add(1);
-                *kept = match definition.kind {
-                    // Averaging percentiles would hide a short latency spike.
-                    Kind::Percentile => kept.max(value),
-                    Kind::Level | Kind::Rate => *kept + (value - *kept) / f32::from(*samples),
-                };
+        if now.abs_diff(self.aggregated.load(Ordering::Relaxed)) >= AGGREGATION_INTERVAL {
+            self.aggregate()?;
+            self.aggregated.store(now, Ordering::Relaxed);
+        }
+        let (step, time) = (STEPS[0], now - now % STEPS[0]);
+        let mut record = self.record(0, step, time)?;
+        for (kept, (definition, value)) in record.iter_mut().zip(SERIES.iter().zip(sample)) {
+            if let Some(value) = value.map(|value| value as f32).filter(|value| value.is_finite()) {
+                merge(&definition.kind, kept, (value, 1));
             }
-            self.0.write_all_at(&encode(time, &record), Self::offset(ring, step, time))?;
+        }
+        self.file.write_all_at(&encode(time, &record), Self::offset(0, step, time))
+    }
+
+    /// Updates the coarser ring buffers from the finest.
+    fn aggregate(&self) -> io::Result<()> {
+        let mut finest = vec![0; RECORDS as usize * RECORD];
+        self.file.read_exact_at(&mut finest, 0)?;
+        let mut periods: BTreeMap<(usize, u64, u64), Record> = BTreeMap::new();
+        for bytes in finest.chunks(RECORD) {
+            let time = bytes.first_chunk().copied().map_or(0, u64::from_le_bytes);
+            let Some(record) = decode(time, bytes) else { continue };
+            for (ring, step) in STEPS.into_iter().enumerate().skip(1) {
+                let period = periods.entry((ring, step, time - time % step)).or_default();
+                for (kept, (definition, part)) in period.iter_mut().zip(SERIES.iter().zip(record)) {
+                    merge(&definition.kind, kept, part);
+                }
+            }
+        }
+        let samples = |record: &Record| record.iter().map(|(_, samples)| u32::from(*samples)).sum::<u32>();
+        for ((ring, step, time), record) in periods {
+            let (mut stored, offset) = ([0; RECORD], Self::offset(ring, step, time));
+            self.file.read_exact_at(&mut stored, offset)?;
+            let stored_time = stored.first_chunk().copied().map_or(0, u64::from_le_bytes);
+            // The finest ring buffer has only a part of its oldest period, and after a pause also much older ones.
+            let is_better = |stored: Record| (time, samples(&record)) > (stored_time, samples(&stored));
+            if decode(stored_time, &stored).is_none_or(is_better) {
+                self.file.write_all_at(&encode(time, &record), offset)?;
+            }
         }
         Ok(())
     }
@@ -126,6 +174,9 @@ impl History {
         let range = range.min(RETENTION).as_secs();
         let ring = STEPS.into_iter().enumerate().find(|(_, step)| step * RECORDS >= range);
         let (ring, step) = ring.unwrap_or((0, STEPS[0]));
+        if ring > 0 {
+            self.aggregate()?;
+        }
         let count = range.div_ceil(step).max(1);
         let start = (now - now % step).saturating_sub((count - 1) * step);
         let records: Vec<Record> =
@@ -217,6 +268,21 @@ mod tests {
         assert!(std::fs::metadata(&path).unwrap().len() < 512 << 10);
     }
 
+    #[test]
+    fn samples_reach_the_coarser_ring_buffers_after_a_crash_and_a_long_pause() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history");
+        for (start, value) in [(BEGIN, 1.0), (BEGIN + DAY, 2.0)] {
+            let history = History::open(&path).unwrap();
+            for time in (start..start + 4 * 3_600).step_by(15) {
+                history.add(time, &[Some(value + (time / 1_800 % 2) as f64); SERIES.len()]).unwrap();
+            }
+        }
+        let month = values(&History::open(&path).unwrap(), BEGIN + 2 * DAY, 30 * DAY, "pods");
+        let tenths: Vec<f32> = month.into_iter().flatten().map(|value| (value * 10.0).round()).collect();
+        assert_eq!(tenths, [15.0, 15.0, 15.0, 15.0, 25.0, 25.0, 25.0, 25.0]);
+    }
+
     proptest! {
         #[test]
         fn a_damaged_record_reads_as_a_gap(at in 0..RECORD as u64, damage in proptest::collection::vec(1..=255_u8, 1..40), now in 0..u64::from(u32::MAX)) {
@@ -225,9 +291,9 @@ mod tests {
             history.add(now, &[Some(5.0)]).unwrap();
             let offset = History::offset(0, STEPS[0], now) + at;
             let mut bytes = vec![0; damage.len()];
-            history.0.read_exact_at(&mut bytes, offset).unwrap();
+            history.file.read_exact_at(&mut bytes, offset).unwrap();
             bytes.iter_mut().zip(&damage).for_each(|(byte, damage)| *byte ^= damage);
-            history.0.write_all_at(&bytes, offset).unwrap();
+            history.file.write_all_at(&bytes, offset).unwrap();
             prop_assert_eq!(values(&history, now, 0, "nodes"), [None]);
             history.add(now, &[Some(7.0)]).unwrap();
             prop_assert_eq!(values(&history, now, 0, "nodes"), [Some(7.0)]);

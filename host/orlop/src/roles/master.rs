@@ -17,6 +17,7 @@ use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Origin, Parts};
+use orlop_client::lease::IsSole;
 use orlop_client::{ApiClient, LeaderConfig};
 use orlop_doctor::notes::{Members, Note};
 use orlop_network::{Ipv4Net, usable_cidr};
@@ -116,8 +117,10 @@ impl Settings {
         self.args.policies.as_ref().map(|dir| dir.join(file))
     }
 
-    fn election(&self) -> LeaderConfig {
+    fn election(&self, backend: &StoreBackend) -> LeaderConfig {
+        let member = backend.member().map(Arc::downgrade).unwrap_or_default();
         LeaderConfig {
+            is_sole: IsSole(Arc::new(move || member.upgrade().is_some_and(|store| store.is_sole_member()))),
             lease_duration: self.args.leader_elect_lease_duration,
             renew_deadline: self.args.leader_elect_renew_deadline,
             retry_period: self.args.leader_elect_retry_period,
@@ -279,7 +282,7 @@ async fn start(
     let api = Arc::new(ApiServer::start(config, parts).await?);
 
     // Admission is set up before the first request, so nothing is admitted unchecked.
-    let plugins = plugins(settings, &api, &pki, tasks)?;
+    let plugins = plugins(settings, &api, &backend, &pki, tasks)?;
     api.set_admission(plugins.admission());
     api.join_authorizer(plugins.authorizer());
     api.join_metrics(plugins.metrics());
@@ -288,7 +291,7 @@ async fn start(
         args: &settings.args,
         node: &settings.node,
         cluster: &settings.cluster,
-        election: settings.election(),
+        election: settings.election(&backend),
         url: &url,
         api: &api,
         plugins: &plugins,
@@ -348,7 +351,13 @@ async fn start(
     Ok(())
 }
 
-fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) -> Result<PluginSystem> {
+fn plugins(
+    settings: &Settings,
+    api: &Arc<ApiServer>,
+    backend: &StoreBackend,
+    pki: &Pki,
+    tasks: &Tasks,
+) -> Result<PluginSystem> {
     let layout = &settings.node.layout;
     let loopback = api.clone();
     let plugins = PluginSystem::start(PluginOptions {
@@ -367,7 +376,7 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
             settings.cluster.virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
         ]
         .join(","),
-        election: settings.election(),
+        election: settings.election(backend),
         schedules: settings.args.node.runs(Component::Scheduler),
         controls: settings.args.node.runs(Component::ControllerManager),
         clients: Arc::new(move |user: &str| -> Arc<dyn ApiClient> { loopback.loopback(user_info(user)) }),

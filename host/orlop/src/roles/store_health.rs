@@ -14,6 +14,8 @@ use tokio::time::timeout;
 
 /// How often the store's revision is recorded.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// How far the note may lag while the master runs, so that an idle cluster's heartbeats rarely rewrite it.
+const MAX_LAG: u64 = 50;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_KEY: &str = "/orlop/write-probe";
 
@@ -73,10 +75,13 @@ impl Reporter {
         let mark = Arc::new(mark);
         let (own, api, tasks) = (mark.clone(), master.api.clone(), master.tasks.clone());
         master.tasks.tracker.spawn(async move {
-            let (mut written, mut is_last) = (None, false);
+            let (mut written, mut is_last) = (None::<Revision>, false);
             loop {
                 let (note, data) = (own.update(&api), own.data.clone());
-                if written.as_ref() != Some(&note) {
+                let lag = if is_last { 0 } else { MAX_LAG };
+                if written.as_ref().is_none_or(|old| {
+                    old.rollback != note.rollback || old.revision.abs_diff(note.revision) > lag
+                }) {
                     let write = tokio::task::spawn_blocking(move || note.write(&data).then_some(note));
                     written = write.await.ok().flatten();
                 }

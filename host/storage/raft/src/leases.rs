@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 /// How often the leader checks for expired leases.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The same while there are no leases.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of leases revoked at once.
 const MAX_REVOCATIONS: usize = 1000;
 /// How long to wait for the leader's response before looking for another leader.
@@ -70,7 +72,8 @@ pub(crate) async fn expire(replica: Arc<Replica>) {
         let ends = over.iter().map(|lease| Request::Revoke { id: lease.id, nonce: Some(lease.nonce) });
         let ended = join_all(ends.map(|request| replica.propose(request, true, leads))).await;
         if ended.iter().flatten().count() < MAX_REVOCATIONS {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let is_idle = replica.published.lessor.lock().ids().next().is_none();
+            tokio::time::sleep(if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 }

@@ -31,10 +31,17 @@ const STUCK: Duration = Duration::from_secs(5);
 pub(crate) async fn watch(replica: Arc<Replica>) {
     let mut turns = replica.raft.metrics();
     let (mut turned, mut settled) = (Instant::now(), Instant::now());
-    let mut elects = true;
+    let (mut elects, mut members) = (true, replica.published.watch_membership());
     loop {
         let alone = replica.published.is_alone();
-        tokio::time::sleep(if alone { POLL_INTERVAL_ALONE } else { POLL_INTERVAL }).await;
+        // A leader without other members has no use for openraft's timer.
+        let is_sole = alone && replica.published.membership().nodes().count() == 1;
+        replica.raft.runtime_config().tick(!is_sole || turns.borrow().state != ServerState::Leader);
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep(if alone { POLL_INTERVAL_ALONE } else { POLL_INTERVAL }) => {}
+            Ok(()) = members.changed(), if alone => {}
+        }
         match turns.has_changed() {
             Ok(true) => {
                 turns.mark_unchanged();

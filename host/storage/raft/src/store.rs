@@ -123,6 +123,12 @@ impl RaftStore {
         self.published().space.size()
     }
 
+    /// Whether there is no other member, not even one that is still joining.
+    #[must_use]
+    pub fn is_sole_member(&self) -> bool {
+        self.published().is_alone() && self.published().membership().nodes().count() == 1
+    }
+
     /// Whether this member's disk is nearly full, or its quota is reached.
     #[must_use]
     pub fn lacks_room(&self) -> bool {

@@ -36,7 +36,7 @@ impl SliceWiper {
             }
         };
         loop {
-            sleep(INTERVAL).await;
+            sleep(if last_seen.is_empty() { 5 * INTERVAL } else { INTERVAL }).await;
             for driver in self.drivers.registered() {
                 last_seen.entry(driver).or_insert_with(Instant::now);
             }
