@@ -2,10 +2,13 @@
 //! as slow.
 
 use nix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// In wall-clock time, a call may take this multiple of its deadline.
 const WALL_CLOCK_FACTOR: u32 = 10;
+/// How long a reading of the thread's CPU time is reused. Deadlines have a coarser resolution.
+const READING_LIFETIME: Duration = Duration::from_millis(1);
 
 /// The deadline of a call that runs on this thread.
 #[derive(Debug)]
@@ -18,7 +21,8 @@ pub(crate) struct Deadline {
 
 impl Deadline {
     pub(crate) fn from_now(given: Duration) -> Self {
-        Self { given, begun: Instant::now(), used: used() }
+        let begun = Instant::now();
+        Self { given, begun, used: used_at_most(begun) }
     }
 
     /// Excludes time that the call spent waiting for the host.
@@ -36,6 +40,18 @@ impl Deadline {
         let left = self.given.saturating_sub(used().saturating_sub(self.used));
         (!left.is_zero() && elapsed < self.given.saturating_mul(WALL_CLOCK_FACTOR)).then_some(left)
     }
+}
+
+/// Returns an upper bound of this thread's CPU time, which is at most [`READING_LIFETIME`] too high. Reading that clock
+/// is a system call, and costs more than many plugin calls.
+fn used_at_most(now: Instant) -> Duration {
+    thread_local! {
+        static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+    }
+    let recent = READING.get().filter(|(at, _)| now - *at < READING_LIFETIME);
+    let (at, used) = recent.unwrap_or_else(|| (now, used()));
+    READING.set(Some((at, used)));
+    used + (now - at)
 }
 
 /// Returns this thread's CPU time, or zero if the kernel does not report it. The later wall-clock limit then ends the

@@ -5,7 +5,7 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use std::collections::HashMap;
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
@@ -43,7 +43,7 @@ pub struct PodRecord {
 }
 
 /// The state of a node at one time.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct NodeRecord {
     /// `metadata.name`
     pub name: String,
@@ -52,7 +52,7 @@ pub struct NodeRecord {
     /// When it was created. Its first known state stands for the time before.
     pub created: Millis,
     /// The recorded fields, or `None` if the node was deleted.
-    pub state: Option<Value>,
+    pub state: Option<Box<RawValue>>,
 }
 
 /// What happened in a cluster during some time. This is the format of a segment.
@@ -181,8 +181,8 @@ impl History {
     pub fn add_node(&mut self, node: &Object, is_deleted: bool, at: Millis) {
         let value = node.to_unmanaged_value();
         let created = time(&value["metadata"]["creationTimestamp"]).unwrap_or(at);
-        let state = (!is_deleted).then(|| reduce::node(&value));
-        self.index.bytes += RECORD_BYTES + state.as_ref().map_or(0, |state| state.to_string().len());
+        let state = (!is_deleted).then(|| to_raw_value(&reduce::node(&value)).ok()).flatten();
+        self.index.bytes += RECORD_BYTES + state.as_ref().map_or(0, |state| state.get().len());
         self.nodes.push(NodeRecord { name: node.name().to_owned(), at, created, state });
     }
 }

@@ -112,10 +112,12 @@ mod tests {
         assert!(history.scheduler_config.is_none_or(|config| config.contains("KubeSchedulerConfiguration")));
         assert_eq!(history.starts.len(), 1);
         assert!(
-            history
-                .nodes
-                .iter()
-                .any(|node| node.state.as_ref().unwrap()["status"]["allocatable"]["cpu"].is_string())
+            history.nodes.iter().any(|node| node
+                .state
+                .as_ref()
+                .unwrap()
+                .get()
+                .contains(r#""allocatable":{"cpu":""#))
         );
         let completed = history.pods.iter().find(|pod| pod.completed).unwrap();
         assert!(completed.arrived <= completed.bound.as_ref().unwrap().0 && completed.ended.is_some());

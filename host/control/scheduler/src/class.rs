@@ -45,7 +45,6 @@ struct FeasibilityChange {
 /// One open class.
 #[derive(Debug)]
 pub struct Class {
-    pub(crate) id: u32,
     pub(crate) key: Arc<[u8]>,
     /// The fields that any plugin of the profile reads.
     pub(crate) pod: Arc<Value>,
@@ -67,10 +66,9 @@ pub struct Class {
 impl Class {
     pub(crate) fn new(id: u32, def: &ClassDef, plugins: usize) -> Self {
         Self {
-            id,
             key: def.key.clone(),
             pod: def.pod.clone(),
-            answers: std::iter::repeat_with(Answers::default).take(plugins).collect(),
+            answers: std::iter::repeat_with(|| Answers::new(id)).take(plugins).collect(),
             cursor: Cursor::default(),
             feasible: Vec::new(),
             totals: Vec::new(),
@@ -80,6 +78,17 @@ impl Class {
             unfit: None,
             last_used: 0,
         }
+    }
+
+    /// Turns this class into another. The caller must have reset the results that do not apply to that one.
+    pub(crate) fn redefine(&mut self, def: &ClassDef) {
+        (self.key, self.pod, self.unfit) = (def.key.clone(), def.pod.clone(), None);
+        self.invalidate_totals();
+    }
+
+    /// Whether the totals must be recomputed even if no result changes.
+    pub(crate) const fn has_invalid_totals(&self) -> bool {
+        self.rebuild
     }
 
     /// Why the class as a whole is rejected.

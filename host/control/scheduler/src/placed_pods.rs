@@ -173,7 +173,7 @@ impl PlacedEntries {
         }
         let Some(cell) = self.entry_of.get_mut(at) else { return 0 };
         if cell.0 != pod.serial {
-            let text = self.projection.apply(&pod.fields).to_string();
+            let text = String::from_utf8(self.projection.text(&pod.fields)).unwrap_or_default();
             let entry = match self.numbers.get(text.as_str()) {
                 Some(entry) => *entry,
                 None => {

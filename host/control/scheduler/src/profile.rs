@@ -17,7 +17,7 @@ mod probe;
 mod quarantine;
 mod verdicts;
 
-use crate::class::Class;
+use crate::class::{Answers, Class};
 use crate::decisions::PluginNames;
 use crate::framework::{EventSet, Hooks, Reason, SchedulerPlugin};
 use crate::objects::WatchKey;
@@ -31,7 +31,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// The maximum number of open classes per profile. The least recently used one is closed first.
+/// The maximum number of open classes per profile. A further one replaces the least recently used.
 const MAX_CLASSES: usize = 64;
 
 /// A plugin and how the profile uses it.
@@ -189,12 +189,10 @@ impl Profile {
         let id = match self.by_key.get(&def.key) {
             Some(id) => *id,
             None => {
-                if self.classes.len() >= MAX_CLASSES {
-                    self.close_oldest();
-                }
                 let id = self.next_class;
                 self.next_class = self.next_class.wrapping_add(1).max(1);
-                self.classes.insert(id, Class::new(id, def, self.plugins.len()));
+                let class = self.recycle(id, def).unwrap_or_else(|| Class::new(id, def, self.plugins.len()));
+                self.classes.insert(id, class);
                 self.by_key.insert(def.key.clone(), id);
                 id
             }
@@ -211,19 +209,24 @@ impl Profile {
         self.classes.get(&id)
     }
 
-    fn close_oldest(&mut self) {
-        let Some(id) = self.classes.values().min_by_key(|c| c.last_used).map(|c| c.id) else { return };
-        let Some(class) = self.classes.remove(&id) else { return };
+    /// If no further class may be opened, closes the least recently used one and turns it into class `id`.
+    ///
+    /// Pods that differ usually do so in few fields. A plugin that reads none of them keeps its results.
+    fn recycle(&mut self, id: u32, def: &ClassDef) -> Option<Class> {
+        if self.classes.len() < MAX_CLASSES {
+            return None;
+        }
+        let (&oldest, _) = self.classes.iter().min_by_key(|(_, class)| class.last_used)?;
+        let mut class = self.classes.remove(&oldest)?;
         self.by_key.remove(&class.key);
-        for (loaded, answers) in self.plugins.iter_mut().zip(&class.answers) {
-            loaded.stale.remove(&id);
-            if answers.generation == loaded.generation
-                && !loaded.needs_reset
-                && let Err(error) = loaded.enabled.plugin.release(id)
-            {
-                loaded.fail(&error, Instant::now());
+        for (loaded, answers) in self.plugins.iter_mut().zip(&mut class.answers) {
+            if !loaded.can_reuse(answers, &def.pod) {
+                loaded.release(answers);
+                *answers = Answers::new(id);
             }
         }
+        class.redefine(def);
+        Some(class)
     }
 
     /// The events that may help a pod that failed only because of a failing plugin or an empty cluster.

@@ -12,6 +12,10 @@ const EXACT: i64 = 1 << 45;
 /// One plugin's results. Arrays are indexed by slot and are empty if the plugin was not called.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
+    /// The number by which the plugin knows the class. It is that of an earlier class if the results were inherited.
+    pub(crate) number: u32,
+    /// The pod fields with which the plugin prepared the class.
+    pub(crate) fields: Vec<u8>,
     /// The plugin instance that prepared the class, or 0 for none.
     pub(crate) generation: u64,
     /// The plugin's round when these results were computed. A new round makes all results stale.
@@ -49,9 +53,14 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
+    /// Returns empty results for the class with this number.
+    pub(crate) fn new(number: u32) -> Self {
+        Self { number, ..Self::default() }
+    }
+
     /// Drops all results. The class must be prepared again and the totals recomputed.
     pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+        *self = Self::new(self.number);
     }
 
     /// Must be called after the class was prepared, because all following results are new.

@@ -37,7 +37,15 @@ impl Profile {
             let weight = if loaded.scores() { loaded.enabled.weight } else { 0 };
             let pod = format!("{}/{}", pod.0, pod.1);
             let filters = loaded.filters();
-            loaded.enabled.plugin.chosen(Choice { class: id, pod, slot, others, totals, filters, weight });
+            loaded.enabled.plugin.chosen(Choice {
+                class: own.number,
+                pod,
+                slot,
+                others,
+                totals,
+                filters,
+                weight,
+            });
         }
     }
 }

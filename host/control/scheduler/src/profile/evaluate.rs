@@ -48,8 +48,8 @@ struct Validity {
 }
 
 impl Validity {
-    fn of(loaded: &Loaded, answers: &Answers, class: u32) -> Self {
-        let stale = answers.round != loaded.round || loaded.stale.contains(&class);
+    fn of(loaded: &Loaded, answers: &Answers) -> Self {
+        let stale = answers.round != loaded.round || loaded.stale.contains(&answers.number);
         let known = answers.generation == loaded.generation
             && !(answers.prepared.reads_objects && answers.objects_round != loaded.objects_round)
             && !(stale && answers.prepared.until_stale);
@@ -71,7 +71,7 @@ fn update_results(
     let everything = changed.is_none();
     let changed = changed.unwrap_or_default();
     let mut asks: Vec<PendingCall> = Vec::with_capacity(plugins.len());
-    let mut replaced = false;
+    let mut replaced = class.has_invalid_totals();
     for (loaded, answers) in plugins.iter_mut().zip(&mut class.answers) {
         if !loaded.judges() {
             asks.push(PendingCall::Nothing);
@@ -88,7 +88,7 @@ fn update_results(
         };
         let ready = loaded.quarantine.check(&class.key, now).and_then(|()| loaded.sync_objects(table, now));
         let introduced = ready.and_then(|_| {
-            let standing = Validity::of(loaded, answers, class.id);
+            let standing = Validity::of(loaded, answers);
             if standing.known && !standing.stale && loaded.may_lag(table) {
                 let is_out = !answers.is_called() && !answers.prepared.until_stale;
                 if is_out || loaded.answers_by_row() && matches!(ask, PendingCall::Nothing) {
@@ -104,7 +104,7 @@ fn update_results(
             if standing.known || !loaded.skips(&class.pod) || !loaded.may_lag(table) {
                 loaded.sync_mirror(table, now)?;
             }
-            let standing = Validity::of(loaded, answers, class.id);
+            let standing = Validity::of(loaded, answers);
             if !standing.known || standing.stale {
                 ask = PendingCall::All;
                 answers.memory.clear();
@@ -113,9 +113,9 @@ fn update_results(
                 return Ok(());
             }
             replaced |= answers.generation != 0;
-            prepare_class(loaded, class.id, &class.pod, answers)
+            prepare_class(loaded, &class.pod, answers)
         });
-        loaded.stale.remove(&class.id);
+        loaded.stale.remove(&answers.number);
         answers.round = loaded.round;
         answers.objects_round = loaded.objects_round;
         if let Err(error) = introduced {
@@ -155,8 +155,8 @@ fn update_results(
         }
         let answered = match ask {
             PendingCall::Nothing => Ok(()),
-            PendingCall::All => question(loaded, answers, class.id, Rows::All, slots),
-            PendingCall::Rows(rows) => question(loaded, answers, class.id, Rows::Some(&rows), slots)
+            PendingCall::All => question(loaded, answers, Rows::All, slots),
+            PendingCall::Rows(rows) => question(loaded, answers, Rows::Some(&rows), slots)
                 .map(|()| remember(loaded, answers, table, &rows)),
             PendingCall::Known(rows, row_results) => {
                 answers.repeat(&rows, &row_results);
@@ -237,13 +237,13 @@ fn settle(
         let plugin = &mut loaded.enabled.plugin;
         let mut result = Ok(());
         if *changed && answers.normalize.is_own() {
-            let normalized = plugin.normalize(class.id, &class.feasible, &answers.raw_scores(slots));
+            let normalized = plugin.normalize(answers.number, &class.feasible, &answers.raw_scores(slots));
             result = normalized
                 .and_then(|bytes| check_count(plugin.as_mut(), bytes, slots))
                 .map(|bytes| answers.put_bytes(Rows::All, bytes));
         }
         let in_range = result.and_then(|()| match answers.range_error(&class.feasible) {
-            Some(message) => Err(plugin.invalid_score(class.id, message)),
+            Some(message) => Err(plugin.invalid_score(answers.number, message)),
             None => Ok(()),
         });
         if let Err(error) = in_range {
@@ -257,12 +257,11 @@ fn settle(
 /// Calls a plugin's `prepare` for the class.
 pub(super) fn prepare_class(
     loaded: &mut Loaded,
-    id: u32,
     pod: &serde_json::Value,
     answers: &mut Answers,
 ) -> Result<(), PluginError> {
     let fields = loaded.projection.text(pod);
-    let prepared = match loaded.enabled.plugin.prepare(id, &fields) {
+    let prepared = match loaded.enabled.plugin.prepare(answers.number, &fields) {
         Err(PluginError::Refused { message }) if loaded.filters() => {
             Prepared { rejected: Some(refusal(&message)), ..Prepared::default() }
         }
@@ -274,6 +273,7 @@ pub(super) fn prepare_class(
     }
     answers.clear();
     answers.begin();
+    answers.fields = fields;
     answers.generation = loaded.generation;
     answers.filters = loaded.filters() && !prepared.skip_filter;
     answers.normalize = loaded.normalize();
@@ -309,7 +309,6 @@ fn apply_failure_policy(
 pub(super) fn question(
     loaded: &mut Loaded,
     answers: &mut Answers,
-    id: u32,
     rows: Rows<'_>,
     slots: usize,
 ) -> Result<(), PluginError> {
@@ -317,7 +316,7 @@ pub(super) fn question(
         Rows::All => slots,
         Rows::Some(rows) => rows.len(),
     };
-    let plugin = &mut loaded.enabled.plugin;
+    let (plugin, id) = (&mut loaded.enabled.plugin, answers.number);
     if answers.filters {
         let mask = plugin.filter(id, rows)?;
         if mask.len() != asked.div_ceil(64) {

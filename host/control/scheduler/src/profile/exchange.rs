@@ -3,7 +3,6 @@
 use super::{ClassDef, Profile, gates, loaded::Loaded};
 use crate::plan::{Plan, Planned};
 use std::sync::Arc;
-use std::time::Instant;
 
 impl Profile {
     /// Whether the profile has all plugins that the plan keeps.
@@ -31,14 +30,10 @@ impl Profile {
     pub(crate) fn following(plan: Plan, old: Option<Self>) -> (Self, Vec<Option<usize>>) {
         let mut old = old.unwrap_or_else(|| Self::of(plan.name.clone(), Vec::new()));
         let kept = old.kept_by(&plan);
-        for (id, class) in std::mem::take(&mut old.classes) {
+        for class in std::mem::take(&mut old.classes).into_values() {
             for at in &kept {
-                if let (Some(loaded), Some(answers)) = (old.plugins.get_mut(*at), class.answers.get(*at))
-                    && answers.generation == loaded.generation
-                    && !loaded.needs_reset
-                    && let Err(error) = loaded.enabled.plugin.release(id)
-                {
-                    loaded.fail(&error, Instant::now());
+                if let (Some(loaded), Some(answers)) = (old.plugins.get_mut(*at), class.answers.get(*at)) {
+                    loaded.release(answers);
                 }
             }
         }

@@ -60,7 +60,12 @@ impl Profile {
             && let Some((loaded, answers)) = filters.find(|(p, _)| p.descriptor.name == NAMES_NODES)
         {
             let rejected = left.iter().copied().filter(|slot| !bit(&answers.mask, *slot as usize));
-            let out = loaded.rejects_by(NOT_NAMED, (id, &class.key), rejected.collect(), (table, now))?;
+            let out = loaded.rejects_by(
+                NOT_NAMED,
+                (answers.number, &class.key),
+                rejected.collect(),
+                (table, now),
+            )?;
             if !out.is_empty() {
                 left.retain(|slot| out.binary_search(slot).is_err());
                 unfit.events = unfit.events.or(loaded.descriptor.events);
@@ -77,7 +82,7 @@ impl Profile {
                 continue;
             }
             unfit.events = unfit.events.or(loaded.descriptor.events);
-            let explained = loaded.explain((id, &class.key), &rows, table, now)?;
+            let explained = loaded.explain((answers.number, &class.key), &rows, table, now)?;
             tally(&explained, &rows, &loaded.descriptor.name, &mut counts, &mut unfit);
         }
         // Preemption does not consider nodes that already fit.
@@ -148,7 +153,7 @@ impl Profile {
                 continue;
             }
             let slots: Vec<Slot> = asked.iter().map(|(_, slot)| *slot).collect();
-            let explained = loaded.explain((class.id, &class.key), &slots, table, now)?;
+            let explained = loaded.explain((answers.number, &class.key), &slots, table, now)?;
             for (row, (at, _)) in asked.iter().enumerate() {
                 let Some(of_row) = all.get_mut(*at) else { continue };
                 of_row.extend(reasons(&explained, row).cloned());

@@ -2,6 +2,7 @@
 
 use super::Enabled;
 use super::quarantine::{Quarantine, backoff};
+use crate::class::Answers;
 use crate::columns::ColumnSet;
 use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, SchedulerPlugin, Stale};
 use crate::objects::SyncState;
@@ -135,6 +136,27 @@ impl Loaded {
     pub(super) fn handled(&mut self, class: &[u8], pod: &Arc<Value>) {
         if self.known_good.is_none() && class.len() <= MAX_PROBE_BYTES {
             self.known_good = Some(pod.clone());
+        }
+    }
+
+    /// Whether the results of a class also hold for `pod`, which belongs to another. An observed plugin must see every
+    /// class, and failures are recorded by class.
+    pub(super) fn can_reuse(&self, answers: &Answers, pod: &Value) -> bool {
+        answers.generation == self.generation
+            && !self.needs_reset
+            && self.quarantine.is_empty()
+            && !self.enabled.plugin.is_observed()
+            && self.projection.text(pod) == answers.fields
+    }
+
+    /// Tells the plugin that a class is closed.
+    pub(super) fn release(&mut self, answers: &Answers) {
+        self.stale.remove(&answers.number);
+        if answers.generation == self.generation
+            && !self.needs_reset
+            && let Err(error) = self.enabled.plugin.release(answers.number)
+        {
+            self.fail(&error, Instant::now());
         }
     }
 

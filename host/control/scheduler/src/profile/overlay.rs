@@ -78,7 +78,7 @@ impl Profile {
                 let mask = loaded.sync_mirror(table, now).and_then(|()| {
                     let delta = table.overlay(loaded.descriptor.columns, &mut loaded.state, &of_left);
                     let plugin = &mut loaded.enabled.plugin;
-                    match plugin.overlay(id, &delta) {
+                    match plugin.overlay(answers.number, &delta) {
                         Ok(mask) if mask.len() != words => {
                             let message =
                                 format!("a mask of {} words for {} overlay rows", mask.len(), left.len());

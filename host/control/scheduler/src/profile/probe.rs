@@ -93,13 +93,13 @@ impl Loaded {
 
     /// Returns whether the placing hooks apply to the pod.
     fn exercise_class(&mut self, pod: &Value, table: &NodeTable) -> Result<bool, PluginError> {
-        let (mut answers, slots) = (Answers::default(), table.slots() as usize);
-        if answered(super::evaluate::prepare_class(self, CLASS, pod, &mut answers))?.is_none()
+        let (mut answers, slots) = (Answers::new(CLASS), table.slots() as usize);
+        if answered(super::evaluate::prepare_class(self, pod, &mut answers))?.is_none()
             || answers.prepared.rejected.is_some()
         {
             return Ok(false);
         }
-        question(self, &mut answers, CLASS, Rows::All, slots)?;
+        question(self, &mut answers, Rows::All, slots)?;
         let mut feasible = table.live().to_vec();
         feasible.resize(slots.div_ceil(64), 0);
         if answers.filters {

@@ -30,10 +30,14 @@ pub(super) struct Quarantine {
 }
 
 impl Quarantine {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
     /// # Errors
     /// The plugin's last failure on this class, during the back-off.
     pub(super) fn check(&self, class: &[u8], now: Instant) -> Result<(), PluginError> {
-        if self.entries.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
         match self.entries.get(&self.hasher.hash_one(class)) {

@@ -137,15 +137,19 @@ impl World {
 proptest! {
     #![proptest_config(cases(100))]
     #[test]
-    fn agrees_with_the_reference((pods, steps) in steps()) {
+    fn agrees_with_the_reference((pods, steps) in steps(), is_crowded in any::<bool>()) {
         let mut profile = profile();
         let mut world = World::new(&profile);
+        // With 63 other open classes, each class inherits the results of the one before.
+        let other = |number| json!({"spec": {"nodeSelector": {"other": format!("{number}")}}});
+        let others: Vec<_> = (0..if is_crowded { 63 } else { 0 }).map(|n| profile.define(&other(n))).collect();
         let now = Instant::now();
         for step in &steps {
             world.step(step, &pods);
             let Step::PendingCall(class) = step else { continue };
             let pod = &pods[*class];
             let def = profile.define(&world.facts(pod).value);
+            others.iter().for_each(|other| _ = profile.open(other));
             let id = profile.open(&def);
             profile.evaluate(id, &world.table, now).unwrap();
             let verdict = world.state.judge(pod);

@@ -107,6 +107,7 @@ fn node_events(mut records: Vec<NodeRecord>, time: impl Fn(i64) -> Millis) -> Ve
     let mut states: BTreeMap<String, Option<Value>> = BTreeMap::new();
     let mut events = Vec::new();
     for NodeRecord { name, at, created, state } in records {
+        let state: Option<Value> = state.and_then(|state| serde_json::from_str(state.get()).ok());
         let before = states.insert(name.clone(), state.clone());
         // The time of creation is in whole seconds, so a record from just after it is more exact.
         let is_backdated = before.is_none() && at.saturating_sub(created) > 2000;
