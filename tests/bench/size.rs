@@ -1,7 +1,8 @@
 //! One master with 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API. See
 //! `docs/reference/size.md`.
 //!
-//! Run by `cargo xtask bench size`. `ORLOP_NODES=500` uses fewer nodes, with 30 pods each.
+//! Run by `cargo xtask bench size`. `ORLOP_NODES=500` uses fewer nodes, with 30 pods each. `ORLOP_MINUTES=60`
+//! prolongs the last churn.
 
 #[path = "size/churn.rs"]
 mod churn;
@@ -63,16 +64,18 @@ fn main() -> Result<()> {
     }
     let nodes = std::env::var("ORLOP_NODES").map_or(Ok(5_000), |text| text.parse()).context("ORLOP_NODES")?;
     ensure!((100..=8_000).contains(&nodes), "ORLOP_NODES must be between 100 and 8000");
+    let minutes =
+        std::env::var("ORLOP_MINUTES").map_or(Ok(1), |text| text.parse()).context("ORLOP_MINUTES")?;
     let files = nix::sys::resource::Resource::RLIMIT_NOFILE;
     let (_, most) = nix::sys::resource::getrlimit(files)?;
     ensure!(most > u64::from(nodes) + 1_000, "a process may open only {most} files: raise `ulimit -Hn`");
     nix::sys::resource::setrlimit(files, most, most)?;
     println!("machine noise: {}", orlop_testkit::noise::noise());
     let mut bench = Bench::start()?;
-    let ran = bench.run(nodes).with_context(|| bench.cluster.log_tail());
+    let ran = bench.run(nodes, minutes).with_context(|| bench.cluster.log_tail());
     let (failures, last) = locked(&TALLY.failures).clone();
     println!("failed requests that were retried: {failures} {last}");
-    println!("Node relists that agents would have needed: {}", TALLY.expired.load(Relaxed));
+    println!("relists that agents would have needed: {}", TALLY.expired.load(Relaxed));
     let log = std::fs::read_to_string(bench.cluster.dir().join("orlop.log"))?;
     println!("Leases lost by the scheduler or controllers: {}", log.matches("lost leadership").count());
     ran
@@ -110,7 +113,7 @@ impl Bench {
         Ok(Self { cluster, runtime, administrator, wire, nodes: Vec::new(), deployments: 0, idle: 0.0 })
     }
 
-    fn run(&mut self, nodes: u32) -> Result<()> {
+    fn run(&mut self, nodes: u32, minutes: u32) -> Result<()> {
         let pods = nodes * PODS_PER_NODE / REPLICAS * REPLICAS;
         self.join(nodes, pods)?;
         self.fill(pods)?;
@@ -118,7 +121,31 @@ impl Bench {
         self.dashboard()?;
         self.broadcast(nodes)?;
         self.death()?;
-        self.restart(nodes - 1)
+        self.restart(nodes - 1)?;
+        self.complete_churn(minutes)
+    }
+
+    /// Churn during which the nodes also watch EndpointSlices and write all Events.
+    fn complete_churn(&self, minutes: u32) -> Result<()> {
+        let list = self.call("list", "/apis/discovery.k8s.io/v1/endpointslices?limit=1", &Value::Null)?;
+        let list: Value = serde_json::from_slice(&list)?;
+        TALLY
+            .complete
+            .set(list["metadata"]["resourceVersion"].as_str().context("no revision")?.to_owned())?;
+        self.rest()?;
+        for minute in 1..=minutes {
+            self.churn()?;
+            // Files can disappear while `du` runs, which makes it fail.
+            let du =
+                self.cluster.command("du").arg("-sm").arg(self.cluster.dir().join("data/store")).output()?;
+            println!(
+                "minute {minute} with EndpointSlices and Events: {:.0} MiB resident, {} MiB on disk, {} MiB of slices sent",
+                self.used()?.resident / MIB,
+                String::from_utf8_lossy(&du.stdout).split_whitespace().next().unwrap_or_default(),
+                TALLY.slice_bytes.swap(0, Relaxed) >> 20,
+            );
+        }
+        Ok(())
     }
 
     fn used(&self) -> Result<Used> {
@@ -233,7 +260,7 @@ impl Bench {
         }
         let (cores, used) = (self.rest()?, self.used()?);
         println!(
-            "idle: {cores:.2} cores, {:.0} MiB resident, {:.0} of them anonymous (goal: 2 GB)",
+            "idle: {cores:.2} cores, {:.0} MiB resident, {:.0} of them anonymous",
             used.resident / MIB,
             used.heap / MIB
         );
@@ -261,7 +288,7 @@ impl Bench {
             };
             let (count, median, high, most) = (took.len(), ms(50), ms(99), ms(100));
             println!(
-                "{verb:>8}: {count:6} requests, {failed} failed; p50 {median:.1} ms, p99 {high:.1} (goal: 100), at most {most:.0}"
+                "{verb:>8}: {count:6} requests, {failed} failed; p50 {median:.1} ms, p99 {high:.1}, at most {most:.0}"
             );
         }
         Ok(())
@@ -350,7 +377,7 @@ impl Bench {
             anyhow::Ok((connected?, works.join().ok().context("a thread panicked")??))
         })?;
         println!(
-            "after kill -9: the API is ready in {:.1} s (goal: 15), all nodes watch again after {:.1} s, a new Deployment runs after {:.1} s",
+            "after kill -9: the API is ready in {:.1} s, all nodes watch again after {:.1} s, a new Deployment runs after {:.1} s",
             self.cluster.time_to_serve().as_secs_f64(),
             connected.as_secs_f64(),
             works.as_secs_f64()

@@ -3,13 +3,13 @@
 use crate::objects::{self, Stage};
 use crate::wire::{Authority, User, Wire, is_race, locked};
 use anyhow::{Result, bail};
-use futures::future::{try_join_all, try_join5};
+use futures::future::try_join_all;
 use rand::seq::IteratorRandom;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SetOnce};
@@ -32,6 +32,9 @@ const WATCHED: [&str; 6] = [
 ];
 /// What an agent watches for its routes.
 const PEERS: &str = "/api/v1/nodes?orlop.dev/changed=spec.podCIDR,spec.podCIDRs,status.addresses&";
+/// The Events for a container whose image is present.
+const STARTING: [&str; 3] = ["Pulled", "Created", "Started"];
+const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?";
 
 /// Counters across all nodes.
 pub(crate) struct Tally {
@@ -44,7 +47,11 @@ pub(crate) struct Tally {
     /// The revision at which all nodes have joined. Each node watches all Nodes from there, because one host cannot
     /// serve a full list to every node.
     pub(crate) joined: SetOnce<String>,
-    /// Watches of all Nodes that the master could not resume, which would have made an agent relist.
+    /// The revision from which the nodes also watch EndpointSlices, and write Events when containers start and stop.
+    pub(crate) complete: SetOnce<String>,
+    /// The bytes that the watches of EndpointSlices have received.
+    pub(crate) slice_bytes: AtomicU64,
+    /// Watches of all Nodes or EndpointSlices that the master could not continue, which would have made an agent relist.
     pub(crate) expired: AtomicU32,
     /// Requests that failed, and the last reason.
     pub(crate) failures: Mutex<(u32, String)>,
@@ -59,6 +66,8 @@ pub(crate) static TALLY: Tally = Tally {
     started: AtomicU32::new(0),
     told: AtomicU32::new(0),
     joined: SetOnce::const_new(),
+    complete: SetOnce::const_new(),
+    slice_bytes: AtomicU64::new(0),
     expired: AtomicU32::new(0),
     failures: Mutex::new((0, String::new())),
     turns: Semaphore::const_new(128),
@@ -204,7 +213,7 @@ impl Node {
         };
         let leases = self.every(RENEW, format!("{LEASES}/{}", self.name), || objects::lease(&self.name));
         let reports = self.every(REPORT, format!("/api/v1/nodes/{}/status", self.name), objects::heartbeat);
-        try_join5(watches, peers, counted, leases, reports).await.map(drop)
+        tokio::try_join!(watches, peers, counted, leases, reports, follow_slices(&wire)).map(drop)
     }
 
     async fn every(&self, period: Duration, path: String, patch: impl Fn() -> Value) -> Result<()> {
@@ -311,6 +320,18 @@ impl Node {
         }));
     }
 
+    async fn record(&self, pod: &Pod, reason: &str) {
+        let event = objects::event(&self.name, reason, (&pod.namespace, &pod.name, &pod.uid));
+        self.insist("create", &format!("/api/v1/namespaces/{}/events", pod.namespace), &event).await;
+    }
+
+    async fn record_for_containers(&self, pod: &Pod, reasons: &[&str]) {
+        let containers = if TALLY.complete.initialized() { objects::CONTAINERS.len() } else { 0 };
+        for reason in reasons.repeat(containers) {
+            self.record(pod, reason).await;
+        }
+    }
+
     async fn reach(&self, pod: &Pod, (stage, restarts): &mut (Stage, u32), goal: Stage) {
         let (namespace, status) = (&pod.namespace, format!("{}/status", pod.path()));
         let tell = async |stage, restarts| {
@@ -323,14 +344,15 @@ impl Node {
                 let request = json!({"spec": {"expirationSeconds": 3607, "boundObjectRef": bound}});
                 let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/default/token");
                 self.insist("create", &path, &request).await;
+                self.record_for_containers(pod, &STARTING).await;
                 tell(Stage::Running, 0).await;
                 TALLY.started.fetch_add(1, Relaxed);
                 *stage = goal;
             }
             (Stage::Running, Stage::Crashed) => {
                 tell(Stage::Crashed, *restarts).await;
-                let event = objects::event(&self.name, namespace, &pod.name, &pod.uid);
-                self.insist("create", &format!("/api/v1/namespaces/{namespace}/events"), &event).await;
+                self.record(pod, "BackOff").await;
+                self.record_for_containers(pod, &STARTING).await;
                 *restarts += 1;
                 tell(Stage::Running, *restarts).await;
             }
@@ -340,6 +362,7 @@ impl Node {
             }
             (_, Stage::Stopped) => {
                 if *stage != Stage::Failed {
+                    self.record_for_containers(pod, &["Killing"]).await;
                     tell(goal, *restarts).await;
                 }
                 let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod.uid}});
@@ -349,6 +372,16 @@ impl Node {
             _ => {}
         }
     }
+}
+
+/// Receives all changes of EndpointSlices, without parsing them. The watch ends only if the node falls too far behind.
+async fn follow_slices(wire: &Wire) -> Result<()> {
+    let mut lines = wire.watch(SLICES, Some(TALLY.complete.wait().await)).await?;
+    while let Ok(line) = lines.next().await {
+        TALLY.slice_bytes.fetch_add(line.len() as u64, Relaxed);
+    }
+    TALLY.expired.fetch_add(1, Relaxed);
+    Ok(())
 }
 
 /// Counts a node as connected until this guard is dropped.

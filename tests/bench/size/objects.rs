@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 /// The addresses of simulated nodes. All of them are local in the master's network namespace.
 pub(crate) const ADDRESSES: &str = "198.18.0.0/16";
 pub(crate) const REPLICAS: u32 = 100;
-const CONTAINERS: [&str; 2] = ["app", "sidecar"];
+pub(crate) const CONTAINERS: [&str; 2] = ["app", "sidecar"];
 
 pub(crate) fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
@@ -140,11 +140,12 @@ pub(crate) fn status(node: u32, ip: Ipv4Addr, stage: Stage, restarts: u32) -> Va
     }})
 }
 
-pub(crate) fn event(node: &str, namespace: &str, pod: &str, uid: &str) -> Value {
+pub(crate) fn event(node: &str, reason: &str, (namespace, pod, uid): (&str, &str, &str)) -> Value {
+    let kind = if reason == "BackOff" { "Warning" } else { "Normal" };
     json!({
-        "metadata": {"generateName": format!("{pod}.")}, "type": "Warning", "reason": "BackOff", "count": 1,
+        "metadata": {"generateName": format!("{pod}.")}, "type": kind, "reason": reason, "count": 1,
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": pod, "uid": uid},
-        "message": "Back-off restarting failed container app", "source": {"component": "kubelet", "host": node},
+        "message": format!("{reason} container app"), "source": {"component": "kubelet", "host": node},
         "firstTimestamp": now(), "lastTimestamp": now(),
     })
 }
