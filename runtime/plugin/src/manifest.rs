@@ -7,6 +7,7 @@ pub mod admission;
 pub mod cloud;
 pub mod controller;
 mod matching;
+mod omissions;
 pub mod scheduler;
 
 use crate::limits::Limits;

@@ -228,7 +228,7 @@ impl AdmissionChain {
             // The spec is final only here, so derive and validate now.
             offload_limited(size, || change.finalize(&context, target, &mut object)).await?;
             request.object = Some(object);
-            self.validate(cx, target, &hooks, &request).await?;
+            self.validate(cx, target, &hooks, &mut request).await?;
             object = request.object.take().unwrap_or_default();
         }
         if matches!(change, Change::Create | Change::Update(Part::Main, _)) {
@@ -324,7 +324,7 @@ impl AdmissionChain {
             ..admission_request(cx, target, operation, options, dry_run)
         };
         self.mutate(cx, target, &hooks, &mut request, &|_| Ok(())).await?;
-        self.validate(cx, target, &hooks, &request).await?;
+        self.validate(cx, target, &hooks, &mut request).await?;
         Ok(request.object)
     }
 }

@@ -1,6 +1,5 @@
 //! Decoding, normalization and defaulting with the schemas of built-in types and CRDs.
 
-use bytes::Bytes;
 use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
 use orlop_apimachinery::schema::protobuf::ProtobufError;
 use orlop_apimachinery::schema::{DecodeError, Decoded, SchemaSet, TypeId};
@@ -44,11 +43,6 @@ pub fn has_protobuf(gvk: &Gvk) -> bool {
 /// Returns the type of a kind for which kube-apiserver has a Go type.
 pub fn go_type(gvk: &Gvk) -> Option<TypeId> {
     of_kind(gvk).filter(|id| schemas().has_protobuf(*id))
-}
-
-/// Encodes a stored object with its unset fields, as kube-apiserver does.
-pub fn encode_json(id: TypeId, stored: Bytes, is_list_item: bool) -> Bytes {
-    schemas().encode_json(id, &stored, is_list_item).map_or(stored, Bytes::from)
 }
 
 /// Returns the schema that is used to merge objects of a resource.

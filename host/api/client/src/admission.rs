@@ -119,8 +119,9 @@ pub trait Admission: Send + Sync + 'static {
     async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict>;
 
     /// Runs the validating phase on the final objects. Returns exactly one verdict per request, in
-    /// order; [`Verdict::changed`] is ignored.
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict>;
+    /// order; [`Verdict::changed`] is ignored. The objects are mutable only so that they can be lent to
+    /// another thread; those of admitted requests are unchanged.
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict>;
 }
 
 /// An implementation without plugins, which admits everything.
@@ -137,7 +138,7 @@ impl Admission for NoAdmission {
         requests.iter().map(|_| Verdict::allow()).collect()
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         requests.iter().map(|_| Verdict::allow()).collect()
     }
 }

@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod duration;
+mod edits;
 pub mod error_chain;
 pub mod extent;
 pub mod field;

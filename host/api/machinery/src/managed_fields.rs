@@ -3,17 +3,18 @@
 //! Source: `k8s.io/apimachinery/pkg/util/managedfields` and `sigs.k8s.io/structured-merge-diff`. Objects are not
 //! converted to an entry's version, because each served type has one version, or versions with the same fields.
 
-use crate::schema::{SchemaSet, TypeId};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::sync::LazyLock;
 
 pub mod associative;
 pub mod compare;
 pub mod field_set;
 pub mod typed;
+mod update;
 
 pub use compare::{Comparison, compare};
 pub use field_set::{FieldSet, PathElement};
+pub use update::track_update;
 
 /// Maximum number of update managers. Older ones are merged into `ancient-changes`.
 const MAX_UPDATE_MANAGERS: usize = 10;
@@ -65,6 +66,22 @@ pub struct Managed {
 }
 
 impl Entry {
+    fn to_value(&self) -> Value {
+        let mut value = Map::new();
+        value.insert("manager".into(), self.manager.as_str().into());
+        value.insert("operation".into(), if self.applies { "Apply" } else { "Update" }.into());
+        value.insert("apiVersion".into(), self.api_version.as_str().into());
+        if !self.time.is_empty() {
+            value.insert("time".into(), self.time.as_str().into());
+        }
+        value.insert("fieldsType".into(), "FieldsV1".into());
+        value.insert("fieldsV1".into(), self.fields.to_value());
+        if !self.subresource.is_empty() {
+            value.insert("subresource".into(), self.subresource.as_str().into());
+        }
+        Value::Object(value)
+    }
+
     fn is(&self, writer: &Writer<'_>, applies: bool) -> bool {
         self.manager == writer.manager
             && self.applies == applies
@@ -111,38 +128,7 @@ impl Managed {
     pub fn encode(mut self, object: &mut Value) {
         self.entries.retain(|e| !e.fields.is_empty());
         self.cap();
-        self.entries.sort_by(|a, b| {
-            let key = |e: &Entry| {
-                (!e.applies, e.time.clone(), e.manager.clone(), e.api_version.clone(), e.subresource.clone())
-            };
-            key(a).cmp(&key(b))
-        });
-        let list: Vec<Value> = self
-            .entries
-            .iter()
-            .map(|entry| {
-                let mut value = Map::new();
-                value.insert("manager".into(), entry.manager.as_str().into());
-                value.insert("operation".into(), if entry.applies { "Apply" } else { "Update" }.into());
-                value.insert("apiVersion".into(), entry.api_version.as_str().into());
-                if !entry.time.is_empty() {
-                    value.insert("time".into(), entry.time.as_str().into());
-                }
-                value.insert("fieldsType".into(), "FieldsV1".into());
-                value.insert("fieldsV1".into(), entry.fields.to_value());
-                if !entry.subresource.is_empty() {
-                    value.insert("subresource".into(), entry.subresource.as_str().into());
-                }
-                Value::Object(value)
-            })
-            .collect();
-        if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-            if list.is_empty() {
-                metadata.remove("managedFields");
-            } else {
-                metadata.insert("managedFields".into(), list.into());
-            }
-        }
+        set_entries(object, self.entries.iter().map(Entry::to_value).collect());
     }
 
     /// Merges the oldest update managers if there are too many.
@@ -194,6 +180,24 @@ impl Managed {
     }
 }
 
+/// The values by which encoded entries are sorted.
+fn sort_key(entry: &Value) -> [&str; 5] {
+    ["operation", "time", "manager", "apiVersion", "subresource"]
+        .map(|name| entry[name].as_str().unwrap_or_default())
+}
+
+/// Writes encoded entries into an object, or removes the field if there are none.
+fn set_entries(object: &mut Value, mut entries: Vec<Value>) {
+    entries.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
+        if entries.is_empty() {
+            metadata.remove("managedFields");
+        } else {
+            metadata.insert("managedFields".into(), entries.into());
+        }
+    }
+}
+
 /// Paths that are never recorded for any manager.
 pub(crate) static STRIPPED: LazyLock<FieldSet> = LazyLock::new(|| {
     let mut set = FieldSet::default();
@@ -223,65 +227,4 @@ pub(crate) fn without_managed(object: &Value) -> Value {
         metadata.remove("managedFields");
     }
     object
-}
-
-/// Returns whether the client sent `managedFields: [{}]`, which clears all entries.
-fn is_reset(object: &Value) -> bool {
-    let list = object.get("metadata").and_then(|m| m.get("managedFields")).and_then(Value::as_array);
-    matches!(list.map(Vec::as_slice), Some([only]) if *only == json!({}))
-}
-
-/// Records a create, update or non-apply patch by setting `metadata.managedFields` of `new`.
-///
-/// `live` is the stored object, or `None` for a create. `reset` holds the fields that callers of this endpoint cannot
-/// own. The client's entries are used on the main endpoint, and those of `live` otherwise. Entries that cannot be
-/// decoded are dropped, as upstream does.
-pub fn track_update(
-    set: &SchemaSet,
-    id: TypeId,
-    live: Option<&Value>,
-    new: &mut Value,
-    writer: &Writer<'_>,
-    reset: Option<&FieldSet>,
-) {
-    let stored = || live.map(|live| Managed::decode(live).unwrap_or_default()).unwrap_or_default();
-    let mut managed = if !writer.subresource.is_empty() {
-        stored()
-    } else if is_reset(new) {
-        Managed::default()
-    } else {
-        match Managed::decode(new) {
-            Ok(managed) if !managed.entries.is_empty() => managed,
-            _ => stored(),
-        }
-    };
-    // An existing object without managers is tracked again from its next apply.
-    if live.is_some() && managed.entries.is_empty() {
-        return managed.encode(new);
-    }
-    let empty = json!({});
-    let comparison = compare(set, id, live.unwrap_or(&empty), new).without(&STRIPPED, reset);
-    let own = managed.position(writer, false);
-    managed.release(&comparison, own);
-    let Comparison { removed, modified, added } = comparison;
-    let taken = modified.join(added);
-    match own.and_then(|at| managed.entries.get_mut(at)) {
-        Some(entry) => {
-            let fields = entry.fields.difference(&removed).union(&taken);
-            if fields != entry.fields || !taken.is_empty() {
-                entry.fields = fields;
-                writer.now.clone_into(&mut entry.time);
-            }
-        }
-        None if !taken.is_empty() => managed.entries.push(Entry {
-            manager: writer.manager.to_owned(),
-            applies: false,
-            api_version: writer.api_version.to_owned(),
-            subresource: writer.subresource.to_owned(),
-            time: writer.now.to_owned(),
-            fields: taken,
-        }),
-        None => {}
-    }
-    managed.encode(new);
 }

@@ -3,6 +3,7 @@
 //! An object is immutable and shared as `Arc<Object>`, with one copy per process. The body is parsed on demand and not
 //! cached. Callers never borrow the JSON, so it can be [compressed](Object::pack) while the object is shared.
 
+use crate::edits::Edits;
 use crate::raw;
 use bytes::{Buf, Bytes};
 use serde::Deserialize;
@@ -17,6 +18,8 @@ pub struct Object {
     text: Mutex<Text>,
     meta: ObjectMeta,
     parts: OnceLock<Parts>,
+    /// How Go's encoding differs from the text.
+    pub(crate) go_edits: OnceLock<Edits>,
 }
 
 #[derive(Debug)]
@@ -174,7 +177,7 @@ impl Object {
     /// Builds an object from canonical JSON and its metadata, without checking that they agree.
     #[must_use]
     pub const fn from_parts(bytes: Bytes, meta: ObjectMeta) -> Self {
-        Self { text: Mutex::new(Text::Plain(bytes)), meta, parts: OnceLock::new() }
+        Self { text: Mutex::new(Text::Plain(bytes)), meta, parts: OnceLock::new(), go_edits: OnceLock::new() }
     }
 
     /// Serializes `value` canonically (with sorted keys) and parses its metadata.

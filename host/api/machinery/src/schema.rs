@@ -218,8 +218,16 @@ impl StructType {
     /// The field of this name.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Field> {
-        let at = self.fields.binary_search_by(|f| f.name.as_ref().cmp(name)).ok()?;
-        self.fields.get(at)
+        self.fields.get(self.position(name.as_bytes())?)
+    }
+
+    fn position(&self, name: &[u8]) -> Option<usize> {
+        // Comparing lengths and first bytes is much cheaper than the calls of `memcmp` in a binary search.
+        if self.fields.len() > 64 {
+            return self.fields.binary_search_by(|field| field.name.as_bytes().cmp(name)).ok();
+        }
+        let mut names = self.fields.iter().map(|field| field.name.as_bytes());
+        names.position(|own| own.len() == name.len() && own.first() == name.first() && own == name)
     }
 
     /// The name after the package: `DeploymentSpec`.

@@ -112,7 +112,8 @@ fn patched(
             let (PatchError::DoesNotApply(_), Some(id)) = (&error, schema::go_type(&gvk)) else {
                 return Err(error);
             };
-            let seen = schema::encode_json(id, old.to_string().into(), false);
+            let Ok(stored) = orlop_apimachinery::Object::from_value(old) else { return Err(error) };
+            let seen = orlop_registry::schemas().encode_json(id, &stored);
             new = serde_json::from_slice(&seen).map_err(|_| error)?;
             patch::json_patch(&mut new, patch)
         }),

@@ -5,8 +5,8 @@ use futures::Stream;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
-use orlop_apimachinery::Object;
 use orlop_apimachinery::schema::TypeId;
+use orlop_apimachinery::{Object, raw};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -33,13 +33,34 @@ enum Deferred {
 }
 
 impl Deferred {
-    fn into_bytes(self) -> Bytes {
+    fn append_to(self, parts: &mut VecDeque<Bytes>) {
         match self {
-            Self::Bytes(bytes) => bytes,
-            Self::Object(object) => object.bytes(),
-            Self::Item(object, id) => orlop_admission::schema::encode_json(id, object.bytes(), true),
+            Self::Bytes(bytes) => parts.push_back(bytes),
+            Self::Object(object) => parts.push_back(object.bytes()),
+            Self::Item(object, id) => item_parts(&object, id, |part| parts.push_back(part)),
         }
     }
+}
+
+/// Yields the JSON of a list item, which has no `apiVersion` and `kind`, as non-empty slices of the object's JSON.
+fn item_parts(object: &Object, id: TypeId, mut push: impl FnMut(Bytes)) {
+    let text = orlop_registry::schemas().encode_json(id, object);
+    let (mut members, mut start, mut sent) = (raw::members(&text), 1, 0);
+    while let Some((key, _)) = members.next() {
+        // Both are followed by a comma, because `metadata` comes later.
+        let next = members.end() + 1;
+        if matches!(key, b"apiVersion" | b"kind") && text.get(members.end()) == Some(&b',') {
+            if sent < start {
+                push(text.slice(sent..start));
+            }
+            sent = next;
+        }
+        if key >= b"kind".as_slice() {
+            break;
+        }
+        start = next;
+    }
+    push(text.slice(sent..));
 }
 
 /// How many parts are prepared at a time.
@@ -73,11 +94,10 @@ impl Chain {
 
     /// Appends an object of a built-in type as an item of a list.
     pub(crate) fn push_item(&mut self, object: &Arc<Object>, id: TypeId) {
-        let text = orlop_admission::schema::encode_json(id, object.bytes(), true);
         if self.left < MAX_ENCODED_BYTES {
-            return self.push(text);
+            return item_parts(object, id, |part| self.push(part));
         }
-        self.left += text.len();
+        item_parts(object, id, |part| self.left += part.len());
         self.later.push_back(Deferred::Item(object.clone(), id));
     }
 
@@ -126,9 +146,9 @@ impl Buf for Chain {
             count -= front.len();
             self.parts.pop_front();
             if self.parts.is_empty() {
-                self.parts.extend(
-                    self.later.drain(..PREPARED_PARTS.min(self.later.len())).map(Deferred::into_bytes),
-                );
+                for deferred in self.later.drain(..PREPARED_PARTS.min(self.later.len())) {
+                    deferred.append_to(&mut self.parts);
+                }
             }
         }
     }
@@ -208,15 +228,15 @@ mod tests {
 
     #[test]
     fn a_long_list_has_the_announced_length() {
-        let id = orlop_registry::schemas().by_name("api.core.v1.Event").unwrap();
-        let event = serde_json::json!({"kind": "Event", "message": "x".repeat(1 << 20)});
-        let event = Arc::new(Object::from_value(&event).unwrap());
+        let id = orlop_registry::schemas().by_name("api.core.v1.ConfigMap").unwrap();
+        let mut map = serde_json::json!({"data": {"kind": "x".repeat(1 << 20)}, "metadata": {}});
+        let expected = map.to_string().repeat(6);
+        (map["apiVersion"], map["kind"]) = ("v1".into(), "ConfigMap".into());
+        let map = Arc::new(Object::from_value(&map).unwrap());
         let mut chain = Chain::default();
-        (0..6).for_each(|_| chain.push_item(&event, id));
+        (0..6).for_each(|_| chain.push_item(&map, id));
         assert_eq!(chain.later.len(), 2);
-        assert!(
-            chain.into_bytes() == orlop_admission::schema::encode_json(id, event.bytes(), true).repeat(6)
-        );
+        assert!(chain.into_bytes() == expected);
     }
 
     #[derive(Debug)]

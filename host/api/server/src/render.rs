@@ -57,7 +57,7 @@ impl View<'_> {
     fn json(&self, object: &Object) -> Bytes {
         let stored = object.bytes();
         match self.go_type(|| protobuf::kind_of(&stored)).filter(|_| self.row.custom.is_none()) {
-            Some(id) => schema::encode_json(id, stored, false),
+            Some(id) => orlop_registry::schemas().encode_json(id, object),
             None => stored,
         }
     }

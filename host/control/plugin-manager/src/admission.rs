@@ -159,6 +159,23 @@ impl PluginAdmission {
     }
 }
 
+/// Moves the object into a copy of its request.
+fn lend(request: &mut AdmissionRequest) -> AdmissionRequest {
+    let object = request.object.take();
+    AdmissionRequest { object, ..request.clone() }
+}
+
+/// Moves the objects back, and returns the verdicts.
+fn restore(
+    requests: &mut [AdmissionRequest],
+    (lent, verdicts): (Vec<AdmissionRequest>, Vec<Verdict>),
+) -> Vec<Verdict> {
+    for (request, lent) in requests.iter_mut().zip(lent) {
+        request.object = lent.object;
+    }
+    verdicts
+}
+
 fn unavailable() -> Verdict {
     let message = "the server is loading its admission plugins, please try again";
     Verdict::deny(Status::failure(Reason::ServiceUnavailable, message))
@@ -191,18 +208,11 @@ impl Admission for PluginAdmission {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
-        let taken = requests.iter_mut().map(|request| {
-            let object = request.object.take();
-            AdmissionRequest { object, ..request.clone() }
-        });
-        let (objects, verdicts) = self.run(Phase::Mutate, taken.collect()).await;
-        for (request, done) in requests.iter_mut().zip(objects) {
-            request.object = done.object;
-        }
-        verdicts
+        let done = self.run(Phase::Mutate, requests.iter_mut().map(lend).collect()).await;
+        restore(requests, done)
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
@@ -210,7 +220,7 @@ impl Admission for PluginAdmission {
         let mut contexts = Vec::with_capacity(requests.len());
         let mut known = Vec::with_capacity(requests.len());
         let mut lists = Lists::default();
-        for request in requests {
+        for request in &*requests {
             let prefetched = self.context.prefetch(&chain, Phase::Validate, request, &mut lists).await;
             known.push(memo::validated(&chain, request, &prefetched));
             contexts.push(prefetched);
@@ -218,9 +228,10 @@ impl Admission for PluginAdmission {
         if known.iter().all(Option::is_some) {
             return known.into_iter().flatten().collect();
         }
-        let cases = requests.iter().cloned().zip(contexts);
+        let cases = requests.iter_mut().map(lend).zip(contexts);
         let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
-        self.ask(Phase::Validate, chain, cases.collect()).await.1
+        let done = self.ask(Phase::Validate, chain, cases.collect()).await;
+        restore(requests, done)
     }
 }
 

@@ -280,11 +280,15 @@ impl Found {
             for (k, resource) in rule.resources.iter().enumerate() {
                 self.resource(&format!("admission.rules[{i}].resources[{k}]"), &rule.api_groups, resource);
             }
+            for (k, path) in rule.omit.paths().iter().enumerate() {
+                let at = format!("admission.rules[{i}].omit[{k}]");
+                self.path_of_any(&at, objects_of(rule).as_deref(), path, Lists::Entered);
+            }
         }
         let types: Option<Vec<TypeId>> =
             section.rules.iter().map(objects_of).collect::<Option<Vec<_>>>().map(|t| t.concat());
         for (i, path) in section.projection.iter().enumerate() {
-            self.path_of_any(&format!("admission.projection[{i}]"), types.as_deref(), path);
+            self.path_of_any(&format!("admission.projection[{i}]"), types.as_deref(), path, Lists::Closed);
         }
         for (i, context) in section.context.iter().enumerate() {
             let at = format!("admission.context[{i}]");
@@ -293,14 +297,14 @@ impl Found {
                 vocabulary::resource(&context.api_version, &context.resource),
             );
             for path in context.paths() {
-                self.path_of_any(&format!("{at}.objectName"), types.as_deref(), path);
+                self.path_of_any(&format!("{at}.objectName"), types.as_deref(), path, Lists::Closed);
             }
         }
     }
 
     /// Checks that at least one of the types has the path.
-    fn path_of_any(&mut self, at: &str, types: Option<&[TypeId]>, path: &str) {
-        let checked = |id: &TypeId| vocabulary::path(*id, path, Lists::Closed);
+    fn path_of_any(&mut self, at: &str, types: Option<&[TypeId]>, path: &str, lists: Lists) {
+        let checked = |id: &TypeId| vocabulary::path(*id, path, lists);
         let types = types.unwrap_or_default();
         if !types.iter().any(|id| checked(id).is_ok())
             && let Some(first) = types.first()

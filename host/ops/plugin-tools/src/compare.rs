@@ -121,6 +121,11 @@ fn reads_more(old: &Manifest, new: &Manifest) -> Vec<String> {
         }
         let had = |path: &String| old.projection.is_empty() || old.projection.contains(path);
         more.extend(new.projection.iter().filter(|p| !had(p)).map(|p| format!("path {p}")));
+        for (at, rule) in old.rules.iter().enumerate() {
+            let is_read =
+                |path: &&String| new.rules.get(at).is_none_or(|rule| !rule.omit.paths().contains(path));
+            more.extend(rule.omit.paths().iter().filter(is_read).map(|p| format!("path {p}")));
+        }
         if old.context != new.context {
             more.push("other context objects".to_owned());
         }

@@ -4,6 +4,8 @@ use super::{ManifestError, check_len, check_text, check_texts, field};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use super::omissions::Omissions;
+
 /// The requests and context that an admission plugin receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -55,6 +57,9 @@ pub struct Rule {
     /// `Namespaced`, `Cluster` or `*`.
     #[serde(default = "any_scope")]
     pub scope: String,
+    /// Fields that are left out of the objects of requests for which this is the first matching rule.
+    #[serde(default, skip_serializing_if = "Omissions::is_empty")]
+    pub omit: Omissions,
 }
 
 fn any_scope() -> String {

@@ -1,6 +1,7 @@
 //! Rule matching and object projection for admission plugins.
 
 use super::admission::{AdmissionManifest, Rule};
+use super::omissions::{NOTHING, Without};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -34,27 +35,48 @@ impl Rule {
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Part<'v> {
-    Whole(&'v Value),
+    Whole(Without<'v>),
     Some(BTreeMap<&'v str, Part<'v>>),
 }
 
 impl AdmissionManifest {
-    /// Returns the projected parts of `object` as JSON, or the whole object if there is no projection.
+    /// Returns the first rule that matches a request.
     #[must_use]
-    pub fn project(&self, object: &Value) -> Vec<u8> {
+    pub fn rule_for(
+        &self,
+        operation: &str,
+        group: &str,
+        resource: &str,
+        subresource: &str,
+        namespace: &str,
+    ) -> Option<&Rule> {
+        // A Namespace is cluster-scoped, although its request has its own name as the namespace.
+        let is_cluster_scoped = namespace.is_empty() || group.is_empty() && resource == "namespaces";
+        self.rules.iter().find(|rule| {
+            rule.matches(operation, group, resource, subresource) && rule.matches_scope(!is_cluster_scoped)
+        })
+    }
+
+    /// Returns the projected parts of `object` as JSON, or the whole object if there is no projection, without the
+    /// fields that the request's `rule` omits.
+    #[must_use]
+    pub fn project(&self, rule: Option<&Rule>, object: &Value) -> Vec<u8> {
+        let omitted = rule.map_or(&NOTHING, |rule| &rule.omit.root);
         if self.projection.is_empty() {
-            return serde_json::to_vec(object).unwrap_or_default();
+            return encode(&Without(object, omitted));
         }
         let mut out = Part::Some(BTreeMap::new());
         for path in &self.projection {
-            let (mut from, mut to) = (object, &mut out);
+            let (mut from, mut to, mut omitted) = (object, &mut out, omitted);
             let mut keys = path.split('.').peekable();
             // Parent objects are included even if the leaf is missing, so that a plugin knows whether it must create
             // them.
             while let Some(key) = keys.next() {
                 let (Some((key, found)), Part::Some(map)) = (member(from, key), to) else { break };
+                let Some(below) = omitted.below(key) else { break };
+                omitted = below;
                 if keys.peek().is_none() {
-                    map.insert(key, Part::Whole(found));
+                    map.insert(key, Part::Whole(Without(found, omitted)));
                     break;
                 }
                 if !found.is_object() {
@@ -63,8 +85,14 @@ impl AdmissionManifest {
                 (from, to) = (found, map.entry(key).or_insert_with(|| Part::Some(BTreeMap::new())));
             }
         }
-        serde_json::to_vec(&out).unwrap_or_default()
+        encode(&out)
     }
+}
+
+fn encode(projection: &impl Serialize) -> Vec<u8> {
+    // Enough for a typical pod, whose projections are encoded several times in each request.
+    let mut text = Vec::with_capacity(2048);
+    serde_json::to_writer(&mut text, projection).map(|()| text).unwrap_or_default()
 }
 
 /// Returns a member of an object, with the key borrowed from the object.
@@ -78,19 +106,46 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn the_first_matching_rule_omits_fields() {
+        let manifest = |projection: Value, omit: Value| {
+            let rules = json!([{"operations": ["*"], "apiGroups": [""], "resources": ["pods"], "omit": omit},
+                {"operations": ["*"], "apiGroups": [""], "resources": ["*"]}]);
+            serde_json::from_value::<AdmissionManifest>(
+                json!({"phases": [], "rules": rules, "projection": projection}),
+            )
+        };
+        let object = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"env": 1, "containers": [{"env": []}, {"name": "c"}]}});
+        for projection in [json!([]), json!(["metadata.labels", "spec"])] {
+            let manifest = manifest(projection, json!(["metadata.labels", "spec.containers[].env"])).unwrap();
+            let seen = |resource| {
+                let text = manifest.project(manifest.rule_for("CREATE", "", resource, "", "n"), &object);
+                serde_json::from_slice::<Value>(&text).unwrap()
+            };
+            assert_eq!(
+                seen("pods"),
+                json!({"metadata": {}, "spec": {"env": 1, "containers": [{}, {"name": "c"}]}})
+            );
+            assert_eq!(seen("namespaces"), object);
+        }
+        for path in ["", "a..b", "a[]", "a[0].b", &["a"; 33].join(".")] {
+            assert!(manifest(json!([]), json!([path])).is_err(), "{path}");
+        }
+    }
+
+    #[test]
     fn projections_keep_only_the_listed_paths() {
         let manifest = |projection: Value| -> AdmissionManifest {
             let json = json!({ "phases": ["mutate"], "rules": [], "projection": projection });
             serde_json::from_value(json).unwrap()
         };
         let object = json!({ "metadata": { "name": "a", "uid": "u" }, "spec": { "x": 1, "y": { "z": 2 } }, "status": {} });
-        let part = manifest(json!(["metadata.name", "spec.y", "spec.none.deep"])).project(&object);
+        let part = manifest(json!(["metadata.name", "spec.y", "spec.none.deep"])).project(None, &object);
         let part: Value = serde_json::from_slice(&part).unwrap();
         assert_eq!(part, json!({ "metadata": { "name": "a" }, "spec": { "y": { "z": 2 } } }));
-        let part = manifest(json!(["spec.y", "spec", "spec.x"])).project(&object);
+        let part = manifest(json!(["spec.y", "spec", "spec.x"])).project(None, &object);
         let part: Value = serde_json::from_slice(&part).unwrap();
         assert_eq!(part, json!({ "spec": { "x": 1, "y": { "z": 2 } } }));
-        let all: Value = serde_json::from_slice(&manifest(json!([])).project(&object)).unwrap();
+        let all: Value = serde_json::from_slice(&manifest(json!([])).project(None, &object)).unwrap();
         assert_eq!(all, object);
     }
 }

@@ -135,11 +135,11 @@ impl AdmissionChain {
         cx: &RequestCx,
         target: &Target<'_>,
         hooks: &Hooks,
-        request: &AdmissionRequest,
+        request: &mut AdmissionRequest,
     ) -> Result<(), Status> {
         if self.admits(target, request.operation) {
             let _span = Span::child("Validating admission plugins");
-            let verdicts = self.plugins().validate(std::slice::from_ref(request)).await;
+            let verdicts = self.plugins().validate(std::slice::from_mut(request)).await;
             combine_verdicts(cx, verdicts)?;
         }
         self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.validating_policies, request).await?;

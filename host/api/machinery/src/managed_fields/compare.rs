@@ -4,7 +4,6 @@ use super::field_set::{FieldSet, PathElement};
 use super::typed::{self, View, item_element};
 use crate::schema::{SchemaSet, TypeId};
 use serde_json::{Map, Value};
-use std::collections::HashMap;
 
 /// The difference of two objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -142,17 +141,24 @@ fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: 
 }
 
 fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Value>) -> Comparison {
-    let (old, new) = (Items::of(set, view, old), Items::of(set, view, new));
-    let extra = new.order.iter().filter(|element| !old.items.contains_key(element));
+    // Sorting brings the items with one key together, the old ones first. Several items may have the same key.
+    let mut all: Vec<(PathElement, bool, &Value)> = Vec::new();
+    for (is_new, list) in [(false, old), (true, new)] {
+        let items = list.and_then(Value::as_array).into_iter().flatten();
+        all.extend(items.map(|item| (item_element(set, view, item), is_new, item)));
+    }
+    all.sort_by(|a, b| a.0.cmp(&b.0));
     let mut result = Comparison::default();
-    for element in old.order.iter().chain(extra) {
-        let (before, after) = (old.get(element), new.get(element));
+    for same in all.chunk_by(|a, b| a.0 == b.0) {
+        let Some((element, ..)) = same.first() else { continue };
+        let (before, after) = same.split_at(same.partition_point(|(_, is_new, _)| !is_new));
         let found = if before.len() > 1 || after.len() > 1 {
-            let list =
-                |items: &[&Value]| (!items.is_empty()).then(|| items.iter().copied().cloned().collect());
-            (Change::of(list(before).as_ref(), list(after).as_ref()), Comparison::default())
+            let [before, after] = [before, after].map(|items| {
+                (!items.is_empty()).then(|| items.iter().map(|item| item.2.clone()).collect::<Value>())
+            });
+            (Change::of(before.as_ref(), after.as_ref()), Comparison::default())
         } else {
-            let (before, after) = (before.first().copied(), after.first().copied());
+            let [before, after] = [before, after].map(|items| items.first().map(|item| item.2));
             let inner = match (view.item(), before.or(after)) {
                 (Some(node), Some(item)) => typed::view(set, Some(node), item),
                 _ => View::Leaf,
@@ -162,34 +168,6 @@ fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Valu
         result.put(|| element.clone(), found);
     }
     result
-}
-
-/// The items of a list, grouped by key. Several items may have the same key.
-#[derive(Default)]
-struct Items<'v> {
-    order: Vec<PathElement>,
-    items: HashMap<PathElement, Vec<&'v Value>>,
-}
-
-impl<'v> Items<'v> {
-    fn of(set: &SchemaSet, view: View<'_>, list: Option<&'v Value>) -> Self {
-        let mut all = Self::default();
-        for item in list.and_then(Value::as_array).into_iter().flatten() {
-            let element = item_element(set, view, item);
-            match all.items.get_mut(&element) {
-                Some(same) => same.push(item),
-                None => {
-                    all.order.push(element.clone());
-                    all.items.insert(element, vec![item]);
-                }
-            }
-        }
-        all
-    }
-
-    fn get(&self, element: &PathElement) -> &[&'v Value] {
-        self.items.get(element).map_or(&[], Vec::as_slice)
-    }
 }
 
 fn is_empty(value: Option<&Value>) -> bool {

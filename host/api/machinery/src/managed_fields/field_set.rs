@@ -47,7 +47,7 @@ impl PathElement {
     /// An item by its keys.
     #[must_use]
     pub fn key(keys: Map<String, Value>) -> Self {
-        Self::Key(Value::Object(keys).to_string().into())
+        Self::Key(serde_json::to_string(&keys).unwrap_or_default().into())
     }
 
     /// An item of a set.
@@ -57,7 +57,7 @@ impl PathElement {
     }
 
     /// Encodes the element as in `fieldsV1`.
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         match self {
             Self::Field(name) => ["f:", name].concat(),
             Self::Key(keys) => ["k:", keys].concat(),
@@ -145,6 +145,16 @@ impl FieldSet {
     /// Returns the paths below the element, relative to it.
     pub(crate) fn below(&self, element: &PathElement) -> Option<&Self> {
         self.entries.get(element).map(|b| &b.below).filter(|b| !b.is_empty())
+    }
+
+    /// The number of top-level elements.
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// For a key of `fieldsV1`, returns whether it is a member, and the paths below it.
+    pub(super) fn branch(&self, key: &str) -> Option<(bool, &Self)> {
+        self.entries.get(&PathElement::parse(key).ok()?).map(|branch| (branch.member, &branch.below))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&PathElement, bool, &Self)> {

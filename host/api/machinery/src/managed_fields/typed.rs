@@ -81,6 +81,13 @@ pub(crate) fn item_element(set: &SchemaSet, view: View<'_>, item: &Value) -> Pat
         Resolved::Struct(_, one) => Some(one),
         Resolved::Shape(_) => None,
     };
+    // The usual case, such as the names of containers, needs no map.
+    if let [key] = merge.keys.as_slice()
+        && let Some(Value::String(value)) = item.get(key.as_ref())
+        && key.bytes().chain(value.bytes()).all(|byte| byte >= b' ' && !matches!(byte, b'"' | b'\\'))
+    {
+        return PathElement::Key(["{\"", key, "\":\"", value, "\"}"].concat().into());
+    }
     let mut keys = Map::new();
     for key in &merge.keys {
         let default = || one.and_then(|o| o.field(key)).and_then(|f| f.node.merge().default.clone());

@@ -247,11 +247,12 @@ impl<'de> Visitor<'de> for Seed<'_> {
         let mut object = Map::new();
         while let Some(key) = map.next_key::<String>()? {
             {
+                let is_duplicate = object.contains_key(&key);
                 let mut scan = self.scan.borrow_mut();
-                scan.path.push(Step::Field(key.clone()));
                 scan.path_length += key.len();
+                scan.path.push(Step::Field(key));
                 scan.note_place();
-                if object.contains_key(&key) && scan.faults.len() < MAX_ERRORS {
+                if is_duplicate && scan.faults.len() < MAX_ERRORS {
                     let fault = format!("duplicate field \"{}\"", render(scan.path.iter()));
                     if !scan.faults.contains(&fault) {
                         scan.faults.push(fault);
@@ -260,9 +261,10 @@ impl<'de> Visitor<'de> for Seed<'_> {
             }
             let value = map.next_value_seed(Seed { scan: self.scan })?;
             let mut scan = self.scan.borrow_mut();
-            scan.path.pop();
-            scan.path_length -= key.len();
-            object.insert(key, value);
+            if let Some(Step::Field(key)) = scan.path.pop() {
+                scan.path_length -= key.len();
+                object.insert(key, value);
+            }
         }
         Ok(Value::Object(object))
     }

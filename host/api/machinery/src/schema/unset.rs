@@ -4,20 +4,50 @@
 //! languages rely on those keys. Go also omits zeros that a stored `status` may contain.
 
 use super::{Field, Resolved, SchemaSet, Shape, StructType, TypeId, Unset};
-use crate::raw;
+use crate::edits::Edits;
+use crate::{Object, raw};
+use bytes::Bytes;
 use serde_json::{Map, Value};
 use std::sync::LazyLock;
 
 impl SchemaSet {
-    /// The canonical JSON of an object as kube-apiserver encodes it. Items of lists have no `apiVersion` and `kind`.
+    /// The JSON of an object as kube-apiserver encodes it. Text that is not compact JSON is returned unchanged.
     ///
-    /// The text is read once, and no tree is built. `None` if it is not compact JSON.
+    /// The object remembers the differences, so `id` must be its own type.
     #[must_use]
-    pub fn encode_json(&self, id: TypeId, json: &[u8], is_list_item: bool) -> Option<Vec<u8>> {
-        let mut writer = Writer { set: self, text: json, at: 0, out: Vec::with_capacity(json.len() + 256) };
-        let skipped: &[&[u8]] = if is_list_item { &[b"apiVersion", b"kind"] } else { &[] };
-        writer.object(self.get(id)?, skipped)?;
-        (writer.at == json.len()).then_some(writer.out)
+    pub fn encode_json(&self, id: TypeId, object: &Object) -> Bytes {
+        let text = object.bytes();
+        let edits = object.go_edits.get_or_init(|| self.go_edits(id, &text).unwrap_or_default());
+        edits.apply(&text).unwrap_or(text)
+    }
+
+    fn go_edits(&self, id: TypeId, text: &[u8]) -> Option<Edits> {
+        let mut scanner = Scanner { set: self, text, at: 0, edits: Edits::default() };
+        scanner.object(self.get(id)?)?;
+        (scanner.at == text.len()).then_some(scanner.edits)
+    }
+
+    /// Writes the unset fields that are not `present`, each after a comma.
+    fn write_unset(&self, one: &StructType, present: u128, out: &mut Vec<u8>) {
+        for (index, field) in one.fields.iter().enumerate() {
+            let Some(unset) = field.unset().filter(|_| present & bit(index) == 0) else { continue };
+            out.extend_from_slice(b",\"");
+            out.extend_from_slice(field.name.as_bytes());
+            out.extend_from_slice(b"\":");
+            match (self.resolve(&field.node.shape), unset) {
+                (Resolved::Struct(_, inner), Value::Object(_)) => {
+                    let start = out.len();
+                    self.write_unset(inner, 0, out);
+                    match out.get_mut(start) {
+                        Some(comma) => *comma = b'{',
+                        None => out.push(b'{'),
+                    }
+                    out.push(b'}');
+                }
+                (_, Value::Null) => out.extend_from_slice(b"null"),
+                _ => out.extend_from_slice(unset.to_string().as_bytes()),
+            }
+        }
     }
 
     /// If `new` and `old` differ only in whether an unset field is written out, makes `new` match `old`. An object that
@@ -90,92 +120,65 @@ impl Field {
     }
 }
 
-struct Writer<'a> {
+struct Scanner<'a> {
     set: &'a SchemaSet,
     text: &'a [u8],
     at: usize,
-    out: Vec<u8>,
+    edits: Edits,
 }
 
 /// Every step returns `None` if the text is not compact JSON.
-impl Writer<'_> {
+impl Scanner<'_> {
     fn take(&mut self, byte: u8) -> bool {
         let is_next = self.text.get(self.at) == Some(&byte);
         self.at += usize::from(is_next);
         is_next
     }
 
-    fn copy_to(&mut self, end: usize) -> Option<()> {
-        self.out.extend_from_slice(self.text.get(self.at..end)?);
-        self.at = end;
-        Some(())
-    }
-
     fn value(&mut self, shape: &Shape) -> Option<()> {
         match (self.set.resolve(shape), self.text.get(self.at)?) {
-            (Resolved::Struct(_, one), b'{') => self.object(one, &[]),
+            (Resolved::Struct(_, one), b'{') => self.object(one)?,
             (Resolved::Shape(Shape::List(item)), b'[') => {
-                self.copy_to(self.at + 1)?;
+                self.at += 1;
                 while !self.take(b']') {
                     self.value(&item.shape)?;
-                    if self.take(b',') {
-                        self.out.push(b',');
-                    }
+                    self.take(b',');
                 }
-                self.out.push(b']');
-                Some(())
             }
-            _ => self.copy_to(raw::value_end(self.text, self.at).filter(|end| *end > self.at)?),
+            _ => self.at = raw::value_end(self.text, self.at).filter(|end| *end > self.at)?,
         }
-    }
-
-    fn object(&mut self, one: &StructType, skipped: &[&[u8]]) -> Option<()> {
-        self.take(b'{').then_some(())?;
-        self.out.push(b'{');
-        // One bit for each field that is present. No type has more than 128 fields.
-        let mut present = 0_u128;
-        while !self.take(b'}') {
-            let (text, member) = (self.text, self.out.len());
-            text.get(self.at).filter(|quote| **quote == b'"')?;
-            let colon = raw::string_end(text, self.at + 1)?;
-            let key = text.get(self.at + 1..colon - 1)?;
-            self.copy_to(colon + 1)?;
-            let value = self.out.len();
-            let index = one.fields.binary_search_by(|field| field.name.as_bytes().cmp(key)).ok();
-            let field = index.and_then(|index| one.fields.get(index));
-            present |= index.map_or(0, bit);
-            self.value(field.map_or(&Shape::Any, |field| &field.node.shape))?;
-            let value = self.out.get(value..)?;
-            if skipped.contains(&key) || field.is_some_and(|field| field.omits(value)) {
-                self.out.truncate(member);
-            } else {
-                self.out.push(b',');
-            }
-            self.take(b',');
-        }
-        self.close(one, present);
         Some(())
     }
 
-    /// Adds the fields that are not `present`, and ends the object.
-    fn close(&mut self, one: &StructType, present: u128) {
-        for (index, field) in one.fields.iter().enumerate() {
-            let Some(unset) = field.unset().filter(|_| present & bit(index) == 0) else { continue };
-            self.out.push(b'"');
-            self.out.extend_from_slice(field.name.as_bytes());
-            self.out.extend_from_slice(b"\":");
-            match (self.set.resolve(&field.node.shape), unset) {
-                (Resolved::Struct(_, inner), Value::Object(_)) => {
-                    self.out.push(b'{');
-                    self.close(inner, 0);
-                }
-                (_, Value::Null) => self.out.extend_from_slice(b"null"),
-                _ => self.out.extend_from_slice(unset.to_string().as_bytes()),
+    fn object(&mut self, one: &StructType) -> Option<()> {
+        self.take(b'{').then_some(())?;
+        // One bit for each field that is present. No type has more than 128 fields.
+        let (mut present, mut is_empty) = (0_u128, true);
+        while !self.take(b'}') {
+            let (text, start) = (self.text, self.at);
+            self.take(b'"').then_some(())?;
+            let colon = raw::string_end(text, self.at)?;
+            let index = one.position(text.get(self.at..colon - 1)?);
+            let field = index.and_then(|index| one.fields.get(index));
+            present |= index.map_or(0, bit);
+            self.at = colon + 1;
+            self.value(field.map_or(&Shape::Any, |field| &field.node.shape))?;
+            let (end, value) = (self.at, text.get(colon + 1..self.at)?);
+            self.take(b',');
+            if field.is_some_and(|field| field.omits(value)) {
+                // One of the commas around the member is removed with it.
+                let removed = if is_empty { start..self.at } else { start - 1..end };
+                self.edits.push(removed.start, removed.len(), &[])?;
+            } else {
+                is_empty = false;
             }
-            self.out.push(b',');
         }
-        self.out.pop_if(|last| *last == b',');
-        self.out.push(b'}');
+        let mut unset = Vec::new();
+        self.set.write_unset(one, present, &mut unset);
+        if !unset.is_empty() {
+            self.edits.push(self.at - 1, 0, unset.get(usize::from(is_empty)..)?)?;
+        }
+        Some(())
     }
 }
 
@@ -188,30 +191,42 @@ mod tests {
     use crate::schema::tests::{id, set};
     use serde_json::{Value, json};
 
-    fn encoded(name: &str, object: &Value, is_list_item: bool) -> Value {
-        let text = set().encode_json(id(name), object.to_string().as_bytes(), is_list_item).unwrap();
+    fn encoded(name: &str, object: &Value) -> Value {
+        let object = crate::Object::from_value(object).unwrap();
+        let text = set().encode_json(id(name), &object);
+        assert_eq!(set().encode_json(id(name), &object), text);
         serde_json::from_slice(&text).unwrap()
     }
 
     #[test]
+    fn any_combination_of_members_can_be_omitted() {
+        let names = ["hostIPC", "hostNetwork", "hostPID"];
+        for set_bits in 0..8 {
+            let members = (0..).zip(names).map(|(bit, name)| (name, set_bits >> bit & 1 == 1));
+            let mut expected: Value = members.clone().filter(|(_, is_set)| *is_set).collect();
+            expected["containers"] = Value::Null;
+            assert_eq!(encoded("api.core.v1.PodSpec", &members.collect()), expected);
+        }
+    }
+
+    #[test]
     fn unset_fields_are_encoded_as_go_does() {
-        let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "count": 0,
+        let event = json!({"metadata": {"name": "e"}, "count": 0,
             "involvedObject": {"kind": "Pod"}, "lastTimestamp": "2026-01-01T00:00:00Z"});
         assert_eq!(
-            encoded("api.core.v1.Event", &event, true),
+            encoded("api.core.v1.Event", &event),
             json!({"metadata": {"name": "e"}, "involvedObject": {"kind": "Pod"}, "source": {}, "eventTime": null,
                 "firstTimestamp": null, "lastTimestamp": "2026-01-01T00:00:00Z", "reportingComponent": "",
                 "reportingInstance": ""})
         );
-        assert_eq!(encoded("api.core.v1.Event", &event, false)["kind"], "Event");
         assert_eq!(
-            encoded("api.core.v1.Service", &json!({"spec": {"ports": []}}), false),
+            encoded("api.core.v1.Service", &json!({"spec": {"ports": []}})),
             json!({"metadata": {}, "spec": {}, "status": {"loadBalancer": {}}})
         );
         let status = json!({"conditions": [{"type": "a\"}", "status": "True"}], "replicas": 0, "readyReplicas": 0,
             "collisionCount": 0});
         assert_eq!(
-            encoded("api.apps.v1.StatefulSetStatus", &status, false),
+            encoded("api.apps.v1.StatefulSetStatus", &status),
             json!({"conditions": [{"type": "a\"}", "status": "True", "lastTransitionTime": null}], "replicas": 0,
                 "availableReplicas": 0, "collisionCount": 0})
         );
@@ -220,7 +235,7 @@ mod tests {
     #[test]
     fn malformed_json_is_not_encoded() {
         for text in ["", "{", "{\"spec\":{\"ports\":[", "{\"spec\":{\"ports\":[}}", "{ }", "{}x", "[]"] {
-            assert_eq!(set().encode_json(id("api.core.v1.Service"), text.as_bytes(), false), None, "{text}");
+            assert!(set().go_edits(id("api.core.v1.Service"), text.as_bytes()).is_none(), "{text}");
         }
         assert!(set().iter().all(|(_, one)| one.fields.len() <= 128));
     }

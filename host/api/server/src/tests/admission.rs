@@ -39,7 +39,7 @@ impl Admission for Defaults {
         requests.iter().map(|_| Verdict { changed: true, ..Verdict::allow() }).collect()
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         let pods = requests.iter().filter_map(|r| r.object.as_ref());
         for pod in pods {
             assert_eq!(pod["status"]["qosClass"], "Burstable", "what is validated is what will be stored");
@@ -159,7 +159,7 @@ impl Admission for Closed {
         requests.iter().map(refuse).collect()
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         requests.iter().map(|_| Verdict::allow()).collect()
     }
 }

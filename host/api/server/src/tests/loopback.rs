@@ -100,7 +100,7 @@ impl Admission for Labels {
         requests.iter_mut().map(label).collect()
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         let judge = |request: &AdmissionRequest| {
             let keep = request.old_object.as_ref().and_then(|o| o.label("keep")).is_some();
             if request.operation == Operation::Delete && keep {

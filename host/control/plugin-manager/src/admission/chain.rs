@@ -156,10 +156,7 @@ impl Link {
             && self.manifest().is_some_and(|m| {
                 m.phases.contains(&phase)
                     && (!m.nodes_only || request.user.in_group(NODES))
-                    && m.rules.iter().any(|r| {
-                        rule(r, request.operation, &request.gvr, &request.subresource)
-                            && r.matches_scope(!request.namespace.is_empty() && !is_namespace(request))
-                    })
+                    && super::wire::rule(m, request).is_some()
             })
     }
 }
@@ -189,6 +186,7 @@ mod tests {
     fn rules_match_like_webhook_rules() {
         let pods = Gvr::new("", "v1", "pods");
         let with = |resources: &[&str]| Rule {
+            omit: Default::default(),
             operations: vec!["CREATE".into()],
             api_groups: vec![String::new()],
             resources: resources.iter().map(|r| (*r).to_owned()).collect(),

@@ -203,7 +203,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let volume = object["spec"]["volumes"][0]["name"].as_str().unwrap();
     assert!(volume.starts_with("kube-api-access-"));
     assert_eq!(object["spec"]["containers"][0]["volumeMounts"][0]["name"], volume);
-    assert_eq!(denied(&door.validate(&requests).await[0]), "");
+    assert_eq!(denied(&door.validate(&mut requests).await[0]), "");
 
     let classed = |class: &str| {
         let mut pod = pod(None);
@@ -231,7 +231,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let mut large = [AdmissionRequest { object: pod(Some("2Gi")), ..create("shop", anybody()) }];
     assert_eq!(denied(&door.mutate(&mut large).await[0]), "");
     assert_eq!(
-        denied(&door.validate(&large).await[0]),
+        denied(&door.validate(&mut large).await[0]),
         "pods \"web\" is forbidden: maximum memory usage per Container is 1Gi, but limit is 2Gi"
     );
     let verdicts = door
@@ -258,7 +258,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     for request in [created, updated] {
         let mut requests = [request];
         assert_eq!(denied(&door.mutate(&mut requests).await[0]), "");
-        let verdicts = door.validate(&requests).await;
+        let verdicts = door.validate(&mut requests).await;
         assert_eq!((denied(&verdicts[0]), &verdicts[0].warnings[..]), ("", &[][..]));
         let enforced =
             ("pod-security.kubernetes.io/enforce-policy".to_owned(), "privileged:latest".to_owned());
@@ -292,6 +292,6 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
         object: Some(json!({ "spec": { "externalIPs": ["192.0.2.1"] } })),
         ..create("shop", anybody())
     };
-    assert!(denied(&door.validate(&[service]).await[0]).contains("Use of external IPs is denied"));
+    assert!(denied(&door.validate(&mut [service]).await[0]).contains("Use of external IPs is denied"));
     cancel.cancel();
 }

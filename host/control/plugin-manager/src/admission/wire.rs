@@ -7,7 +7,7 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::PluginError;
 use orlop_plugin::admission::{Request, Verdict, audit_annotation, operation};
-use orlop_plugin::manifest::admission::AdmissionManifest;
+use orlop_plugin::manifest::admission::{AdmissionManifest, Rule};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -65,16 +65,27 @@ pub(super) fn add_warnings(
 
 /// What the plugin sees of the object.
 pub(super) fn object(manifest: &AdmissionManifest, request: &AdmissionRequest) -> Vec<u8> {
-    request.object.as_ref().map(|o| manifest.project(o)).unwrap_or_default()
+    request.object.as_ref().map(|o| manifest.project(rule(manifest, request), o)).unwrap_or_default()
 }
 
 /// What the plugin sees of the stored object.
 pub(super) fn old_object(manifest: &AdmissionManifest, request: &AdmissionRequest) -> Vec<u8> {
-    match (&request.old_object, manifest.old_object) {
-        (Some(old), true) if manifest.projection.is_empty() => old.bytes().to_vec(),
-        (Some(old), true) => manifest.project(&old.to_value()),
-        _ => Vec::new(),
+    let Some(old) = request.old_object.as_ref().filter(|_| manifest.old_object) else { return Vec::new() };
+    let rule = rule(manifest, request);
+    let has_managers = |path: &String| path == "metadata" || path.starts_with("metadata.managedFields");
+    match manifest.projection.as_slice() {
+        [] if rule.is_none_or(|rule| rule.omit.paths().is_empty()) => old.bytes().to_vec(),
+        paths if paths.is_empty() || paths.iter().any(has_managers) => {
+            manifest.project(rule, &old.to_value())
+        }
+        _ => manifest.project(rule, &old.to_unmanaged_value()),
     }
+}
+
+/// The first rule that matches a request.
+pub(super) fn rule<'m>(manifest: &'m AdmissionManifest, request: &AdmissionRequest) -> Option<&'m Rule> {
+    let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
+    manifest.rule_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace)
 }
 
 fn attributes(request: &AdmissionRequest) -> Vec<u8> {

@@ -5,7 +5,7 @@ use crate::workbench::{Guest, Workbench};
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::json_patch;
 use orlop_plugin::manifest::AdmissionManifest;
-use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::manifest::admission::{Phase, Rule};
 use orlop_plugin::{Compiled, Kind, PluginError};
 use orlop_plugin_manager::record::{AdmissionRequest, Call, Outcome};
 use serde_json::{Map, Value, json};
@@ -68,12 +68,11 @@ pub(crate) fn request(
         let none = if declared.object_name.is_none() { json!([]) } else { Value::Null };
         found.cloned().unwrap_or(none).to_string()
     });
-    let project = |v: &Value| String::from_utf8_lossy(&manifest.project(v)).into_owned();
     let attributes = json!({
         "user": input.get("user").cloned().unwrap_or_else(|| json!({ "username": "tester", "groups": [] })),
         "options": input.get("options").cloned().unwrap_or_else(|| json!({})),
     });
-    let request = AdmissionRequest {
+    let mut request = AdmissionRequest {
         operation: u32::try_from(code).unwrap_or(0) + 1,
         group: group.to_owned(),
         version: version.to_owned(),
@@ -83,25 +82,35 @@ pub(crate) fn request(
         namespace,
         name,
         dry_run: input.get("dryRun").and_then(Value::as_bool).unwrap_or(false),
-        object: if object.is_null() { String::new() } else { project(&object) },
-        old_object: if manifest.old_object && !old.is_null() { project(&old) } else { String::new() },
+        object: String::new(),
+        old_object: String::new(),
         context: context.collect(),
         attributes: attributes.to_string(),
         seed: input.get("seed").and_then(Value::as_u64).unwrap_or(0),
     };
+    request.object = project(manifest, &request, &object);
+    if manifest.old_object {
+        request.old_object = project(manifest, &request, &old);
+    }
     Ok((request, object))
 }
 
 /// Returns whether a rule of the manifest matches the request.
 pub(crate) fn matches_rules(manifest: &AdmissionManifest, request: &AdmissionRequest) -> bool {
+    rule(manifest, request).is_some()
+}
+
+fn rule<'m>(manifest: &'m AdmissionManifest, request: &AdmissionRequest) -> Option<&'m Rule> {
     let operation = OPERATIONS.get((request.operation as usize).wrapping_sub(1)).copied().unwrap_or_default();
-    // A Namespace is cluster-scoped, although its request has its own name as the namespace.
-    let is_namespace = request.group.is_empty() && request.resource == "namespaces";
-    let namespaced = !(request.namespace.is_empty() || is_namespace);
-    manifest.rules.iter().any(|rule| {
-        rule.matches(operation, &request.group, &request.resource, &request.subresource)
-            && rule.matches_scope(namespaced)
-    })
+    manifest.rule_for(operation, &request.group, &request.resource, &request.subresource, &request.namespace)
+}
+
+/// Returns what the plugin receives of an object; nothing for null.
+fn project(manifest: &AdmissionManifest, request: &AdmissionRequest, object: &Value) -> String {
+    if object.is_null() {
+        return String::new();
+    }
+    String::from_utf8_lossy(&manifest.project(rule(manifest, request), object)).into_owned()
 }
 
 /// Runs one request, written as in a golden test, and returns the result.
@@ -159,7 +168,7 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
                 );
                 return Ok(Value::Object(out));
             }
-            request.object = String::from_utf8_lossy(&manifest.project(&object)).into_owned();
+            request.object = project(manifest, &request, &object);
         }
     }
     out.entry("allowed").or_insert(Value::Bool(true));

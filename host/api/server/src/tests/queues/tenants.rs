@@ -33,7 +33,7 @@ impl Admission for Forger {
         requests.iter().map(|_| Verdict { changed: true, ..Verdict::allow() }).collect()
     }
 
-    async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict> {
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         requests.iter().map(|_| Verdict::allow()).collect()
     }
 }

@@ -117,7 +117,7 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     assert_eq!(server.ask().await, LOADING);
     assert!(server.sees_services(), "its rules are unknown");
     let services = AdmissionRequest { gvr: Gvr::new("", "v1", "services"), ..create("shop", anybody()) };
-    assert_eq!(denied(&server.door.validate(&[services]).await[0]), LOADING);
+    assert_eq!(denied(&server.door.validate(&mut [services]).await[0]), LOADING);
     // Requests that repair the plugin are admitted.
     let plugin = AdmissionRequest { gvr: PLUGINS.clone(), ..create("", anybody()) };
     for request in [plugin, create("kube-system", UserInfo::master("admin"))] {

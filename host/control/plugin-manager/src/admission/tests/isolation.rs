@@ -164,7 +164,7 @@ async fn a_shadow_validates_the_object_with_its_own_patch() {
 
     let mut requests = [create("shop", anybody())];
     assert!(!fixture.door.mutate(&mut requests).await[0].changed);
-    assert_eq!(denied(&fixture.door.validate(&requests).await[0]), "");
+    assert_eq!(denied(&fixture.door.validate(&mut requests).await[0]), "");
     eventually("both phases are compared", || candidate.comparison.numbers().compared == 2).await.unwrap();
     let examples: Vec<String> = candidate.comparison.examples().into_iter().map(|e| e.candidate).collect();
     assert_eq!(examples, [r#"allowed with /metadata/labels: {"team":"nobody"}"#]);
