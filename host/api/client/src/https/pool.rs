@@ -162,7 +162,7 @@ impl Pool {
         let mut servers = self.servers.lock();
         if servers.has_other(&connection.address) {
             tracing::info!(server = %connection.address, "failing over from an unhealthy API server");
-            servers.failed(&connection.address);
+            servers.abandoned(&connection.address);
             drop(servers);
             self.connections.lock().retain(|c| !Arc::ptr_eq(c, connection));
             self.lost.store(true, Ordering::Relaxed);

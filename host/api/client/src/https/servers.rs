@@ -13,6 +13,8 @@ use tokio::time::Instant;
 /// How long a server is avoided after its first failure. Doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_DOUBLINGS: u32 = 6;
+/// The doublings with which the backoff of an unhealthy server starts.
+const UNHEALTHY_DOUBLINGS: u32 = 3;
 /// Maximum number of masters that are remembered after the cluster stops reporting them.
 pub(super) const MAX_FORMER_MASTERS: usize = 12;
 
@@ -102,6 +104,15 @@ impl Servers {
         }
     }
 
+    /// Records that a server accepts connections but fails requests. Connecting would succeed, so it must not be tried
+    /// again after only the delay of a retry.
+    pub(super) fn abandoned(&mut self, address: &ServerAddress) {
+        if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
+            server.failures = server.failures.max(UNHEALTHY_DOUBLINGS);
+        }
+        self.failed(address);
+    }
+
     pub(super) fn succeeded(&mut self, address: &ServerAddress) {
         if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
             server.failures = 0;
@@ -116,6 +127,14 @@ mod tests {
 
     fn address(n: u8) -> ServerAddress {
         ServerAddress::new([10, 0, 0, n].into(), 6443)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unhealthy_server_stays_last_after_a_retry_delay() {
+        let mut servers = Servers::new(vec![address(1), address(2)]);
+        servers.abandoned(&address(1));
+        tokio::time::sleep(INITIAL_BACKOFF * 4).await;
+        assert!((0..20).all(|_| servers.order() == [address(2), address(1)]));
     }
 
     #[tokio::test(start_paused = true)]
