@@ -290,7 +290,9 @@ impl PluginManager {
         self.warn_of_policy();
         let mut reporter = Reporter::new(session.client.clone(), self.identity.clone(), events);
         let mut policy = self.policy.clone();
-        let mut audits = tokio::time::interval(AUDIT_INTERVAL);
+        // Staging checks the permissions too, so no audit is due at once.
+        let mut audits =
+            tokio::time::interval_at(tokio::time::Instant::now() + AUDIT_INTERVAL, AUDIT_INTERVAL);
         audits.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut sweeps = tokio::time::interval(SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
