@@ -13,6 +13,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-env-changed=CARGO_TARGET_DIR");
     let manifest = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
     origin(&fs::canonicalize(manifest.join("../.."))?);
+    if env::var("PROFILE")? == "release" && links_with_lld() {
+        // Generic functions often compile to identical code.
+        println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
+    }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| manifest.join("../../target"), PathBuf::from);
     println!("cargo::rerun-if-env-changed=ORLOP_XTASK");
     let is_alone = env::var("PROFILE")? == "release" && env::var_os("ORLOP_XTASK").is_none();
@@ -48,6 +52,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("embedded.rs"), out)?;
     Ok(())
+}
+
+/// Whether rustc links with the LLD that it includes, as rustup's toolchains do for x86-64.
+fn links_with_lld() -> bool {
+    const TARGET: &str = "x86_64-unknown-linux-gnu";
+    let is_default = env::var("TARGET").is_ok_and(|target| target == TARGET)
+        && env::var_os("RUSTC_LINKER").is_none()
+        && env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default().is_empty();
+    let sysroot =
+        env::var_os("RUSTC").and_then(|rustc| Command::new(rustc).arg("--print=sysroot").output().ok());
+    is_default
+        && sysroot.is_some_and(|out| {
+            let sysroot = String::from_utf8_lossy(&out.stdout);
+            Path::new(sysroot.trim()).join("lib/rustlib").join(TARGET).join("bin/gcc-ld/ld.lld").is_file()
+        })
 }
 
 /// Builds the embedded artifacts and returns their target directory. It is separate because the outer cargo has locked
