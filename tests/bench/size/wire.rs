@@ -117,7 +117,8 @@ impl Wire {
             _ => ("GET", "application/json"),
         };
         let request = http::Request::builder().method(method).uri(format!("https://{}{path}", self.address));
-        let request = request.header("content-type", kind).header("user-agent", "size").body(())?;
+        // Only an agent may watch the addresses of all Nodes.
+        let request = request.header("content-type", kind).header("user-agent", "orlop-agent").body(())?;
         let (answer, mut rest) = self.sender.clone().ready().await?.send_request(request, body.is_null())?;
         if !body.is_null() {
             rest.send_data(serde_json::to_vec(body)?.into(), true)?;
