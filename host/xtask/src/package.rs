@@ -108,10 +108,11 @@ fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
         anyhow::Ok(output(command)?.split_whitespace().nth(at).unwrap_or_default().to_owned())
     };
     let architecture = word(Command::new("dpkg").arg("--print-architecture"), 0)?;
+    let libc = required_libc(&deb.join("usr/bin/orlop"))?;
     let control = template("debian/control")?
         .replace("@VERSION@", VERSION)
         .replace("@ARCHITECTURE@", &architecture)
-        .replace("@LIBC@", &word(Command::new("getconf").arg("GNU_LIBC_VERSION"), 1)?)
+        .replace("@LIBC@", &libc)
         .replace("@SIZE@", &word(Command::new("du").arg("-sk").arg(deb), 0)?);
     write(&deb.join("DEBIAN/control"), &control)?;
     // The scripts must contain their functions, because they also run after the package's files are removed.
@@ -133,6 +134,24 @@ fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
     Ok(file)
 }
 
+/// Returns the oldest glibc on which the binary and the shim that it embeds run, which can be older than this host's.
+fn required_libc(binary: &Path) -> Result<String> {
+    let mut readelf = Command::new("readelf");
+    readelf.args(["--version-info", "--wide"]).arg(binary);
+    let shim = artifacts::directory().join("orlop-shim");
+    let versions = output(readelf.args(shim.is_file().then_some(shim)))?;
+    newest_libc(&versions).with_context(|| format!("{} needs no version of glibc", binary.display()))
+}
+
+/// Returns the highest version among the `GLIBC_2.N` in a text.
+fn newest_libc(text: &str) -> Option<String> {
+    let minors = text
+        .split("GLIBC_2.")
+        .skip(1)
+        .filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u32>().ok());
+    minors.max().map(|minor| format!("2.{minor}"))
+}
+
 fn template(name: &str) -> Result<String> {
     fs::read_to_string(root().join("packaging").join(name))
         .with_context(|| format!("cannot read packaging/{name}"))
@@ -146,4 +165,16 @@ fn write(file: &Path, text: &str) -> Result<()> {
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to.parent().unwrap_or(to))?;
     run(Command::new("cp").arg("-RLT").arg(from).arg(to))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libc_versions_are_compared_as_numbers() {
+        let text = "Name: GLIBC_2.9 Flags: none\nName: GLIBC_2.34\n2 (GLIBC_2.2.5)\nName: GCC_4.2.0";
+        assert_eq!(newest_libc(text).as_deref(), Some("2.34"));
+        assert_eq!(newest_libc("Name: GCC_4.2.0"), None);
+    }
 }
