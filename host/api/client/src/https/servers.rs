@@ -133,7 +133,7 @@ mod tests {
     async fn an_unhealthy_server_stays_last_after_a_retry_delay() {
         let mut servers = Servers::new(vec![address(1), address(2)]);
         servers.abandoned(&address(1));
-        tokio::time::sleep(INITIAL_BACKOFF * 4).await;
+        tokio::time::advance(INITIAL_BACKOFF * 4).await;
         assert!((0..20).all(|_| servers.order() == [address(2), address(1)]));
     }
 
