@@ -34,7 +34,7 @@ const WATCHED: [&str; 6] = [
 const PEERS: &str = "/api/v1/nodes?orlop.dev/changed=spec.podCIDR,spec.podCIDRs,status.addresses&";
 /// The Events for a container whose image is present.
 const STARTING: [&str; 3] = ["Pulled", "Created", "Started"];
-const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?";
+const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?orlop.dev/deltas=true&";
 
 /// Counters across all nodes.
 pub(crate) struct Tally {

@@ -40,7 +40,7 @@ pub(crate) fn decode(input: &[u8]) -> Result<()> {
 }
 
 fn events(pieces: &[&[u8]]) -> (Vec<String>, Option<ApiError>) {
-    let (mut decoder, mut events) = (WatchDecoder::default(), VecDeque::new());
+    let (mut decoder, mut events) = (WatchDecoder::with_deltas(&[]), VecDeque::new());
     let fault = pieces.iter().find_map(|piece| decoder.feed(piece, &mut events).err());
     (events.iter().map(|event| format!("{event:?}")).collect(), fault)
 }

@@ -97,6 +97,10 @@ pub struct WatchOptions {
     /// A hint: comma-separated dotted paths of the fields of interest. The server may skip events that change only
     /// other fields. Only Orlop's server uses the hint, and only over HTTPS.
     pub changed: &'static str,
+    /// A hint: accept [deltas](crate::delta) from these objects, which are the caller's state at `resource_version`.
+    /// With many such watches, the server delays events by up to a second, to send several at once. If a delta does
+    /// not apply, the watch ends with [`Reason::Conflict`].
+    pub delta_bases: Option<Vec<Arc<Object>>>,
 }
 
 /// Options of create, update and patch.

@@ -271,7 +271,8 @@ impl ApiClient for HttpsClient {
         let lifetime = Duration::from_secs(rand::random_range(WATCH_TIMEOUT));
         let target = Target::collection(gvr, &options.namespace).watching(options, lifetime);
         let opened = self.0.open(&Request::get(target.as_str())).await?;
-        Ok(watch::events(opened, lifetime + GRACE))
+        let decoder = options.delta_bases.as_deref().map(WatchDecoder::with_deltas).unwrap_or_default();
+        Ok(watch::events(opened, decoder, lifetime + GRACE))
     }
 
     async fn create(

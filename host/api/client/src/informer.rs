@@ -14,7 +14,7 @@ pub use services::{ServiceCaches, ServiceInformers, ServiceSubscriber};
 use crate::api::{ApiClient, ListOptions};
 use orlop_apimachinery::{Gvr, Object};
 use parking_lot::RwLock;
-use reflector::Reflector;
+use reflector::{Hints, Reflector};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -73,7 +73,7 @@ pub struct Informer {
     options: ListOptions,
     index_fns: Vec<(&'static str, IndexFn)>,
     handlers: Vec<Handler>,
-    changed: &'static str,
+    hints: Hints,
 }
 
 fn key_of(object: &Object) -> Key {
@@ -84,13 +84,21 @@ impl Informer {
     /// An informer of all objects of `gvr` that match `options` (its `resource_version` is ignored).
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, gvr: Gvr, options: ListOptions) -> Self {
-        Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new(), changed: "" }
+        Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new(), hints: Hints::default() }
     }
 
     /// Declares that only these fields of the cached objects must be current. See [`crate::WatchOptions::changed`].
     #[must_use]
     pub const fn with_fields_of_interest(mut self, paths: &'static str) -> Self {
-        self.changed = paths;
+        self.hints.changed = paths;
+        self
+    }
+
+    /// Asks for changes as deltas, which suits large objects that every node watches. See
+    /// [`crate::WatchOptions::delta_bases`].
+    #[must_use]
+    pub const fn with_deltas(mut self) -> Self {
+        self.hints.deltas = true;
         self
     }
 
@@ -121,7 +129,7 @@ impl Informer {
         let cache =
             Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::new(self.index_fns), revision };
         let writer = Writer { cache: cache.clone(), handlers: self.handlers, revision: revision_tx };
-        (cache, Reflector::new(self.client, self.gvr, self.options, self.changed, writer).run(cancel))
+        (cache, Reflector::new(self.client, self.gvr, self.options, self.hints, writer).run(cancel))
     }
 }
 

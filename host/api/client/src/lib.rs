@@ -7,6 +7,7 @@
 pub mod admission;
 pub mod api;
 pub mod authorization;
+pub mod delta;
 pub mod events;
 pub mod https;
 pub mod informer;

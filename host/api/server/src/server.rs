@@ -21,7 +21,7 @@ use crate::plugin_streams::PluginStreamHandler;
 use crate::proxy::Proxy;
 use crate::routes::Routes;
 use crate::usage::ResourceMetrics;
-use crate::watch::Watches;
+use crate::watch::{Pacing, Watches};
 use hyper_util::service::TowerToHyperService;
 use orlop_admission::chain::AdmissionChain;
 use orlop_admission::conversion::Converter;
@@ -216,6 +216,7 @@ impl ApiServer {
             converter,
             metrics: metrics.clone(),
             tasks: tasks.clone(),
+            pacing: Pacing::default(),
             min_timeout: config.min_request_timeout,
         });
         let resources = ResourceHandler {

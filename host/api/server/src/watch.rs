@@ -1,8 +1,10 @@
 //! A watch as a stream of bytes or events: the initial state, missed changes, live changes, bookmarks, and termination.
 
 mod answer;
+mod pacing;
 
 pub(crate) use answer::answer;
+pub(crate) use pacing::Pacing;
 
 use crate::body::Chain;
 use crate::metrics::Metrics;
@@ -35,6 +37,7 @@ pub(crate) struct Watches {
     pub(crate) converter: Arc<Converter>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tasks: Tasks,
+    pub(crate) pacing: Pacing,
     /// A watch without a timeout of its own lasts between one and two times this long.
     pub(crate) min_timeout: Duration,
 }
@@ -198,14 +201,21 @@ impl Watcher {
 
     /// Returns the watch as JSON lines, at most `batch` per chunk.
     fn into_bytes(self, writer: Writer, batch: usize) -> impl Stream<Item = Chain> + Send + 'static {
-        futures::stream::unfold(Some((self, writer)), move |state| async move {
-            let (mut flow, mut writer) = state?;
+        futures::stream::unfold(Some((self, writer, None)), move |state| async move {
+            let (mut flow, mut writer, pause) = state?;
+            if let Some(pause) = pause {
+                tokio::time::sleep(pause).await;
+            }
             let mut chain = Chain::default();
             let mut next = flow.next().await;
             let mut left = batch;
             loop {
+                if let Some(delta) = writer.delta(&next) {
+                    flow.watches.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
+                    chain.push(delta);
+                    left -= 1;
                 // Boxed, so that an idle watch does not hold the memory for a conversion.
-                if let Some(shown) = Box::pin(flow.show(next)).await {
+                } else if let Some(shown) = Box::pin(flow.show(next)).await {
                     if !writer.write(&flow, &mut chain, shown) {
                         return (!chain.is_empty()).then_some((chain, None));
                     }
@@ -214,7 +224,10 @@ impl Watcher {
                 next = match (left > 0).then(|| flow.ready()).flatten() {
                     Some(more) => more,
                     None if chain.is_empty() => flow.next().await,
-                    None => return Some((chain, Some((flow, writer)))),
+                    None => {
+                        let pause = writer.deltas.as_ref().filter(|_| left > 0).map(Pacing::pause);
+                        return Some((chain, Some((flow, writer, pause))));
+                    }
                 };
             }
         })
@@ -251,11 +264,23 @@ struct Writer {
     include: IncludeObject,
     user: Arc<UserInfo>,
     first: bool,
+    /// Set if modifications are sent as deltas.
+    deltas: Option<Pacing>,
 }
 
 impl Writer {
-    fn new(accepted: Accepted, include: IncludeObject, user: Arc<UserInfo>) -> Self {
-        Self { accepted, include, user, first: true }
+    fn new(accepted: Accepted, include: IncludeObject, user: Arc<UserInfo>, deltas: Option<Pacing>) -> Self {
+        Self { accepted, include, user, first: true, deltas }
+    }
+
+    /// Returns the line of a `DELTA` event, if the item can be sent as one.
+    fn delta(&self, next: &Next) -> Option<Bytes> {
+        match next {
+            Next::Change(Delivery { change, event: EventType::Modified }) if self.deltas.is_some() => {
+                change.delta(orlop_client::delta::event)
+            }
+            _ => None,
+        }
     }
 
     /// Appends one event. Returns `false` to end the stream.

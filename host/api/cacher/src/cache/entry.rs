@@ -113,11 +113,25 @@ pub struct Change {
     gone: OnceLock<Arc<Object>>,
     /// The first argument of [`Self::touches`] and its result. All nodes pass the same paths.
     touched: OnceLock<(Arc<str>, bool)>,
+    delta: OnceLock<Option<Bytes>>,
 }
 
 impl Change {
     pub fn new(key: Box<str>, revision: u64, old: Option<Arc<Entry>>, new: Option<Arc<Entry>>) -> Self {
-        Self { key, revision, old, new, gone: OnceLock::new(), touched: OnceLock::new() }
+        Self {
+            key,
+            revision,
+            old,
+            new,
+            gone: OnceLock::new(),
+            touched: OnceLock::new(),
+            delta: OnceLock::new(),
+        }
+    }
+
+    /// Returns the difference between the old and the new object. It is encoded once, for all watchers.
+    pub fn delta(&self, encode: fn(&Object, &Object) -> Option<Bytes>) -> Option<Bytes> {
+        self.delta.get_or_init(|| encode(&self.old.as_ref()?.object, &self.new.as_ref()?.object)).clone()
     }
 
     /// Whether the object was created or deleted, or changed at one of the comma-separated, dotted paths.

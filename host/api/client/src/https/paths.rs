@@ -78,6 +78,7 @@ impl Target {
             .with("labelSelector", &options.label_selector)
             .with("fieldSelector", &options.field_selector)
             .with("orlop.dev/changed", options.changed)
+            .with(crate::delta::PARAMETER, if options.delta_bases.is_some() { "true" } else { "" })
             .with("resourceVersion", &version);
         if options.send_initial_events {
             target.with("sendInitialEvents", "true").with("resourceVersionMatch", "NotOlderThan")

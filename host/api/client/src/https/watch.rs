@@ -5,14 +5,15 @@
 use super::exchange::Opened;
 use super::objects::{error_status, object};
 use crate::api::{ApiError, WatchEvent, WatchStream};
+use crate::delta::ObjectDelta;
 use futures::StreamExt;
 use futures::stream;
 use http_body_util::BodyExt;
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,7 +28,11 @@ const RETAINED_CAPACITY: usize = 64 << 10;
 pub struct WatchDecoder {
     /// The start of an incomplete line.
     begun: Vec<u8>,
+    /// The last version of each object by UID, if the watch accepts deltas.
+    bases: Option<Bases>,
 }
+
+type Bases = HashMap<Box<str>, Arc<Object>>;
 
 #[derive(Deserialize)]
 struct Line<'a> {
@@ -54,6 +59,13 @@ fn broken(why: impl std::fmt::Display) -> ApiError {
 }
 
 impl WatchDecoder {
+    /// Returns a decoder that also accepts [deltas](crate::delta), for a watch that starts with these objects.
+    #[must_use]
+    pub fn with_deltas(known: &[Arc<Object>]) -> Self {
+        let bases = known.iter().map(|object| ((*object.meta().uid).into(), object.clone())).collect();
+        Self { begun: Vec::new(), bases: Some(bases) }
+    }
+
     /// Appends the events that `piece` completes to `events`.
     ///
     /// # Errors
@@ -64,11 +76,11 @@ impl WatchDecoder {
             let (line, rest) = piece.split_at(end);
             piece = rest.get(1..).unwrap_or_default();
             if self.begun.is_empty() {
-                events.extend(event(line)?);
+                events.extend(event(line, self.bases.as_mut())?);
                 continue;
             }
             self.extend(line)?;
-            let event = event(&self.begun);
+            let event = event(&self.begun, self.bases.as_mut());
             self.begun.clear();
             self.begun.shrink_to(RETAINED_CAPACITY);
             events.extend(event?);
@@ -91,17 +103,26 @@ impl WatchDecoder {
     }
 }
 
+/// Returns the object that a `DELTA` event describes.
+fn apply_delta(text: &[u8], bases: Option<&Bases>) -> Result<Arc<Object>, ApiError> {
+    let delta: ObjectDelta = serde_json::from_slice(text).map_err(|e| broken(ErrorChain(&e)))?;
+    let new = bases.and_then(|bases| object(&delta.apply(bases.get(&delta.uid)?)?).ok());
+    new.map(Arc::new)
+        .ok_or_else(|| error_status(409, None, b"a delta does not apply to the cached object").into())
+}
+
 /// Decodes one line. Returns `None` for an empty line or an unknown event type.
-fn event(line: &[u8]) -> Result<Option<WatchEvent>, ApiError> {
+fn event(line: &[u8], bases: Option<&mut Bases>) -> Result<Option<WatchEvent>, ApiError> {
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
     let line: Line<'_> = serde_json::from_slice(line).map_err(|e| broken(ErrorChain(&e)))?;
     let text = line.object.get().as_bytes();
     let object = || object(text).map(Arc::new).map_err(|e| broken(ErrorChain(&e)));
-    Ok(Some(match line.kind.as_ref() {
+    let event = match line.kind.as_ref() {
         "ADDED" => WatchEvent::Added(object()?),
         "MODIFIED" => WatchEvent::Modified(object()?),
+        "DELTA" => WatchEvent::Modified(apply_delta(text, bases.as_deref())?),
         "DELETED" => WatchEvent::Deleted(object()?),
         "BOOKMARK" => {
             let Bookmark { metadata } = serde_json::from_slice(text).map_err(|e| broken(ErrorChain(&e)))?;
@@ -123,12 +144,20 @@ fn event(line: &[u8]) -> Result<Option<WatchEvent>, ApiError> {
             return Err(error_status(if code == 0 { 500 } else { code }, None, text).into());
         }
         _ => return Ok(None),
-    }))
+    };
+    match (bases, &event) {
+        (Some(bases), WatchEvent::Added(object) | WatchEvent::Modified(object)) => {
+            bases.insert((*object.meta().uid).into(), object.clone());
+        }
+        (Some(bases), WatchEvent::Deleted(object)) => drop(bases.remove(&*object.meta().uid)),
+        _ => {}
+    }
+    Ok(Some(event))
 }
 
 /// Streams the events of a response. The stream ends when the server ends it, when the client fails over to another
 /// server, or after `lifetime`.
-pub(super) fn events(opened: Opened, lifetime: Duration) -> WatchStream {
+pub(super) fn events(opened: Opened, decoder: WatchDecoder, lifetime: Duration) -> WatchStream {
     struct Watch {
         opened: Opened,
         decoder: WatchDecoder,
@@ -140,7 +169,7 @@ pub(super) fn events(opened: Opened, lifetime: Duration) -> WatchStream {
     }
     let watch = Watch {
         opened,
-        decoder: WatchDecoder::default(),
+        decoder,
         events: VecDeque::new(),
         ended: false,
         error: None,

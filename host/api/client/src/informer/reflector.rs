@@ -20,11 +20,20 @@ const INITIAL_EVENTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// again.
 const MAX_EMPTY_WATCHES: u32 = 3;
 
+/// What the server may do to send less.
+#[derive(Default)]
+pub(super) struct Hints {
+    pub(super) changed: &'static str,
+    pub(super) deltas: bool,
+}
+
 pub(super) struct Reflector {
     client: Arc<dyn ApiClient>,
     gvr: Gvr,
     options: ListOptions,
-    changed: &'static str,
+    hints: Hints,
+    /// Whether a delta did not apply, so that the next watch must receive whole objects.
+    has_failed_delta: bool,
     writer: Writer,
     /// The last revision seen; `None` if the objects must be listed again.
     revision: Option<u64>,
@@ -41,12 +50,23 @@ impl Reflector {
         client: Arc<dyn ApiClient>,
         gvr: Gvr,
         options: ListOptions,
-        changed: &'static str,
+        hints: Hints,
         writer: Writer,
     ) -> Self {
         let watch_list = client.prefers_watch_list();
         let backoff = Backoff { step: 0 };
-        Self { client, gvr, options, changed, writer, revision: None, watch_list, empty_watches: 0, backoff }
+        Self {
+            client,
+            gvr,
+            options,
+            hints,
+            has_failed_delta: false,
+            writer,
+            revision: None,
+            watch_list,
+            empty_watches: 0,
+            backoff,
+        }
     }
 
     pub(super) async fn run(mut self, cancel: CancellationToken) {
@@ -80,7 +100,9 @@ impl Reflector {
 
     /// Updates the state after an error and returns the delay before the next attempt.
     fn after(&mut self, error: &ApiError) -> Duration {
+        self.has_failed_delta = self.hints.deltas && error.is(Reason::Conflict);
         let may_resume = match error {
+            _ if self.has_failed_delta => true,
             ApiError::Transport { .. } => true,
             ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
         };
@@ -108,13 +130,15 @@ impl Reflector {
                 self.revision
             }
         };
+        let has_failed_delta = std::mem::take(&mut self.has_failed_delta);
         let options = WatchOptions {
             namespace: self.options.namespace.clone(),
             label_selector: self.options.label_selector.clone(),
             field_selector: self.options.field_selector.clone(),
             resource_version: revision,
             send_initial_events: revision.is_none(),
-            changed: self.changed,
+            changed: self.hints.changed,
+            delta_bases: (self.hints.deltas && !has_failed_delta).then(|| self.writer.cache.list()),
         };
         let mut stream = match self.client.watch(&self.gvr, &options).await {
             Ok(stream) => stream,
@@ -129,6 +153,8 @@ impl Reflector {
                 return Err(error);
             }
         };
+        // The options would keep old versions of the objects alive.
+        drop(options);
         self.empty_watches += 1;
         if revision.is_none() {
             self.begin(&mut stream).await?;

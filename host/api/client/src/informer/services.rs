@@ -68,6 +68,7 @@ impl ServiceInformers {
         };
         let mut services = Informer::new(self.client.clone(), SERVICES, ListOptions::default());
         let mut slices = Informer::new(self.client, ENDPOINT_SLICES, ListOptions::default())
+            .with_deltas()
             .with_index(BY_SERVICE, Box::new(service_key));
         for subscriber in &self.subscribers {
             let (for_services, for_slices) = (subscriber.clone(), subscriber.clone());

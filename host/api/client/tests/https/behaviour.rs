@@ -251,3 +251,33 @@ async fn both_find_the_same_resources() {
     assert!(near.len() > 20);
     assert_eq!(near, far);
 }
+
+#[tokio::test]
+async fn deltas_apply_to_listed_and_to_watched_objects() {
+    let cluster = Cluster::start(1).await;
+    let (client, options) = (cluster.https_as("orlop-agent/1"), WriteOptions::default());
+    let at = |name| ResourceRef::new(&CONFIG_MAPS, "default", name);
+    client.create(at("listed"), body(&config_map("listed", "0")), &options).await.unwrap();
+    let listing = ListOptions { namespace: "default".into(), ..ListOptions::default() };
+    let list = client.list(&CONFIG_MAPS, &listing).await.unwrap();
+    let mut watch = WatchOptions {
+        namespace: listing.namespace,
+        resource_version: Some(list.resource_version),
+        delta_bases: Some(list.items),
+        ..WatchOptions::default()
+    };
+    let mut events = client.watch(&CONFIG_MAPS, &watch).await.unwrap();
+    watch.delta_bases = Some(Vec::new());
+    let without_bases = client.watch(&CONFIG_MAPS, &watch).await.unwrap();
+
+    client.create(at("watched"), body(&config_map("watched", "0")), &options).await.unwrap();
+    assert!(matches!(events.next().await, Some(Ok(WatchEvent::Added(_)))));
+    for (name, value) in [("watched", "1"), ("listed", "1"), ("listed", "<\u{e4}>"), ("watched", "2")] {
+        let written = client.update(at(name), body(&config_map(name, value)), &options).await.unwrap();
+        let Some(Ok(WatchEvent::Modified(seen))) = events.next().await else { panic!("no change of {name}") };
+        assert_eq!(seen.bytes(), written.bytes());
+    }
+    // This shows that the server did send deltas.
+    let seen: Vec<_> = without_bases.take(3).collect().await;
+    assert!(seen[2].as_ref().is_err_and(|error| error.is(Reason::Conflict)), "{seen:?}");
+}

@@ -176,8 +176,14 @@ impl Cluster {
 
     /// Returns a client that is configured with all masters.
     pub(crate) fn https(&self) -> HttpsClient {
+        self.https_as("test/1")
+    }
+
+    pub(crate) fn https_as(&self, user_agent: &str) -> HttpsClient {
         let gates: Vec<SocketAddr> = self.gates.iter().map(|gate| gate.address).collect();
-        HttpsClient::new(settings(&self.pki, &gates)).unwrap()
+        let mut config = settings(&self.pki, &gates);
+        config.user_agent = user_agent.to_owned();
+        HttpsClient::new(config).unwrap()
     }
 
     /// The master that the only client uses.

@@ -239,6 +239,33 @@ async fn servers_without_watch_lists_are_listed_and_watched() {
 }
 
 #[tokio::test]
+async fn a_delta_that_does_not_apply_is_fetched_again_as_a_whole_object() {
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
+    let server = Mock::start(&pki, |_, before| {
+        let event = |kind, object| format!("{}\n", json!({"type": kind, "object": object}));
+        let end = json!({"metadata": {"resourceVersion": "5", "annotations": {"k8s.io/initial-events-end": "true"}}});
+        let unusable = event("DELTA", json!({"uid": "unknown", "zstd": ""}));
+        match before {
+            0 => Reply::Held([event("ADDED", stored("a", 5)), event("BOOKMARK", end), unusable].concat()),
+            1 => ok(event("MODIFIED", stored("a", 6))),
+            _ => Reply::Held(event("ADDED", stored("b", 7))),
+        }
+    })
+    .await;
+    let client = Arc::new(client(&pki, &[server.address], |_| {}));
+    let informer = Informer::new(client, CONFIG_MAPS.clone(), ListOptions::default()).with_deltas();
+    let (cache, run) = informer.start(CancellationToken::new());
+    tokio::spawn(run);
+    assert!(tokio::time::timeout(Duration::from_secs(30), cache.reached(7)).await.unwrap());
+    assert_eq!(cache.get("default", "a").unwrap().meta().resource_version, 6);
+    let asked = server.asked.lock();
+    let with_deltas: Vec<bool> = asked.iter().map(|what| what.contains("deltas=true")).collect();
+    assert_eq!(with_deltas, [true, false, true], "{asked:?}");
+    assert!(asked[1].ends_with("resourceVersion=5"), "it does not relist: {asked:?}");
+}
+
+#[tokio::test]
 async fn servers_without_aggregated_discovery_are_understood() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);

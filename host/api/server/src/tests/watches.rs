@@ -254,3 +254,27 @@ fn a_watch_resumes_after_a_restart_within_the_stored_history() {
         assert_eq!(refusal["object"]["code"], 410);
     });
 }
+
+#[test]
+fn only_a_watch_that_asks_for_deltas_of_whole_objects_gets_them() {
+    run(async {
+        let f = start().await;
+        let asking = format!("{MAPS}?watch=1&orlop.dev/deltas=true");
+        let agent = ("user-agent", "orlop-agent/1");
+        let partial = [agent, ("accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1")];
+        let watches = [
+            (f.watch(&asking, &[agent]).await, "DELTA"),
+            (f.watch(&asking, &[("user-agent", "kubectl")]).await, "MODIFIED"),
+            (f.watch(&asking, &partial).await, "MODIFIED"),
+            (f.watch(&format!("{MAPS}?watch=1"), &[agent]).await, "MODIFIED"),
+        ];
+        f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
+        f.patch(&format!("{MAPS}/a"), "merge-patch+json", &json!({"data":{"k":"2"}})).await.ok();
+        f.delete(&format!("{MAPS}/a"), None).await.ok();
+        for (mut events, modified) in watches {
+            for wanted in ["ADDED", modified, "DELETED"] {
+                assert_eq!(events.next().await.unwrap()["type"], wanted);
+            }
+        }
+    });
+}

@@ -55,8 +55,16 @@ pub(crate) async fn answer(
     };
     let pieces = match watching.await {
         Ok(watching) => {
+            // A delta describes the stored object, so the watch must show that object unchanged.
+            let deltas = request.query.get(orlop_client::delta::PARAMETER) == "true"
+                && (accepted.encoding, accepted.shape) == (Encoding::Json, Shape::Object)
+                && !accepted.unset_fields
+                && !target.row.converts
+                && watching.late.is_none()
+                && watching.peer_view.is_none();
             let flow = Watcher::new(watches, target.row, watching, query.bookmarks, Some(timeout));
-            let writer = Writer::new(accepted, include, cx.user.clone());
+            let writer =
+                Writer::new(accepted, include, cx.user.clone(), deltas.then(|| watches.pacing.clone()));
             flow.into_bytes(writer, if talks { 1 } else { BATCH }).left_stream()
         }
         // Informers relist after such an event, but not after such a response status.
