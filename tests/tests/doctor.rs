@@ -153,12 +153,9 @@ fn cluster_problems_are_reported() -> Result<()> {
     )?;
     sh(&m, 2, &format!("iptables -t raw -I PREROUTING -s {from} -p udp --dport 8473 -j DROP"))?;
     sh(&m, 1, &format!("iptables -t raw -I PREROUTING -s {from} -p tcp --syn --dport 2380 -j DROP"))?;
-    let found = finds(
-        &m,
-        0,
-        &["port-blocked node worker-1", "pod-network-blocked node master-3", "port-blocked master master-2"],
-    )?;
-    ensure!(found.lines().count() == 3, "{found}");
+    let blocked =
+        ["port-blocked node worker-1", "pod-network-blocked node master-3", "port-blocked master master-2"];
+    eventually("no other finding", || Ok((finds(&m, 0, &blocked)?.lines().count() == 3).then_some(())))?;
     sh(&m, 3, "iptables -t raw -I OUTPUT -p tcp --syn --dport 6443 -j DROP")?;
     finds(&m, 3, &["kernel-setting", "api-unreachable master at"])?;
     (1..4).try_for_each(|at| {
@@ -169,6 +166,8 @@ fn cluster_problems_are_reported() -> Result<()> {
     nix::sys::signal::kill(paused, nix::sys::signal::SIGSTOP)?;
     finds(&m, 0, &["master-unresponsive master master-3"])?;
     nix::sys::signal::kill(paused, nix::sys::signal::SIGCONT)?;
+    // The resumed master may start an election, during which writes fail.
+    is_well(&m, 0)?;
 
     let past = node_of_the_past(&m, 1)?;
     finds(&m, 0, &["clock-skew node past: its clock is 36", "node-pressure node past"])?;

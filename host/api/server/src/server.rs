@@ -278,12 +278,13 @@ impl ApiServer {
     /// Loads the cache, repairs the allocations of Services, and starts to follow the store.
     async fn load(&self, store: &dyn Store) -> Result<(), StartError> {
         let (cache, Tasks { tracker, cancel }) = (&self.cache, &self.tasks);
+        let claims = allocator::StoredClaims::read(store).await.map_err(StartError::Store)?;
         let from = cache.load().await.map_err(StartError::Store)?;
         if let Some(cacher) = find("", "v1", "services").and_then(|row| cache.cacher(row))
             && cacher.ensure_readable(&Scope::All).is_ok()
         {
             let stored: Vec<serde_json::Value> = cacher.all().iter().map(|e| e.object().to_value()).collect();
-            allocator::repair(store, &stored, from).await.map_err(StartError::Store)?;
+            claims.repair(store, &stored).await.map_err(StartError::Store)?;
         }
         if let Some(auditor) = self.pipeline.auditor.clone() {
             tracker.spawn(auditor.clone().run(cancel.clone()));

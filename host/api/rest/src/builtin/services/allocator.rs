@@ -10,8 +10,8 @@ mod addresses;
 mod claims;
 mod ranges;
 
+pub use claims::StoredClaims;
 pub(crate) use claims::release_operations;
-pub use claims::repair;
 pub use ranges::ServiceNetwork;
 
 use orlop_apimachinery::{Status, field};

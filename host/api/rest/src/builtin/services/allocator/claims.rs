@@ -87,38 +87,51 @@ impl Reserved for Reservation {
     }
 }
 
-/// Creates the missing keys of every Service at `revision` and removes orphaned keys. Older releases did not write
-/// these keys.
-pub async fn repair(store: &dyn Store, services: &[Value], revision: u64) -> Result<(), StoreError> {
-    let mut there = HashMap::new();
-    for start in [Bytes::from_static(PORTS.as_bytes()), storage::key(ADDRESSES, "", "")] {
-        let end = storage::prefix_end(&start);
-        let found = store.range(Range { start, end, revision, ..Range::default() }).await?;
-        there.extend(found.kvs.into_iter().map(|kv| (kv.key, kv.mod_revision)));
-    }
-    let mut wanted = HashSet::new();
-    let mut txns = Vec::new();
-    for service in services {
-        let had = Holding::of(service);
-        let owner = Bytes::copy_from_slice(orlop_admission::metadata::text(service, "uid").as_bytes());
-        let addresses = had.ips.iter().filter_map(|ip| Some((address_key(*ip), address(*ip, service).ok()?)));
-        let ports = had.ports.iter().map(|port| (port_key(port), owner.clone()));
-        for (key, value) in addresses.chain(ports) {
-            if !there.contains_key(&key) && !wanted.contains(&key) {
-                let compares = vec![Compare::ModRevision { key: key.clone(), revision: 0 }];
-                let success = vec![Op::Put { key: key.clone(), value }];
-                txns.push(Txn { compares, success, failure: Vec::new() });
-            }
-            wanted.insert(key);
+/// The keys of all claimed addresses and ports, each with the revision of its last change.
+pub struct StoredClaims(HashMap<Bytes, u64>);
+
+impl StoredClaims {
+    /// Reads the current keys. A read at a past revision would fail if another master compacted the store meanwhile.
+    pub async fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let mut there = HashMap::new();
+        for start in [Bytes::from_static(PORTS.as_bytes()), storage::key(ADDRESSES, "", "")] {
+            let end = storage::prefix_end(&start);
+            let found = store.range(Range { start, end, ..Range::default() }).await?;
+            there.extend(found.kvs.into_iter().map(|kv| (kv.key, kv.mod_revision)));
         }
+        Ok(Self(there))
     }
-    for (key, revision) in there.into_iter().filter(|(key, _)| !wanted.contains(key)) {
-        let compares = vec![Compare::ModRevision { key: key.clone(), revision }];
-        txns.push(Txn { compares, success: vec![Op::Delete { key }], failure: Vec::new() });
+
+    /// Creates the missing keys of every Service and removes orphaned keys. Older releases did not write these keys.
+    ///
+    /// `services` must have been read after the keys, or the keys of a new Service would be taken for orphans.
+    pub async fn repair(self, store: &dyn Store, services: &[Value]) -> Result<(), StoreError> {
+        let Self(there) = self;
+        let mut wanted = HashSet::new();
+        let mut txns = Vec::new();
+        for service in services {
+            let had = Holding::of(service);
+            let owner = Bytes::copy_from_slice(orlop_admission::metadata::text(service, "uid").as_bytes());
+            let addresses =
+                had.ips.iter().filter_map(|ip| Some((address_key(*ip), address(*ip, service).ok()?)));
+            let ports = had.ports.iter().map(|port| (port_key(port), owner.clone()));
+            for (key, value) in addresses.chain(ports) {
+                if !there.contains_key(&key) && !wanted.contains(&key) {
+                    let compares = vec![Compare::ModRevision { key: key.clone(), revision: 0 }];
+                    let success = vec![Op::Put { key: key.clone(), value }];
+                    txns.push(Txn { compares, success, failure: Vec::new() });
+                }
+                wanted.insert(key);
+            }
+        }
+        for (key, revision) in there.into_iter().filter(|(key, _)| !wanted.contains(key)) {
+            let compares = vec![Compare::ModRevision { key: key.clone(), revision }];
+            txns.push(Txn { compares, success: vec![Op::Delete { key }], failure: Vec::new() });
+        }
+        for some in txns.chunks(BATCH) {
+            let writes = some.iter().map(|txn| store.txn(txn.clone()));
+            futures::future::try_join_all(writes).await?;
+        }
+        Ok(())
     }
-    for some in txns.chunks(BATCH) {
-        let writes = some.iter().map(|txn| store.txn(txn.clone()));
-        futures::future::try_join_all(writes).await?;
-    }
-    Ok(())
 }
