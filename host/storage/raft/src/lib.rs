@@ -56,6 +56,7 @@ mod membership;
 mod peers;
 mod proposer;
 mod published;
+mod read_index;
 mod readers;
 mod reclaimer;
 mod record;

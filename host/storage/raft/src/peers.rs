@@ -8,6 +8,7 @@ use crate::transport::{CallError, Connection, Dialer, PeerState, TransferError, 
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Lease, PeerRequest, PeerResponse, Purpose};
 use bytes::Bytes;
+use futures::future::select_all;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
@@ -15,7 +16,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, Snapshot, Vote};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -27,6 +28,10 @@ const BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(800);
 /// Delay before a snapshot is sent again.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(2);
+/// Maximum number of unanswered heartbeats whose answers still count, about a second's worth.
+const MAX_LATE_HEARTBEATS: usize = 8;
+
+type Answer = oneshot::Receiver<Result<Bytes, CallError>>;
 
 /// The connections to one other member.
 pub(crate) struct Peer {
@@ -139,20 +144,35 @@ pub(crate) struct Client {
     peer: Arc<Peer>,
     /// Entries that were sent but not acknowledged before openraft timed out.
     pending: Option<Pending>,
+    heartbeats: Heartbeats,
+}
+
+/// Heartbeats that were not answered before openraft timed out.
+#[derive(Default)]
+struct Heartbeats {
+    /// The vote and the previous log ID that they all carry.
+    subject: (Vote<MemberId>, Option<LogId>),
+    /// Newest first.
+    answers: VecDeque<Answer>,
 }
 
 struct Pending {
     vote: Vote<MemberId>,
     first: LogId,
     last: LogId,
-    answer: oneshot::Receiver<Result<Bytes, CallError>>,
+    answer: Answer,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: MemberId, node: &Node) -> Client {
-        Client { peer: self.0.get(target, node), peers: self.0.clone(), pending: None }
+        Client {
+            peer: self.0.get(target, node),
+            peers: self.0.clone(),
+            pending: None,
+            heartbeats: Heartbeats::default(),
+        }
     }
 }
 
@@ -167,12 +187,24 @@ impl Client {
         Unreachable::new(&NoAnswer(self.peer.place.member))
     }
 
+    /// On a slow link, no answer arrives within openraft's timeout. The answer to an equal, earlier heartbeat then
+    /// stands in for it, or the leader would consider itself isolated. Reads never rely on these answers.
+    async fn heartbeat(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<PeerResponse, CallError> {
+        let Heartbeats { subject, answers } = &mut self.heartbeats;
+        let is_equal = std::mem::replace(subject, (rpc.vote, rpc.prev_log_id)) == *subject;
+        answers.truncate(if is_equal { MAX_LATE_HEARTBEATS } else { 0 });
+        answers.push_front(self.peer.control.begin(PeerRequest::Append(rpc).encode()).await?);
+        let (answer, at, _) = select_all(answers.iter_mut()).await;
+        answers.truncate(at);
+        read(answer.map_err(|_| CallError::Lost)??)
+    }
+
     /// Replication may take longer than openraft's timeout of one heartbeat, after which openraft resends the entries
     /// with any newer ones. This waits for the first transmission instead. Otherwise one slow disk would delay all
     /// later entries too.
     async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<PeerResponse, CallError> {
         let (Some(first), Some(last)) = (rpc.entries.first(), rpc.entries.last()) else {
-            return self.peer.control(&PeerRequest::Append(rpc)).await;
+            return self.heartbeat(rpc).await;
         };
         let (vote, first, last) = (rpc.vote, first.log_id, last.log_id);
         let begins = |p: &Pending| p.vote == vote && p.first == first && p.last <= last;

@@ -72,7 +72,7 @@ pub(crate) struct Replica {
     pub(crate) callers: Mutex<HashMap<MemberId, usize>>,
     /// Held during a membership change.
     pub(crate) change: tokio::sync::Mutex<()>,
-    /// Whether the last request timed out.
+    /// Whether the last request timed out, and no quorum has confirmed the leader since.
     pub(crate) timed_out_last: AtomicBool,
     pub(crate) tracker: TaskTracker,
     /// The caller's shutdown signal. No new work starts once it fires.
@@ -123,6 +123,10 @@ impl Replica {
         let result = tokio::time::timeout(time_limit, work).await;
         if timed_out_last != result.is_err() {
             self.timed_out_last.store(result.is_err(), Ordering::Relaxed);
+        }
+        if result.is_err() {
+            // On a slow link no request finishes in the shorter time, so a confirmation must restore the longer one.
+            let _ = self.reads.try_send(oneshot::channel().0);
         }
         result.unwrap_or_else(|_| Err(self.published.refusal()))
     }
@@ -241,25 +245,30 @@ impl Replica {
                 }
             }
             let index = match self.leader() {
-                Leader::Me => self.read_index().await,
-                Leader::Other(peer) => {
-                    match tokio::time::timeout(CONFIRM, peer.request(&PeerRequest::ReadIndex)).await {
-                        Ok(Ok(PeerResponse::Index(index))) => Some(index),
-                        _ => None,
-                    }
-                }
+                Leader::Me => tokio::time::timeout(CONFIRM, self.read_index()).await.ok().flatten(),
+                Leader::Other(peer) => self.read_index_of(&peer).await,
                 Leader::Nobody => None,
             };
+            if index.is_some() {
+                self.timed_out_last.store(false, Ordering::Relaxed);
+            }
             for read in waiting.drain(..) {
                 let _ = read.send(index);
             }
         }
     }
 
-    /// Returns the read index if a quorum confirms that this member is the leader.
-    async fn read_index(&self) -> Option<u64> {
-        let (index, _) = tokio::time::timeout(CONFIRM, self.raft.get_read_log_id()).await.ok()?.ok()?;
-        Some(index.map_or(0, |id| id.index))
+    /// Asks the leader for the read index. The leader may have to finish another confirmation first.
+    async fn read_index_of(&self, leader: &Peer) -> Option<u64> {
+        let mut metrics = self.metrics.clone();
+        tokio::select! {
+            biased;
+            answer = tokio::time::timeout(2 * CONFIRM, leader.request(&PeerRequest::ReadIndex)) => match answer {
+                Ok(Ok(PeerResponse::Index(index))) => Some(index),
+                _ => None,
+            },
+            _ = metrics.wait_for(|m| m.current_leader != Some(leader.place.member)) => None,
+        }
     }
 
     // === Other members ===

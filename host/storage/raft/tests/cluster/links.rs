@@ -1,11 +1,14 @@
-//! The test network: each member is reached through a proxy that can cut the link from any other member.
+//! The test network: each member is reached through a proxy that can delay traffic, and cut the link from any other member.
 
 use crate::authority::{CALLERS, caller};
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -15,13 +18,15 @@ type Cut = HashSet<(usize, usize)>;
 #[derive(Clone)]
 pub(crate) struct Links {
     cut: watch::Sender<Cut>,
+    /// The delay in each direction.
+    delay: Duration,
     tracker: TaskTracker,
     cancel: CancellationToken,
 }
 
 impl Links {
-    pub(crate) fn new(tracker: TaskTracker, cancel: CancellationToken) -> Self {
-        Self { cut: watch::Sender::new(Cut::new()), tracker, cancel }
+    pub(crate) fn new(delay: Duration, tracker: TaskTracker, cancel: CancellationToken) -> Self {
+        Self { cut: watch::Sender::new(Cut::new()), delay, tracker, cancel }
     }
 
     /// Partitions the network so that members only reach those in the same part.
@@ -40,6 +45,7 @@ impl Links {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (cut, tracker, cancel) = (self.cut.subscribe(), self.tracker.clone(), self.cancel.clone());
+        let delay = self.delay;
         self.tracker.spawn(async move {
             loop {
                 let accepted = tokio::select! {
@@ -51,7 +57,7 @@ impl Links {
                 tracker.spawn(async move {
                     tokio::select! {
                         () = cancel.cancelled() => {}
-                        () = relay(stream, number, to, cut) => {}
+                        () = relay(stream, number, to, delay, cut) => {}
                     }
                 });
             }
@@ -60,7 +66,44 @@ impl Links {
     }
 }
 
-async fn relay(mut from: TcpStream, number: usize, to: SocketAddr, mut cut: watch::Receiver<Cut>) {
+/// Copies one direction of a connection. Bytes are delayed without limiting the throughput.
+async fn copy_later(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, delay: Duration) {
+    let (sender, mut in_flight) = mpsc::channel(1024);
+    let reading = async move {
+        let mut buffer = vec![0; 64 << 10];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            let _ = sender.send((Instant::now() + delay, buffer[..count].to_vec())).await;
+        }
+    };
+    let writing = async move {
+        while let Some((due, bytes)) = in_flight.recv().await {
+            tokio::time::sleep_until(due).await;
+            let _ = to.write_all(&bytes).await;
+        }
+    };
+    tokio::join!(reading, writing);
+}
+
+/// Copies both directions until one side closes the connection.
+async fn copy_both(a: &mut TcpStream, b: &mut TcpStream, delay: Duration) {
+    if delay.is_zero() {
+        let _ = tokio::io::copy_bidirectional(a, b).await;
+        return;
+    }
+    let ((from_a, to_a), (from_b, to_b)) = (a.split(), b.split());
+    tokio::select! {
+        () = copy_later(from_a, to_b, delay) => {}
+        () = copy_later(from_b, to_a, delay) => {}
+    }
+}
+
+async fn relay(
+    mut from: TcpStream,
+    number: usize,
+    to: SocketAddr,
+    delay: Duration,
+    mut cut: watch::Receiver<Cut>,
+) {
     // The requested server name is in the unencrypted TLS ClientHello.
     let mut hello = [0; 4096];
     let who = loop {
@@ -78,7 +121,7 @@ async fn relay(mut from: TcpStream, number: usize, to: SocketAddr, mut cut: watc
         let Ok(mut to) = TcpStream::connect(to).await else { return };
         let _ = (from.set_nodelay(true), to.set_nodelay(true));
         tokio::select! {
-            _ = tokio::io::copy_bidirectional(&mut from, &mut to) => {}
+            () = copy_both(&mut from, &mut to, delay) => {}
             _ = cut.wait_for(is_cut) => {}
         }
     }

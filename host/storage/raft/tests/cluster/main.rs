@@ -9,5 +9,6 @@ mod links;
 mod members;
 mod membership;
 mod partitions;
+mod slow_links;
 mod space;
 mod suite;

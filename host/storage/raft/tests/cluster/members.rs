@@ -56,10 +56,14 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// `count` members, all of which vote.
     pub(crate) async fn new(count: usize) -> Self {
+        Self::with_round_trip(count, Duration::ZERO).await
+    }
+
+    pub(crate) async fn with_round_trip(count: usize, round_trip: Duration) -> Self {
         let cancel = CancellationToken::new();
         let mut cluster = Self {
             authority: Authority::new(),
-            links: Links::new(TaskTracker::new(), cancel.clone()),
+            links: Links::new(round_trip / 2, TaskTracker::new(), cancel.clone()),
             directory: directory(),
             members: Vec::new(),
             quota_bytes: 0,
