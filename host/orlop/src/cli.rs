@@ -20,6 +20,7 @@ pub(crate) mod master;
 pub(crate) mod plugin;
 mod prompt;
 pub(crate) mod queue;
+pub(crate) mod registration;
 pub(crate) mod rejoin;
 pub(crate) mod request_header;
 pub(crate) mod reset;
@@ -168,6 +169,18 @@ fn history_size(text: &str) -> Result<u64> {
     bytes.filter(is_valid).ok_or_else(|| anyhow::anyhow!("the size must be 0, or from 1Mi to 1Gi"))
 }
 
+/// Returns the canonical form of an IP address or a DNS name.
+fn host(text: &str) -> Result<String> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Ok(address.to_canonical().to_string());
+    }
+    let name = text.to_ascii_lowercase();
+    let is_valid = orlop_apimachinery::names::dns1123_subdomain(&name).is_empty()
+        && rustls::pki_types::DnsName::try_from(&*name).is_ok();
+    anyhow::ensure!(is_valid, "expected a DNS name or an IP address, without a scheme, port or wildcard");
+    Ok(name)
+}
+
 /// Runs a command's async work on the current thread.
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
@@ -217,6 +230,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "PORT", default_value_t = 10250)]
     pub(crate) kubelet_port: u16,
     #[command(flatten)]
+    pub(crate) registration: registration::RegistrationArgs,
+    #[command(flatten)]
     pub(crate) dns: dns::DnsArgs,
     #[command(flatten)]
     pub(crate) disk: disk::DiskArgs,
@@ -243,6 +258,13 @@ pub(crate) struct ServerArgs {
     /// Address and port of the API server
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:6443")]
     pub(crate) listen: SocketAddr,
+    /// Comma-separated DNS names and IP addresses to add to the API server's certificate, such as those of a load
+    /// balancer; set the same on every master
+    #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = host)]
+    pub(crate) tls_san: Vec<String>,
+    /// Keep workloads off this master, with the taint node-role.kubernetes.io/control-plane:NoSchedule
+    #[arg(long)]
+    pub(crate) dedicated: bool,
     /// URL of an existing master, such as https://192.0.2.1:6443, to join its cluster as an additional master; needed only on the first start
     #[arg(long, value_name = "URL")]
     pub(crate) join: Option<ServerAddress>,

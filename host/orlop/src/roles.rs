@@ -23,6 +23,7 @@ mod runtime_class;
 mod settings;
 mod store;
 mod store_health;
+mod taints;
 mod telemetry;
 mod traffic;
 mod versions;

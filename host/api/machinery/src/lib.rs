@@ -14,6 +14,7 @@ pub mod json;
 pub mod local_path;
 pub mod managed_fields;
 pub mod names;
+pub mod node_labels;
 pub mod object;
 pub mod patch;
 pub mod quantity;

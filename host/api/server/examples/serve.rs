@@ -24,6 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let local = IpAddr::from([127, 0, 0, 1]);
     let config = Config { advertise_address: local, secure_port: port, ..Config::default() };
     let names = Names {
+        aliases: Vec::new(),
         node_name: "node".into(),
         cluster_domain: "cluster.local".into(),
         addresses: vec![local],

@@ -7,6 +7,7 @@
 //!
 //! Source: `pkg/controlplane/reconcilers/lease.go`.
 
+use crate::Config;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
@@ -26,6 +27,7 @@ static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const NAMESPACE: &str = "kube-system";
 const LABEL: &str = "apiserver.kubernetes.io/identity";
 const ADDRESS: &str = "orlop.dev/address";
+const ALIASES: &str = "orlop.dev/aliases";
 const LEAVING: &str = "orlop.dev/leaving";
 /// How often a master renews its Lease and checks the others.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -47,6 +49,8 @@ pub(crate) struct Masters {
     client: Arc<dyn ApiClient>,
     own: IpAddr,
     port: u16,
+    /// Comma-separated.
+    aliases: String,
     /// For each Lease by name: its last seen version, and when that changed.
     seen: HashMap<String, (String, Instant)>,
     /// Whether the mark that a previous process left in this master's Lease has been cleared.
@@ -54,8 +58,9 @@ pub(crate) struct Masters {
 }
 
 impl Masters {
-    pub(crate) fn new(client: Arc<dyn ApiClient>, own: IpAddr, port: u16) -> Self {
-        Self { client, own, port, seen: HashMap::new(), has_arrived: false }
+    pub(crate) fn new(client: Arc<dyn ApiClient>, config: &Config) -> Self {
+        let (own, port, aliases) = (config.advertise_address, config.secure_port, config.aliases.join(","));
+        Self { client, own, port, aliases, seen: HashMap::new(), has_arrived: false }
     }
 
     fn lease(&self) -> String {
@@ -110,14 +115,14 @@ impl Masters {
             }
             self.annotate_leaving(Value::Null).await?;
         }
-        self.has_arrived = true;
-        if known.len() > 1 || !known.iter().any(|k| k.name == name) {
+        let is_first_time = !std::mem::replace(&mut self.has_arrived, true);
+        if is_first_time || known.len() > 1 || !known.iter().any(|k| k.name == name) {
             let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
             let lease = json!({
                 "apiVersion": LEASES.api_version(), "kind": "Lease",
                 "metadata": {
                     "name": name, "namespace": NAMESPACE,
-                    "labels": {LABEL: "kube-apiserver"}, "annotations": {ADDRESS: self.own.to_string()},
+                    "labels": {LABEL: "kube-apiserver"}, "annotations": {ADDRESS: self.own.to_string(), ALIASES: self.aliases},
                 },
                 "spec": {"holderIdentity": name, "leaseDurationSeconds": DEAD_AFTER.as_secs(), "renewTime": now},
             });

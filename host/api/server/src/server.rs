@@ -305,7 +305,7 @@ impl ApiServer {
         bootstrap::run(&ctx, config, authenticator, client.clone(), tracker)
             .await
             .map_err(StartError::Bootstrap)?;
-        let mut masters = Masters::new(client, config.advertise_address, config.secure_port);
+        let mut masters = Masters::new(client, config);
         masters.reconcile().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
         self.admission.enable_webhooks();
 
@@ -395,7 +395,7 @@ impl ApiServer {
     /// [`ApiError`]
     pub async fn withdraw(&self) -> Result<bool, ApiError> {
         let client = self.loopback(UserInfo::master("system:apiserver"));
-        Masters::new(client, self.config.advertise_address, self.config.secure_port).withdraw().await
+        Masters::new(client, &self.config).withdraw().await
     }
 
     /// Returns an in-process client that acts as `user`.

@@ -122,6 +122,7 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
     let mut config = Config { advertise_address: local, secure_port: address.port(), ..Config::default() };
     adjust(&mut config);
     let names = Names {
+        aliases: Vec::new(),
         node_name: "n1".into(),
         cluster_domain: "cluster.local".into(),
         addresses: vec![local],

@@ -63,3 +63,4 @@ pub use huge_pages::HugePages;
 pub use images::collect::ImageCollection;
 pub use logs::rotate::LogRotation;
 pub use node::{Node, NodeError, remove_pod_files};
+pub use node_status::report::is_own_label;

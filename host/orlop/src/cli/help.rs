@@ -19,10 +19,22 @@ type Headings = &'static [(&'static str, &'static [&'static str])];
 const NODE_HEADINGS: Headings = &[
     (
         "Node",
-        &["data-dir", "node-name", "node-ip", "kubelet-port", "kubelet-dir", "local-path-dir", "disable"],
+        &[
+            "config",
+            "data-dir",
+            "node-*",
+            "dedicated",
+            "kubelet-port",
+            "kubelet-dir",
+            "local-path-dir",
+            "disable",
+        ],
     ),
     ("Joining a cluster", &["server", "join", "token"]),
-    ("API server", &["listen", "max-events", "kubelet-certificate-authority"]),
+    (
+        "API server",
+        &["listen", "tls-san", "cluster-manifests", "max-events", "kubelet-certificate-authority"],
+    ),
     ("High availability", &["virtual-ip", "peer-port", "leader-elect-*"]),
     ("Networking", &["pod-cidr", "cluster-cidr", "service-cidr", "network", "proxy-mode", "cni*"]),
     ("DNS", &["cluster-dns", "cluster-domain", "resolv-conf"]),

@@ -74,6 +74,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     });
 
     let client: Arc<dyn ApiClient> = Arc::new(client);
+    super::taints::of_worker(client.clone(), settings, tasks);
     let ingress = orlop_ingress::Ingress::new(client.clone(), &settings.name, None);
     let access = Access {
         ingress,

@@ -9,7 +9,7 @@ use super::settings::{self, ClusterSettings, NodeSettings};
 use super::store::{Ports, StoreBackend};
 use super::store_health::{Reporter, RevisionMark};
 use super::{Tasks, block_on, certificates, log, until_signalled};
-use super::{cloud, cluster_record, dashboard, encryption, joining, telemetry};
+use super::{cloud, cluster_record, dashboard, encryption, joining, taints, telemetry};
 use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use crate::embedded;
@@ -99,6 +99,10 @@ impl Settings {
             known.iter().for_each(|cluster| cluster.store_or_warn(&layout));
         }
         wait_for_address(&args, &layout).await?;
+        let taints = &mut args.node.registration.node_taint;
+        if args.dedicated && !taints.contains(&taints::control_plane()) {
+            taints.push(taints::control_plane());
+        }
         let node = NodeSettings::new(&args.node)?;
         let is_new = known.is_none() && args.join.is_none();
         let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));
@@ -193,6 +197,7 @@ async fn start(
         cluster_domain: dns.domain.clone(),
         node_name: settings.node.name.clone(),
         addresses: [settings.node.ip].into_iter().chain(virtual_ip).collect(),
+        aliases: settings.args.tls_san.clone(),
         service_ip: settings.cluster.service_cidr.range().first(),
     };
     let opened = async {
@@ -253,6 +258,7 @@ async fn start(
         token_file: settings.args.authentication.token_auth_file.clone(),
         authentication: settings.args.authentication.read()?,
         authorization_webhook: settings.args.authentication.authorization(),
+        aliases: settings.args.tls_san.clone(),
         origin: origin(),
         max_events: settings.args.max_events,
         recall_history: backend.member().is_some(),
@@ -302,6 +308,7 @@ async fn start(
     super::versions::of_master(&master).await?;
     super::notes::of_master(&master);
     super::role_label::of_master(&master);
+    taints::of_master(&master);
     super::runtime_class::of_master(&master);
     let reporter = Reporter::start(&master, revision);
     telemetry::of_master(&master)?;

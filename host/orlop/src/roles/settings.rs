@@ -217,6 +217,8 @@ pub(super) fn detect(layout: &Layout) -> Detected {
 
 fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Result<NodeConfig> {
     let mut config = NodeConfig::new(name, ip, layout.node());
+    config.labels = args.registration.node_label.iter().cloned().collect();
+    config.taints.clone_from(&args.registration.node_taint);
     config.log_root = std::path::absolute(&args.disk.container_log_root)?;
     config.log_rotation = args.disk.log_rotation();
     config.image_collection = args.disk.image_collection()?;
@@ -232,6 +234,10 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
             volumes.display()
         )
     })?;
+    let mut seen = std::collections::BTreeSet::new();
+    if let Some(taint) = config.taints.iter().find(|taint| !seen.insert((&taint.key, &taint.effect))) {
+        bail!("--node-taint sets {}:{} twice", taint.key, taint.effect);
+    }
     config.static_pod_dir = Some(manifests);
     config.validate_pod = |pod| Ok(orlop_apiserver::validate_pod(pod)?);
     config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)

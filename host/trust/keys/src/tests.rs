@@ -22,7 +22,8 @@ impl Members for Two {
 fn pki(directory: &Path, name: &str) -> Pki {
     let local = IpAddr::from([127, 0, 0, 1]);
     let (node_name, cluster_domain) = (name.into(), "cluster.local".into());
-    let names = Names { node_name, cluster_domain, addresses: vec![local], service_ip: local };
+    let names =
+        Names { aliases: Vec::new(), node_name, cluster_domain, addresses: vec![local], service_ip: local };
     Pki::load_or_create(&directory.join(name), &names).unwrap()
 }
 

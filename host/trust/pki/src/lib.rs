@@ -123,6 +123,8 @@ pub struct Names {
     pub service_ip: IpAddr,
     /// The cluster's DNS domain.
     pub cluster_domain: String,
+    /// Further DNS names and IP addresses of the API server.
+    pub aliases: Vec<String>,
 }
 
 /// The certificates of one master.
@@ -334,7 +336,7 @@ impl Leaves {
         let round = Renewal { directory, now, revoked: &keyring.revoked_ids(), force };
         let node = names.node_name.as_str();
         let node_user = format!("system:node:{node}");
-        let serving: Vec<String> = [
+        let mut serving: Vec<String> = [
             node,
             "localhost",
             "kubernetes",
@@ -348,6 +350,13 @@ impl Leaves {
         for ip in names.addresses.iter().chain([&names.service_ip]) {
             if !addresses.contains(ip) {
                 addresses.push(*ip);
+            }
+        }
+        let mut serving_addresses = addresses.clone();
+        for alias in &names.aliases {
+            match alias.parse() {
+                Ok(address) => serving_addresses.push(address),
+                Err(_) => serving.push(alias.clone()),
             }
         }
         let leaf = |one: Leaf<'_>| leaf(round, &keyring.slot(Kind::Ca).signing, &one);
@@ -370,7 +379,7 @@ impl Leaves {
                 organization: "",
                 usages: vec![ExtendedKeyUsagePurpose::ServerAuth],
                 names: serving,
-                addresses: addresses.clone(),
+                addresses: serving_addresses,
             })?,
             admin: leaf(user("admin", "kubernetes-admin", "system:masters"))?,
             kubelet_client: leaf(user(

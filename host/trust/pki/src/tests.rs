@@ -13,6 +13,7 @@ const OLD: (&str, &str) =
 
 fn names(address: [u8; 4]) -> Names {
     Names {
+        aliases: Vec::new(),
         node_name: "box".to_owned(),
         cluster_domain: "cluster.local".into(),
         addresses: vec![IpAddr::from(address)],

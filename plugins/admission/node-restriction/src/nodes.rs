@@ -2,37 +2,9 @@
 
 use orlop_sdk::admission::{Operation, Request};
 use orlop_sdk::apimachinery::json::pointer::text;
+use orlop_sdk::apimachinery::node_labels::is_restricted;
 use serde_json::Value;
 use std::collections::BTreeSet;
-
-/// The Kubernetes labels that a node may set, because they describe the host.
-const LABELS: [&str; 11] = [
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "node.kubernetes.io/instance-type",
-    "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone",
-];
-
-/// Whether a domain is `of` or one of its subdomains.
-fn is_of(domain: &str, of: &str) -> bool {
-    domain.strip_suffix(of).is_some_and(|above| above.is_empty() || above.ends_with('.'))
-}
-
-fn is_forbidden(label: &str) -> bool {
-    let domain = label.split_once('/').map_or("", |(domain, _)| domain);
-    let is_kubernetes = is_of(domain, "kubernetes.io") || is_of(domain, "k8s.io");
-    let is_own = LABELS.contains(&label)
-        || is_of(domain, "kubelet.kubernetes.io")
-        || is_of(domain, "node.kubernetes.io");
-    is_of(domain, "node-restriction.kubernetes.io") || (is_kubernetes && !is_own)
-}
 
 /// Returns the changed labels that a node may not change, sorted.
 fn forbidden_labels(new: &Value, old: &Value) -> Vec<String> {
@@ -42,7 +14,7 @@ fn forbidden_labels(new: &Value, old: &Value) -> Vec<String> {
     };
     let (new, old) = (labels(new), labels(old));
     let changed: BTreeSet<&String> = new.symmetric_difference(&old).map(|(key, _)| key).collect();
-    changed.into_iter().filter(|key| is_forbidden(key)).cloned().collect()
+    changed.into_iter().filter(|key| is_restricted(key)).cloned().collect()
 }
 
 pub(crate) fn check(node: &str, request: &Request) -> Result<(), String> {

@@ -13,6 +13,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 const API_NAMES: [&str; 3] = ["localhost", "kubernetes", "kubernetes.default"];
 /// The annotation that holds a control plane server's address on its Lease.
 const MASTER_ADDRESS: &str = "orlop.dev/address";
+/// The annotation on that Lease with the comma-separated values of `--tls-san`.
+const MASTER_ALIASES: &str = "orlop.dev/aliases";
 
 fn name_of(object: &Value) -> &str {
     text(&object["metadata"]["name"])
@@ -41,6 +43,14 @@ pub(crate) fn denial_reason(
     else {
         return Ok(Some("the ConfigMap kube-public/cluster-info is missing".to_owned()));
     };
+    let leases = item.input::<Value>("leases")?;
+    let aliases =
+        leases.iter().flat_map(|lease| text(&lease["metadata"]["annotations"][MASTER_ALIASES]).split(','));
+    let addresses = request.addresses.iter().map(|address| address.to_canonical().to_string());
+    let mut all = request.dns_names.iter().map(|name| name.to_ascii_lowercase()).chain(addresses);
+    if let Some(wanted) = all.find(|wanted| aliases.clone().any(|alias| alias == wanted)) {
+        return Ok(Some(format!("it asks for {wanted}, which is a --tls-san of the API server")));
+    }
     for wanted in &request.dns_names {
         if !wanted.eq_ignore_ascii_case(name) {
             return Ok(Some(format!("it asks for {wanted}, which is not the name of node {name}")));

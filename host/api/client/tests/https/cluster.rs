@@ -27,6 +27,7 @@ pub(crate) fn config_map(name: &str, value: &str) -> Value {
 pub(crate) fn pki(directory: &tempfile::TempDir) -> Pki {
     let service_ip = Config::default().service_network.first();
     let names = Names {
+        aliases: Vec::new(),
         node_name: "n1".into(),
         cluster_domain: "cluster.local".into(),
         addresses: vec![LOCAL],

@@ -119,3 +119,30 @@ async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
     cluster.until("it is approved", is_approved).await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
+    for aliases in ["api.example.com,joins", "192.0.2.7"] {
+        let api = MemoryApi::new();
+        let info = json!({"metadata": {"namespace": "kube-public", "name": "cluster-info"}, "data": {"network": "vxlan"}});
+        api.put(&Gvr::new("", "v1", "configmaps"), info).unwrap();
+        let master = json!({"namespace": "kube-system", "name": "apiserver-1", "annotations": {"orlop.dev/aliases": aliases}});
+        api.put(&Gvr::new("coordination.k8s.io", "v1", "leases"), json!({"metadata": master})).unwrap();
+        let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.7"}]});
+        api.put(&NODES, json!({"metadata": {"name": "joins"}, "status": status})).unwrap();
+        let spec = json!({
+            "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
+            "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
+        });
+        api.put(&REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
+        let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
+        let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
+        cluster
+            .until("an Event says why", || {
+                format!("{:?}", cluster.events("NotApproved")).contains("--tls-san")
+            })
+            .await;
+        assert!(value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0].is_null());
+        cluster.stop().await;
+    }
+}

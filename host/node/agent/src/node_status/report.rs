@@ -32,20 +32,30 @@ const READY_POLL: Duration = Duration::from_millis(200);
 /// The maximum delay between attempts to register. It is short because a user is waiting for the node.
 const MAX_REGISTER_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns the labels that every node has. Other labels are set only when the Node is created, and then belong to the
-/// administrator.
-fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
+/// Returns the labels that every node has.
+fn default_labels(node_name: &str) -> [(&'static str, &str); 6] {
     let arch = host_facts::architecture();
-    let labels = [
-        ("kubernetes.io/hostname", config.node_name.as_str()),
+    [
+        ("kubernetes.io/hostname", node_name),
         ("kubernetes.io/os", "linux"),
         ("kubernetes.io/arch", arch),
         ("beta.kubernetes.io/os", "linux"),
         ("beta.kubernetes.io/arch", arch),
         // The default StorageClass is restricted to nodes that provision its directories.
         (PROVISIONER, "true"),
-    ];
-    labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    ]
+}
+
+/// Returns whether every node sets this label by itself, so that it cannot be configured.
+#[must_use]
+pub fn is_own_label(key: &str) -> bool {
+    default_labels("").iter().any(|(own, _)| *own == key)
+}
+
+/// Returns the labels that the node sets at every start. All others belong to the administrator.
+fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
+    let defaults = default_labels(&config.node_name).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    config.labels.clone().into_iter().chain(defaults).collect()
 }
 
 /// The status that was last sent.
@@ -266,8 +276,7 @@ impl Reporter {
                 if !self.config.taints.is_empty() {
                     spec.insert("taints".into(), json!(self.config.taints));
                 }
-                let mut labels = self.config.labels.clone();
-                labels.extend(own_labels(&self.config));
+                let labels = own_labels(&self.config);
                 let body = json!({
                     "apiVersion": "v1", "kind": "Node",
                     "metadata": {"name": name, "labels": labels, "annotations": {FOLDER: directory}},

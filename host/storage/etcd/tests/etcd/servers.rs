@@ -33,6 +33,7 @@ impl Site {
         let address =
             Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random_range(1..255));
         let names = Names {
+            aliases: Vec::new(),
             node_name: "a".into(),
             addresses: vec![address.into()],
             service_ip: address.into(),

@@ -9,7 +9,7 @@ fn master(directory: &std::path::Path) -> Pki {
     let (node_name, cluster_domain) = ("m".into(), "cluster.local".into());
     Pki::load_or_create(
         directory,
-        &Names { node_name, cluster_domain, addresses: vec![local], service_ip: local },
+        &Names { aliases: Vec::new(), node_name, cluster_domain, addresses: vec![local], service_ip: local },
     )
     .unwrap()
 }

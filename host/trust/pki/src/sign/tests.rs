@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 fn pki(dir: &tempfile::TempDir) -> Pki {
     let names = Names {
+        aliases: Vec::new(),
         node_name: "box".to_owned(),
         cluster_domain: "cluster.local".into(),
         addresses: vec![IpAddr::from([10, 0, 0, 1])],

@@ -79,6 +79,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let local = std::net::IpAddr::from([127, 0, 0, 1]);
         let names = Names {
+            aliases: Vec::new(),
             node_name: "n".into(),
             cluster_domain: "cluster.local".into(),
             addresses: vec![local],
