@@ -5,6 +5,8 @@ data_dir() {
     settings=$(grep -s '^ORLOP_' /etc/orlop/orlop.env | tr -d "\"'\r")
     said=$(echo "$settings" | sed -n 's/^ORLOP_FLAGS=.*--data-dir[= ] *\([^ ]*\).*/\1/p' | tail -n 1)
     [ -n "$said" ] || said=$(echo "$settings" | sed -n 's/^ORLOP_DATA_DIR=//p' | tail -n 1)
+    [ -n "$said" ] || said=$(grep -hs '' /etc/orlop/config.yaml /etc/orlop/config.yaml.d/*.y*ml | tr -d "\"'\r" |
+        sed -n 's/^data-dir: *\([^ ]*\).*/\1/p' | tail -n 1)
     echo "${said:-/var/lib/orlop}"
 }
 

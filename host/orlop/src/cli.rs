@@ -7,6 +7,7 @@ pub(crate) mod certs;
 pub(crate) mod check;
 mod client;
 pub(crate) mod cluster;
+pub(crate) mod config;
 pub(crate) mod dashboard;
 pub(crate) mod disk;
 pub(crate) mod dns;
@@ -189,6 +190,8 @@ fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 /// The flags that masters and workers share.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct NodeArgs {
+    #[command(flatten)]
+    config: config::ConfigArgs,
     #[command(flatten)]
     pub(crate) directories: Directories,
     /// Name of this node [default: the hostname]

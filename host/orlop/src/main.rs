@@ -30,8 +30,7 @@ static ALLOCATOR_SETTINGS: &u8 =
     &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0".to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
-    let args = cli::help::parse();
-    match run(args) {
+    match cli::help::parse().map_err(anyhow::Error::from).and_then(run) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");

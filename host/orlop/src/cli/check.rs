@@ -1,6 +1,7 @@
 //! `orlop check`: reports whether this host meets the requirements of a node. It changes nothing.
 
 use super::Directories;
+use super::config::ConfigArgs;
 use crate::directories::Layout;
 use crate::driver::Driver;
 use crate::requirements;
@@ -12,6 +13,8 @@ use std::process::ExitCode;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    config: ConfigArgs,
     #[command(flatten)]
     directories: Directories,
     /// Container runtime to check for: `runc`, or a CRI socket as `unix:///PATH`
@@ -39,6 +42,18 @@ fn recommend(what: &str, is_present: bool, advice: &str) {
 /// Exits with code 1 if a node would not work on this host.
 pub(crate) fn run(args: &CheckArgs) -> ExitCode {
     let mut report = Report::default();
+    match args.config.validate() {
+        Ok(files) => {
+            files
+                .iter()
+                .filter(|file| file.is_file())
+                .for_each(|file| println!("ok       {}", file.display()));
+        }
+        Err(error) => {
+            report.has_failures = true;
+            println!("INVALID  {error}");
+        }
+    }
     for (program, package) in requirements::programs(args.runtime.as_ref()) {
         report.require(program, which(program).is_some(), &install(&[package]));
     }

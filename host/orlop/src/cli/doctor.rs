@@ -1,6 +1,7 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
 use super::cluster::read_only_options;
+use super::config::{ConfigArgs, ConfigError};
 use super::{ApiAccess, block_on};
 use crate::directories::Layout;
 use anyhow::{Result, bail, ensure};
@@ -16,6 +17,8 @@ use std::process::ExitCode;
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     api: ApiAccess,
+    #[command(flatten)]
+    config: ConfigArgs,
     /// Check all hosts in this machines file over SSH
     #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
     machines: Option<PathBuf>,
@@ -50,6 +53,24 @@ async fn target(api: &ApiAccess) -> Result<Target> {
     Ok(Target { data, is_node, runs, kubeconfig, client })
 }
 
+async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
+    let report = async { Ok(orlop_doctor::examine(&target(&args.api).await?).await) }.await;
+    match args.config.validate() {
+        Ok(_) => report,
+        Err(ConfigError::Read { problem, .. }) if problem.kind() == std::io::ErrorKind::PermissionDenied => {
+            report
+        }
+        Err(error) => {
+            // A node that has never started because of the file has nothing else to examine.
+            let mut report: Report = report.unwrap_or_default();
+            let remedy = "correct the file, and test it with `orlop check`; until then the node cannot start";
+            report.error("config-invalid", "this machine", &error.to_string(), remedy);
+            report.findings.rotate_right(1);
+            Ok(report)
+        }
+    }
+}
+
 async fn of_machines(file: &Path) -> Result<Report> {
     let mut report = Report::default();
     for (name, output) in
@@ -76,7 +97,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<ExitCode> {
     let report = block_on(async {
         match &args.machines {
             Some(file) => of_machines(file).await,
-            None => Ok(orlop_doctor::examine(&target(&args.api).await?).await),
+            None => of_this_host(args).await,
         }
     });
     let report = match report {

@@ -10,6 +10,7 @@ mod reference;
 mod tests;
 
 use super::Args;
+use super::config::{self, ConfigError};
 use clap::{Command, CommandFactory, FromArgMatches};
 
 /// Headings in display order, each with its flags. A name that ends in `*` is a prefix. The first match wins.
@@ -78,11 +79,16 @@ pub(crate) fn command() -> Command {
     decorate(Args::command(), "")
 }
 
-/// Parses the arguments of the process. On an error or `--help`, prints the text and exits.
-pub(crate) fn parse() -> Args {
+/// Parses the arguments of the process and the configuration file. On an error in the arguments or `--help`, prints
+/// the text and exits.
+///
+/// # Errors
+/// Fails if the configuration file is unreadable or invalid.
+pub(crate) fn parse() -> Result<Args, ConfigError> {
     let mut command = command();
-    Args::from_arg_matches(&command.get_matches_mut())
-        .unwrap_or_else(|error| error.format(&mut command).exit())
+    let line = config::complete(&command, std::env::args_os().collect())?;
+    let args = command.try_get_matches_from_mut(line).unwrap_or_else(|error| error.exit());
+    Ok(Args::from_arg_matches(&args).unwrap_or_else(|error| error.format(&mut command).exit()))
 }
 
 /// `path` is the command's name without `orlop`, such as `token create`.

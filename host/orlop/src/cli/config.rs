@@ -1,0 +1,152 @@
+//! The configuration file and its drop-ins.
+//!
+//! Their keys are the flags of `orlop server` and `orlop agent`. Each setting that neither the command line nor the
+//! environment gives is added to the command line, so both ways share one definition, with its types and checks.
+
+mod document;
+#[cfg(test)]
+mod tests;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+use document::Settings;
+use std::ffi::OsString;
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+
+const DEFAULT_FILE: &str = "/etc/orlop/config.yaml";
+const VARIABLE: &str = "ORLOP_CONFIG";
+const MAX_FILE_SIZE: u64 = 1 << 20;
+const ROLES: [&str; 2] = ["server", "agent"];
+/// The settings that other commands also take, because they act on the same node.
+const SHARED: [&str; 2] = ["data-dir", "runtime"];
+/// The service units pass this flag, also to older releases. It is their default and not a user's choice.
+const PACKAGED_POLICIES: &str = "--policies=/etc/orlop/policies";
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct ConfigArgs {
+    /// YAML file whose keys are the flags of a node, followed by the drop-ins FILE.d/*.yaml; flags and environment
+    /// variables take precedence [default: /etc/orlop/config.yaml]
+    #[arg(long, value_name = "FILE", env = VARIABLE)]
+    config: Option<PathBuf>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigError {
+    #[error("cannot read {}: {problem}", file.display())]
+    Read { file: PathBuf, problem: io::Error },
+    #[error("{}:{line}:{column}: {problem}", file.display())]
+    Invalid { file: PathBuf, line: usize, column: usize, problem: String },
+    #[error("the settings in {} do not fit together: {problem}", file.display())]
+    Conflict { file: PathBuf, problem: String },
+}
+
+fn read_file(file: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)?.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_SIZE {
+        return Err(io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(bytes)
+}
+
+impl ConfigArgs {
+    fn file(&self) -> &Path {
+        self.config.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
+    }
+
+    /// Returns the files in the order in which they apply. Only a file that the user named must exist.
+    fn files(&self) -> Result<Vec<PathBuf>, ConfigError> {
+        let directory = self.file().with_added_extension("d");
+        let listed =
+            std::fs::read_dir(&directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+        let mut files: Vec<PathBuf> = match listed {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            listed => listed.map_err(|problem| ConfigError::Read { file: directory, problem })?,
+        };
+        files.retain(|file| {
+            file.extension().is_some_and(|it| it == "yaml" || it == "yml")
+                && file.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."))
+        });
+        files.sort();
+        if self.config.is_some() || self.file().is_symlink() || self.file().exists() {
+            files.insert(0, self.file().to_owned());
+        }
+        Ok(files)
+    }
+
+    /// Reads and merges all files. Their keys must be flags of one of `roles`.
+    fn read(&self, root: &Command, roles: &[&str]) -> Result<Settings, ConfigError> {
+        let mut settings = Settings::new();
+        for file in self.files()? {
+            let bytes =
+                read_file(&file).map_err(|problem| ConfigError::Read { file: file.clone(), problem })?;
+            document::merge(&file, &bytes, root, roles, &mut settings)?;
+        }
+        Ok(settings)
+    }
+
+    /// Checks that a master or a worker accepts the settings. Returns the files that were read.
+    ///
+    /// # Errors
+    /// Returns the first mistake.
+    pub(crate) fn validate(&self) -> Result<Vec<PathBuf>, ConfigError> {
+        let root = super::help::command();
+        let role = if self.read(&root, &ROLES)?.contains_key("server") { "agent" } else { "server" };
+        let settings = self.read(&root, &[role])?;
+        let line = ["orlop".to_owned(), role.to_owned()].into_iter().chain(settings.into_values().flatten());
+        match root.try_get_matches_from(line) {
+            Ok(_) => self.files(),
+            Err(error) => {
+                Err(ConfigError::Conflict { file: self.file().to_owned(), problem: document::reason(&error) })
+            }
+        }
+    }
+}
+
+/// Returns the innermost subcommand of a command line.
+fn innermost<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command, &'a ArgMatches) {
+    let inner =
+        matches.subcommand().and_then(|(name, matches)| Some((command.find_subcommand(name)?, matches)));
+    inner.map_or((command, matches), |(command, matches)| innermost(command, matches))
+}
+
+/// Adds the configured settings to a command line.
+///
+/// # Errors
+/// Fails if the command needs the files, and one is unreadable or invalid.
+pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<OsString>, ConfigError> {
+    // Mistakes and `--help` are left to the final parse.
+    let Ok(all) = root.clone().ignore_errors(true).try_get_matches_from(&line) else { return Ok(line) };
+    let (name, (command, matches)) = (all.subcommand_name().unwrap_or_default(), innermost(root, &all));
+    let is_wanted = |key: &str| {
+        let is_default = |id| matches!(matches.value_source(id), None | Some(ValueSource::DefaultValue));
+        command.get_arguments().any(|arg| arg.get_long() == Some(key) && is_default(arg.get_id().as_str()))
+    };
+    let is_role = ROLES.contains(&name);
+    // A supervisor is not a node, and has a data directory of its own.
+    if !is_role && (name == "supervisor" || !SHARED.into_iter().any(is_wanted)) {
+        return Ok(line);
+    }
+    let given = matches.try_get_one::<PathBuf>("config").ok().flatten().cloned();
+    let files = ConfigArgs { config: given.or_else(|| std::env::var_os(VARIABLE).map(PathBuf::from)) };
+    let mut settings = match files.read(root, if is_role { std::slice::from_ref(&name) } else { &ROLES }) {
+        // These two report the error among their results.
+        Err(_) if matches!(name, "check" | "doctor") => return Ok(line),
+        // A user who cannot read the file cannot read the node's data either, and uses a kubeconfig.
+        Err(ConfigError::Read { problem, .. })
+            if !is_role && problem.kind() == ErrorKind::PermissionDenied =>
+        {
+            return Ok(line);
+        }
+        read => read?,
+    };
+    let packaged = line.iter().position(|word| word == PACKAGED_POLICIES).filter(|_| is_role);
+    if let Some((at, policies)) = packaged.and_then(|at| Some((at, settings.remove("policies")?))) {
+        line.splice(at..=at, policies.into_iter().map(OsString::from));
+    }
+    settings.retain(|key, _| (is_role || SHARED.contains(&&**key)) && is_wanted(key));
+    let end = line.iter().position(|word| word == "--").unwrap_or(line.len());
+    line.splice(end..end, settings.into_values().flatten().map(OsString::from));
+    Ok(line)
+}
