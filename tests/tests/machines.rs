@@ -1,7 +1,9 @@
 //! Clusters of several machines: network namespaces on one link, with real containers on each.
 
+mod configuration;
 mod joining;
 mod losses;
+mod manifests;
 mod policies;
 mod store;
 

@@ -297,6 +297,10 @@ pub(crate) struct ServerArgs {
     /// [default: the built-in policies]
     #[arg(long, value_name = "DIR")]
     pub(crate) policies: Option<PathBuf>,
+    /// Directory of manifests that are applied to the cluster, updated when they change, and pruned when they are
+    /// removed [default: DATA_DIR/cluster-manifests]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) cluster_manifests: Option<PathBuf>,
     /// Cache directory for compiled plugins, readable only by root [default: DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,

@@ -22,6 +22,7 @@ const LAYERS: &[&[&str]] = &[
         "host/api/server",
         "host/control/controller-manager",
         "host/control/history",
+        "host/control/manifests",
         "host/control/scheduler",
         "host/node/agent",
         "host/node/dns",

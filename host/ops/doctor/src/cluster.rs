@@ -204,6 +204,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let leases = values(Gvr::new("coordination.k8s.io", "v1", "leases"), system, report).await;
     objects::leaders(&leases, Timestamp::now(), report);
     objects::backups(&map("kube-system", "orlop-backup").await, report);
+    objects::manifests(&map("kube-system", "orlop-manifests").await, report);
 
     let selected = |fields: &str| ListOptions { field_selector: fields.to_owned(), ..all() };
     let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;

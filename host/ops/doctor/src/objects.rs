@@ -130,6 +130,17 @@ pub(crate) fn leaders(all: &[Value], now: Timestamp, report: &mut Report) {
     }
 }
 
+/// Reports the errors that masters have published about their `--cluster-manifests`.
+pub(crate) fn manifests(map: &Value, report: &mut Report) {
+    for (key, errors) in map["data"].as_object().into_iter().flatten() {
+        let Some(master) = key.strip_prefix("errors.") else { continue };
+        for error in errors.as_str().unwrap_or_default().lines() {
+            let remedy = "correct or remove the file; until then, that master prunes no objects";
+            report.error("manifest-failing", &format!("the cluster manifests of {master}"), error, remedy);
+        }
+    }
+}
+
 pub(crate) fn backups(map: &Value, report: &mut Report) {
     let error = text(map, "/data/error");
     if !error.is_empty() {

@@ -78,10 +78,12 @@ async fn wait_for_address(args: &ServerArgs, layout: &Layout) -> Result<()> {
 
 impl Settings {
     async fn new(mut args: ServerArgs) -> Result<Self> {
-        if let Some(policies) = &args.policies
-            && !policies.is_dir()
+        for (flag, directory) in
+            [("--policies", &args.policies), ("--cluster-manifests", &args.cluster_manifests)]
         {
-            bail!("--policies {}: no such directory", policies.display());
+            if let Some(missing) = directory.as_ref().filter(|directory| !directory.is_dir()) {
+                bail!("{flag} {}: no such directory", missing.display());
+            }
         }
         let layout = Layout::new(&args.node.directories.data_dir)?;
         if let Some((server, token)) = Rejoin::pending(&layout)? {
@@ -339,6 +341,12 @@ async fn start(
     )?;
     tracing::info!(%url, "serving the API");
     plugins.run();
+    let manifests = orlop_manifests::run(
+        api.loopback(UserInfo::master("system:cluster-manifests")),
+        settings.node.name.clone(),
+        settings.args.cluster_manifests.clone().unwrap_or_else(|| layout.data().join("cluster-manifests")),
+    );
+    tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(manifests));
     let leads = Box::new(move || backend.leads());
     let ingress = orlop_ingress::Ingress::new(
         api.loopback(UserInfo::master("system:ingress")),
