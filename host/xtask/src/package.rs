@@ -1,4 +1,4 @@
-//! `package`: assembles one file tree, and packs it as a Debian package and as a tarball. Its static files are in
+//! `package`: assembles one file tree, and packs it as a Debian package, an RPM and a tarball. Its static files are in
 //! `packaging/`.
 
 use crate::artifacts::{self, Profile};
@@ -44,6 +44,10 @@ pub(crate) fn make(args: Args) -> Result<()> {
     tar.args(["--owner=0", "--group=0", "--sort=name", "-I", &format!("gzip -{level}"), "-cf"]);
     run(tar.arg(&tarball).arg(&name).current_dir(&work))?;
     println!("{}", tarball.display());
+    match which("rpmbuild") {
+        Some(_) => println!("{}", rpm(&tree, &work.join("rpm"), &out, level)?.display()),
+        None => eprintln!("skipping the RPM, because rpmbuild is not installed"),
+    }
     match which("dpkg-deb") {
         Some(_) => println!("{}", debian(&tree, &work.join("deb"), &out, level)?.display()),
         None => eprintln!("skipping the Debian package, because dpkg-deb is not installed"),
@@ -98,6 +102,27 @@ fn gather(binary: &Path, tree: &Path) -> Result<()> {
     run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
 }
 
+fn rpm(tree: &Path, work: &Path, out: &Path, level: u8) -> Result<PathBuf> {
+    let (spec, libc) = (work.join("orlop.spec"), required_libc(&tree.join("bin/orlop"))?);
+    write(&spec, &template("orlop.spec")?.replace("@VERSION@", VERSION).replace("@LIBC@", &libc))?;
+    let name = format!("orlop-{VERSION}-1.{}.rpm", std::env::consts::ARCH);
+    let mut rpmbuild = Command::new("rpmbuild");
+    for definition in [
+        format!("tree {}", tree.display()),
+        format!("_topdir {}", work.display()),
+        format!("_dbpath {}", work.join("database").display()),
+        format!("_rpmdir {}", out.display()),
+        format!("_rpmfilename {name}"),
+        format!("_binary_payload w{level}.gzdio"),
+        "_buildhost localhost".to_owned(),
+    ] {
+        rpmbuild.arg("--define").arg(definition);
+    }
+    output(rpmbuild.args(["--quiet", "-bb"]).arg(spec))?;
+    Ok(out.join(name))
+}
+
+/// Moves `tree` into the package.
 fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
     copy(&root().join("packaging/debian"), &deb.join("DEBIAN"))?;
     copy(&tree.join("share/orlop/orlop.env"), &deb.join("etc/orlop/orlop.env"))?;
