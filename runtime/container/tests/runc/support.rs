@@ -313,12 +313,21 @@ impl Drop for Fixture {
 
 /// Removes everything that a driver created, and checks that nothing is left.
 pub(crate) fn cleanup(directory: &Path) {
-    let result = cleanup_all(&directory.join("root"), &directory.join("run"));
+    let clean = || cleanup_all(&directory.join("root"), &directory.join("run"));
+    // The driver's cancelled tasks are not awaited, so one may still write a record into a directory that is being removed.
+    let result = clean().or_else(|error| match &error {
+        orlop_container::RuntimeError::Io { source, .. }
+            if source.kind() == std::io::ErrorKind::DirectoryNotEmpty =>
+        {
+            clean()
+        }
+        _ => Err(error),
+    });
     if std::thread::panicking() {
         return;
     }
     result.unwrap();
-    cleanup_all(&directory.join("root"), &directory.join("run")).expect("cleaning up twice is fine");
+    clean().expect("cleaning up twice is fine");
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     assert!(!mounts.contains(directory.to_str().unwrap()), "a mount is left");
     let name = directory.file_name().unwrap().to_str().unwrap();
