@@ -66,13 +66,20 @@ fn main() -> Result<()> {
     ensure!((100..=8_000).contains(&nodes), "ORLOP_NODES must be between 100 and 8000");
     let minutes =
         std::env::var("ORLOP_MINUTES").map_or(Ok(1), |text| text.parse()).context("ORLOP_MINUTES")?;
+    let density = std::env::var("ORLOP_PODS_PER_NODE")
+        .map_or(Ok(PODS_PER_NODE), |text| text.parse())
+        .context("ORLOP_PODS_PER_NODE")?;
+    ensure!(
+        density <= PODS_PER_NODE && nodes * density >= 3_000,
+        "ORLOP_PODS_PER_NODE must be at most {PODS_PER_NODE}, and give 3000 pods or more"
+    );
     let files = nix::sys::resource::Resource::RLIMIT_NOFILE;
     let (_, most) = nix::sys::resource::getrlimit(files)?;
     ensure!(most > u64::from(nodes) + 1_000, "a process may open only {most} files: raise `ulimit -Hn`");
     nix::sys::resource::setrlimit(files, most, most)?;
     println!("machine noise: {}", orlop_testkit::noise::noise());
     let mut bench = Bench::start()?;
-    let ran = bench.run(nodes, minutes).with_context(|| bench.cluster.log_tail());
+    let ran = bench.run(nodes, density, minutes).with_context(|| bench.cluster.log_tail());
     let (failures, last) = locked(&TALLY.failures).clone();
     println!("failed requests that were retried: {failures} {last}");
     println!("relists that agents would have needed: {}", TALLY.expired.load(Relaxed));
@@ -113,8 +120,8 @@ impl Bench {
         Ok(Self { cluster, runtime, administrator, wire, nodes: Vec::new(), deployments: 0, idle: 0.0 })
     }
 
-    fn run(&mut self, nodes: u32, minutes: u32) -> Result<()> {
-        let pods = nodes * PODS_PER_NODE / REPLICAS * REPLICAS;
+    fn run(&mut self, nodes: u32, pods_per_node: u32, minutes: u32) -> Result<()> {
+        let pods = nodes * pods_per_node / REPLICAS * REPLICAS;
         self.join(nodes, pods)?;
         self.fill(pods)?;
         self.churn()?;
