@@ -92,20 +92,26 @@ async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
     cluster.stop().await;
 }
 
-#[tokio::test]
-async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
+/// Returns an API in which the node `joins` has asked for a serving certificate.
+fn with_serving_request() -> MemoryApi {
     let api = MemoryApi::new();
     let info = json!({"metadata": {"namespace": "kube-public", "name": "cluster-info"}, "data": {"network": "vxlan"}});
     api.put(&Gvr::new("", "v1", "configmaps"), info).unwrap();
-    let status = |address: &str| json!({"addresses": [{"type": "InternalIP", "address": address}]});
-    for name in ["joins", "other"] {
-        api.put(&NODES, json!({"metadata": {"name": name}, "status": status("192.0.2.7")})).unwrap();
-    }
     let spec = json!({
         "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
         "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
     });
     api.put(&REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
+    api
+}
+
+#[tokio::test]
+async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
+    let api = with_serving_request();
+    let status = |address: &str| json!({"addresses": [{"type": "InternalIP", "address": address}]});
+    for name in ["joins", "other"] {
+        api.put(&NODES, json!({"metadata": {"name": name}, "status": status("192.0.2.7")})).unwrap();
+    }
     let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
     let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
     let is_approved =
@@ -123,18 +129,11 @@ async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
 #[tokio::test]
 async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
     for aliases in ["api.example.com,joins", "192.0.2.7"] {
-        let api = MemoryApi::new();
-        let info = json!({"metadata": {"namespace": "kube-public", "name": "cluster-info"}, "data": {"network": "vxlan"}});
-        api.put(&Gvr::new("", "v1", "configmaps"), info).unwrap();
+        let api = with_serving_request();
         let master = json!({"namespace": "kube-system", "name": "apiserver-1", "annotations": {"orlop.dev/aliases": aliases}});
         api.put(&Gvr::new("coordination.k8s.io", "v1", "leases"), json!({"metadata": master})).unwrap();
         let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.7"}]});
         api.put(&NODES, json!({"metadata": {"name": "joins"}, "status": status})).unwrap();
-        let spec = json!({
-            "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
-            "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
-        });
-        api.put(&REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
         let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
         let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
         cluster
