@@ -25,14 +25,17 @@ pub struct InterPodAffinity {
     /// The groups that each entry affects.
     affected_groups: Vec<Vec<usize>>,
     groups: Vec<Option<Group>>,
-    by_wish: HashMap<String, usize>,
-    /// The group of each class.
-    classes: HashMap<u32, usize>,
+    by_signature: HashMap<String, usize>,
+    /// The label keys that the terms of entries select. Pods that differ only in other labels share a group, which matters
+    /// because creating a group visits every entry.
+    selected_keys: BTreeSet<String>,
+    /// The group and the pod of each class.
+    classes: BTreeMap<u32, (usize, Pod)>,
 }
 
 impl InterPodAffinity {
     fn group_of(&self, class: u32) -> Option<&Group> {
-        self.groups.get(*self.classes.get(&class)?)?.as_ref()
+        self.groups.get(self.classes.get(&class)?.0)?.as_ref()
     }
 
     /// Decodes new entries and matches them against all groups.
@@ -45,6 +48,7 @@ impl InterPodAffinity {
             for json in &additions.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
                 let entry = Pod::read_placed(&serde_json::from_str(json).unwrap_or(Value::Null));
+                self.split_groups_for(&entry);
                 let mut matters = Vec::new();
                 for (at, group) in self.groups.iter_mut().enumerate() {
                     let Some(group) = group else { continue };
@@ -57,6 +61,47 @@ impl InterPodAffinity {
                 self.affected_groups.push(matters);
             }
         }
+    }
+
+    /// Separates the classes that the terms of a new entry can tell apart. No earlier entry could, so each starts with a
+    /// copy of its group.
+    fn split_groups_for(&mut self, entry: &Pod) {
+        let known = self.selected_keys.len();
+        self.selected_keys.extend(entry.terms.label_keys().map(str::to_owned));
+        if self.selected_keys.len() == known {
+            return;
+        }
+        for (class, (from, pod)) in self.classes.clone() {
+            self.assign(class, pod, |this, pod| match this.groups.get(from) {
+                Some(Some(group)) => group.copy_for(pod),
+                _ => this.new_group(pod),
+            });
+        }
+    }
+
+    /// Moves a class to the group for its pod, which `create` provides if there is none. Returns that group's index.
+    fn assign(&mut self, class: u32, pod: Pod, create: impl FnOnce(&mut Self, Pod) -> Group) -> usize {
+        let reduced = pod.reduced_to(&self.selected_keys);
+        let signature = format!("{reduced:?}");
+        let at = self.by_signature.get(&signature).copied().unwrap_or_else(|| {
+            let group = create(self, reduced);
+            let at = self.groups.iter().position(Option::is_none).unwrap_or(self.groups.len());
+            for entry in group.interests() {
+                self.affected_groups.get_mut(entry as usize).into_iter().for_each(|groups| groups.push(at));
+            }
+            match self.groups.get_mut(at) {
+                Some(cell) => *cell = Some(group),
+                None => self.groups.push(Some(group)),
+            }
+            self.by_signature.insert(signature, at);
+            at
+        });
+        if self.classes.get(&class).is_none_or(|(from, _)| *from != at) {
+            self.release(class);
+            self.groups.get_mut(at).into_iter().flatten().for_each(|group| group.classes.push(class));
+        }
+        self.classes.insert(class, (at, pod));
+        at
     }
 
     /// Updates the groups for pods that were added to or removed from a node.
@@ -119,7 +164,7 @@ impl InterPodAffinity {
     }
 
     /// Creates a group for pods like this one, initialized from the placed pods.
-    fn new_group(&mut self, pod: Pod, at: usize) -> Group {
+    fn new_group(&mut self, pod: Pod) -> Group {
         let mut group = Group::new(pod, &self.mirror, &mut self.topology);
         let has_terms = !group.pod.terms.is_empty();
         let all = (0..).take(if has_terms { self.entries.len() } else { 0 });
@@ -129,7 +174,6 @@ impl InterPodAffinity {
             if !group.match_entry(number, entry, &self.args, &self.mirror, &mut self.topology) {
                 continue;
             }
-            self.affected_groups.get_mut(number as usize).into_iter().for_each(|groups| groups.push(at));
             for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
                 group.place(&self.topology, *slot, number, *pods);
             }
@@ -150,8 +194,9 @@ impl BatchPlugin for InterPodAffinity {
             placed: BTreeMap::new(),
             affected_groups: Vec::new(),
             groups: Vec::new(),
-            by_wish: HashMap::new(),
-            classes: HashMap::new(),
+            by_signature: HashMap::new(),
+            selected_keys: BTreeSet::new(),
+            classes: BTreeMap::new(),
         })
     }
 
@@ -161,6 +206,7 @@ impl BatchPlugin for InterPodAffinity {
         if full {
             self.topology.clear();
             self.entries.clear();
+            self.selected_keys.clear();
             self.entries_with_terms.clear();
             self.placed.clear();
             self.affected_groups.clear();
@@ -192,32 +238,14 @@ impl BatchPlugin for InterPodAffinity {
 
     fn prepare(&mut self, class: u32, pod: &Value) -> Result<Prepared, String> {
         self.release(class);
-        let pod = Pod::read(pod)?;
-        let wish = format!("{pod:?}");
-        let at = match self.by_wish.get(&wish) {
-            Some(at) => *at,
-            None => {
-                let at = self.groups.iter().position(Option::is_none).unwrap_or(self.groups.len());
-                let group = self.new_group(pod, at);
-                if at == self.groups.len() {
-                    self.groups.push(None);
-                }
-                if let Some(cell) = self.groups.get_mut(at) {
-                    *cell = Some(group);
-                }
-                self.by_wish.insert(wish, at);
-                at
-            }
-        };
-        self.classes.insert(class, at);
+        let at = self.assign(class, Pod::read(pod)?, Self::new_group);
         let Some(Some(group)) = self.groups.get_mut(at) else { return Ok(Prepared::default()) };
-        group.classes.push(class);
         group.last_prepared = group.prepared();
         Ok(group.last_prepared.clone())
     }
 
     fn release(&mut self, class: u32) {
-        let Some(at) = self.classes.remove(&class) else { return };
+        let Some((at, _)) = self.classes.remove(&class) else { return };
         let Some(cell) = self.groups.get_mut(at) else { return };
         let Some(group) = cell else { return };
         group.classes.retain(|c| *c != class);
@@ -227,7 +255,7 @@ impl BatchPlugin for InterPodAffinity {
                 groups.into_iter().for_each(|groups| groups.retain(|group| *group != at));
             }
             *cell = None;
-            self.by_wish.retain(|_, group| *group != at);
+            self.by_signature.retain(|_, group| *group != at);
         }
     }
 
@@ -241,7 +269,7 @@ impl BatchPlugin for InterPodAffinity {
     }
 
     fn normalize(&mut self, class: u32, feasible: &[u64], _raw: &[i64]) -> Vec<u8> {
-        let Some(at) = self.classes.get(&class) else { return Vec::new() };
+        let Some((at, _)) = self.classes.get(&class) else { return Vec::new() };
         let Some(Some(group)) = self.groups.get_mut(*at) else { return Vec::new() };
         group.scores(self.mirror.slots(), &self.topology, feasible)
     }
@@ -260,7 +288,7 @@ impl BatchPlugin for InterPodAffinity {
 
     fn overlay(&mut self, class: u32, mut delta: Delta) -> Vec<u64> {
         self.add_entries(delta.take_dictionary(dictionary::PODS));
-        let Some(at) = self.classes.get(&class) else { return Vec::new() };
+        let Some((at, _)) = self.classes.get(&class) else { return Vec::new() };
         let Some(Some(group)) = self.groups.get_mut(*at) else { return Vec::new() };
         let pods = delta.list_columns.iter().find(|(number, _)| *number == column::PODS);
         let cell = |position: usize| {

@@ -16,7 +16,7 @@ pub(crate) enum Purpose {
 }
 
 /// A sum for each domain of one topology key.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Channel {
     pub(crate) purpose: Purpose,
     pub(crate) key: usize,

@@ -7,8 +7,8 @@ use crate::terms::{Pod, Term};
 use orlop_sdk::scheduler::{Mirror, NO_DOMAIN, Prepared, Reason, Topology, each_bit, narrow};
 use std::collections::HashMap;
 
-/// Pods with the same terms, labels and namespace.
-#[derive(Debug)]
+/// Pods with the same terms and namespace, and the same values of the labels that any term selects.
+#[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) pod: Pod,
     pub(crate) classes: Vec<u32>,
@@ -42,6 +42,11 @@ impl Group {
             group.pod.terms.affinity.iter().map(|term| topology.track(mirror, &term.topology_key)).collect();
         keys.into_iter().for_each(|key| _ = group.channel(Purpose::Affinity, key));
         group
+    }
+
+    /// Returns a group without classes for a pod that all placed pods affect like this group's.
+    pub(crate) fn copy_for(&self, pod: Pod) -> Self {
+        Self { pod, classes: Vec::new(), ..self.clone() }
     }
 
     fn channel(&mut self, purpose: Purpose, key: usize) -> usize {

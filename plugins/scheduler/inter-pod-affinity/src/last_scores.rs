@@ -41,7 +41,7 @@ impl Span {
 }
 
 /// A group's previous scores and their inputs.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LastScores {
     key: usize,
     /// The `moves` counter of the topology key.

@@ -4,6 +4,7 @@
 
 use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// The pod fields that terms match.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +130,15 @@ impl Pod {
         Ok(Self { subject, terms })
     }
 
+    /// Returns the pod with only the labels that are among `keys`, or that its own terms select.
+    pub(crate) fn reduced_to(&self, keys: &BTreeSet<String>) -> Self {
+        let (mut pod, own) = (self.clone(), self.terms.label_keys().collect::<BTreeSet<_>>());
+        if let Some(labels) = pod.subject.labels.as_object_mut() {
+            labels.retain(|key, _| keys.contains(key) || own.contains(key.as_str()));
+        }
+        pod
+    }
+
     /// Reads a placed pod, skipping invalid terms.
     pub(crate) fn read_placed(pod: &Value) -> Self {
         let subject = Self::subject(pod);
@@ -146,6 +156,16 @@ impl Pod {
 }
 
 impl Terms {
+    /// Iterates over the keys of the pod labels that the terms select.
+    pub(crate) fn label_keys(&self) -> impl Iterator<Item = &str> {
+        let all = self
+            .affinity
+            .iter()
+            .chain(&self.anti_affinity)
+            .chain(self.preferred.iter().map(|(_, term)| term));
+        all.flat_map(|term| term.selector.requirements()).map(|requirement| &*requirement.key)
+    }
+
     /// Whether there are none.
     pub(crate) const fn is_empty(&self) -> bool {
         self.affinity.is_empty() && self.anti_affinity.is_empty() && self.preferred.is_empty()

@@ -275,3 +275,22 @@ fn equivalent_classes_share_a_group_that_is_freed_on_release() {
     assert!(bench.plugin.prepare(3, &bad).is_err());
     assert!(InterPodAffinity::new(br#"{"hardPodAffinityWeight": 101}"#).is_err());
 }
+
+#[test]
+fn classes_share_a_group_until_a_term_selects_the_label_that_differs() {
+    let job = |name: &str| {
+        let mut pod = pod("web", &required("podAffinity", &[term("zone", "db")]));
+        pod["metadata"]["labels"]["job"] = json!(name);
+        pod
+    };
+    let mut cluster = with(&[(0, plain("db"))]);
+    let mut bench = check(&mut cluster, &job("one"), [true, true, false, false]);
+    bench.plugin.prepare(2, &job("two")).unwrap();
+    assert_eq!(bench.plugin.groups.iter().flatten().count(), 1);
+    let not_two = json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {"job": "two"}}});
+    cluster.place(1, pod("other", &required("podAntiAffinity", &[not_two])));
+    assert_eq!(bench.sync(&mut cluster).stale, Stale::Classes(vec![2]));
+    cluster.place(2, plain("db"));
+    bench.sync(&mut cluster);
+    assert_eq!([1, 2].map(|class| bench.plugin.filter(class, &[])[0]), [0b111, 0b100]);
+}
