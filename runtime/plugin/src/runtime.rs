@@ -156,11 +156,27 @@ fn config(metered: bool) -> Config {
         .native_unwind_info(false)
         .max_wasm_stack(512 << 10)
         .parallel_compilation(true);
+    if has_small_address_space() {
+        // Compiled code then checks bounds itself, and a memory that outgrows this is moved.
+        config
+            .memory_reservation(256 << 20)
+            .memory_reservation_for_growth(256 << 20)
+            .memory_guard_size(64 << 10);
+    }
     if metered {
         // Fuel usage is unaffected, and compile time dominates golden tests.
         config.cranelift_opt_level(OptLevel::None);
     }
     config
+}
+
+/// Each instance normally reserves 4 GiB of addresses. The kernels of many arm64 boards give a process 512 GiB, which
+/// would limit a master to about 120 instances.
+fn has_small_address_space() -> bool {
+    use nix::sys::resource::{Resource, getrlimit};
+    let limit = getrlimit(Resource::RLIMIT_AS).map_or(u64::MAX, |(soft, _)| soft);
+    // Stacks are near the top of the address space.
+    limit.min((&raw const limit).addr() as u64) < 1 << 43
 }
 
 /// Returns a key for the engine's settings and for the way this crate builds components.

@@ -1,4 +1,4 @@
-//! Ten thousand reloads leak nothing.
+//! Instances leak nothing, and fit into a small address space.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::admission::{AdmissionWorld, Request};
@@ -95,4 +95,24 @@ fn ten_thousand_reloads_leak_nothing() {
     );
     assert!(mappings <= early.1 + 8, "{} mappings after 2,000, {mappings} after 10,000", early.1);
     println!("{} KiB, then {} KiB; {} mappings, then {mappings}", early.0 >> 10, bytes >> 10, early.1);
+}
+
+/// A Raspberry Pi 4 has 39 address bits. The limit applies to the whole process, so the test runs itself in another.
+#[test]
+fn a_thousand_instances_fit_into_39_address_bits() {
+    if std::env::var_os("IS_LIMITED").is_none() {
+        let mut limited = std::process::Command::new("prlimit");
+        limited
+            .arg(format!("--as={}", 1u64 << 39))
+            .arg(std::env::current_exe().unwrap())
+            .arg("39_address_bits");
+        let out = limited.env("IS_LIMITED", "1").output().unwrap();
+        return assert!(String::from_utf8_lossy(&out.stdout).contains("ok. 1 passed"), "{out:?}");
+    }
+    let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
+    let compiled = runtime.compile(&admission::plugin("Many", admission::ALLOW)).unwrap();
+    let plugin =
+        runtime.link::<AdmissionWorld>(&compiled, PluginOptions::from_manifest(compiled.manifest())).unwrap();
+    let instances: Vec<_> = (0..1000).map_while(|_| plugin.self_test().ok()).collect();
+    assert_eq!(instances.len(), 1000);
 }
