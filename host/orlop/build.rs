@@ -22,7 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let is_alone = env::var("PROFILE")? == "release" && env::var_os("ORLOP_XTASK").is_none();
     let artifacts = if is_alone { build(&manifest.join("../.."))? } else { target }.join("orlop");
     let plugins_dir = artifacts.join("embedded");
-    let shim = artifacts.join("orlop-shim");
+    let cross_target = env::var("TARGET").ok().filter(|target| env::var("HOST").as_ref() != Ok(target));
+    let shim = artifacts.join(cross_target.unwrap_or_default()).join("orlop-shim");
     if !is_alone {
         println!("cargo::rerun-if-changed={}", plugins_dir.display());
         println!("cargo::rerun-if-changed={}", shim.display());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// Returns the name and gzipped core module of each built-in plugin.
+/// Returns the name and compressed core module of each built-in plugin.
 ///
 /// # Errors
 /// If the binary was built without them.

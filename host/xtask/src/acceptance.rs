@@ -38,6 +38,9 @@ pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
     let mut failed = Vec::new();
     for part in parts {
         step(&format!("acceptance: {part}"));
+        if part == "arm64" {
+            shell::run(shell::cargo().args(["xtask", "package", "--arch=arm64"]))?;
+        }
         let threads = if PARALLEL.contains(&part.as_str()) { suite::processors() } else { 1 };
         let mut runner = suite::runner("acceptance", threads);
         if part == SIMULATION {

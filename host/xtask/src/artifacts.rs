@@ -1,17 +1,17 @@
 //! The artifacts under `target/orlop/` that the `orlop` binary embeds and the tests use.
 //!
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
-//! - `embedded/<name>.gz`: the same, compressed for the binary
-//! - `orlop-shim`: the per-pod shim
+//! - `embedded/<name>.zst`: the same, compressed for the binary
+//! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
+use crate::architecture::Architecture;
 use crate::progress;
 use crate::shell::{cargo, root, run, step, target, which};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
 
 /// The directory of all artifacts.
@@ -65,16 +65,25 @@ pub(crate) fn embedded() -> Result<()> {
 /// Builds the artifacts that the binary embeds.
 pub(crate) fn embedded_files() -> Result<()> {
     guests()?;
-    shim()
+    shim(Architecture::HOST)
 }
 
 /// Builds the release binary and the artifacts that it embeds.
 pub(crate) fn release() -> Result<()> {
+    release_for(Architecture::HOST).map(drop)
+}
+
+/// Like [`release`], for any architecture. Returns the path of the binary.
+pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
     step("building orlop (release)");
-    let packages = release_packages()?;
+    let packages = [release_packages()?, architecture.cargo_args()].concat();
     embedded_beside(|| progress::build("orlop", &packages, &["--release", "--lib"]))?;
+    if architecture != Architecture::HOST {
+        shim(architecture)?;
+    }
     step("linking orlop");
-    progress::build("orlop", &packages, &["--release", "--bin", "orlop"])
+    progress::build("orlop", &packages, &["--release", "--bin", "orlop"])?;
+    Ok(target().join(architecture.cross_target().unwrap_or_default()).join("release/orlop"))
 }
 
 /// The cargo arguments that select the binary and its libraries. Builds of the same packages resolve the same features.
@@ -98,11 +107,13 @@ fn guests() -> Result<()> {
     fs::create_dir_all(&compressed)?;
     let mut current = BTreeSet::new();
     for (name, from) in crate::modules::build()? {
-        let gzip = Command::new("gzip").arg("-nc").arg(&from).output().context("cannot run gzip")?;
-        ensure!(gzip.status.success(), "cannot compress {}", from.display());
-        let files = [plain.join(format!("{name}.wasm")), compressed.join(format!("{name}.gz"))];
+        let files = [plain.join(format!("{name}.wasm")), compressed.join(format!("{name}.zst"))];
         copy_if_changed(&from, &files[0])?;
-        write_if_changed(&files[1], &gzip.stdout)?;
+        let module = fs::read(&from)?;
+        // Checking takes a hundredth of the time of compressing.
+        if !fs::File::open(&files[1]).and_then(zstd::decode_all).is_ok_and(|old| old == module) {
+            write_if_changed(&files[1], &zstd::bulk::compress(&module, 17)?)?;
+        }
         current.extend(files);
     }
     // A plugin that was deleted from the tree must not stay in the binary.
@@ -116,11 +127,18 @@ fn guests() -> Result<()> {
 }
 
 /// Builds the per-pod shim.
-fn shim() -> Result<()> {
+fn shim(architecture: Architecture) -> Result<()> {
     step("building the shim");
-    run(cargo().args(["build", "--quiet", "--profile", "shim", "-p", "orlop-shim"]))?;
-    fs::create_dir_all(directory())?;
-    copy_if_changed(&target().join("shim/orlop-shim"), &directory().join("orlop-shim"))
+    run(cargo()
+        .args(["build", "--quiet", "--profile", "shim", "-p", "orlop-shim"])
+        .args(architecture.cargo_args()))?;
+    let below = architecture.cross_target().unwrap_or_default();
+    fs::create_dir_all(directory().join(&below))?;
+    copy_if_changed(&target().join(below).join("shim/orlop-shim"), &shim_file(architecture))
+}
+
+pub(crate) fn shim_file(architecture: Architecture) -> PathBuf {
+    directory().join(architecture.cross_target().unwrap_or_default()).join("orlop-shim")
 }
 
 /// Builds the binary for tests; needs [`embedded_files`].

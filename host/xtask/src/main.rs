@@ -5,6 +5,7 @@
 
 mod acceptance;
 mod api_support;
+mod architecture;
 mod artifacts;
 mod bindings;
 mod cluster;
@@ -72,7 +73,7 @@ enum Command {
         #[arg(long)]
         no_image: bool,
     },
-    /// Build a Debian package and a tarball
+    /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
     /// Regenerate the SDK's bindings after a change in wit/
     Bindings,

@@ -1,7 +1,8 @@
 //! `package`: assembles one file tree, and packs it as a Debian package, an RPM and a tarball. Its static files are in
 //! `packaging/`.
 
-use crate::artifacts::{self, Profile};
+use crate::architecture::Architecture;
+use crate::artifacts;
 use crate::prerequisites;
 use crate::shell::{cargo, output, root, run, step, target, which};
 use anyhow::{Context, Result};
@@ -13,6 +14,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    /// CPU architecture of the packages
+    #[arg(long, value_enum, default_value_t = Architecture::HOST)]
+    arch: Architecture,
     /// Package this binary instead of building one, with faster compression
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -23,20 +27,25 @@ pub(crate) struct Args {
 
 pub(crate) fn make(args: Args) -> Result<()> {
     let level = if args.binary.is_some() { 1 } else { 9 };
-    if args.binary.is_none() {
-        prerequisites::packages_to_run()?;
-        prerequisites::wasm_target()?;
-        artifacts::release()?;
-    }
+    let arch = args.arch;
+    arch.install_tools()?;
+    let binary = match args.binary {
+        Some(binary) => binary,
+        None => {
+            prerequisites::packages_to_run()?;
+            prerequisites::wasm_target()?;
+            artifacts::release_for(arch)?
+        }
+    };
     let out = std::path::absolute(args.out.unwrap_or_else(|| target().join("package")))?;
-    let name = format!("orlop-{VERSION}-linux-{}", std::env::consts::ARCH);
+    let name = format!("orlop-{VERSION}-linux-{}", arch.machine());
     let work = out.join(format!("{name}.work"));
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
     let tree = work.join(&name);
     step("gathering the files");
-    gather(&args.binary.unwrap_or_else(|| artifacts::binary(Profile::Release)), &tree)?;
+    gather(arch, &binary, &tree)?;
 
     step("packing");
     let tarball = out.join(format!("{name}.tar.gz"));
@@ -45,31 +54,31 @@ pub(crate) fn make(args: Args) -> Result<()> {
     run(tar.arg(&tarball).arg(&name).current_dir(&work))?;
     println!("{}", tarball.display());
     match which("rpmbuild") {
-        Some(_) => println!("{}", rpm(&tree, &work.join("rpm"), &out, level)?.display()),
+        Some(_) => println!("{}", rpm(arch, &tree, &work.join("rpm"), &out, level)?.display()),
         None => eprintln!("skipping the RPM, because rpmbuild is not installed"),
     }
     match which("dpkg-deb") {
-        Some(_) => println!("{}", debian(&tree, &work.join("deb"), &out, level)?.display()),
+        Some(_) => println!("{}", debian(arch, &tree, &work.join("deb"), &out, level)?.display()),
         None => eprintln!("skipping the Debian package, because dpkg-deb is not installed"),
     }
     Ok(fs::remove_dir_all(work)?)
 }
 
 /// Fills `tree` with the files for `/usr` or `/usr/local`.
-fn gather(binary: &Path, tree: &Path) -> Result<()> {
+fn gather(arch: Architecture, binary: &Path, tree: &Path) -> Result<()> {
     let program = tree.join("bin/orlop");
     copy(binary, &program)?;
-    run(Command::new("strip").arg(&program))?;
+    run(Command::new(arch.tool("strip")).arg(&program))?;
     for (shell, file) in [
         ("bash", "bash-completion/completions/orlop"),
         ("zsh", "zsh/vendor-completions/_orlop"),
         ("fish", "fish/vendor_completions.d/orlop.fish"),
     ] {
-        write(&tree.join("share").join(file), &output(Command::new(&program).args(["completion", shell]))?)?;
+        write(&tree.join("share").join(file), &output(arch.command(&program).args(["completion", shell]))?)?;
     }
     let pages = tree.join("share/man/man1");
     fs::create_dir_all(&pages)?;
-    run(Command::new(&program).arg("man").arg(&pages))?;
+    run(arch.command(&program).arg("man").arg(&pages))?;
     run(Command::new("gzip").arg("-rn9").arg(&pages))?;
     for role in ["server", "agent"] {
         let other = if role == "server" { "agent" } else { "server" };
@@ -102,10 +111,10 @@ fn gather(binary: &Path, tree: &Path) -> Result<()> {
     run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
 }
 
-fn rpm(tree: &Path, work: &Path, out: &Path, level: u8) -> Result<PathBuf> {
-    let (spec, libc) = (work.join("orlop.spec"), required_libc(&tree.join("bin/orlop"))?);
+fn rpm(arch: Architecture, tree: &Path, work: &Path, out: &Path, level: u8) -> Result<PathBuf> {
+    let (spec, libc) = (work.join("orlop.spec"), required_libc(arch, &tree.join("bin/orlop"))?);
     write(&spec, &template("orlop.spec")?.replace("@VERSION@", VERSION).replace("@LIBC@", &libc))?;
-    let name = format!("orlop-{VERSION}-1.{}.rpm", std::env::consts::ARCH);
+    let name = format!("orlop-{VERSION}-1.{}.rpm", arch.machine());
     let mut rpmbuild = Command::new("rpmbuild");
     for definition in [
         format!("tree {}", tree.display()),
@@ -118,27 +127,25 @@ fn rpm(tree: &Path, work: &Path, out: &Path, level: u8) -> Result<PathBuf> {
     ] {
         rpmbuild.arg("--define").arg(definition);
     }
-    output(rpmbuild.args(["--quiet", "-bb"]).arg(spec))?;
+    output(rpmbuild.args(["--quiet", "-bb", "--target", arch.machine()]).arg(spec))?;
     Ok(out.join(name))
 }
 
 /// Moves `tree` into the package.
-fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
+fn debian(arch: Architecture, tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
     copy(&root().join("packaging/debian"), &deb.join("DEBIAN"))?;
     copy(&tree.join("share/orlop/orlop.env"), &deb.join("etc/orlop/orlop.env"))?;
     fs::create_dir(deb.join("etc/orlop/policies"))?;
     fs::remove_file(tree.join("install.sh"))?;
     fs::rename(tree, deb.join("usr"))?;
-    let word = |command: &mut Command, at| {
-        anyhow::Ok(output(command)?.split_whitespace().nth(at).unwrap_or_default().to_owned())
-    };
-    let architecture = word(Command::new("dpkg").arg("--print-architecture"), 0)?;
-    let libc = required_libc(&deb.join("usr/bin/orlop"))?;
+    let size = output(Command::new("du").arg("-sk").arg(deb))?;
+    let architecture = arch.debian();
+    let libc = required_libc(arch, &deb.join("usr/bin/orlop"))?;
     let control = template("debian/control")?
         .replace("@VERSION@", VERSION)
-        .replace("@ARCHITECTURE@", &architecture)
+        .replace("@ARCHITECTURE@", architecture)
         .replace("@LIBC@", &libc)
-        .replace("@SIZE@", &word(Command::new("du").arg("-sk").arg(deb), 0)?);
+        .replace("@SIZE@", size.split_whitespace().next().unwrap_or_default());
     write(&deb.join("DEBIAN/control"), &control)?;
     // The scripts must contain their functions, because they also run after the package's files are removed.
     for script in ["prerm", "postrm"] {
@@ -160,10 +167,10 @@ fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
 }
 
 /// Returns the oldest glibc on which the binary and the shim that it embeds run, which can be older than this host's.
-fn required_libc(binary: &Path) -> Result<String> {
+fn required_libc(arch: Architecture, binary: &Path) -> Result<String> {
     let mut readelf = Command::new("readelf");
     readelf.args(["--version-info", "--wide"]).arg(binary);
-    let shim = artifacts::directory().join("orlop-shim");
+    let shim = artifacts::shim_file(arch);
     let versions = output(readelf.args(shim.is_file().then_some(shim)))?;
     newest_libc(&versions).with_context(|| format!("{} needs no version of glibc", binary.display()))
 }

@@ -6,9 +6,9 @@ use orlop_preflight::{WASM, has_wasm_target};
 use std::process::Command;
 
 /// A program and the Debian package that provides it.
-struct Need {
-    program: &'static str,
-    package: &'static str,
+struct Need<'a> {
+    program: &'a str,
+    package: &'a str,
 }
 
 /// Programs that the node and `up` need.
@@ -42,6 +42,9 @@ const TO_TEST: &[Need] = &[
     Need { program: "oathtool", package: "oathtool" },
     Need { program: "openssl", package: "openssl" },
     Need { program: "mkfs.ext4", package: "e2fsprogs" },
+    Need { program: "mkfs.btrfs", package: "btrfs-progs" },
+    Need { program: "wg", package: "wireguard-tools" },
+    Need { program: "wireguard-go", package: "wireguard-go" },
     Need { program: "pip3", package: "python3-pip" },
     Need { program: "node", package: "nodejs" },
     Need { program: "npm", package: "npm" },
@@ -78,6 +81,11 @@ pub(crate) fn packages_to_accept() -> Result<()> {
 /// Installs the packages that `bench` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_bench() -> Result<()> {
     install(&[TO_RUN, TO_TEST, TO_BENCH])
+}
+
+/// Installs the packages of those programs that are missing.
+pub(crate) fn programs(all: &[(String, String)]) -> Result<()> {
+    install(&[&all.iter().map(|(program, package)| Need { program, package }).collect::<Vec<_>>()])
 }
 
 fn install(lists: &[&[Need]]) -> Result<()> {

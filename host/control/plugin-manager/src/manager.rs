@@ -60,7 +60,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The plugins embedded in the binary, as object name and module. A module may be gzipped.
+/// The plugins embedded in the binary, as object name and module. A module may be compressed.
 pub type Builtins = &'static [(&'static str, &'static [u8])];
 
 /// Returns the embedded plugins that are not loaded on demand.

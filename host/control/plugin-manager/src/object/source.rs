@@ -141,9 +141,9 @@ pub enum ModuleError {
     /// The inline module is not base64.
     #[error("source.inline is not base64")]
     Base64(#[source] base64::DecodeError),
-    /// The gzip stream is corrupt or expands beyond [`MAX_MODULE`].
+    /// The compressed stream is corrupt or expands beyond [`MAX_MODULE`].
     #[error("cannot decompress the module")]
-    Gzip(#[source] std::io::Error),
+    Compression(#[source] std::io::Error),
     /// The thread that read the module panicked or was cancelled.
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
@@ -170,18 +170,21 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(e.into()))
 }
 
-/// Decodes base64, ignoring whitespace, and decompresses the result if it is gzip.
+/// Decodes base64, ignoring whitespace, and decompresses the result if necessary.
 pub fn unpack_text(text: &str) -> Result<Vec<u8>, ModuleError> {
     let text: String = text.split_ascii_whitespace().collect();
     unpack(STANDARD.decode(text).map_err(ModuleError::Base64)?)
 }
 
-/// Decompresses gzip, and returns other data unchanged.
+/// Decompresses gzip or zstd, and returns other data unchanged.
 pub fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, ModuleError> {
+    if bytes.starts_with(&zstd::zstd_safe::MAGICNUMBER.to_le_bytes()) {
+        return zstd::Decoder::new(bytes.as_slice()).and_then(read_module).map_err(ModuleError::Compression);
+    }
     if !bytes.starts_with(&[0x1f, 0x8b]) {
         return Ok(bytes);
     }
-    read_module(flate2::read::GzDecoder::new(bytes.as_slice())).map_err(ModuleError::Gzip)
+    read_module(flate2::read::GzDecoder::new(bytes.as_slice())).map_err(ModuleError::Compression)
 }
 
 /// Returns the module gzipped and base64-encoded, or `None` if that exceeds `limit` bytes.
