@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+pub mod cluster_cidr;
 pub mod duration;
 mod edits;
 pub mod error_chain;
@@ -15,6 +16,7 @@ pub mod local_path;
 pub mod managed_fields;
 pub mod names;
 pub mod node_labels;
+pub mod node_network;
 pub mod object;
 pub mod patch;
 pub mod quantity;

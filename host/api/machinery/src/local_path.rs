@@ -11,3 +11,6 @@ pub const REMOVED: &str = "Removed";
 /// Label of a volume: the node that may create its directory. The node empties the value once the directory exists, so
 /// that a lost directory is reported and not created again. Volumes provisioned by 0.1 do not have the label.
 pub const CREATE_ON: &str = "orlop.dev/create-on";
+/// Label of a volume whose size is enforced where the file system can do that: the node that has its directory. Volumes
+/// provisioned by 0.1 do not have the label, because they may already be larger than their size.
+pub const LIMIT_ON: &str = "orlop.dev/limit-on";

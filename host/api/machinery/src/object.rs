@@ -285,6 +285,12 @@ impl Object {
         self.meta.labels.get(at).map(|(_, v)| v.as_ref())
     }
 
+    /// The value of one annotation. Unlike labels, annotations are read from the text.
+    #[must_use]
+    pub fn annotation(&self, key: &str) -> Option<String> {
+        serde_json::from_slice(&self.find("metadata", ["annotations", key].into_iter())?).ok()
+    }
+
     /// The owner reference with `controller: true`.
     #[must_use]
     pub fn controller_ref(&self) -> Option<&OwnerReference> {
