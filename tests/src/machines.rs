@@ -388,9 +388,11 @@ impl Machines {
             crate::ANY_DISK,
             "--node-name",
             &machine.name,
-            "--node-ip",
         ]);
-        command.arg(address.to_string()).args(args).args(bootstrap).args(serving);
+        if !args.contains(&"--node-ip") {
+            command.arg(format!("--node-ip={address}"));
+        }
+        command.args(args).args(bootstrap).args(serving);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);
         Ok(())

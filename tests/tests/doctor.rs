@@ -26,7 +26,7 @@ fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
 }
 
 /// Waits until the doctor reports all of `wanted`, and exits with code 1.
-fn finds(m: &Machines, at: u8, wanted: &[&str]) -> Result<String> {
+pub(crate) fn finds(m: &Machines, at: u8, wanted: &[&str]) -> Result<String> {
     let mut last = (0, String::new());
     let found = eventually(&wanted.join(", "), || {
         last = look(m, at)?;
@@ -35,7 +35,7 @@ fn finds(m: &Machines, at: u8, wanted: &[&str]) -> Result<String> {
     found.with_context(|| format!("{last:?}")).map(|()| last.1)
 }
 
-fn is_well(m: &Machines, at: u8) -> Result<()> {
+pub(crate) fn is_well(m: &Machines, at: u8) -> Result<()> {
     let mut last = (0, String::new());
     let well = eventually("no finding", || {
         last = look(m, at)?;
@@ -44,7 +44,7 @@ fn is_well(m: &Machines, at: u8) -> Result<()> {
     well.with_context(|| format!("{last:?}"))
 }
 
-fn sh(m: &Machines, at: u8, script: &str) -> Result<String> {
+pub(crate) fn sh(m: &Machines, at: u8, script: &str) -> Result<String> {
     succeed(m.lan().command(at, "sh").args(["-ec", script]).current_dir(m.data(at)))
 }
 

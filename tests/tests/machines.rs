@@ -4,8 +4,10 @@ mod configuration;
 mod joining;
 mod losses;
 mod manifests;
+mod nat;
 mod policies;
 mod store;
+mod volumes;
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, capture, eventually};

@@ -2,7 +2,7 @@
 
 mod gateway;
 mod ingress;
-mod machines;
+pub(crate) mod machines;
 
 use anyhow::{Context, Result};
 use orlop_tests::{Cluster, Options, Running, capture, eventually};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 
 /// Runs a command until its output contains `wanted`, and returns that output.
-fn says(command: &mut Command, wanted: &str) -> Result<String> {
+pub(crate) fn says(command: &mut Command, wanted: &str) -> Result<String> {
     let mut said = String::new();
     let found = eventually(&format!("{command:?} to say `{wanted}`"), || {
         let out = capture(command)?;

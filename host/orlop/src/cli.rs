@@ -200,6 +200,9 @@ pub(crate) struct NodeArgs {
     /// IP address of this node [default: the source address of the default route]
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) node_ip: Option<IpAddr>,
+    /// Public IPv4 address of this node, at which workers behind NAT reach it
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) node_external_ip: Option<std::net::Ipv4Addr>,
     /// Resolver configuration that provides the upstream name servers for pods; empty for none
     #[arg(long, value_name = "FILE", default_value = "/etc/resolv.conf")]
     pub(crate) resolv_conf: String,
@@ -282,15 +285,15 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "CIDR", value_parser = orlop_network::parse_cidr)]
     pub(crate) pod_cidr: Option<Ipv4Net>,
     /// CIDR of all pods, from which each node gets a range; for dual-stack, add an IPv6 CIDR after a comma. Cannot be
-    /// changed later [default: 10.244.0.0/16]
+    /// changed later, but ClusterCIDR objects add ranges [default: 10.244.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub(crate) cluster_cidr: Option<PodCidrs>,
     /// CIDR of Service cluster IPs; for dual-stack, add an IPv6 CIDR after a comma. Cannot be changed later [default:
     /// 10.96.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub(crate) service_cidr: Option<ServiceCidrs>,
-    /// Pod network between nodes: `vxlan`, `host-gw` if all nodes are on one layer 2 network, or `none` to provide the
-    /// routes yourself. Cannot be changed later [default: vxlan]
+    /// Pod network between nodes: `vxlan`, `wireguard` to encrypt it, `host-gw` if all nodes are on one layer 2 network, or
+    /// `none` to provide the routes yourself. Cannot be changed later [default: vxlan]
     #[arg(long, value_name = "MODE")]
     pub(crate) network: Option<orlop_network::Mode>,
     /// Directory with scheduler.yaml, plugins.yaml and authorization.yaml, which are reloaded when they change
@@ -388,6 +391,10 @@ pub(crate) struct AgentArgs {
     /// Comma-separated URLs of masters; the node discovers the others. Needed only on the first start
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) server: Vec<ServerAddress>,
+    /// This worker accepts no inbound connections, so it opens tunnels to the masters for logs, exec and metrics. Its pods
+    /// need a cluster with --network wireguard
+    #[arg(long, conflicts_with = "node_external_ip")]
+    pub(crate) behind_nat: bool,
     /// Join token from `orlop token create`; needed only on the first start
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,

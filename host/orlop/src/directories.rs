@@ -48,6 +48,11 @@ impl Layout {
         self.data.join("cluster.copy.json")
     }
 
+    /// The pod CIDRs that were added to the cluster.
+    pub(crate) fn cluster_cidrs(&self) -> PathBuf {
+        self.data.join("cluster-cidrs.json")
+    }
+
     /// Exists from `orlop rejoin` until the node has joined.
     pub(crate) fn rejoin(&self) -> PathBuf {
         self.data.join("rejoin.json")
@@ -164,7 +169,10 @@ impl Layout {
 
     /// The pod network of this node.
     pub(crate) fn network(&self, pods: Option<orlop_network::Ipv4Net>) -> orlop_network::Config {
-        orlop_network::Config::new(pods, self.network_state())
+        let mut config = orlop_network::Config::new(pods, self.network_state());
+        // The sockets of wireguard-go are named after the device, and all network namespaces share them.
+        config.wireguard_device = format!("{}-{:.6}", config.wireguard_device, self.id());
+        config
     }
 }
 

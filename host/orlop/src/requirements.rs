@@ -4,6 +4,7 @@ use crate::cli::NodeArgs;
 use crate::driver::Driver;
 use anyhow::{Result, bail};
 use orlop_doctor::Code;
+use orlop_network::Mode;
 use orlop_preflight::{install, is_on_path};
 
 /// Returns the binaries that containers and Services need, each with its Debian package.
@@ -19,8 +20,16 @@ pub(crate) fn check(node: &NodeArgs) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
         bail!("a node needs root to create containers and networks: run it with sudo");
     }
-    let missing =
-        programs(node.runtime.runtime.as_ref()).into_iter().filter(|(program, _)| !is_on_path(program));
+    require(programs(node.runtime.runtime.as_ref()))
+}
+
+/// Checks what the cluster's pod network needs, which a node knows only once it has joined.
+pub(crate) fn check_network(mode: Mode) -> Result<()> {
+    require((mode == Mode::WireGuard).then_some(("wg", "wireguard-tools")))
+}
+
+fn require(programs: impl IntoIterator<Item = (&'static str, &'static str)>) -> Result<()> {
+    let missing = programs.into_iter().filter(|(program, _)| !is_on_path(program));
     let (programs, packages): (Vec<_>, Vec<_>) = missing.unzip();
     if !programs.is_empty() {
         bail!(Code::ProgramMissing.error(format!(

@@ -4,6 +4,7 @@ pub(crate) mod agent;
 mod backups;
 mod certificates;
 mod cloud;
+mod cluster_cidrs;
 mod cluster_record;
 mod dashboard;
 mod dns;
@@ -26,6 +27,7 @@ mod store_health;
 mod taints;
 mod telemetry;
 mod traffic;
+mod tunnels;
 mod versions;
 
 use anyhow::Result;

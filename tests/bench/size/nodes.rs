@@ -22,8 +22,9 @@ const REPORT: Duration = Duration::from_secs(300);
 /// A watch that is not rejected within this time counts as accepted.
 const TAKEN: Duration = Duration::from_millis(50);
 /// The rarely changing resources that an agent watches in addition to its pods and its Node.
-const WATCHED: [&str; 6] = [
+const WATCHED: [&str; 7] = [
     "/api/v1/services?",
+    "/apis/orlop.dev/v1/clustercidrs?",
     "/api/v1/namespaces?",
     "/apis/networking.k8s.io/v1/networkpolicies?",
     "/apis/networking.k8s.io/v1/servicecidrs?",

@@ -12,7 +12,7 @@ fn on(m: &Machines, at: u8, script: &str) -> Command {
 }
 
 /// A pod on each node, which responds with its node and the client's address.
-const WEB: &str = r#"
+pub(crate) const WEB: &str = r#"
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: web}

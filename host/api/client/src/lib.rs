@@ -14,6 +14,7 @@ pub mod informer;
 pub mod lease;
 mod metrics;
 pub mod plugin_streams;
+pub mod transfer;
 pub mod workqueue;
 pub mod write;
 

@@ -1,9 +1,10 @@
 //! `orlop.dev/v1`: plugins and their policies, the batch queue, the scheduling history, load balancer address pools,
-//! and cloud machines.
+//! pod address ranges, and cloud machines.
 
 mod addresspools;
 mod advancereservations;
 mod batchqueues;
+mod clustercidrs;
 mod instances;
 mod pluginrevisions;
 mod plugins;
@@ -46,6 +47,10 @@ pub(crate) fn rows() -> Vec<Resource> {
             .cluster()
             .short(&["bq"])
             .stored_at("orlop.dev/batchqueues")
+            .with([Subresource::status()]),
+        Resource::new(GROUP, "clustercidrs", "ClusterCIDR", clustercidrs::ClusterCidrs)
+            .cluster()
+            .stored_at("orlop.dev/clustercidrs")
             .with([Subresource::status()]),
         Resource::new(GROUP, "instances", "Instance", instances::Instances)
             .cluster()

@@ -7,6 +7,7 @@
 use crate::body::{self, Chain, ResponseBody};
 use crate::proxy::{self, Backend, Proxy};
 use crate::request::HttpRequest;
+use crate::tunnels::Tunnels;
 use crate::websocket;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,6 +21,7 @@ use orlop_admission::context::RequestCx;
 use orlop_admission::query::Query;
 use orlop_admission::target::Target;
 use orlop_admission::tasks::Tasks;
+use orlop_apimachinery::node_network::BEHIND_NAT;
 use orlop_apimachinery::{Reason, Status};
 use orlop_auth::authz::{Attributes, UnionAuthorizer};
 use orlop_cacher::status;
@@ -65,8 +67,12 @@ pub(crate) async fn stream(
     }
     let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
     let node = Target { row: nodes, namespace: "", name: node_name, subresource: None };
-    let agent =
-        agent(proxy.nodes.as_deref(), node_name, &proxy.reader.get(&node, Some(0)).await?.to_value())?;
+    let agent = agent(
+        proxy.nodes.as_deref(),
+        &proxy.tunnels,
+        node_name,
+        &proxy.reader.get(&node, Some(0)).await?.to_value(),
+    )?;
     forward(&proxy.tasks, request, node_name, &agent, stream, &path).await
 }
 
@@ -88,8 +94,14 @@ async fn may_create(authorizer: &UnionAuthorizer, cx: &RequestCx, target: &Targe
 /// Returns the address of a node's agent.
 ///
 /// # Errors
-/// 500 if the node has no address, or this server has no client certificate for nodes.
-pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<Backend, Status> {
+/// 500 if the node has no address, or this server has no client certificate for nodes. 503 if the node is behind NAT
+/// and has no tunnel.
+pub(crate) fn agent(
+    tls: Option<&NodeTls>,
+    tunnels: &Tunnels,
+    name: &str,
+    node: &Value,
+) -> Result<Backend, Status> {
     let addresses = at(node, &["status", "addresses"]).and_then(Value::as_array);
     let find = |kind: &str| {
         addresses.into_iter().flatten().find_map(|a| {
@@ -107,9 +119,17 @@ pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<B
 
     let tls =
         tls.ok_or_else(|| Status::internal("this server has no client certificate for connecting to nodes"))?;
+    // The address of a node behind NAT may belong to an unrelated host here, so it is never dialed.
+    let tunnel = at(node, &["metadata", "labels", BEHIND_NAT]).map(|_| {
+        let why = format!(
+            "node {name} is behind NAT and has no tunnel to this master; run `orlop doctor` on the node"
+        );
+        tunnels.get(name).ok_or_else(|| Status::failure(Reason::ServiceUnavailable, why))
+    });
+    let tunnel = tunnel.transpose()?;
     let version = at(node, &["status", "nodeInfo", "kubeletVersion"]).and_then(Value::as_str);
     if !version.is_some_and(|version| version.contains(ORLOP_VERSION_MARK)) {
-        return Ok(Backend { ip, port, tls: Some(tls.of(name).clone()), name: None });
+        return Ok(Backend { ip, port, tls: Some(tls.of(name).clone()), name: None, tunnel });
     }
     // Verify by name, because a node chooses the address that it reports, and the address may change.
     Ok(Backend {
@@ -117,6 +137,7 @@ pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<B
         port,
         tls: Some(tls.verified().clone()),
         name: ServerName::try_from(name.to_owned()).ok(),
+        tunnel,
     })
 }
 
@@ -263,8 +284,16 @@ async fn forward(
         Status { message: format!("error dialing backend: {why}"), ..Status::internal("") }
     };
     let mut sender = agent.connect(tasks).await.map_err(|error| {
-        let hint = "; check `kubectl get csr` for a pending serving certificate of the node";
-        dialing(format!("{error}{}", if error.is_certificate_invalid { hint } else { "" }))
+        let hint = match () {
+            () if error.is_certificate_invalid => {
+                "; check `kubectl get csr` for a pending serving certificate of the node"
+            }
+            () if agent.tunnel.is_none() => {
+                "; if the node cannot accept connections, start it with --behind-nat"
+            }
+            () => "",
+        };
+        dialing(format!("{error}{hint}"))
     })?;
     let body = request.take_body().map_or_else(|| Either::Left(Full::new(Bytes::new())), Either::Right);
     let mut onward = Request::builder()

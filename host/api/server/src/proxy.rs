@@ -18,6 +18,7 @@ pub(crate) use headers::{back as homeward, onward};
 
 use crate::body::ResponseBody;
 use crate::request::HttpRequest;
+use crate::tunnels::Tunnels;
 use http::Response;
 use orlop_admission::chain::AdmissionChain;
 use orlop_admission::context::RequestCx;
@@ -40,6 +41,7 @@ pub(crate) struct Proxy {
     pub(crate) authorizer: Arc<UnionAuthorizer>,
     /// The TLS configuration for calls to nodes.
     pub(crate) nodes: Option<Arc<NodeTls>>,
+    pub(crate) tunnels: Arc<Tunnels>,
     pub(crate) tasks: Tasks,
 }
 

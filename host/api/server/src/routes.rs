@@ -16,6 +16,7 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use orlop_admission::context::RequestCx;
 use orlop_apimachinery::Status;
+use orlop_apimachinery::node_network::TUNNEL_PATH;
 use std::sync::{Arc, OnceLock};
 
 /// The handlers behind the pipeline.
@@ -45,6 +46,10 @@ impl Routes {
         match &info.route {
             Route::Resource(path) => {
                 handlers::resource(&self.resources, cx, request, path, info.effective_verb()).await
+            }
+            Route::Other if info.path == TUNNEL_PATH => {
+                let proxy = &self.resources.proxy;
+                proxy.tunnels.clone().accept(&proxy.tasks, &cx.user, request)
             }
             Route::Other if info.path.starts_with("/orlop/") => {
                 host_paths::answer(self.host_paths.get(), request).await

@@ -20,6 +20,7 @@ use crate::pipeline::Pipeline;
 use crate::plugin_streams::PluginStreamHandler;
 use crate::proxy::Proxy;
 use crate::routes::Routes;
+use crate::tunnels::Tunnels;
 use crate::usage::ResourceMetrics;
 use crate::watch::{Pacing, Watches};
 use hyper_util::service::TowerToHyperService;
@@ -137,7 +138,7 @@ impl ApiServer {
         orlop_registry::check().map_err(|e| StartError::Schemas { fault: e.to_string() })?;
         let (config, store, tokens) = (Arc::new(config), parts.store, Arc::new(parts.tokens));
         let tasks = Tasks { tracker: parts.tracker, cancel: parts.cancel };
-        let nodes = parts.nodes.map(Arc::new);
+        let (nodes, tunnels) = (parts.nodes.map(Arc::new), Arc::new(Tunnels::default()));
 
         // The watch cache. Everything that observes it must be created before it is loaded.
         let cache = Arc::new(WatchCache::new(store.clone(), is_policy));
@@ -199,7 +200,11 @@ impl ApiServer {
             authorizer: authorizer.clone(),
             tokens: tokens.clone(),
             services,
-            usage: Box::new(ResourceMetrics { nodes: nodes.clone(), tasks: tasks.clone() }),
+            usage: Box::new(ResourceMetrics {
+                nodes: nodes.clone(),
+                tunnels: tunnels.clone(),
+                tasks: tasks.clone(),
+            }),
             recall_history: config.recall_history,
         }));
 
@@ -229,6 +234,7 @@ impl ApiServer {
                 admission: admission.clone(),
                 authorizer: authorizer.clone(),
                 nodes,
+                tunnels,
                 tasks: tasks.clone(),
             },
             plugin_streams: PluginStreamHandler {

@@ -1,6 +1,7 @@
 //! `metrics.k8s.io`: the resource usage of nodes and pods. Only the relevant nodes are queried, and only on request.
 
 use crate::node_proxy;
+use crate::tunnels::Tunnels;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
@@ -91,6 +92,7 @@ impl Usage {
 pub(crate) struct ResourceMetrics {
     /// The TLS configuration for calls to nodes.
     pub(crate) nodes: Option<Arc<NodeTls>>,
+    pub(crate) tunnels: Arc<Tunnels>,
     pub(crate) tasks: Tasks,
 }
 
@@ -174,8 +176,12 @@ impl ResourceMetrics {
     async fn summary(&self, reader: &Reader, name: &str) -> Result<Summary, Status> {
         let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
         let node = Target { row: nodes, namespace: "", name, subresource: None };
-        let agent =
-            node_proxy::agent(self.nodes.as_deref(), name, &reader.get(&node, Some(0)).await?.to_value())?;
+        let agent = node_proxy::agent(
+            self.nodes.as_deref(),
+            &self.tunnels,
+            name,
+            &reader.get(&node, Some(0)).await?.to_value(),
+        )?;
         let mut sender = agent.connect(&self.tasks).await.map_err(internal)?;
         let request = Request::get("/stats/summary?only_cpu_and_memory=true")
             .header(header::HOST, agent.to_string())

@@ -11,6 +11,7 @@ pub(crate) const SYSTEM: &str = "kube-system";
 pub(crate) static ATTACHMENTS: Gvr = Gvr::new("storage.k8s.io", "v1", "volumeattachments");
 pub(crate) static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 pub(crate) static CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
+pub(crate) static CLUSTER_CIDRS: Gvr = Gvr::new("orlop.dev", "v1", "clustercidrs");
 pub(crate) static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 pub(crate) static GROUPS: Gvr = Gvr::new("orlop.dev", "v1", "nodegroups");
 pub(crate) static INSTANCES: Gvr = Gvr::new("orlop.dev", "v1", "instances");

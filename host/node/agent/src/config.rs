@@ -31,6 +31,10 @@ pub struct NodeConfig {
     pub node_name: String,
     /// The address at which other nodes and the API server reach this node.
     pub node_ip: IpAddr,
+    /// The address at which the node is reachable from outside its network.
+    pub external_ip: Option<IpAddr>,
+    /// The node accepts no inbound connections.
+    pub is_behind_nat: bool,
     /// The agent's own directory: `pods/<uid>/…` for managed files and symlinks to volumes.
     pub root_dir: PathBuf,
     /// This node's entries for the logs of its pods: `<ns>_<name>_<uid>`, usually symlinks into `log_root`.
@@ -145,6 +149,8 @@ impl NodeConfig {
         Self {
             node_name: node_name.into(),
             node_ip,
+            external_ip: None,
+            is_behind_nat: false,
             local_path_dir: root_dir.join("volumes"),
             log_dir: root_dir.join("logs"),
             log_root: root_dir.join("var-log"),

@@ -156,6 +156,11 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
         condition("Ready", going.unwrap_or_else(|| ready(&inputs.runtime)), old, *now),
     ];
     let address = |type_: &str, address: String| core::NodeAddress { type_: type_.to_owned(), address };
+    let mut addresses = vec![
+        address("InternalIP", config.node_ip.to_string()),
+        address("Hostname", config.node_name.clone()),
+    ];
+    addresses.extend(config.external_ip.map(|ip| address("ExternalIP", ip.to_string())));
     let mut capacity_of = resources(config, capacity.cpu_millis, capacity.memory, capacity.ephemeral_storage);
     let mut allocatable = allocatable(config, *capacity);
     for (name, [all, healthy]) in &inputs.devices {
@@ -173,10 +178,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
     let mut images: Vec<&Image> = inputs.images.iter().collect();
     images.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.id.cmp(&b.id)));
     core::NodeStatus {
-        addresses: Some(vec![
-            address("InternalIP", config.node_ip.to_string()),
-            address("Hostname", config.node_name.clone()),
-        ]),
+        addresses: Some(addresses),
         capacity: Some(capacity_of),
         allocatable: Some(allocatable),
         conditions: Some(conditions),

@@ -11,8 +11,10 @@ mod routes;
 mod stats;
 mod streams;
 mod system_logs;
+mod transfers;
 
 pub(crate) use auth::Access;
+pub(crate) use transfers::Transfers;
 
 use crate::config::NodeConfig;
 use crate::eviction::EvictionCounts;
@@ -47,6 +49,7 @@ pub(crate) struct Server {
     pub(crate) access: Arc<Access>,
     pub(crate) health: Arc<Health>,
     pub(crate) usage: Arc<Usage>,
+    pub(crate) transfers: Arc<Transfers>,
     pub(crate) evictions: Arc<EvictionCounts>,
     /// In bytes.
     pub(crate) memory_capacity: i64,

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The protocol number that identifies our routes. No other software is known to use it.
-const PROTOCOL: RouteProtocol = RouteProtocol::Other(79);
+pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(79);
 
 const ESRCH: i32 = -3;
 

@@ -1,7 +1,8 @@
 //! The network thread, which handles one job at a time and repairs the network between jobs.
 
-use crate::peer::Peer;
+use crate::peer::{Peer, Reachability};
 use crate::routing::Mode;
+use crate::wireguard::{self, WireGuardStatus};
 use crate::worker::Worker;
 use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, fib, io, links, rules, vxlan};
 use futures::StreamExt;
@@ -28,7 +29,16 @@ pub(crate) enum Job {
     Retain { pods: HashSet<String>, reply: Reply<Vec<String>> },
     Attached { reply: Reply<Vec<(String, IpAddr)>> },
     PodCidr { cidr: Ipv4Net, reply: Reply<()> },
+    ClusterCidrs { cidrs: Vec<Ipv4Net>, reply: Reply<()> },
+    Reachability { own: Reachability, reply: Reply<()> },
     Peers { changes: Vec<(String, Option<Peer>)>, complete: bool, reply: Reply<()> },
+}
+
+/// The state that the thread shares with the handles.
+#[derive(Default)]
+pub(crate) struct Published {
+    pub(crate) pod_cidr: watch::Sender<Option<Ipv4Net>>,
+    pub(crate) wireguard: watch::Sender<WireGuardStatus>,
 }
 
 fn in_runtime<T>(
@@ -54,9 +64,9 @@ struct Notifications {
 }
 
 impl Notifications {
-    /// Subscribes to notifications, unless the mode has no routes to other nodes.
+    /// Subscribes to notifications, unless the mode has no route for each node.
     fn listen(mode: Mode) -> Result<Self, NetworkError> {
-        if mode == Mode::None {
+        if matches!(mode, Mode::None | Mode::WireGuard) {
             return Ok(Self { connection: Box::pin(std::future::pending()), messages: None });
         }
         let groups = [MulticastGroup::Ipv4Route, MulticastGroup::Ipv6Route, MulticastGroup::Neigh];
@@ -73,6 +83,7 @@ pub(crate) fn clean_up(config: &Config) -> Result<(), NetworkError> {
         let work = async {
             let rules = rules::remove().await;
             vxlan::remove(&handle, &config.vxlan).await?;
+            wireguard::remove(&handle, &config.wireguard_device).await?;
             fib::remove_routes(&handle).await?;
             links::remove_bridge(&handle, &config.bridge).await?;
             match std::fs::remove_dir_all(&config.state) {
@@ -96,7 +107,7 @@ pub(crate) fn clean_up(config: &Config) -> Result<(), NetworkError> {
 pub(crate) fn serve(
     config: &Config,
     work: mpsc::Receiver<Job>,
-    known: &watch::Sender<Option<Ipv4Net>>,
+    known: &Published,
     ready: oneshot::Sender<Result<(), NetworkError>>,
 ) {
     let served = in_runtime(&config.state, async {
@@ -117,10 +128,13 @@ pub(crate) fn serve(
 async fn open(
     config: &Config,
     handle: &Handle,
+    known: &Published,
     cidr: Option<Ipv4Net>,
 ) -> Result<Option<Worker>, NetworkError> {
     match cidr {
-        Some(cidr) => Ok(Some(Worker::open(config.clone(), cidr, handle.clone()).await?)),
+        Some(cidr) => {
+            Ok(Some(Worker::open(config.clone(), cidr, handle.clone(), known.wireguard.clone()).await?))
+        }
         None => Ok(None),
     }
 }
@@ -133,9 +147,10 @@ fn reject_without_cidr(job: Job) {
         Job::Detach { reply, .. } => drop(reply.send(Ok(()))),
         Job::Retain { reply, .. } => drop(reply.send(Ok(Vec::new()))),
         Job::Attached { reply } => drop(reply.send(Ok(Vec::new()))),
-        Job::PodCidr { reply, .. } | Job::Peers { reply, .. } => {
-            drop(reply.send(Err(NetworkError::NoPodCidr)))
-        }
+        Job::PodCidr { reply, .. }
+        | Job::ClusterCidrs { reply, .. }
+        | Job::Reachability { reply, .. }
+        | Job::Peers { reply, .. } => drop(reply.send(Err(NetworkError::NoPodCidr))),
     }
 }
 
@@ -144,15 +159,15 @@ async fn run(
     handle: &Handle,
     mut work: mpsc::Receiver<Job>,
     mut messages: Option<Messages>,
-    known: &watch::Sender<Option<Ipv4Net>>,
+    known: &Published,
     ready: oneshot::Sender<Result<(), NetworkError>>,
 ) {
     let checkpoint = || checkpoint::pod_cidr(&config.state);
-    let mut worker = match open(config, handle, config.pod_cidr.or_else(checkpoint)).await {
+    let mut worker = match open(config, handle, known, config.pod_cidr.or_else(checkpoint)).await {
         Ok(worker) => worker,
         Err(error) => return drop(ready.send(Err(error))),
     };
-    known.send_replace(worker.as_ref().map(Worker::pod_cidr));
+    known.pod_cidr.send_replace(worker.as_ref().map(Worker::pod_cidr));
     let _ = ready.send(Ok(()));
     loop {
         let busy = worker.as_ref().is_some_and(Worker::has_work);
@@ -177,9 +192,9 @@ async fn run(
                 (Some(Job::PodCidr { cidr, reply }), there) => {
                     let done = match there {
                         Some(worker) => worker.move_to(cidr).await,
-                        None => open(config, handle, Some(cidr)).await.map(|worker| *there = worker),
+                        None => open(config, handle, known, Some(cidr)).await.map(|worker| *there = worker),
                     };
-                    known.send_replace(there.as_ref().map(Worker::pod_cidr));
+                    known.pod_cidr.send_replace(there.as_ref().map(Worker::pod_cidr));
                     let _ = reply.send(done);
                 }
                 (Some(job), Some(worker)) => worker.run(job).await,

@@ -5,7 +5,7 @@
 //! entering a pod's network namespace affects the whole thread.
 //!
 //! [`Network`] manages one node. [`RouteController`] informs it about the other Nodes. Pods reach each other without
-//! NAT, through VXLAN or direct routes ([`Mode`]).
+//! NAT, through VXLAN, WireGuard or direct routes ([`Mode`]).
 //!
 //! The thread also repairs what it created. Rules, routes and devices that another tool removes are restored within
 //! seconds, and failed writes are retried with backoff.
@@ -27,6 +27,7 @@ mod routing;
 mod rules;
 mod sysctl;
 mod vxlan;
+mod wireguard;
 mod worker;
 
 pub use addresses::{HostPort, Protocol};
@@ -34,10 +35,11 @@ pub use cidr::{CidrError, PodAddresses, parse_cidr, usable_cidr};
 pub use ipnet::Ipv4Net;
 pub use links::LinkError;
 pub use orlop_netfilter::{AddressMapping, Embedding, NetfilterError};
-pub use peer::{Peer, PeerError};
+pub use peer::{Peer, PeerError, Reachability};
 pub use route_controller::RouteController;
 pub use routing::{Mode, UnknownMode};
 pub use vxlan::Vxlan;
+pub use wireguard::{PublicKey, WireGuardStatus};
 
 use jobs::Job;
 use std::collections::HashSet;
@@ -58,8 +60,8 @@ pub struct Config {
     /// This node's podCIDR. `None` uses the previous one. If the node never had one, pods wait until
     /// [`RouteController`] finds it in the Node object.
     pub pod_cidr: Option<Ipv4Net>,
-    /// The networks that pods reach without masquerading: the cluster CIDR. Other nodes are reachable only if their
-    /// podCIDRs are inside it.
+    /// The networks that pods reach without masquerading: the cluster CIDRs. Other nodes are reachable only if their
+    /// podCIDRs are inside one. [`Network::set_cluster_cidrs`] replaces them.
     pub direct: Vec<Ipv4Net>,
     /// The IPv6 prefix of pods in a dual-stack cluster. [`Mode::HostGw`] does not route IPv6.
     pub ipv6: Option<Embedding>,
@@ -79,8 +81,11 @@ pub struct Config {
     pub node_address: Option<IpAddr>,
     /// The settings of [`Mode::Vxlan`].
     pub vxlan: Vxlan,
+    /// The name of the device of [`Mode::WireGuard`]; at most 15 characters. With the userspace implementation, it must
+    /// be unique across the network namespaces of a host.
+    pub wireguard_device: String,
     /// The MTU of pod interfaces in bytes. 0 uses the MTU of the interface with the node's address (or of the default
-    /// route), minus the VXLAN overhead. Running pods keep their MTU.
+    /// route), minus the overhead of the tunnel. Running pods keep their MTU.
     pub mtu: u32,
     /// The directory of the address leases. It must not contain other files.
     pub state: PathBuf,
@@ -104,6 +109,7 @@ impl Config {
             mode: Mode::None,
             node_address: None,
             vxlan: Vxlan::default(),
+            wireguard_device: "orlop-wg".to_owned(),
             mtu: 0,
             state: state.into(),
             check: Duration::from_secs(5),
@@ -115,7 +121,10 @@ impl Config {
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
     /// The node has no podCIDR yet. Retryable, because the node-ipam controller assigns one.
-    #[error("the node has no podCIDR yet; waiting for the control plane to assign one")]
+    #[error(
+        "the node has no podCIDR yet; waiting for the control plane to assign one. If this persists, \
+         the cluster has run out of pod addresses: see `orlop doctor`"
+    )]
     NoPodCidr,
     /// Every address of the podCIDR is in use. Retryable once a pod is deleted.
     #[error("no IP addresses available in the pod network {cidr}")]
@@ -178,6 +187,7 @@ pub struct Attachment {
 pub struct Network {
     jobs: mpsc::Sender<Job>,
     pod_cidr: watch::Receiver<Option<Ipv4Net>>,
+    wireguard: watch::Receiver<WireGuardStatus>,
     mode: Mode,
 }
 
@@ -194,7 +204,8 @@ impl Network {
     /// [`NetworkError`]. A rejected sysctl or a kernel without VXLAN only causes a warning.
     pub async fn open(config: Config) -> Result<Self, NetworkError> {
         let (jobs, work) = mpsc::channel(256);
-        let (known, pod_cidr) = watch::channel(None);
+        let known = jobs::Published::default();
+        let (pod_cidr, wireguard) = (known.pod_cidr.subscribe(), known.wireguard.subscribe());
         let (ready, opened) = oneshot::channel();
         let (state, mode) = (config.state.clone(), config.mode);
         std::thread::Builder::new()
@@ -202,7 +213,7 @@ impl Network {
             .spawn(move || jobs::serve(&config, work, &known, ready))
             .map_err(io(&state))?;
         opened.await.map_err(|_| NetworkError::Closed)??;
-        Ok(Self { jobs, pod_cidr, mode })
+        Ok(Self { jobs, pod_cidr, wireguard, mode })
     }
 
     /// Gives the pod an interface and an address in the network namespace at `netns`. An attached pod is unchanged, and
@@ -278,6 +289,28 @@ impl Network {
     /// [`NetworkError`], which is retryable.
     pub async fn set_pod_cidr(&self, cidr: Ipv4Net) -> Result<(), NetworkError> {
         self.ask(|reply| Job::PodCidr { cidr, reply }).await
+    }
+
+    /// Replaces [`Config::direct`]. It applies to the nodes that are reported afterwards.
+    ///
+    /// # Errors
+    /// [`NetworkError`], which is retryable.
+    pub async fn set_cluster_cidrs(&self, cidrs: Vec<Ipv4Net>) -> Result<(), NetworkError> {
+        self.ask(|reply| Job::ClusterCidrs { cidrs, reply }).await
+    }
+
+    /// Sets how other nodes see this one. It applies to the nodes that are reported afterwards.
+    ///
+    /// # Errors
+    /// [`NetworkError::NoPodCidr`], [`NetworkError::Closed`]
+    pub async fn set_reachability(&self, own: Reachability) -> Result<(), NetworkError> {
+        self.ask(|reply| Job::Reachability { own, reply }).await
+    }
+
+    /// Returns the state of the device of [`Mode::WireGuard`].
+    #[must_use]
+    pub fn wireguard(&self) -> watch::Receiver<WireGuardStatus> {
+        self.wireguard.clone()
     }
 
     /// Reports new or changed nodes, and deleted nodes as `None`. `complete` means that all nodes have been reported;

@@ -140,6 +140,23 @@ pub(crate) async fn add_address(
     }
 }
 
+/// Makes a host address the only IPv4 address of an interface.
+pub(crate) async fn set_only_address(
+    handle: &Handle,
+    index: u32,
+    address: Ipv4Addr,
+) -> Result<(), LinkError> {
+    let (address, has) = ((address, 32), addresses(handle, index).await?);
+    // Add before removing, because an interface loses its routes with its last address.
+    if !has.contains(&address) {
+        add_address(handle, index, address).await?;
+    }
+    for old in has.iter().filter(|has| **has != address) {
+        remove_address(handle, index, *old).await?;
+    }
+    Ok(())
+}
+
 /// Adds an address that other nodes have too. It only receives packets: the host never selects it as a source address.
 pub(crate) async fn add_own_address(
     handle: &Handle,

@@ -1,8 +1,10 @@
 //! The fields of another Node that are needed to route to its pods.
 
 use crate::cidr::{CidrError, parse_cidr};
+use crate::wireguard::PublicKey;
 use ipnet::Ipv4Net;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::node_network::{BEHIND_NAT, CONTROL_PLANE, UNREACHABLE, WIREGUARD_KEY};
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -15,6 +17,23 @@ pub struct Peer {
     pub address: Ipv4Addr,
     /// The node's podCIDRs.
     pub pod_cidrs: Vec<Ipv4Net>,
+    /// The node's WireGuard key, if it has published a valid one.
+    pub public_key: Option<PublicKey>,
+    /// Which nodes can reach this one.
+    pub reachability: Reachability,
+    /// The node has stopped sending heartbeats.
+    pub is_down: bool,
+}
+
+/// Which nodes can open a connection to a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reachability {
+    /// None can.
+    pub is_behind_nat: bool,
+    /// All can, because the node is a master.
+    pub is_master: bool,
+    /// Workers behind NAT can, at this address.
+    pub external_address: Option<Ipv4Addr>,
 }
 
 /// Why there is no route to a node's pods. The node's administrator must act.
@@ -87,6 +106,12 @@ struct RawSpec {
     pod_cidr: String,
     #[serde(rename = "podCIDRs")]
     pod_cidrs: Vec<String>,
+    taints: Vec<RawTaint>,
+}
+
+#[derive(Deserialize)]
+struct RawTaint {
+    key: String,
 }
 
 #[derive(Deserialize, Default)]
@@ -130,26 +155,43 @@ pub(crate) fn pod_cidr(node: &Object) -> Result<Option<Ipv4Net>, PeerError> {
 }
 
 impl Peer {
+    /// Describes a running worker that is not behind NAT and has no WireGuard key.
+    #[must_use]
+    pub fn new(name: &str, address: Ipv4Addr, pod_cidrs: Vec<Ipv4Net>) -> Self {
+        let reachability = Reachability::default();
+        Self { name: name.to_owned(), address, pod_cidrs, public_key: None, reachability, is_down: false }
+    }
+
     /// Parses a Node. Returns `None` until it has a podCIDR and has reported its address.
     ///
     /// # Errors
     /// [`PeerError`]
     pub fn from_node(node: &Object) -> Result<Option<Self>, PeerError> {
         let raw = read(node)?;
-        let mut addresses = raw.status.addresses.iter().filter(|a| a.r#type == "InternalIP").peekable();
-        if addresses.peek().is_none() {
+        let of_type = |kind: &'static str| raw.status.addresses.iter().filter(move |a| a.r#type == kind);
+        if of_type("InternalIP").next().is_none() {
             return Ok(None);
         }
-        let address = addresses.find_map(|a| match a.address.parse() {
-            Ok(IpAddr::V4(ip)) if !ip.is_loopback() && !ip.is_unspecified() => Some(ip),
-            _ => None,
+        let [address, external_address] = ["InternalIP", "ExternalIP"].map(|kind| {
+            of_type(kind).find_map(|a| match a.address.parse() {
+                Ok(IpAddr::V4(ip)) if !ip.is_loopback() && !ip.is_unspecified() => Some(ip),
+                _ => None,
+            })
         });
+        let is_down = raw.spec.taints.iter().any(|taint| taint.key == UNREACHABLE);
         let pod_cidrs = networks(node, raw.spec)?;
         if pod_cidrs.is_empty() {
             return Ok(None);
         }
         let address = address.ok_or_else(|| PeerError::NoIpv4 { node: node.name().to_owned() })?;
-        Ok(Some(Self { name: node.name().to_owned(), address, pod_cidrs }))
+        let is_behind_nat = node.label(BEHIND_NAT).is_some();
+        let is_master = node.label(CONTROL_PLANE).is_some() && !is_behind_nat;
+        Ok(Some(Self {
+            public_key: node.annotation(WIREGUARD_KEY).as_deref().and_then(PublicKey::parse),
+            reachability: Reachability { is_behind_nat, is_master, external_address },
+            is_down,
+            ..Self::new(node.name(), address, pod_cidrs)
+        }))
     }
 }
 

@@ -3,25 +3,25 @@
 //! Without a control plane, the network keeps its existing routes, even after a restart. Only a complete list of Nodes
 //! causes a route to be removed.
 
-use crate::peer::{self, Peer};
-use crate::{Ipv4Net, Mode, Network, NetworkError};
+use crate::peer::{self, Peer, Reachability};
+use crate::{Ipv4Net, Mode, Network, NetworkError, wireguard};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
+pub(crate) const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// How long to wait for more changes before applying them.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// The delay before retrying a failed change.
-const RETRY: Duration = Duration::from_secs(5);
+pub(crate) const RETRY: Duration = Duration::from_secs(5);
 
 /// Changes that the watch has seen but the network has not applied.
 #[derive(Default)]
@@ -30,6 +30,8 @@ struct Changes {
     peers: BTreeSet<String>,
     /// This node's podCIDR.
     own: Option<Ipv4Net>,
+    /// Something changed that affects how every node is reached.
+    all: bool,
 }
 
 /// Keeps this node's [`Network`] in sync with the Node objects: its own podCIDR, and routes to all other nodes.
@@ -37,6 +39,7 @@ pub struct RouteController {
     client: Arc<dyn ApiClient>,
     network: Network,
     node: Arc<str>,
+    cluster_cidrs: watch::Receiver<Vec<Ipv4Net>>,
     changes: Arc<Mutex<Changes>>,
     changed: Arc<Notify>,
 }
@@ -49,11 +52,27 @@ fn read(node: &Object) -> Option<Peer> {
     })
 }
 
+fn reachability(node: Option<&Object>) -> Option<Reachability> {
+    Some(Peer::from_node(node?).ok()??.reachability)
+}
+
 impl RouteController {
     /// Creates a controller for `node`. It does nothing before [`RouteController::run`].
     #[must_use]
-    pub fn new(client: Arc<dyn ApiClient>, network: Network, node: &str) -> Self {
-        Self { client, network, node: node.into(), changes: Arc::default(), changed: Arc::default() }
+    pub fn new(
+        client: Arc<dyn ApiClient>,
+        network: Network,
+        node: &str,
+        cluster_cidrs: watch::Receiver<Vec<Ipv4Net>>,
+    ) -> Self {
+        Self {
+            client,
+            network,
+            node: node.into(),
+            cluster_cidrs,
+            changes: Arc::default(),
+            changed: Arc::default(),
+        }
     }
 
     /// Reports every change to the network until `cancel`. The routes stay in place afterwards.
@@ -66,13 +85,29 @@ impl RouteController {
         if self.network.mode() == Mode::None {
             which.field_selector = format!("metadata.name={}", self.node);
         }
+        let is_wireguard = self.network.mode() == Mode::WireGuard;
+        let fields = match is_wireguard {
+            true => {
+                "spec.podCIDR,spec.podCIDRs,status.addresses,spec.taints,metadata.annotations,metadata.labels"
+            }
+            false => "spec.podCIDR,spec.podCIDRs,status.addresses",
+        };
         let informer = Informer::new(self.client.clone(), NODES, which)
             // Every node watches all others, so heartbeat traffic would grow quadratically with the cluster.
-            .with_fields_of_interest("spec.podCIDR,spec.podCIDRs,status.addresses")
+            .with_fields_of_interest(fields)
             .with_handler(Box::new(move |delta| note(delta, &own, &changes, &changed)));
         let (nodes, run) = informer.start(cancel.clone());
         let tracker = TaskTracker::new();
         tracker.spawn(run);
+        if is_wireguard {
+            let status = self.network.wireguard();
+            tracker.spawn(wireguard::publish::run(
+                self.client.clone(),
+                self.node.clone(),
+                status,
+                cancel.clone(),
+            ));
+        }
         tracker.close();
         tokio::select! {
             () = cancel.cancelled() => {}
@@ -87,7 +122,7 @@ impl RouteController {
         if !nodes.synced().await {
             return;
         }
-        let mut complete = true;
+        let (mut complete, mut cluster_cidrs) = (true, self.cluster_cidrs.clone());
         loop {
             match self.apply_changes(nodes, complete).await {
                 Ok(()) => complete = false,
@@ -104,14 +139,18 @@ impl RouteController {
                     continue;
                 }
             }
-            self.changed.notified().await;
+            tokio::select! {
+                () = self.changed.notified() => {}
+                Ok(()) = cluster_cidrs.changed() => complete = true,
+            }
             tokio::time::sleep(DEBOUNCE).await;
         }
     }
 
     /// Passes the changed nodes to the network, or all nodes if `complete` is set.
     async fn apply_changes(&self, nodes: &Cache, mut complete: bool) -> Result<(), NetworkError> {
-        let Changes { peers, own } = std::mem::take(&mut *self.changes.lock());
+        let Changes { peers, own, all } = std::mem::take(&mut *self.changes.lock());
+        complete |= all;
         if let Some(cidr) = own
             && self.network.pod_cidr() != Some(cidr)
         {
@@ -123,6 +162,11 @@ impl RouteController {
             complete = true;
         }
         let peers: Vec<(String, Option<Peer>)> = if complete {
+            let cidrs = self.cluster_cidrs.borrow().clone();
+            self.network.set_cluster_cidrs(cidrs).await?;
+            if let Some(own) = reachability(nodes.get("", &self.node).as_deref()) {
+                self.network.set_reachability(own).await?;
+            }
             let others = nodes.list().into_iter().filter(|node| node.name() != &*self.node);
             others.map(|node| (node.name().to_owned(), read(&node))).collect()
         } else {
@@ -140,6 +184,7 @@ impl RouteController {
 fn note(delta: &Delta, own: &str, changes: &Mutex<Changes>, changed: &Notify) {
     let Some(node) = delta.latest() else { return };
     if node.name() == own {
+        changes.lock().all |= reachability(delta.old.as_deref()) != reachability(delta.new.as_deref());
         let cidr = delta.new.as_deref().map(peer::pod_cidr).transpose();
         match cidr.map(Option::flatten) {
             Ok(None) => return,

@@ -8,8 +8,7 @@ use crate::fib::{self, Event, Outcome};
 use crate::links::LinkError;
 use crate::peer::Peer;
 use crate::routing::{Entry, Local, Mode, Table, entries};
-use crate::vxlan::{self, Device, Vxlan};
-use ipnet::Ipv4Net;
+use crate::vxlan::{Device, Vxlan};
 use orlop_apimachinery::ErrorChain;
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
@@ -73,9 +72,6 @@ impl Router {
             retry_at: Instant::now() + RETRY,
             last_warning: String::new(),
         };
-        if router.local.mode != Mode::Vxlan {
-            vxlan::remove(&router.handle, &router.vxlan).await?;
-        }
         router.ensure_device().await;
         if router.can_write() {
             let mut found = fib::read(&router.handle, router.device).await?;
@@ -131,9 +127,9 @@ impl Router {
         }
     }
 
-    /// Changes this node's podCIDR. Overlaps with other nodes are checked again when all nodes are next reported.
-    pub(crate) async fn move_to(&mut self, pod_cidr: Ipv4Net) {
-        self.local.pod_cidr = pod_cidr;
+    /// Changes this node's podCIDR or the cluster CIDRs. Other nodes are checked again when they are next reported.
+    pub(crate) async fn set_local(&mut self, local: Local) {
+        self.local = local;
         self.ensure_device().await;
     }
 

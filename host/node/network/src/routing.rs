@@ -16,6 +16,8 @@ pub enum Mode {
     /// Encapsulated in UDP between the node addresses, over any network.
     #[default]
     Vxlan,
+    /// Encrypted with WireGuard, over any network, including to workers behind NAT.
+    WireGuard,
     /// Unencapsulated, with direct routes. All nodes must be on the same link.
     HostGw,
     /// The administrator provides the routes.
@@ -24,7 +26,7 @@ pub enum Mode {
 
 /// The text is not the name of a [`Mode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected one of vxlan, host-gw and none")]
+#[error("expected one of vxlan, wireguard, host-gw and none")]
 pub struct UnknownMode;
 
 impl FromStr for Mode {
@@ -33,6 +35,7 @@ impl FromStr for Mode {
     fn from_str(text: &str) -> Result<Self, UnknownMode> {
         match text {
             "vxlan" => Ok(Self::Vxlan),
+            "wireguard" => Ok(Self::WireGuard),
             "host-gw" => Ok(Self::HostGw),
             "none" => Ok(Self::None),
             _ => Err(UnknownMode),
@@ -44,6 +47,7 @@ impl std::fmt::Display for Mode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Vxlan => "vxlan",
+            Self::WireGuard => "wireguard",
             Self::HostGw => "host-gw",
             Self::None => "none",
         })
@@ -59,6 +63,22 @@ pub(crate) struct Local {
     /// The cluster CIDRs, which must contain all podCIDRs.
     pub(crate) cluster: Vec<Ipv4Net>,
     pub(crate) ipv6: Option<Embedding>,
+}
+
+impl Local {
+    /// Checks that routing a peer's podCIDRs to it diverts no other traffic.
+    pub(crate) fn check_pod_cidrs(&self, peer: &Peer) -> Result<(), PeerError> {
+        let node = || peer.name.clone();
+        for cidr in &peer.pod_cidrs {
+            if !self.cluster.iter().any(|cluster| cluster.contains(cidr)) {
+                return Err(PeerError::OutsideCluster { node: node(), cidr: *cidr });
+            }
+            if crate::cidr::overlap(*cidr, self.pod_cidr) {
+                return Err(PeerError::Overlap { node: node(), cidr: *cidr, own: self.pod_cidr });
+            }
+        }
+        Ok(())
+    }
 }
 
 /// An entry in a kernel table. Entries that others depend on sort first.
@@ -80,21 +100,15 @@ pub(crate) enum Entry {
 /// # Errors
 /// [`PeerError`]. The peer then gets no entries.
 pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr)>, PeerError> {
-    let node = || peer.name.clone();
     if peer.address == local.address {
-        return Err(PeerError::OwnAddress { node: node(), address: peer.address });
+        return Err(PeerError::OwnAddress { node: peer.name.clone(), address: peer.address });
     }
+    local.check_pod_cidrs(peer)?;
     let mut all = Vec::with_capacity(3);
     if local.mode == Mode::Vxlan {
         all.push((Entry::Forwarding(peer.address), peer.address));
     }
     for cidr in &peer.pod_cidrs {
-        if !local.cluster.iter().any(|cluster| cluster.contains(cidr)) {
-            return Err(PeerError::OutsideCluster { node: node(), cidr: *cidr });
-        }
-        if crate::cidr::overlap(*cidr, local.pod_cidr) {
-            return Err(PeerError::Overlap { node: node(), cidr: *cidr, own: local.pod_cidr });
-        }
         match local.mode {
             // The VXLAN device of each node has the first address of its podCIDR.
             Mode::Vxlan => {
@@ -106,7 +120,7 @@ pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr
                 }
             }
             Mode::HostGw => all.push((Entry::Route(*cidr), peer.address)),
-            Mode::None => {}
+            Mode::WireGuard | Mode::None => {}
         }
     }
     Ok(all)

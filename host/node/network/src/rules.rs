@@ -46,8 +46,10 @@ pub(crate) const fn owned(family: Family) -> OwnedRules {
 /// The inputs of the rules other than the pods.
 pub(crate) struct Networks<'a> {
     pub(crate) bridge: &'a str,
-    /// The VXLAN device, if any.
+    /// The VXLAN or WireGuard device, if any.
     pub(crate) tunnel: Option<&'a str>,
+    /// Whether the tunnel is WireGuard, which authenticates the source address of each packet.
+    pub(crate) is_wireguard: bool,
     /// The CIDRs of this node's pods.
     pub(crate) own: &'a [Ipv4Net],
     /// The networks that pods reach without masquerading.
@@ -64,7 +66,7 @@ pub(crate) fn render<'a>(
     mapping: AddressMapping,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
-    let Networks { bridge, tunnel, own, direct, dns, dns_from } = networks;
+    let Networks { bridge, tunnel, is_wireguard, own, direct, dns, dns_from } = networks;
     let is_v4 = mapping.family() == Family::V4;
     let (dns, spell) =
         (dns.filter(|_| is_v4), |range: &Ipv4Net| mapping.network(range.network(), range.prefix_len()));
@@ -105,6 +107,10 @@ pub(crate) fn render<'a>(
         let _ = writeln!(out, "-A {MASQUERADE} -s {pods} ! -o {bridge} -j MASQUERADE --random-fully");
     }
     if let Some(tunnel) = tunnel {
+        // A master relays the traffic of workers behind NAT, which keeps its source address.
+        for pods in direct.iter().filter(|_| *is_wireguard).map(spell) {
+            let _ = writeln!(out, "-A {MASQUERADE} -s {pods} -o {tunnel} -j RETURN");
+        }
         // Replies to other sources, such as another address of the host, would bypass the tunnel, and many hosts drop
         // such packets.
         let _ = writeln!(out, "-A {MASQUERADE} -o {tunnel} -j MASQUERADE --random-fully");
@@ -128,9 +134,16 @@ pub(crate) fn render<'a>(
             "-A {INPUT} -d {ip}/32 -i {dns_from} -j ACCEPT\n-A {INPUT} -d {ip}/32 ! -i lo -j DROP"
         );
     }
-    for interface in std::iter::once(bridge).chain(tunnel) {
-        let _ = writeln!(out, "-A {FORWARD} -i {interface} -j ACCEPT\n-A {FORWARD} -o {interface} -j ACCEPT");
-    }
+    let interfaces = || std::iter::once(bridge).chain(tunnel);
+    out.extend(interfaces().map(|name| format!("-A {FORWARD} -i {name} -j ACCEPT\n")));
+    // A pod's address on any other interface is forged.
+    out.extend(
+        direct
+            .iter()
+            .filter(|_| *is_wireguard)
+            .map(|pods| format!("-A {FORWARD} -s {} -j DROP\n", spell(pods))),
+    );
+    out.extend(interfaces().map(|name| format!("-A {FORWARD} -o {name} -j ACCEPT\n")));
     out.push_str("COMMIT\n");
     out
 }

@@ -107,15 +107,7 @@ impl Device<'_> {
             // Replies to a host that sends from its node address through the tunnel bypass the tunnel.
             sysctl::loosen_reverse_path(name);
         }
-        let address = (self.address, 32);
-        let has = links::addresses(handle, index).await?;
-        // Add before removing, because an interface loses its routes with its last address.
-        if !has.contains(&address) {
-            links::add_address(handle, index, address).await?;
-        }
-        for old in has.iter().filter(|has| **has != address) {
-            links::remove_address(handle, index, *old).await?;
-        }
+        links::set_only_address(handle, index, self.address).await?;
         Ok((index, stood))
     }
 }

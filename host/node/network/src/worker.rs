@@ -1,15 +1,17 @@
 //! The state of the network thread: the node's pods, its rules, and the routes to other nodes.
 
+mod backend;
 mod pod_cidrs;
 
 use crate::addresses::{Addresses, Lease};
 use crate::cidr::PodAddresses;
 use crate::jobs::Job;
 use crate::links::{self, Bridge, LinkError, pod as interface};
-use crate::router::Router;
 use crate::routing::{Local, Mode};
 use crate::rules::{self, Networks};
-use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, fib, io, sysctl, vxlan};
+use crate::wireguard::{self, WireGuardStatus};
+use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, io, sysctl, vxlan};
+use backend::Backend;
 use orlop_apimachinery::ErrorChain;
 use orlop_netfilter::{AddressMapping, Family, NetfilterError, OwnedRules, UdpTargets, delete_stale_flows};
 use rtnetlink::Handle;
@@ -20,6 +22,7 @@ use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The maximum backoff between attempts to write the rules.
@@ -38,8 +41,7 @@ pub(crate) struct Worker {
     mtu: u32,
     bridge: Bridge,
     addresses: Addresses,
-    /// The routes to other nodes. `None` if the administrator provides them.
-    router: Option<Router>,
+    backend: Backend,
     owned: Vec<(AddressMapping, OwnedRules)>,
     /// Whether the rules of all leases, and the jumps to them, have been written.
     written: bool,
@@ -70,7 +72,12 @@ fn local(config: &Config, pod_cidr: Ipv4Net) -> Result<Option<Local>, NetworkErr
 }
 
 impl Worker {
-    pub(crate) async fn open(config: Config, cidr: Ipv4Net, handle: Handle) -> Result<Self, NetworkError> {
+    pub(crate) async fn open(
+        config: Config,
+        cidr: Ipv4Net,
+        handle: Handle,
+        status: watch::Sender<WireGuardStatus>,
+    ) -> Result<Self, NetworkError> {
         let home_path = Path::new("/proc/thread-self/ns/net");
         let home = File::open(home_path).map_err(io(home_path))?;
         let local = local(&config, cidr)?;
@@ -83,6 +90,7 @@ impl Worker {
         let underlay = underlay.unwrap_or(ETHERNET_MTU);
         let mtu = match (config.mtu, config.mode) {
             (0, Mode::Vxlan) => underlay.saturating_sub(vxlan::OVERHEAD),
+            (0, Mode::WireGuard) => underlay.saturating_sub(wireguard::OVERHEAD),
             (0, _) => underlay,
             (mtu, _) => mtu,
         };
@@ -107,14 +115,7 @@ impl Worker {
             tracing::warn!(interface = %stray, "removing an interface of the pod network that belongs to no pod");
             links::remove(&handle, stray).await?;
         }
-        let router = match local {
-            Some(local) => Some(Router::open(handle.clone(), local, config.vxlan.clone(), mtu).await?),
-            None => {
-                vxlan::remove(&handle, &config.vxlan).await?;
-                fib::remove_routes(&handle).await?;
-                None
-            }
-        };
+        let backend = Backend::open(&config, &handle, local, mtu, status).await?;
         checkpoint::save(&config.state, cidr).map_err(io(&config.state))?;
         let owned = AddressMapping::all(config.ipv6)
             .map(|mapping| (mapping, rules::owned(mapping.family())))
@@ -127,7 +128,7 @@ impl Worker {
             mtu,
             bridge,
             addresses,
-            router,
+            backend,
             owned,
             written: false,
             failures: 0,
@@ -158,21 +159,17 @@ impl Worker {
 
     /// Returns whether [`Worker::step`] has work to do.
     pub(crate) fn has_work(&self) -> bool {
-        self.router.as_ref().is_some_and(Router::has_work)
+        self.backend.has_work()
     }
 
     /// Writes a batch of routes to other nodes.
     pub(crate) async fn step(&mut self) {
-        if let Some(router) = &mut self.router {
-            router.step().await;
-        }
+        self.backend.step().await;
     }
 
     /// Handles a kernel notification.
     pub(crate) fn note(&mut self, message: &NetlinkMessage<RouteNetlinkMessage>) {
-        if let Some(router) = &mut self.router {
-            router.note(message);
-        }
+        self.backend.note(message);
     }
 
     /// Restores everything that another tool has removed.
@@ -184,9 +181,7 @@ impl Worker {
         if let Err(error) = self.repair_bridge().await {
             tracing::warn!(error = %ErrorChain(&error), "failed to repair the pod network's bridge; retrying");
         }
-        if let Some(router) = &mut self.router {
-            router.repair().await;
-        }
+        self.backend.repair().await;
         self.repair_rules().await;
     }
 
@@ -240,7 +235,12 @@ impl Worker {
         self.failures = self.failures.saturating_add(1);
         let networks = Networks {
             bridge: &self.config.bridge,
-            tunnel: (self.config.mode == Mode::Vxlan).then_some(self.config.vxlan.device.as_str()),
+            tunnel: match self.config.mode {
+                Mode::Vxlan => Some(&self.config.vxlan.device),
+                Mode::WireGuard => Some(&self.config.wireguard_device),
+                Mode::HostGw | Mode::None => None,
+            },
+            is_wireguard: self.config.mode == Mode::WireGuard,
             own: &self.ranges,
             direct: &self.config.direct,
             dns: self.config.dns,
@@ -292,10 +292,17 @@ impl Worker {
             Job::PodCidr { cidr, reply } => {
                 let _ = reply.send(self.move_to(cidr).await);
             }
-            Job::Peers { changes, complete, reply } => {
-                if let Some(router) = &mut self.router {
-                    router.update(changes, complete);
+            Job::ClusterCidrs { cidrs, reply } => {
+                let _ = reply.send(self.set_cluster_cidrs(cidrs).await);
+            }
+            Job::Reachability { own, reply } => {
+                if let Backend::WireGuard(wireguard) = &mut self.backend {
+                    wireguard.set_reachability(own);
                 }
+                let _ = reply.send(Ok(()));
+            }
+            Job::Peers { changes, complete, reply } => {
+                self.backend.update(changes, complete);
                 let _ = reply.send(Ok(()));
             }
         }

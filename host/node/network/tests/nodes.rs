@@ -34,6 +34,7 @@ impl Node {
         let mut config = Config::new(None, temp.path().join(n.to_string()));
         config.direct = vec!["10.244.0.0/16".parse().unwrap()];
         config.mode = mode;
+        config.wireguard_device = format!("wg{n}{}", temp.path().file_name().unwrap().display());
         config.node_address = Some(address.parse().unwrap());
         config.check = Duration::from_millis(200);
         let (host, pod, cancel) = (Host::new(), Netns::new(), CancellationToken::new());
@@ -50,7 +51,8 @@ impl Node {
 
     fn follow(&mut self, api: &MemoryApi) {
         self.cancel = CancellationToken::new();
-        let controller = RouteController::new(api.client(), self.network.clone().unwrap(), &self.name);
+        let cidrs = tokio::sync::watch::channel(self.config.direct.clone()).1;
+        let controller = RouteController::new(api.client(), self.network.clone().unwrap(), &self.name, cidrs);
         let cancel = self.cancel.clone();
         self.host.spawn(async move { controller.run(cancel).await });
     }
@@ -82,7 +84,12 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.cancel.cancel();
+        self.stop();
+        // wireguard-go would keep the namespace alive.
+        if self.config.mode == Mode::WireGuard {
+            let config = self.config.clone();
+            self.host.block(async move { Network::cleanup_all(config).await }).unwrap();
+        }
     }
 }
 
@@ -453,4 +460,74 @@ fn services_work_between_all_nodes() {
             }
         }
     }
+}
+
+#[test]
+fn wireguard_repairs_itself_and_never_sends_plaintext() {
+    let mut cluster = Cluster::start(Mode::WireGuard);
+    cluster.outside.command("iptables -A FORWARD -p udp --dport 8474 -j ACCEPT");
+    cluster.outside.command("iptables -P FORWARD DROP");
+    for (from, to) in PAIRS {
+        cluster.connect(from, to);
+    }
+    assert!(ask_in_full(&cluster.nodes[0].pod, &pod_ip(2)));
+
+    // A neighbour cannot pose as a pod, even without reverse path filtering. Its own address is the control.
+    cluster.nodes[1].host.netns.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "2").unwrap());
+    cluster.outside.ip("address add 10.244.3.2/32 dev lo");
+    cluster.outside.ip("route add 10.244.2.0/24 via 192.0.2.2");
+    let receiver = cluster.nodes[1].pod.run(|| UdpSocket::bind("0.0.0.0:9000").unwrap());
+    for source in ["10.244.3.2", "192.0.2.9"] {
+        cluster
+            .outside
+            .run(move || UdpSocket::bind(at(source, 0)).unwrap().send_to(b"", "10.244.2.2:9000").unwrap());
+    }
+    receiver.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    assert_eq!(receiver.recv_from(&mut []).unwrap().1.ip().to_string(), "192.0.2.9");
+
+    let device = cluster.nodes[0].config.wireguard_device.clone();
+    let show =
+        |cluster: &Cluster, what| cluster.nodes[0].host.netns.command(&format!("wg show {device} {what}"));
+    let (key, mut connection) = (show(&cluster, "public-key"), cluster.connect(0, 2));
+
+    // A restart without a control plane keeps the key and the peers.
+    cluster.nodes[0].stop();
+    cluster.nodes[0].open();
+    assert!(connection.echo("after a restart").unwrap());
+    assert_eq!(show(&cluster, "public-key"), key);
+
+    cluster.nodes[0].stop();
+    let host = &cluster.nodes[0].host.netns;
+    wait_until("packets have no route", || {
+        let device = device.clone();
+        host.run(move || {
+            std::process::Command::new("ip").args(["link", "delete", &device]).output().unwrap()
+        });
+        host.dial(at(&pod_ip(2), 8080))
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::HostUnreachable)
+    });
+    let occupied = host.run(|| {
+        let mut socket = None;
+        wait_until("the port is free", || {
+            socket = UdpSocket::bind("0.0.0.0:8474").ok();
+            socket.is_some()
+        });
+        socket
+    });
+    cluster.nodes[0].open();
+    cluster.nodes[0].follow(&cluster.api);
+    let status = cluster.nodes[0].network.as_ref().unwrap().wireguard();
+    wait_until("the port is reported", || {
+        format!("{:?}", *status.borrow()).contains("UDP port 8474 is free")
+    });
+    drop(occupied);
+    cluster.connect(0, 2);
+    assert_ne!(show(&cluster, "public-key"), key);
+
+    for peer in show(&cluster, "peers").lines() {
+        cluster.nodes[0].host.netns.command(&format!("wg set {device} peer {peer} remove"));
+    }
+    cluster.connect(0, 1);
+    delete(&cluster.api, &cluster.nodes[0], "node-3");
+    wait_until("the deleted node's key is revoked", || show(&cluster, "peers").lines().count() == 1);
 }

@@ -8,7 +8,7 @@ use crate::load_balancers::{Announced, LoadBalancers};
 use crate::metrics::METRICS;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
 use crate::render::{Fragment, Settings, render};
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 
 use orlop_apimachinery::{ErrorChain, Gvr, json};
 use orlop_client::write::Reference;
@@ -47,6 +47,8 @@ pub struct Config {
     /// on other nodes respond through this node. `None` uses the Node's `spec.podCIDR`, which is correct only for a
     /// single-node cluster.
     pub cluster_cidr: Option<String>,
+    /// The IPv4 CIDRs of pods, including those that were added to the running cluster.
+    pub pod_ranges: watch::Receiver<Vec<Ipv4Net>>,
     /// The Service CIDR, in addition to the ServiceCIDR objects. This field and `cluster_cidr` may have one CIDR of
     /// each family, separated by a comma.
     pub service_cidr: String,
@@ -69,6 +71,7 @@ impl Config {
         Self {
             node: node.into(),
             cluster_cidr,
+            pod_ranges: watch::channel(Vec::new()).1,
             service_cidr: String::new(),
             floating_ips: Vec::new(),
             mode: Some(Mode::Iptables),
@@ -86,6 +89,8 @@ struct State {
     slices: HashMap<ServiceKey, BTreeMap<Box<str>, Slice>>,
     dirty: HashSet<ServiceKey>,
     cluster_cidr: Option<String>,
+    /// This node's IPv4 podCIDR.
+    own_cidr: Option<Ipv4Net>,
     zone: Option<String>,
     /// Something that all rules depend on has changed.
     all_dirty: bool,
@@ -263,8 +268,13 @@ impl Shared {
         if std::mem::replace(&mut state.is_excluded, is_excluded) != is_excluded {
             self.changed.notify_one();
         }
-        if state.zone != zone || (take_cidr && cidr.is_some() && state.cluster_cidr != cidr) {
+        let own_cidr = cidr.as_deref().and_then(|cidr| cidr.parse().ok());
+        if state.zone != zone
+            || state.own_cidr != own_cidr
+            || (take_cidr && cidr.is_some() && state.cluster_cidr != cidr)
+        {
             state.zone = zone;
+            state.own_cidr = own_cidr;
             if take_cidr && cidr.is_some() {
                 state.cluster_cidr = cidr;
             }
@@ -339,6 +349,13 @@ impl Proxy {
         tracker.spawn(
             ranges.with_handler(Box::new(move |delta| shared.on_service_cidr(delta))).start(cancel.clone()).1,
         );
+        let (shared, mut pod_ranges) = (self.shared.clone(), self.config.pod_ranges.clone());
+        tracker.spawn(cancel.clone().run_until_cancelled_owned(async move {
+            while pod_ranges.changed().await.is_ok() {
+                shared.state.lock().all_dirty = true;
+                shared.changed.notify_one();
+            }
+        }));
         if let Some(mode) = self.config.mode {
             tracker.spawn(health::serve(self.shared.health.clone(), mode, tracker.clone(), cancel.clone()));
         }
@@ -471,7 +488,12 @@ impl Proxy {
                 state.ranges.values().chain([&self.config.service_cidr]).flat_map(|text| networks(text));
             let ranges = IpNet::aggregate(&ranges.collect());
             let pods = networks(state.cluster_cidr.as_deref().unwrap_or_default());
+            let pod_ranges = self.config.pod_ranges.borrow().clone();
+            let pods = pods.chain(pod_ranges.iter().copied().map(IpNet::V4));
             state.external_ips.set_ranges(ranges.iter().copied().chain(pods).collect());
+            // A pod's packets to a Service are translated on its own node, so the rules need only that node's range.
+            let own_range =
+                pod_ranges.into_iter().find(|range| state.own_cidr.is_some_and(|own| range.contains(&own)));
             state.dirty.extend(state.external_ips.take_dirty());
             let none = BTreeMap::new();
             for key in std::mem::take(&mut state.dirty) {
@@ -487,7 +509,10 @@ impl Proxy {
                         conflicts.iter().map(|(ip, (protocol, port), _)| (*ip, *protocol, *port)).collect();
                 }
                 for (Applied { family, ruleset, .. }, changes) in families.iter().zip(&mut changes) {
-                    let cluster_cidr = networks(state.cluster_cidr.as_deref().unwrap_or_default())
+                    let cluster_cidr = own_range
+                        .map(IpNet::V4)
+                        .into_iter()
+                        .chain(networks(state.cluster_cidr.as_deref().unwrap_or_default()))
                         .find(|range| family.has(range.addr()));
                     let settings = Settings { cluster_cidr, zone: state.zone.clone() };
                     let new = service

@@ -59,6 +59,20 @@ pub enum BackupError {
         /// The cause.
         source: Box<Self>,
     },
+    /// The master's own kubeconfig is unusable.
+    #[error("cannot create an API client")]
+    Client(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The data of a volume cannot be stored, read or restored.
+    #[error("volume {claim}")]
+    Volume {
+        /// The namespace and name of its PVC.
+        claim: String,
+        /// The cause.
+        source: crate::VolumeError,
+    },
+    /// The backup was stored, but lacks these volumes.
+    #[error("the backup lacks some volumes, so older backups were not removed: {0}")]
+    Incomplete(String),
     /// A blocking task panicked or was cancelled.
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
@@ -138,6 +152,9 @@ pub enum VerifyError {
     /// The encryption configuration is invalid.
     #[error("invalid encryption.yaml")]
     Encryption(#[from] orlop_encryption::ConfigError),
+    /// The list of volumes is invalid.
+    #[error("invalid volumes.json")]
+    Volumes(#[source] io::Error),
     /// The snapshot is damaged.
     #[error("cannot restore store.snap")]
     Snapshot(#[from] orlop_raft::SnapshotError),

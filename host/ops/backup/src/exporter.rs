@@ -7,6 +7,7 @@ use crate::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT};
 use async_trait::async_trait;
 use base64::Engine;
 use orlop_apimachinery::{ErrorChain, Reason, Status};
+use orlop_client::https::{HttpsClient, HttpsConfig};
 use orlop_pki::Keyring;
 use orlop_raft::{Backup, RaftStore};
 use orlop_store::Store;
@@ -39,6 +40,8 @@ pub struct MasterFiles {
     pub policies: Option<PathBuf>,
     /// See [`MODULES`].
     pub modules: PathBuf,
+    /// Its admin kubeconfig, which is used to reach the nodes and is not exported.
+    pub kubeconfig: PathBuf,
 }
 
 /// The master cannot read its own data. The client gets this as status 500.
@@ -213,6 +216,12 @@ impl Exporter {
 
 #[async_trait]
 impl Source for Exporter {
+    fn client(&self) -> Result<HttpsClient, BackupError> {
+        let config = HttpsConfig::from_kubeconfig(&self.master_files.kubeconfig, None, "orlop-backup");
+        HttpsClient::new(config.map_err(|error| BackupError::Client(error.into()))?)
+            .map_err(|error| BackupError::Client(error.into()))
+    }
+
     async fn request(&self, request: &Value) -> Result<Value, BackupError> {
         self.answer(request.to_string().as_bytes())
             .await

@@ -12,6 +12,7 @@ mod location;
 mod schedule;
 mod source;
 mod verify;
+mod volumes;
 
 pub use archive::Manifest;
 pub use cipher::{CipherError, KeyError, Secret};
@@ -21,6 +22,7 @@ pub use location::{Entry, Location, LocationError, S3Error};
 pub use schedule::{Plan, STATUS};
 pub use source::{PATH, Source};
 pub use verify::{Contents, Unpacked};
+pub use volumes::{Volume, VolumeError, Volumes};
 
 use std::path::Path;
 
@@ -46,7 +48,7 @@ fn scratch(below: &Path) -> Result<tempfile::TempDir, BackupError> {
 }
 
 /// Takes a backup, uploads it and verifies the uploaded copy. The directory `work` needs free space of three times the
-/// store's size.
+/// store's size. With `with_volumes`, a volume that cannot be copied is reported in [`Contents::volumes`].
 ///
 /// # Errors
 /// [`BackupError`]. A backup that fails verification is removed from the location.
@@ -55,23 +57,44 @@ pub async fn take(
     location: &Location,
     secret: Option<&Secret>,
     work: &Path,
+    with_volumes: bool,
 ) -> Result<(Entry, Contents), BackupError> {
     let directory = scratch(work)?;
     let (files, packed) = (directory.path().join("files"), directory.path().join("archive"));
     let manifest = source::fetch(source, &files).await?;
     let entry = Entry::of(&manifest, secret.is_some());
-    let (to, key) = (packed.clone(), secret.cloned());
-    tokio::task::spawn_blocking(move || archive::pack(&manifest, &files, &to, key.as_ref()))
-        .await?
-        .map_err(BackupError::Pack)?;
-    let entry = Entry { bytes: packed.metadata().map_err(BackupError::write(work))?.len(), ..entry };
-    location.put(&entry.name, &packed).await?;
-    drop(directory);
-    match async { Unpacked::fetch(location, &entry.name, secret, work).await?.verify().await }.await {
-        Ok(contents) => Ok((entry, contents)),
-        Err(error) => {
-            let removed = location.remove(&entry.name).await.is_ok();
-            Err(BackupError::Rejected { name: entry.name, removed, source: Box::new(error) })
+    let volumes = Volumes { location, secret, work };
+    let stored = async {
+        if with_volumes {
+            volumes.export_all(&source.client()?, &entry.name, &files).await?;
         }
+        let (to, key) = (packed.clone(), secret.cloned());
+        tokio::task::spawn_blocking(move || archive::pack(&manifest, &files, &to, key.as_ref()))
+            .await?
+            .map_err(BackupError::Pack)?;
+        // The archive is stored last, so every listed backup has its volumes.
+        location.put(&entry.name, &packed).await?;
+        Ok(packed.metadata().map_err(BackupError::write(work))?.len())
+    };
+    let verified = async {
+        let contents = Unpacked::fetch(location, &entry.name, secret, work).await?.verify().await?;
+        volumes.verify(&contents.volumes).await.map(|()| contents)
+    };
+    let stored = stored.await;
+    drop(directory);
+    let error = match stored {
+        Ok(bytes) => match verified.await {
+            Ok(contents) => return Ok((Entry { bytes, ..entry }, contents)),
+            Err(error) => {
+                let removed = location.remove(&entry.name).await.is_ok();
+                BackupError::Rejected { name: entry.name.clone(), removed, source: Box::new(error) }
+            }
+        },
+        Err(error) => error,
+    };
+    if with_volumes {
+        // Whatever remains is removed when later backups are pruned.
+        let _ = location.remove_volumes(|of| of.name == entry.name).await;
     }
+    Err(error)
 }

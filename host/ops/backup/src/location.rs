@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
 const PLAIN: &str = ".tar.zst";
 const ENCRYPTED: &str = ".tar.zst.enc";
+/// The files with the data of volumes are named after their backup, followed by this and their numbers.
+pub(crate) const VOLUME_INFIX: &str = ".volume-";
 
 /// An [`std::io::Error`] for a directory, or an [`S3Error`] for a bucket.
 type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -160,6 +162,14 @@ impl Location {
     /// # Errors
     /// Fails if the location cannot be read.
     pub async fn list(&self) -> Result<Vec<Entry>, LocationError> {
+        let mut all: Vec<Entry> =
+            self.files().await?.iter().filter_map(|(name, bytes)| Entry::named(name, *bytes)).collect();
+        all.sort_by_key(|entry| entry.time);
+        Ok(all)
+    }
+
+    /// Lists the names and sizes of the files.
+    async fn files(&self) -> Result<Vec<(String, u64)>, LocationError> {
         let files = match &self.backend {
             Backend::Bucket(bucket) => bucket.list().await.map_err(Cause::from),
             Backend::Directory(directory) if matches!(directory.try_exists(), Ok(false)) => Ok(Vec::new()),
@@ -169,11 +179,21 @@ impl Location {
                 all.flatten().filter_map(one).collect()
             }),
         };
-        let files = files.map_err(|source| LocationError::Read { path: self.to_string(), source })?;
-        let mut all: Vec<Entry> =
-            files.iter().filter_map(|(name, bytes)| Entry::named(name, *bytes)).collect();
-        all.sort_by_key(|entry| entry.time);
-        Ok(all)
+        files.map_err(|source| LocationError::Read { path: self.to_string(), source })
+    }
+
+    /// Removes the volume data of the selected backups, which need not exist themselves.
+    pub(crate) async fn remove_volumes(
+        &self,
+        is_selected: impl Fn(&Entry) -> bool,
+    ) -> Result<(), LocationError> {
+        for (name, _) in self.files().await? {
+            let backup = name.split_once(VOLUME_INFIX).and_then(|(backup, _)| Entry::named(backup, 0));
+            if backup.is_some_and(|backup| is_selected(&backup)) {
+                self.remove(&name).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Uploads a file atomically.
@@ -229,6 +249,13 @@ impl Location {
         for entry in &others {
             self.remove(&entry.name).await?;
         }
+        if let Some(last) = others.last() {
+            // This includes what interrupted backups have left, but not a backup that is being taken.
+            self.remove_volumes(|of| {
+                of.cluster == last.cluster && of.time <= last.time && of.name != newest.name
+            })
+            .await?;
+        }
         Ok(others.len())
     }
 }
@@ -246,11 +273,17 @@ mod tests {
             [name("a", 2), name("a", 4), name("b", 1), "notes.txt".into(), "orlop-a-old.tar.zst".into()];
         for file in kept.iter().chain(&[name("a", 1), name("a", 3)]) {
             fs::write(dir.path().join(file), "").unwrap();
+            fs::write(dir.path().join(format!("{file}.volume-0-00000")), "").unwrap();
         }
         // The backup that was just verified is kept, even if the clock was set back.
         let newest = Entry::named(&name("a", 2), 0).unwrap();
         assert_eq!(Location::open(text).unwrap().prune(&newest, 2).await.unwrap(), 2);
         assert!(kept.iter().all(|file| dir.path().join(file).exists()));
+        assert_eq!(
+            fs::read_dir(text).unwrap().count(),
+            2 * kept.len(),
+            "volumes stay and go with their backups"
+        );
         assert!(Location::find(text).await.err().unwrap().to_string().contains("several clusters"));
         fs::remove_file(dir.path().join(name("b", 1))).unwrap();
         assert_eq!(Location::find(text).await.unwrap().1, name("a", 4));

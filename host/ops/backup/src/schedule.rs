@@ -26,6 +26,8 @@ pub struct Plan {
     pub schedule: Schedule,
     /// How many to keep.
     pub keep: usize,
+    /// Whether to include the data of `local-path` volumes.
+    pub volumes: bool,
     /// The encryption key.
     pub secret: Option<Secret>,
     /// A working directory that nothing else uses.
@@ -70,8 +72,14 @@ impl Plan {
         // Remove anything that a killed process left behind.
         let _ = std::fs::remove_dir_all(&self.work);
         std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
-        let (entry, contents) = take(source, &self.location, self.secret.as_ref(), &self.work).await?;
+        let (entry, contents) =
+            take(source, &self.location, self.secret.as_ref(), &self.work, self.volumes).await?;
         tracing::info!(name = entry.name, objects = contents.objects, "a backup was taken and verified");
+        if let Err(error) = contents.ensure_complete() {
+            tracing::error!(%error, "the scheduled backup is incomplete");
+            self.report_status(api, Some(&entry), &error.to_string()).await;
+            return Ok(next(&entry));
+        }
         // The bucket may not allow deletions.
         if let Err(error) = self.location.prune(&entry, self.keep).await {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");

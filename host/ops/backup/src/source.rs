@@ -49,10 +49,20 @@ pub trait Source: Send + Sync {
     /// # Errors
     /// The master's error.
     async fn request(&self, request: &Value) -> Result<Value, BackupError>;
+
+    /// Returns an administrator's client, through which the nodes' volumes are read.
+    ///
+    /// # Errors
+    /// If there are no usable credentials.
+    fn client(&self) -> Result<HttpsClient, BackupError>;
 }
 
 #[async_trait]
 impl Source for HttpsClient {
+    fn client(&self) -> Result<HttpsClient, BackupError> {
+        Ok(self.clone())
+    }
+
     async fn request(&self, request: &Value) -> Result<Value, BackupError> {
         match self.raw(http::Method::POST, PATH, request.to_string().into()).await {
             Err(error) if error.is_not_found() => return Err(BackupError::Unsupported),

@@ -2,7 +2,7 @@
 
 use crate::archive::{self, Manifest};
 use crate::error::{BackupError, VerifyError};
-use crate::{CLUSTER, ENCRYPTION, Location, PKI, SNAPSHOT, Secret, scratch};
+use crate::{CLUSTER, ENCRYPTION, Location, PKI, SNAPSHOT, Secret, Volume, scratch, volumes};
 use orlop_encryption::{Encrypted, Keys};
 use orlop_pki::Keyring;
 use orlop_raft::{Options, RaftStore};
@@ -12,12 +12,26 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// The result of verifying a backup.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Contents {
     /// The store's revision.
     pub revision: u64,
     /// The number of objects. All were read and, if necessary, decrypted.
     pub objects: usize,
+    /// The volumes. Their data is in separate files, which [`crate::Volumes::verify`] checks.
+    pub volumes: Vec<Volume>,
+}
+
+impl Contents {
+    /// Checks that no volume had to be left out. Otherwise, an older backup may have its only copy.
+    ///
+    /// # Errors
+    /// [`BackupError::Incomplete`]
+    pub fn ensure_complete(&self) -> Result<(), BackupError> {
+        let describe = |volume: &Volume| Some(format!("{}: {}", volume.claim, volume.error.as_ref()?));
+        let missing: Vec<String> = self.volumes.iter().filter_map(describe).collect();
+        if missing.is_empty() { Ok(()) } else { Err(BackupError::Incomplete(missing.join("; "))) }
+    }
 }
 
 /// The files of a backup, in a temporary directory that is removed on drop.
@@ -57,6 +71,14 @@ impl Unpacked {
         self.directory.path().join("files").join(name)
     }
 
+    /// Lists the backup's volumes.
+    ///
+    /// # Errors
+    /// If the list is invalid.
+    pub fn volumes(&self) -> Result<Vec<Volume>, VerifyError> {
+        volumes::read_index(&self.path(volumes::INDEX)).map_err(VerifyError::Volumes)
+    }
+
     /// Restores the store in a temporary directory, starts it, and reads every object with the backup's own keys.
     ///
     /// # Errors
@@ -94,7 +116,7 @@ impl Unpacked {
             if objects == 0 {
                 return Err(VerifyError::Missing("any objects"));
             }
-            Ok(Contents { revision: store.revision(), objects })
+            Ok(Contents { revision: store.revision(), objects, volumes: self.volumes()? })
         };
         let contents = read.await;
         drop(ends);

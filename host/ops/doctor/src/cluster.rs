@@ -183,11 +183,15 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let (all, ours) = (ListOptions::default, |resource| Gvr::new("orlop.dev", "v1", resource));
 
     let info = map("kube-public", "cluster-info").await;
-    let network =
-        ["vxlan", "host-gw"].into_iter().find(|mode| is_node && text(&info, "/data/network") == *mode);
+    let network = ["vxlan", "wireguard", "host-gw"]
+        .into_iter()
+        .find(|mode| is_node && text(&info, "/data/network") == *mode);
     let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
     nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
     nodes::check(&nodes, report);
+    crate::network::check(&nodes, text(&info, "/data/network"), Timestamp::now(), report);
+    crate::network::tunnels(client, &nodes, report).await;
+    crate::network::cluster_cidrs(&values(ours("clustercidrs"), all(), report).await, report);
 
     let plugins = values(ours("plugins"), all(), report).await;
     objects::plugins(&plugins, report);

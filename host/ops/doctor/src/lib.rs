@@ -12,6 +12,7 @@ mod finding;
 mod gpus;
 mod machine;
 mod masters;
+mod network;
 mod nodes;
 pub mod notes;
 mod objects;

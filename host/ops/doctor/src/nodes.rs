@@ -3,16 +3,18 @@
 use crate::Report;
 use crate::cluster::condition;
 use crate::masters::check_clock;
+use crate::network::is_behind_nat;
 use crate::probe::{ProbeResult, clock, probe};
 use futures::StreamExt;
 use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::node_network::WIREGUARD_PORT;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Maximum number of nodes to probe, and how many to probe at a time.
-const MAX_PROBED: usize = 512;
-const CONCURRENT_PROBES: usize = 128;
+pub(crate) const MAX_PROBED: usize = 512;
+pub(crate) const CONCURRENT_PROBES: usize = 128;
 
 /// Where the doctor runs, which determines what must be reachable.
 #[derive(Clone, Copy)]
@@ -104,22 +106,25 @@ fn ports(node: &Value) -> Option<(SocketAddr, Option<SocketAddr>)> {
 /// Probes the nodes that are reported as ready.
 pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Report) {
     let ready = nodes.iter().filter(|node| condition(node, "Ready")["status"] == "True");
-    let all: Vec<_> = ready.filter_map(|node| Some((text(node, "/metadata/name"), ports(node)?))).collect();
+    let all: Vec<_> = ready.filter_map(|node| Some((node, ports(node)?))).collect();
     if all.len() > MAX_PROBED {
         report.not_examined.push(format!("ports and clocks of more than {MAX_PROBED} nodes"));
     }
-    let look = async |(name, (own, among_pods)): (_, (SocketAddr, Option<SocketAddr>))| {
-        let (probed, ahead) = clock(&own.to_string()).await;
+    let look = async |(node, (own, among_pods)): (_, (SocketAddr, Option<SocketAddr>))| {
+        // The address of a node behind NAT may belong to an unrelated host here. Its tunnel is checked instead.
+        let (probed, ahead) =
+            if is_behind_nat(node) { (ProbeResult::Open, None) } else { clock(&own.to_string()).await };
         let inner = match among_pods.filter(|_| from.network.is_some() && probed == ProbeResult::Open) {
             Some(address) => Some(probe(&address.to_string()).await),
             None => None,
         };
-        (name, own, probed, ahead, inner)
+        (node, own, probed, ahead, inner)
     };
     let seen: Vec<_> =
         futures::stream::iter(all).take(MAX_PROBED).map(look).buffered(CONCURRENT_PROBES).collect().await;
     let mut unread = 0;
-    for (name, address, probed, ahead, inner) in seen {
+    for (node, address, probed, ahead, inner) in seen {
+        let name = text(node, "/metadata/name");
         let subject = format!("node {name}");
         let is_known = report.findings.iter().any(|it| {
             matches!(&*it.code, "master-down" | "master-unresponsive")
@@ -155,7 +160,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
                     "{address} does not respond, although the node is reported as ready: logs and exec fail"
                 );
                 let remedy = format!(
-                    "open TCP {} on all nodes for the masters, unless the host has just gone down",
+                    "open TCP {} on all nodes for the masters, or start the worker with --behind-nat, unless its host has just gone down",
                     address.port()
                 );
                 report.error("port-blocked", &subject, &cause, &remedy);
@@ -163,6 +168,13 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
         }
         if let (Some(ProbeResult::Silent), Some(network)) = (inner, from.network) {
             let remedy = match network {
+                "wireguard" => &format!(
+                    "open UDP {WIREGUARD_PORT} between all nodes; workers behind NAT need it only towards the masters, \
+                     and a master with a private address needs --node-external-ip"
+                ),
+                _ if is_behind_nat(node) => {
+                    "pods behind NAT need a cluster that was created with --network wireguard"
+                }
                 "vxlan" => "open UDP 8473 between all nodes",
                 _ => {
                     "with --network host-gw, all nodes must be on one layer 2 network that allows pod addresses"
@@ -171,7 +183,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
             report.error(
                 "pod-network-blocked",
                 &subject,
-                "the node responds at its own address, but not in the pod network",
+                "the node is ready, but does not respond in the pod network",
                 remedy,
             );
         }

@@ -1,11 +1,12 @@
 //! `orlop backup`, and the flags for scheduled backups.
 
 mod restore;
+mod volumes;
 
 use super::{ApiAccess, Directories, block_on};
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use orlop_backup::{Location, Plan, Secret, Unpacked};
+use orlop_backup::{Location, Plan, Secret, Unpacked, Volumes};
 use orlop_cron::Schedule;
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,9 @@ pub(crate) struct ScheduleArgs {
     /// File with the secret for encrypting scheduled backups
     #[arg(long, value_name = "FILE", requires = "backup_to")]
     backup_key: Option<PathBuf>,
+    /// Include the data of local-path volumes in scheduled backups
+    #[arg(long, requires = "backup_to")]
+    backup_volumes: bool,
 }
 
 const UNENCRYPTED_WARNING: &str =
@@ -46,6 +50,7 @@ impl ScheduleArgs {
             location,
             schedule,
             keep: self.backup_keep.into(),
+            volumes: self.backup_volumes,
             secret,
             work: data.join("backup-work"),
         }))
@@ -75,6 +80,9 @@ pub(crate) enum BackupCommand {
         /// Afterwards, delete this cluster's oldest backups until this many remain
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
         keep: Option<u16>,
+        /// Include the data of local-path volumes, except those whose PVC has the label orlop.dev/backup=false
+        #[arg(long)]
+        volumes: bool,
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
@@ -103,13 +111,18 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         directories: Directories,
     },
+    /// Restore the data of local-path volumes from a backup into the running cluster
+    RestoreVolumes(volumes::RestoreArgs),
 }
 
 /// Fetches and verifies a backup, and prints a summary.
-async fn verified(backup: &str, key: &KeyArgs, work: &Path) -> Result<Unpacked> {
+async fn verified(backup: &str, key: &KeyArgs, work: &Path, with_volumes: bool) -> Result<Unpacked> {
     let (secret, (location, name)) = (key.secret()?, Location::find(backup).await?);
     let unpacked = Unpacked::fetch(&location, &name, secret.as_ref(), work).await?;
     let contents = unpacked.verify().await.with_context(|| format!("cannot restore {name}"))?;
+    if with_volumes {
+        Volumes { location: &location, secret: secret.as_ref(), work }.verify(&contents.volumes).await?;
+    }
     let manifest = &unpacked.manifest;
     println!(
         "{name} is intact: {} objects at revision {}, taken {:.0} on {} by version {}",
@@ -119,23 +132,27 @@ async fn verified(backup: &str, key: &KeyArgs, work: &Path) -> Result<Unpacked> 
         manifest.master.escape_debug(),
         manifest.version.escape_debug()
     );
+    volumes::print(&contents.volumes);
     Ok(unpacked)
 }
 
 /// Runs the command.
 pub(crate) fn run(command: BackupCommand) -> Result<()> {
     match command {
-        BackupCommand::Create { place, keep, key, api } => api.run(async |client| {
+        BackupCommand::Create { place, keep, volumes, key, api } => api.run(async |client| {
             let (location, secret) = (Location::open(&place)?, key.secret()?);
             if location.is_remote() && secret.is_none() {
                 eprintln!("warning: {UNENCRYPTED_WARNING} --key");
             }
             let (entry, contents) =
-                orlop_backup::take(&client, &location, secret.as_ref(), &std::env::temp_dir()).await?;
+                orlop_backup::take(&client, &location, secret.as_ref(), &std::env::temp_dir(), volumes)
+                    .await?;
             println!(
                 "{location}/{}: {} objects, {} bytes; verified by restoring it",
                 entry.name, contents.objects, entry.bytes
             );
+            volumes::print(&contents.volumes);
+            contents.ensure_complete()?;
             if let Some(keep) = keep {
                 println!("removed {} older backups", location.prune(&entry, keep.into()).await?);
             }
@@ -149,11 +166,12 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
             Ok(())
         }),
         BackupCommand::Verify { backup, key } => {
-            block_on(async { verified(&backup, &key, &std::env::temp_dir()).await.map(drop) })
+            block_on(async { verified(&backup, &key, &std::env::temp_dir(), true).await.map(drop) })
         }
+        BackupCommand::RestoreVolumes(args) => volumes::restore(&args),
         BackupCommand::Restore { backup, key, directories } => block_on(async {
             let layout = restore::ready(&directories.data_dir)?;
-            restore::install(&verified(&backup, &key, layout.data()).await?, &layout)
+            restore::install(&verified(&backup, &key, layout.data(), false).await?, &layout)
         }),
     }
 }

@@ -60,6 +60,7 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
     for (program, package, purpose) in [
         ("kubectl", "kubernetes-client", "to use the cluster"),
         ("mount.nfs", "nfs-common", "for NFS volumes"),
+        ("wg", "wireguard-tools", "for --network wireguard"),
     ] {
         recommend(program, which(program).is_some(), &format!("{purpose}, {}", install(&[package])));
     }
@@ -77,6 +78,11 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
             None => recommend(&what, false, "cannot tell whether this kernel has it"),
         }
     }
+    recommend(
+        "WireGuard",
+        has_module("wireguard") == Some(true) || which("wireguard-go").is_some(),
+        &format!("for --network wireguard without the kernel module, {}", install(&["wireguard-go"])),
+    );
     let dropping = orlop_preflight::firewall::chains_that_drop("orlop0");
     recommend(
         "host firewall",

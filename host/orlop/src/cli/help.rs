@@ -37,7 +37,10 @@ const NODE_HEADINGS: Headings = &[
         &["listen", "tls-san", "cluster-manifests", "max-events", "kubelet-certificate-authority"],
     ),
     ("High availability", &["virtual-ip", "peer-port", "leader-elect-*"]),
-    ("Networking", &["pod-cidr", "cluster-cidr", "service-cidr", "network", "proxy-mode", "cni*"]),
+    (
+        "Networking",
+        &["pod-cidr", "cluster-cidr", "service-cidr", "network", "behind-nat", "proxy-mode", "cni*"],
+    ),
     ("DNS", &["cluster-dns", "cluster-domain", "resolv-conf"]),
     ("Datastore", &["store-*", "encryption-provider-config", "etcd-*"]),
     ("Backups", &["backup-*"]),

@@ -1,6 +1,8 @@
 //! `orlop image`.
 
-use super::Directories;
+mod all_nodes;
+
+use super::{ApiAccess, Directories};
 use crate::directories::Layout;
 use crate::driver::{self, Driver};
 use crate::image_service::{self, ListedImage, Request, Response};
@@ -19,6 +21,15 @@ pub(crate) enum ImageCommand {
     Import {
         /// Archive to import
         file: PathBuf,
+        /// Send the archive to every node, through the API server
+        #[arg(long)]
+        all_nodes: bool,
+        /// Send it only to the nodes with these labels, such as kubernetes.io/arch=arm64
+        #[arg(long, short = 'l', value_name = "SELECTOR", requires = "all_nodes")]
+        selector: Option<String>,
+        /// Kubeconfig for --all-nodes [default: DATA_DIR/admin.kubeconfig on a master, otherwise $KUBECONFIG, then ~/.kube/config]
+        #[arg(long, value_name = "FILE", requires = "all_nodes")]
+        kubeconfig: Option<PathBuf>,
         #[command(flatten)]
         directories: Directories,
     },
@@ -48,7 +59,12 @@ pub(crate) enum ImageCommand {
 /// Runs the command through the running node, or directly on the data directory if the node is stopped.
 pub(crate) fn run(command: ImageCommand) -> Result<()> {
     let (request, directories) = match command {
-        ImageCommand::Import { file, directories } => {
+        ImageCommand::Import { file, all_nodes: true, selector, kubeconfig, directories } => {
+            let api = ApiAccess { kubeconfig, directories };
+            return api
+                .run(async |client| all_nodes::import(&client, &file, selector.unwrap_or_default()).await);
+        }
+        ImageCommand::Import { file, directories, .. } => {
             let file =
                 std::fs::canonicalize(&file).with_context(|| format!("cannot read {}", file.display()))?;
             (Request::Import(file), directories)

@@ -4,6 +4,7 @@
 use super::joining;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
+use super::tunnels::Masters;
 use super::{Tasks, block_on, log, until_signalled};
 use crate::cli::AgentArgs;
 use crate::embedded;
@@ -25,7 +26,8 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
     crate::requirements::check(&args.node)?;
-    let settings = NodeSettings::new(&args.node)?;
+    let mut settings = NodeSettings::new(&args.node)?;
+    settings.config.is_behind_nat = args.behind_nat;
     block_on(async {
         let tasks = Tasks::default();
         let ended = until_signalled(
@@ -52,25 +54,36 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     config.tracker = tasks.tracker.clone();
     let client = HttpsClient::new(config)?;
     super::versions::of_worker(client.clone(), settings, tasks);
+    let current_masters = tokio::sync::watch::Sender::default();
+    if args.behind_nat {
+        super::tunnels::of_worker(current_masters.subscribe(), keys.clone(), settings, &cluster, tasks);
+    }
+    let configured = args.server.clone();
     let remembered = parking_lot::Mutex::new(cluster);
     let layout = settings.layout.clone();
     let on_masters = move |masters: &[ServerAddress]| {
         let mut known = remembered.lock();
         known.learn_masters(masters);
         known.store_or_warn(&layout);
+        current_masters.send_replace(Masters {
+            current: masters.to_vec(),
+            other: [known.servers(), configured.clone()].concat(),
+        });
     };
     tasks.tracker.spawn(client.follow_masters(on_masters, tasks.cancel.clone()));
 
     tasks.tracker.spawn(orlop_join::follow::follow(client.clone(), keys.clone(), tasks.cancel.clone()));
     certificates::metrics::report(&keys);
     let (renewing, cancel) = (keys.clone(), tasks.cancel.clone());
-    let (name, ip, renewer) = (settings.name.clone(), settings.ip, client.clone());
+    // Hosts in other networks may have the same address as one behind NAT. Masters verify a node by its name.
+    let ip = (!args.behind_nat).then_some(settings.ip);
+    let (name, renewer) = (settings.name.clone(), client.clone());
     tasks.tracker.spawn(async move {
         let renewed = || match renewing.client_config() {
             Ok(tls) => renewer.set_tls(&tls),
             Err(error) => tracing::error!(error = %orlop_apimachinery::ErrorChain(&error), "cannot use this node's new certificate"),
         };
-        certificates::keep(&renewer, &renewing, &name, &[ip], renewed, &cancel).await;
+        certificates::keep(&renewer, &renewing, &name, ip.as_slice(), renewed, &cancel).await;
     });
 
     let client: Arc<dyn ApiClient> = Arc::new(client);

@@ -17,6 +17,7 @@ pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<E
         encryption: master.args.store.encryption_provider_config.clone(),
         policies: master.args.policies.clone(),
         modules: layout.plugin_modules(),
+        kubeconfig: layout.kubeconfig(),
     };
     let exporter = Arc::new(Exporter::new(member.clone(), master_files));
     if let Some(plan) = plan {

@@ -58,6 +58,7 @@ impl ClusterDns {
         &self,
         settings: &NodeSettings,
         cluster: &ClusterSettings,
+        pod_ranges: Vec<ipnet::Ipv4Net>,
         tasks: &Tasks,
     ) -> Result<Option<Dns>> {
         let Some(listen) = self.own else {
@@ -66,7 +67,7 @@ impl ClusterDns {
             }
             return Ok(None);
         };
-        let networks = cluster.service_cidr.routable_ipv4().into_iter().chain([cluster.cluster_cidr.ipv4]);
+        let networks = cluster.service_cidr.routable_ipv4().into_iter().chain(pod_ranges);
         let dns = Dns::new(orlop_dns::Config {
             listen,
             domain: self.domain.clone(),

@@ -105,6 +105,8 @@ impl Settings {
         if args.dedicated && !taints.contains(&taints::control_plane()) {
             taints.push(taints::control_plane());
         }
+        let external = args.node.node_external_ip.map(|ip| ip.to_string());
+        args.tls_san.extend(external.filter(|ip| !args.tls_san.contains(ip)));
         let node = NodeSettings::new(&args.node)?;
         let is_new = known.is_none() && args.join.is_none();
         let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));

@@ -1,5 +1,6 @@
 //! The components of every node: container runtime, pod network, node agent, proxy and DNS.
 
+use super::cluster_cidrs::ClusterCidrs;
 use super::dns::ClusterDns;
 use super::pod_network::PodBridge;
 use super::runtime::SelectedRuntime;
@@ -7,11 +8,12 @@ use super::settings::{ClusterSettings, NodeSettings};
 use super::{Tasks, traffic};
 use crate::cli::Component;
 use crate::image_service;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use orlop_apimachinery::UserInfo;
 use orlop_client::{ApiClient, ServiceInformers};
 use orlop_container::Runtime;
 use orlop_dns::Dns;
+use orlop_doctor::Code;
 use orlop_ingress::Ingress;
 use orlop_network::{AddressMapping, Ipv4Net, Mode, Network, RouteController};
 use orlop_network_policy::{Isolation, PolicyController};
@@ -32,6 +34,7 @@ pub(super) struct Machine {
     /// The node's podCIDR if it is set explicitly; otherwise the cluster assigns one.
     pod_cidr: Option<Ipv4Net>,
     cluster: ClusterSettings,
+    cluster_cidrs: ClusterCidrs,
     dns: ClusterDns,
     /// This node's DNS server, if it runs one.
     names: Option<Dns>,
@@ -65,8 +68,16 @@ impl Machine {
         let layout = &settings.layout;
         let chosen = SelectedRuntime::new(settings, tasks).await?;
         let foreign_pods = chosen.has_network;
+        crate::requirements::check_network(cluster.network)?;
+        if foreign_pods && cluster.network == Mode::WireGuard {
+            bail!(Code::FlagsConflict.error(
+                "the cluster uses --network wireguard, which cannot encrypt the traffic of another CNI plugin; \
+                 use Orlop's pod network on this node"
+            ));
+        }
         let mut network = layout.network(pod_cidr);
-        network.direct = vec![cluster.cluster_cidr.ipv4];
+        let cluster_cidrs = ClusterCidrs::load(cluster.cluster_cidr.ipv4, layout.cluster_cidrs())?;
+        network.direct = cluster_cidrs.current();
         network.service_cidr = cluster.service_cidr.routable_ipv4();
         network.service_cidr_ipv6 = cluster.service_cidr.ipv6();
         let ipv6 = cluster.cluster_cidr.embedding();
@@ -92,8 +103,18 @@ impl Machine {
             chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
         image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
         // Running pods need DNS even before a master is reachable.
-        let names = dns.start(settings, cluster, tasks)?;
-        Ok(Self { runtime, network, foreign_pods, isolation, pod_cidr, cluster: cluster.clone(), dns, names })
+        let names = dns.start(settings, cluster, cluster_cidrs.current(), tasks)?;
+        Ok(Self {
+            runtime,
+            network,
+            foreign_pods,
+            isolation,
+            pod_cidr,
+            cluster: cluster.clone(),
+            cluster_cidrs,
+            dns,
+            names,
+        })
     }
 
     /// Starts the remaining components. If one of them fails, the process stops.
@@ -135,7 +156,12 @@ impl Machine {
                 drop(network);
             });
         } else {
-            let routes = RouteController::new(node.clone(), self.network, &settings.name);
+            let routes = RouteController::new(
+                node.clone(),
+                self.network,
+                &settings.name,
+                self.cluster_cidrs.subscribe(),
+            );
             tasks.tracker.spawn(routes.run(tasks.cancel.clone()));
             for isolation in &self.isolation {
                 tasks.tracker.spawn(
@@ -155,8 +181,16 @@ impl Machine {
 
         // The proxy, the ingress controller and DNS share one watch of Services and one of EndpointSlices.
         let mut informers = ServiceInformers::new(proxy.clone());
-        let proxy = traffic::proxy(settings, &self.cluster, proxy, &mut informers, tasks);
+        let proxy = traffic::proxy(
+            settings,
+            &self.cluster,
+            self.cluster_cidrs.subscribe(),
+            proxy,
+            &mut informers,
+            tasks,
+        );
         let proxy = proxy.with_node_client(api.clone());
+        tasks.tracker.spawn(self.cluster_cidrs.follow(api.clone(), tasks.cancel.clone()));
         traffic::start_ingress(settings, ingress, &mut informers, tasks);
         if let Some(dns) = self.names {
             informers.subscribe(Arc::new(dns.clone()));

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(super) const LABEL: &str = "node-role.kubernetes.io/control-plane";
+pub(super) const LABEL: &str = orlop_apimachinery::node_network::CONTROL_PLANE;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn of_master(master: &Master<'_>) {

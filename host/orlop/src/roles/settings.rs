@@ -217,6 +217,7 @@ pub(super) fn detect(layout: &Layout) -> Detected {
 
 fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Result<NodeConfig> {
     let mut config = NodeConfig::new(name, ip, layout.node());
+    config.external_ip = args.node_external_ip.map(IpAddr::V4);
     config.labels = args.registration.node_label.iter().cloned().collect();
     config.taints.clone_from(&args.registration.node_taint);
     config.log_root = std::path::absolute(&args.disk.container_log_root)?;

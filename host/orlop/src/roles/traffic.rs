@@ -51,11 +51,13 @@ pub(super) fn start_ingress(
 pub(super) fn proxy(
     settings: &NodeSettings,
     cluster: &ClusterSettings,
+    pod_ranges: watch::Receiver<Vec<ipnet::Ipv4Net>>,
     client: Arc<dyn ApiClient>,
     informers: &mut ServiceInformers,
     tasks: &Tasks,
 ) -> Proxy {
     let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.to_string()));
+    config.pod_ranges = pod_ranges;
     config.service_cidr = cluster.service_cidr.to_string();
     config.floating_ips.extend(cluster.virtual_ip.map(IpAddr::V4));
     config.mode = settings.args.runs(Component::Proxy).then(|| match settings.args.proxy_mode {

@@ -4,7 +4,9 @@
 //! proves, and those of its reported addresses that nothing else in the cluster has.
 
 use crate::pkcs10::Request;
+use orlop_sdk::apimachinery::cluster_cidr;
 use orlop_sdk::apimachinery::json::{items, text};
+use orlop_sdk::apimachinery::node_network::BEHIND_NAT;
 use orlop_sdk::controller::Item;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -93,10 +95,16 @@ fn other_owner(
     let find = |input: &str, has: &dyn Fn(&Value) -> bool| {
         Ok::<_, String>(item.input::<Value>(input)?.into_iter().find(has))
     };
-    let has_address = |node: &Value| items(&node["status"]["addresses"]).any(|one| is_it(&one["address"]));
+    // The address of a node behind NAT belongs to another network, and is not in its certificate.
+    let has_address = |node: &Value| {
+        node["metadata"]["labels"][BEHIND_NAT].is_null()
+            && items(&node["status"]["addresses"]).any(|one| is_it(&one["address"]))
+    };
     let is_assigned =
         |service: &Value| items(&service["status"]["loadBalancer"]["ingress"]).any(|one| is_it(&one["ip"]));
     let in_any = |ranges: &Value| items(ranges).any(|range| contains(range, address));
+    let is_added =
+        |range: &Value| cluster_cidr::active(range).is_some_and(|cidr| contains(&cidr.into(), address));
     let is_local =
         address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST || address.is_unspecified();
     let owner = if is_local
@@ -109,7 +117,9 @@ fn other_owner(
         || find("serviceCIDRs", &|cidr| in_any(&cidr["spec"]["cidrs"]))?.is_some()
     {
         "in a Service CIDR".to_owned()
-    } else if cluster["network"] != "none" && contains(&cluster["cluster-cidr"], address) {
+    } else if cluster["network"] != "none"
+        && (contains(&cluster["cluster-cidr"], address) || find("clusterCIDRs", &is_added)?.is_some())
+    {
         "in the pod CIDR".to_owned()
     } else if let Some(node) = find("peers", &|node| name_of(node) != name && has_address(node))? {
         format!("also an address of node {} (delete that Node if its host is gone)", name_of(&node))

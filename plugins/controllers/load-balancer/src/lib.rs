@@ -7,6 +7,7 @@
 mod pools;
 
 use orlop_address_ranges::{Range, parse};
+use orlop_sdk::apimachinery::cluster_cidr;
 use orlop_sdk::apimachinery::json::items;
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write, now_text};
 use pools::Pools;
@@ -59,7 +60,10 @@ fn is_ours(service: &Value) -> bool {
 
 impl LoadBalancer {
     fn plan(&self, item: &Item<'_>, now: i64) -> Result<Plan, String> {
-        let (mut pools, mut plan) = (Pools::read(item, &self.reserved)?, Plan::default());
+        let added = item.input::<Value>("clusterCIDRs")?;
+        let added = added.iter().filter_map(cluster_cidr::active).filter_map(parse);
+        let reserved: Vec<Range> = self.reserved.iter().cloned().chain(added).collect();
+        let (mut pools, mut plan) = (Pools::read(item, &reserved)?, Plan::default());
         // Nodes are read only in a cluster with pools.
         let want = (!pools.is_empty()).then_some(["nodes"]);
         if want.is_some() && item.memo["want"].is_null() {

@@ -3,7 +3,7 @@
 //! A namespaced key is a PVC, and any other key is a PV. Labels on the PV tell the node when to create and remove the
 //! directory. The memo names the Node that the key needs as input.
 
-use orlop_sdk::apimachinery::local_path::{CREATE_ON, FOLDER, PROVISIONER, REMOVE_ON, REMOVED};
+use orlop_sdk::apimachinery::local_path::{CREATE_ON, FOLDER, LIMIT_ON, PROVISIONER, REMOVE_ON, REMOVED};
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write};
 use orlop_sdk::serde_json::json;
 use orlop_storage::{
@@ -130,7 +130,7 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
-            "name": name, "labels": {CREATE_ON: at}, "finalizers": [PROVISIONER],
+            "name": name, "labels": {CREATE_ON: at, LIMIT_ON: at}, "finalizers": [PROVISIONER],
             "annotations": {PROVISIONED_BY: PROVISIONER, SELECTED_NODE: at},
         },
         "spec": {

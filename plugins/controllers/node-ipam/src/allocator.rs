@@ -3,8 +3,8 @@
 //! A rejected write does not affect other nodes. It is ignored, and the next pass retries that node.
 
 use crate::NodeIpam;
-use crate::cidr;
-use crate::pool::FreeSubnets;
+use crate::pool::{FreeSubnets, Pool};
+use crate::{cidr, cluster_cidrs};
 use ipnet::IpNet;
 use orlop_sdk::controller::{Event, Item, Meta, Plan, Write};
 use serde::Deserialize;
@@ -65,25 +65,35 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
     let memo = memo.unwrap_or_default();
     let (mut waiting, served): (Vec<&Node>, Vec<&Node>) =
         nodes.iter().partition(|node| node.spec.ranges().next().is_none());
+    let held: Vec<IpNet> =
+        served.iter().flat_map(|node| node.spec.ranges()).filter_map(|text| cidr::parse(text).ok()).collect();
+    let mut plan = Plan::default();
+    let added = cluster_cidrs::reconcile(plugin, item, &held, &mut plan)?;
     if waiting.is_empty() {
-        return Ok(Plan { memo: json!({"next": memo.next, "served": served.len()}), ..Plan::default() });
+        return Ok(Plan { memo: json!({"next": memo.next, "served": served.len()}), ..plan });
     }
-    let pools = plugin.pools.iter().enumerate();
-    let mut free: Vec<FreeSubnets> =
-        pools.map(|(i, pool)| FreeSubnets::new(*pool, memo.next.get(i).copied().unwrap_or(0))).collect();
-    let held = served.iter().flat_map(|node| node.spec.ranges()).filter_map(|text| cidr::parse(text).ok());
-    for range in held.chain(plugin.reserved.iter().copied()) {
-        free.iter_mut().for_each(|free| free.take(range));
+    let pools: Vec<Pool> = plugin.pools.iter().copied().chain(added).collect();
+    let resume = |(i, pool): (usize, &Pool)| FreeSubnets::new(*pool, memo.next.get(i).copied().unwrap_or(0));
+    let mut free: Vec<FreeSubnets> = pools.iter().enumerate().map(resume).collect();
+    for range in held.iter().chain(&plugin.reserved) {
+        free.iter_mut().for_each(|free| free.take(*range));
     }
+    let mut allocate_like = |configured: &Pool| {
+        let same_family = |pool: &Pool| cidr::is_ipv4(pool.cluster()) == cidr::is_ipv4(configured.cluster());
+        pools
+            .iter()
+            .zip(&mut free)
+            .filter(|(pool, _)| same_family(pool))
+            .find_map(|(_, free)| free.allocate_next())
+    };
 
     waiting.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
     let tries = memo.tries.filter(|_| served.len() <= memo.served).map_or(0, |tries| tries + 1);
-    let mut plan = Plan::default();
     let mut given = 0;
     let mut without = Vec::new();
     for node in waiting {
         // If one family is exhausted, the node gets nothing, because a partial assignment could never be completed.
-        let ranges: Option<Vec<IpNet>> = free.iter_mut().map(FreeSubnets::allocate_next).collect();
+        let ranges: Option<Vec<IpNet>> = plugin.pools.iter().map(&mut allocate_like).collect();
         let Some(ranges) = ranges else {
             without.push(node);
             continue;
@@ -108,7 +118,7 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
         let mut due = told.map_or(now, |told| told + EVENT_INTERVAL);
         if due <= now {
             plan.writes
-                .extend(without.iter().take(MAX_EVENTS).map(|node| Write::event(exhausted(plugin, node))));
+                .extend(without.iter().take(MAX_EVENTS).map(|node| Write::event(exhausted(&pools, node))));
             told = Some(now);
             due = now + EVENT_INTERVAL;
         }
@@ -123,10 +133,10 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
     Ok(plan)
 }
 
-fn exhausted(plugin: &NodeIpam, node: &Node) -> Event {
-    let clusters: Vec<String> = plugin.pools.iter().map(|pool| pool.cluster().to_string()).collect();
+fn exhausted(pools: &[Pool], node: &Node) -> Event {
+    let clusters: Vec<String> = pools.iter().map(|pool| pool.cluster().to_string()).collect();
     let why = format!(
-        ": all pod CIDRs of {} are allocated; delete nodes that no longer exist, or use a larger cluster CIDR",
+        ": all pod CIDRs of {} are allocated; delete nodes that no longer exist, or create a ClusterCIDR object to add a range",
         clusters.join(" and ")
     );
     status(node, "CIDRNotAvailable", &why)

@@ -2,6 +2,7 @@
 //!
 //! All nodes share one key, so allocations never race, and one pass serves all waiting nodes. The allocated CIDRs are
 //! read from the nodes each time, so there is no state to persist or repair.
+//! When the configured IPv4 CIDR is exhausted, nodes get their CIDRs from the ClusterCIDR objects, oldest first.
 //!
 //! Configuration:
 //! - `clusterCIDR`: one CIDR, or one of each family separated by a comma.
@@ -13,6 +14,7 @@
 
 mod allocator;
 mod cidr;
+mod cluster_cidrs;
 mod pool;
 
 use ipnet::IpNet;

@@ -34,6 +34,10 @@ impl Pool {
         self.cluster
     }
 
+    pub(crate) const fn prefix(self) -> u8 {
+        self.prefix
+    }
+
     /// Returns the number of subnets.
     pub(crate) fn len(self) -> usize {
         1 << (self.prefix - self.cluster.prefix_len())

@@ -5,6 +5,7 @@
 use super::{Attributes, Decision};
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
+use orlop_apimachinery::node_network::TUNNEL_PATH;
 use orlop_apimachinery::selector::Selector;
 use orlop_cacher::cache::{Entry, Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
@@ -16,7 +17,8 @@ const GROUP: &str = "system:nodes";
 const PREFIX: &str = "system:node:";
 
 /// Returns the node's name if the user is a node.
-pub(super) fn name(user: &UserInfo) -> Option<&str> {
+#[must_use]
+pub fn name(user: &UserInfo) -> Option<&str> {
     if user.in_group(GROUP) { user.name.strip_prefix(PREFIX).filter(|n| !n.is_empty()) } else { None }
 }
 
@@ -39,7 +41,7 @@ impl NodeAuthorizer {
 
     pub(super) fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
         let Some(node) = name(user) else { return Decision::NoOpinion(String::new()) };
-        if self.allows(node, a) || follows_keys(a) {
+        if self.allows(node, a) || follows_keys(a) || (a.verb, a.path) == ("get", TUNNEL_PATH) {
             Decision::Allow(String::new())
         } else {
             Decision::NoOpinion(String::new())
@@ -61,6 +63,7 @@ impl NodeAuthorizer {
             ("", "pods", "status") => write && self.runs(node, a.namespace, a.name),
             ("", "pods", "eviction") => a.verb == "create" && self.runs(node, a.namespace, a.name),
             ("", "services" | "endpoints", "") | ("discovery.k8s.io", "endpointslices", "") => read,
+            ("orlop.dev", "clustercidrs", "") => read,
             // In addition to upstream: a node enforces NetworkPolicies itself.
             ("", "namespaces", "") | ("networking.k8s.io", "networkpolicies", "") => read,
             // In addition to upstream: a node is also a proxy and an ingress controller. Roles grant it the Secrets

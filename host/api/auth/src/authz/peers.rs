@@ -8,6 +8,7 @@
 //! whole. The security boundary is the view itself: any holder of a node's credentials can obtain it.
 
 use super::{Attributes, node};
+use orlop_apimachinery::node_network::{BEHIND_NAT, CONTROL_PLANE, UNREACHABLE, WIREGUARD_KEY};
 use orlop_apimachinery::{FieldSelector, Object, Status, UserInfo, raw};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -57,13 +58,15 @@ impl Selection<'_> {
 pub enum PeerView {
     /// Labels, addresses, phase and named ports: what a NetworkPolicy selects.
     Pod,
-    /// Pod CIDRs and addresses: where to route.
+    /// Pod CIDRs, addresses, the WireGuard key, and whether the node is a master, behind NAT or down: where to route.
     Node,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Metadata<'a> {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    annotations: BTreeMap<&'a str, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     labels: BTreeMap<&'a str, &'a str>,
     name: &'a str,
@@ -99,20 +102,32 @@ impl PeerView {
     pub fn of(self, object: &Object) -> Result<Arc<Object>, Status> {
         let (text, meta) = (object.bytes(), object.meta());
         let [spec, status] = ["spec", "status"].map(|part| object.part_in(&text, part).unwrap_or_default());
-        let (kind, labels, spec, status) = match self {
+        let (kind, spec, status) = match self {
             Self::Node => {
-                ("Node", &[][..], pick(spec, &["podCIDR", "podCIDRs"]), pick(status, &["addresses"]))
+                let mut reduced = pick(spec, &["podCIDR", "podCIDRs"]);
+                let taints = raw::items(raw::member(spec, "taints").unwrap_or_default());
+                if let Some(taint) =
+                    taints.map(|it| pick(it, &["effect", "key"])).find(|it| it["key"] == UNREACHABLE)
+                {
+                    reduced["taints"] = json!([taint]);
+                }
+                ("Node", reduced, pick(status, &["addresses"]))
             }
             Self::Pod => {
                 let mut reduced = pick(spec, &["hostNetwork"]);
                 for list in ["containers", "initContainers"] {
                     reduced[list] = named_ports(raw::member(spec, list).unwrap_or_default());
                 }
-                ("Pod", &meta.labels[..], reduced, pick(status, &["phase", "podIP", "podIPs"]))
+                ("Pod", reduced, pick(status, &["phase", "podIP", "podIPs"]))
             }
         };
+        let labels = meta.labels.iter().map(|(key, value)| (&**key, &**value));
+        let public_key = (self == Self::Node).then(|| object.annotation(WIREGUARD_KEY)).flatten();
         let metadata = Metadata {
-            labels: labels.iter().map(|(key, value)| (&**key, &**value)).collect(),
+            annotations: public_key.map(|key| (WIREGUARD_KEY, key)).into_iter().collect(),
+            labels: labels
+                .filter(|(key, _)| self == Self::Pod || [BEHIND_NAT, CONTROL_PLANE].contains(key))
+                .collect(),
             name: &meta.name,
             namespace: &meta.namespace,
             resource_version: meta.resource_version.to_string(),

@@ -7,6 +7,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use orlop_admission::tasks::Tasks;
 use orlop_serving::prepare;
+use orlop_tunnel::Tunnel;
 use rustls::pki_types::ServerName;
 use std::fmt;
 use std::io::ErrorKind;
@@ -31,6 +32,8 @@ pub(crate) struct Backend {
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     /// The name to verify in its certificate. `None` verifies its IP address.
     pub(crate) name: Option<ServerName<'static>>,
+    /// The tunnel to the backend's host. `None` connects directly.
+    pub(crate) tunnel: Option<Tunnel>,
 }
 
 impl fmt::Display for Backend {
@@ -74,8 +77,12 @@ impl Backend {
     }
 
     async fn dial(&self, tasks: &Tasks) -> std::io::Result<SendRequest<Outgoing>> {
-        let stream = TcpStream::connect((self.ip, self.port)).await?;
-        prepare(&stream);
+        let stream = match &self.tunnel {
+            Some(tunnel) => tokio_util::either::Either::Left(tunnel.dial(self.port).await?),
+            None => tokio_util::either::Either::Right(
+                TcpStream::connect((self.ip, self.port)).await.inspect(prepare)?,
+            ),
+        };
         match &self.tls {
             Some(tls) => {
                 let name = self.name.clone().unwrap_or_else(|| ServerName::from(self.ip));

@@ -41,7 +41,7 @@ impl<'a> Name<'a> {
     /// Pods have self-signed certificates, and upstream does not verify them.
     fn backend(&self, ip: IpAddr, port: u16) -> Result<Backend, Status> {
         let tls = self.tls.then(trust_anyone).transpose().map_err(|e| Status::internal(e.to_string()))?;
-        Ok(Backend { ip, port, tls, name: None })
+        Ok(Backend { ip, port, tls, name: None, tunnel: None })
     }
 }
 
@@ -143,13 +143,13 @@ async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<
 
 /// Returns the node's agent, unless the name specifies another port.
 fn node(proxy: &Proxy, name: &Name<'_>, node: &Value) -> Result<Backend, Status> {
-    let agent = node_proxy::agent(proxy.nodes.as_deref(), name.name, node)?;
+    let agent = node_proxy::agent(proxy.nodes.as_deref(), &proxy.tunnels, name.name, node)?;
     if name.port.is_empty() || name.port == agent.port.to_string() {
         return Ok(agent);
     }
     let port = name.port.parse::<u16>().ok().filter(|p| *p != 0);
     let port = port.ok_or_else(|| Status::bad_request(format!("invalid port {:?}", name.port)))?;
-    name.backend(allowed(agent.ip)?, port)
+    Ok(Backend { tunnel: agent.tunnel, ..name.backend(allowed(agent.ip)?, port)? })
 }
 
 #[cfg(test)]

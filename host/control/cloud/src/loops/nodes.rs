@@ -2,10 +2,12 @@
 
 use super::watches::INDEX;
 use super::{Key, Loops, RESYNC, Requeue};
-use crate::api::{NODES, part};
+use crate::api::{CLUSTER_CIDRS, NODES, part};
 use crate::provider::{Incomplete, Machine, State};
-use orlop_apimachinery::Object;
+use ipnet::Ipv4Net;
 use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::{Object, cluster_cidr};
+use orlop_client::ListOptions;
 use orlop_plugin::manifest::cloud::Feature;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -150,15 +152,27 @@ impl Loops {
     pub(super) async fn routes(&self) -> Requeue {
         let can = self.provider.cloud.features.contains(&Feature::Routes);
         let Some(all) = self.options.routed.as_ref().filter(|_| can) else { return Ok(None) };
-        let routes: Vec<Value> = self
+        let mut routes: Vec<Value> = self
             .own_nodes()
             .filter(|node| !node.pods.is_empty() && !node.address.is_empty())
             .map(|node| json!({ "destination": node.pods, "gateway": node.address, "instance": node.id }))
             .collect();
         // Until a node is matched to an instance, leave the existing routes alone: the cluster may depend on them.
-        if !routes.is_empty() {
-            self.provider.call::<()>("ensureRoutes", json!({ "clusterCIDR": all, "routes": routes })).await?;
+        if routes.is_empty() {
+            return Ok(Some(RESYNC));
         }
+        for added in self.api.0.list(&CLUSTER_CIDRS, &ListOptions::default()).await?.items {
+            let Some(Ok(cidr)) = cluster_cidr::active(&added.to_value()).map(str::parse::<Ipv4Net>) else {
+                continue;
+            };
+            let is_within = |route: &mut Value| {
+                text(&route["destination"]).parse().is_ok_and(|to: Ipv4Net| cidr.contains(&to))
+            };
+            let within: Vec<Value> = routes.extract_if(.., is_within).collect();
+            let request = json!({ "clusterCIDR": cidr.to_string(), "routes": within });
+            self.provider.call::<()>("ensureRoutes", request).await?;
+        }
+        self.provider.call::<()>("ensureRoutes", json!({ "clusterCIDR": all, "routes": routes })).await?;
         Ok(Some(RESYNC))
     }
 }

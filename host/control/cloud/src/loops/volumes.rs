@@ -18,7 +18,7 @@ const FS_TYPE: &str = "csi.storage.k8s.io/fstype";
 const INSTANCE: &str = "csi.alpha.kubernetes.io/node-id";
 
 fn annotation(object: &Object, key: &str) -> String {
-    text(&part(object, "metadata")["annotations"][key]).to_owned()
+    object.annotation(key).unwrap_or_default()
 }
 
 /// Whether a claim waits for a volume of this provisioner.

@@ -36,7 +36,7 @@ use crate::qos_cgroups::QosCgroups;
 use crate::quantity::cpu_millis;
 use crate::registration::PluginWatcher;
 use crate::registry::Registry;
-use crate::server::{Access, Server};
+use crate::server::{Access, Server, Transfers};
 use crate::shutdown::ShutdownManager;
 use crate::static_pods::url::UrlPoller;
 use crate::usage::{self, Usage};
@@ -235,6 +235,7 @@ pub(super) async fn start(
             access: Arc::new(Access::new(client.clone(), &config.node_name, settings.certificates.clone())),
             health,
             usage: usage.clone(),
+            transfers: Arc::new(Transfers::new(config, client.clone())),
             evictions: evictions.clone(),
             memory_capacity: capacity.memory,
             tasks: tasks.clone(),

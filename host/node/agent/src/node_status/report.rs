@@ -16,6 +16,7 @@ use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
+use orlop_apimachinery::node_network::BEHIND_NAT;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
 use serde_json::{Value, json};
@@ -31,6 +32,9 @@ const REPORT_INTERVAL: SignedDuration = SignedDuration::from_secs(300);
 const READY_POLL: Duration = Duration::from_millis(200);
 /// The maximum delay between attempts to register. It is short because a user is waiting for the node.
 const MAX_REGISTER_DELAY: Duration = Duration::from_secs(1);
+
+/// The annotation that marks an `ExternalIP` as this agent's, and not that of a cloud controller or an administrator.
+const EXTERNAL_IP: &str = "orlop.dev/external-ip";
 
 /// Returns the labels that every node has.
 fn default_labels(node_name: &str) -> [(&'static str, &str); 6] {
@@ -49,13 +53,14 @@ fn default_labels(node_name: &str) -> [(&'static str, &str); 6] {
 /// Returns whether every node sets this label by itself, so that it cannot be configured.
 #[must_use]
 pub fn is_own_label(key: &str) -> bool {
-    default_labels("").iter().any(|(own, _)| *own == key)
+    key == BEHIND_NAT || default_labels("").iter().any(|(own, _)| *own == key)
 }
 
 /// Returns the labels that the node sets at every start. All others belong to the administrator.
 fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
     let defaults = default_labels(&config.node_name).map(|(key, value)| (key.to_owned(), value.to_owned()));
-    config.labels.clone().into_iter().chain(defaults).collect()
+    let behind_nat = config.is_behind_nat.then(|| (BEHIND_NAT.to_owned(), "true".to_owned()));
+    config.labels.clone().into_iter().chain(defaults).chain(behind_nat).collect()
 }
 
 /// The status that was last sent.
@@ -260,6 +265,19 @@ impl Reporter {
                 if !missing.is_empty() {
                     patch["metadata"]["labels"] = json!(missing);
                 }
+                if !self.config.is_behind_nat && node.label(BEHIND_NAT).is_some() {
+                    patch["metadata"]["labels"][BEHIND_NAT] = Value::Null;
+                }
+                if value["metadata"]["annotations"][EXTERNAL_IP] != json!(self.config.external_ip) {
+                    patch["metadata"]["annotations"][EXTERNAL_IP] = json!(self.config.external_ip);
+                    // The next status adds the new address, if there is one.
+                    let removal =
+                        json!({"status": {"addresses": [{"type": "ExternalIP", "$patch": "delete"}]}});
+                    let (status, options) = (at.subresource("status"), WriteOptions::default());
+                    self.client
+                        .patch(status, PatchType::StrategicMerge, removal.to_string().into(), &options)
+                        .await?;
+                }
                 if value["metadata"]["annotations"][FOLDER] != directory {
                     patch["metadata"]["annotations"][FOLDER] = directory;
                 }
@@ -276,10 +294,13 @@ impl Reporter {
                 if !self.config.taints.is_empty() {
                     spec.insert("taints".into(), json!(self.config.taints));
                 }
-                let labels = own_labels(&self.config);
+                let (labels, mut annotations) = (own_labels(&self.config), json!({FOLDER: directory}));
+                if let Some(ip) = self.config.external_ip {
+                    annotations[EXTERNAL_IP] = json!(ip);
+                }
                 let body = json!({
                     "apiVersion": "v1", "kind": "Node",
-                    "metadata": {"name": name, "labels": labels, "annotations": {FOLDER: directory}},
+                    "metadata": {"name": name, "labels": labels, "annotations": annotations},
                     "spec": spec,
                     "status": node_status(inputs, None)
                 });

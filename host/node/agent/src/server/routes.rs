@@ -1,7 +1,7 @@
 //! The routes of the node's API, and the handlers for pods, logs, exec, attach and port-forward.
 
 use super::streams::{self, StreamOptions};
-use super::{Server, auth, cadvisor, health, manifests, metrics, stats, system_logs};
+use super::{Server, auth, cadvisor, health, manifests, metrics, stats, system_logs, transfers};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::handle::{ContainerSnapshot, Handle};
@@ -106,6 +106,7 @@ pub(super) fn router(server: Server) -> Router {
         .route("/metrics", get(metrics::metrics))
         .route("/manifests", get(manifests::list).post(manifests::push))
         .route("/manifests/{namespace}/{name}", delete(manifests::remove))
+        .route("/transfers/{id}/{number}", post(transfers::exchange))
         .route("/metrics/cadvisor", get(cadvisor::metrics))
         .route("/metrics/probes", get(metrics::probes))
         .route("/metrics/slis", get(health::slis))

@@ -185,6 +185,7 @@ fn test_server(c: &Cluster, registry: Arc<Registry>, cancel: &CancellationToken)
         access: Arc::new(access(c)),
         health: Arc::default(),
         usage: Arc::default(),
+        transfers: Arc::new(crate::server::Transfers::new(&c.config, c.api.client())),
         evictions: Arc::default(),
         memory_capacity: 1,
         tasks: tokio_util::task::TaskTracker::new(),

@@ -1,25 +1,29 @@
-//! The directories of `local-path` volumes. They are created once, and removed when the provisioner requests it.
+//! The directories of `local-path` volumes. They are created once, limited to their size, and removed when
+//! the provisioner requests it.
 //!
 //! Whether a directory has ever existed is recorded on the PersistentVolume, in the label [`CREATE_ON`], because a
 //! record on the node could be lost together with the data.
 
+pub(crate) mod archive;
+mod directory;
+
 use super::error::SetupError;
 use super::kind::Context;
-use super::teardown;
 use crate::api::{self, PODS, VOLUMES};
 use crate::config::NodeConfig;
-use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON, REMOVED};
+use orlop_apimachinery::local_path::{CREATE_ON, LIMIT_ON, REMOVE_ON, REMOVED};
 use orlop_apimachinery::{ErrorChain, Object, json};
 use orlop_client::{
     ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions,
 };
 use serde_json::{Value, json};
-use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
+
+/// The annotation that tells whether the file system limited the volume when its directory was created.
+const SIZE_ENFORCED: &str = "orlop.dev/size-enforced";
 
 /// Why the directory of a `local-path` volume was not created or removed. The work queue retries.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +34,8 @@ enum ProvisionError {
         #[source]
         source: io::Error,
     },
+    #[error("cannot limit the size of the volume")]
+    Limit(#[source] io::Error),
     #[error("{path} is not in the node's directory for volumes: remove it by hand")]
     Foreign { path: String },
     #[error(transparent)]
@@ -48,9 +54,9 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
     let Some(volume) = cx.bound.and_then(|bound| bound.object.as_deref()) else { return Ok(()) };
     let node = &cx.set.config.node_name;
     if volume.label(CREATE_ON) == Some(node) {
-        create(path).await?;
+        let is_limited = create(path, volume).await?;
         // API servers of 0.1 deny this, which must not keep the pod from starting; `run` tries again.
-        if let Err(error) = mark_created(cx.set.client.as_ref(), volume).await {
+        if let Err(error) = mark_created(cx.set.client.as_ref(), volume, is_limited).await {
             tracing::debug!(volume = volume.name(), %error, "cannot record yet that the directory exists");
         }
         return Ok(());
@@ -61,7 +67,7 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
     if volume.label(CREATE_ON).is_none()
         && is_first_use(&cx.get(&PODS, cx.namespace(), pod_name(cx)).await?.to_value(), volume)
     {
-        return create(path).await;
+        return create(path, volume).await.map(drop);
     }
     Err(SetupError::DirectoryLost {
         path: path.to_owned(),
@@ -85,32 +91,33 @@ fn is_first_use(pod: &Value, volume: &Object) -> bool {
         && !statuses.into_iter().flatten().flatten().any(has_run)
 }
 
-/// Creates a directory unless it exists: open to any user of a pod, inside one that users of the host cannot enter.
-async fn create(path: &Path) -> Result<(), SetupError> {
-    let directory = path.to_owned();
-    let work = move || -> io::Result<()> {
-        // A pod and `run` may both get here, and the pod must not start before the mode is set.
-        static LOCK: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-        let _guard = LOCK.lock();
-        if !directory.try_exists()? {
-            orlop_durable::create_dir_all(&directory, 0o700)?;
-            fs::set_permissions(&directory, Permissions::from_mode(0o777))?;
-            fs::File::open(&directory)?.sync_all()?;
-        }
-        Ok(())
+/// Returns the directory of a volume, if it is a `local-path` volume of this node.
+fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
+    let path = config.local_path_dir.join(volume.name());
+    (path == Path::new(volume.to_value()["spec"]["local"]["path"].as_str()?)).then_some(path)
+}
+
+/// Creates a volume's directory unless it exists. Returns whether its size is enforced.
+async fn create(path: &Path, volume: &Object) -> Result<bool, SetupError> {
+    let (owned, limit) = (path.to_owned(), directory::limit(volume));
+    let work = move || {
+        directory::ensure(&owned, limit)
+            .and_then(|()| Ok(limit.is_some() && orlop_quota::set_limit(&owned, limit)?))
     };
     let created = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();
     created.map_err(|source| SetupError::CreateDir { path: path.to_owned(), source })
 }
 
-async fn mark_created(client: &dyn ApiClient, volume: &Object) -> Result<(), ApiError> {
-    let patch = json!({"metadata": {"uid": volume.uid(), "labels": {CREATE_ON: ""}}});
+async fn mark_created(client: &dyn ApiClient, volume: &Object, is_limited: bool) -> Result<(), ApiError> {
+    let annotations = json!({SIZE_ENFORCED: is_limited.to_string()});
+    let patch =
+        json!({"metadata": {"uid": volume.uid(), "labels": {CREATE_ON: ""}, "annotations": annotations}});
     api::patch(client, ResourceRef::new(&VOLUMES, "", volume.name()).subresource("status"), &patch)
         .await
         .map(drop)
 }
 
-/// Records that directories exist, and removes directories, until `cancel`.
+/// Creates, resizes and removes directories, until `cancel`.
 pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
     let queue = WorkQueue::<String>::default();
     let follow = |label: &str| {
@@ -143,22 +150,25 @@ pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, can
             queue.done(&name);
         }
     };
-    tokio::join!(follow(CREATE_ON), follow(REMOVE_ON), cancel.run_until_cancelled(work));
+    tokio::join!(follow(CREATE_ON), follow(LIMIT_ON), follow(REMOVE_ON), cancel.run_until_cancelled(work));
 }
 
 /// Creates and records the directory of a new volume without waiting for a pod. This also records a directory that an agent
-/// of 0.1 has created, or that [`provide`] could not record.
+/// of 0.1 has created, or that [`provide`] could not record. Applies the current size to an existing volume.
 async fn record(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) -> Result<(), ProvisionError> {
-    let (value, path) = (volume.to_value(), config.local_path_dir.join(volume.name()));
-    let is_here = value["spec"]["local"]["path"].as_str().is_some_and(|named| path == Path::new(named));
-    if !is_here
-        || volume.label(CREATE_ON) != Some(&config.node_name)
-        || value["status"]["phase"] == "Released"
-    {
+    let Some(path) = own_path(config, volume).filter(|_| volume.to_value()["status"]["phase"] != "Released")
+    else {
         return Ok(());
+    };
+    if volume.label(CREATE_ON) == Some(&config.node_name) {
+        return Ok(mark_created(client, volume, create(&path, volume).await?).await?);
     }
-    create(&path).await?;
-    Ok(mark_created(client, volume).await?)
+    let Some(limit) = directory::limit(volume) else { return Ok(()) };
+    match tokio::task::spawn_blocking(move || orlop_quota::set_limit(&path, Some(limit))).await? {
+        // The volume's pod reports a lost directory.
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ProvisionError::Limit(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Removes the directory of a released volume and reports the result in the volume's status. Only the directory with
@@ -173,7 +183,7 @@ async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
     let named = json::path::text(&value, &["spec", "local", "path"]).to_owned();
     let removal = tokio::task::spawn_blocking(move || {
         if path == Path::new(&named) && !path.is_symlink() {
-            teardown::remove_tree(&path).map_err(|source| ProvisionError::Remove { path: named, source })
+            directory::remove(&path).map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {
             Err(ProvisionError::Foreign { path: named })
         } else {

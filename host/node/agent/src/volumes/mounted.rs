@@ -44,6 +44,11 @@ impl Mounted {
         self.places.get(volume).map(|place| place.path.as_path())
     }
 
+    /// Whether one of the volumes is at this path.
+    pub(super) fn contains(&self, path: &Path) -> bool {
+        self.places.values().any(|place| place.path == path)
+    }
+
     /// The block devices of a container.
     pub(crate) fn devices(&self, container: &Container) -> Result<Vec<Device>, MountError> {
         let device = |wanted: &VolumeDevice| {

@@ -9,7 +9,7 @@ fn ip(last: u8) -> Ipv4Addr {
 }
 
 fn peer(name: &str, address: Ipv4Addr, pods: &str) -> Peer {
-    Peer { name: name.to_owned(), address, pod_cidrs: vec![cidr(pods)] }
+    Peer::new(name, address, vec![cidr(pods)])
 }
 
 fn local(mode: Mode) -> Local {

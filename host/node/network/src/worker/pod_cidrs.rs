@@ -1,7 +1,7 @@
-//! Handles a podCIDR change while pods are running. New pods get addresses from the new CIDR, and running pods keep
-//! theirs.
+//! Handles changes of the podCIDR and the cluster CIDRs while pods are running. New pods get addresses from the new
+//! CIDR, and running pods keep theirs.
 
-use super::{Worker, set_up_bridge};
+use super::{Worker, local, set_up_bridge};
 use crate::cidr::PodAddresses;
 use crate::links::{self, LinkError};
 use crate::{Ipv4Net, NetworkError, checkpoint, io};
@@ -20,8 +20,20 @@ impl Worker {
         self.addresses.move_to(cidr);
         self.retire_ranges().await?;
         self.warn_of_moved_pods();
-        if let Some(router) = &mut self.router {
-            router.move_to(cidr).await;
+        self.apply_cidrs().await
+    }
+
+    pub(super) async fn set_cluster_cidrs(&mut self, cidrs: Vec<Ipv4Net>) -> Result<(), NetworkError> {
+        if cidrs == self.config.direct {
+            return Ok(());
+        }
+        self.config.direct = cidrs;
+        self.apply_cidrs().await
+    }
+
+    async fn apply_cidrs(&mut self) -> Result<(), NetworkError> {
+        if let Some(local) = local(&self.config, self.pod_cidr())? {
+            self.backend.set_local(local).await;
         }
         Ok(self.write_rules().await?)
     }

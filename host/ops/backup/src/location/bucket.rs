@@ -25,7 +25,7 @@ const MIN_UPLOAD_RATE: u64 = 32 << 10;
 const MAX_UPLOAD_BYTES: u64 = 5 << 30;
 /// Maximum size of a response other than a backup.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
-const MAX_PAGES: usize = 100;
+const MAX_PAGES: usize = 1000;
 /// S3 expects clients to repeat a request after a server error.
 const MAX_ATTEMPTS: u32 = 5;
 

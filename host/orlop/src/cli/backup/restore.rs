@@ -54,6 +54,11 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     println!(
         "restored. Start this master with the flags that the masters used before, then run `orlop rejoin` on the others"
     );
+    if !backup.volumes()?.is_empty() {
+        println!(
+            "volumes are unchanged; to restore them, run `orlop backup restore-volumes` once their nodes are running"
+        );
+    }
     if !flags.is_empty() {
         println!("use these restored configuration files:{flags}");
     }

@@ -1,0 +1,102 @@
+//! The size and the backups of `local-path` volumes, on a worker whose volumes are on Btrfs with quotas.
+
+use crate::doctor::sh;
+use anyhow::{Result, ensure};
+use orlop_tests::{Machines, eventually};
+use std::path::PathBuf;
+
+const WORKLOAD: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 8Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: p}
+spec:
+  terminationGracePeriodSeconds: 0
+  nodeSelector: {kubernetes.io/hostname: worker-1}
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+  containers:
+  - name: c
+    image: busybox
+    imagePullPolicy: Never
+    command: [sleep, '600']
+    workingDir: /data
+    volumeMounts: [{name: data, mountPath: /data}]
+";
+
+struct Mount(PathBuf);
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        let _ = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+#[test]
+fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
+    let mut m = Machines::new(1, 1)?;
+    sh(&m, 1, "truncate -s 1G disk; mkfs.btrfs -q disk; mkdir volumes; mount -o loop disk volumes")?;
+    let _mount = Mount(m.data(1).join("volumes"));
+    sh(&m, 1, "btrfs quota enable volumes; head -c 32 /dev/urandom | base64 >../../key")?;
+    m.bootstrap()?;
+    m.join_worker(1, &m.token(&[])?)?;
+    m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
+    let start =
+        || m.apply(0, WORKLOAD).and_then(|()| m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running"));
+    let run = |script: &str| m.try_kubectl(0, &["exec", "p", "--", "sh", "-ec", script]);
+    start()?;
+    m.wait_for(0, &["pv"], "{..annotations.orlop\\.dev/size-enforced}", "true")?;
+    let fill = |mib: u32| run(&format!("dd if=/dev/urandom of=large bs=1M count={mib} conv=fsync"));
+    eventually("the limit", || Ok(fill(70)?.stderr.contains("quota exceeded").then_some(())))?;
+    m.kubectl(
+        0,
+        &["patch", "pvc", "data", "-p", r#"{"spec": {"resources": {"requests": {"storage": "100Mi"}}}}"#],
+    )?;
+    eventually("the new limit", || Ok(fill(70)?.success.then_some(())))?;
+
+    let files = "mkdir -m 2750 d; echo a >'d/a b'; chown -R 999:7 d; ln d/* hard; ln -s /etc link; mkfifo pipe; truncate -s 1G holes";
+    ensure!(run(files)?.success);
+    let describe =
+        || Ok::<_, anyhow::Error>(run("stat -c '%N %A %u:%g %h %Y %s' * d/*; md5sum large hard")?.stdout);
+    let before = describe()?;
+    ensure!(before.contains("999:7 2"), "{before}");
+    let backup = |m: &Machines, line: &str, succeeds: bool, wanted: &str| {
+        let line = format!("backup {line} --key @/key").replace('@', &m.dir().to_string_lossy());
+        let out = m.orlop(0, &line.split(' ').collect::<Vec<_>>())?;
+        ensure!(
+            out.success == succeeds && format!("{}{}", out.stdout, out.stderr).contains(wanted),
+            "{line}: {out:?}"
+        );
+        Ok(())
+    };
+    backup(&m, "create @/backups --volumes", true, "volume default/data: 73")?;
+
+    // Into a new volume, after the PVC was deleted by mistake.
+    m.kubectl(0, &["delete", "pod/p", "pvc/data"])?;
+    m.wait_for(0, &["pv"], "{.items}", "[]")?;
+    backup(&m, "restore-volumes @/backups", false, "not found")?;
+    start()?;
+    ensure!(run("echo new >new")?.success);
+    backup(&m, "restore-volumes @/backups --replace", false, "the pod p uses the volume")?;
+    m.kubectl(0, &["delete", "pod/p"])?;
+    eventually("the pod to stop", || {
+        Ok(backup(&m, "restore-volumes @/backups", false, "add --replace").ok())
+    })?;
+    sh(&m, 1, "cd ../..; cp -r backups swapped; cp swapped/*.enc swapped/*-0-00001")?;
+    backup(&m, "restore-volumes @/swapped --replace", false, "belongs to another backup")?;
+    ensure!(sh(&m, 1, "find volumes -type f -printf %f")? == "new");
+    backup(&m, "restore-volumes @/backups default/data --replace", true, "previous files are in worker-1:")?;
+    ensure!(sh(&m, 1, "cat volumes/*.until-*/new")?.trim() == "new");
+    start()?;
+    ensure!(describe()? == before, "{before}\n{}", describe()?);
+    ensure!(run("cp large copy")?.stderr.contains("quota exceeded"));
+
+    // A backup without the volume does not replace the one that has it.
+    m.kill(1)?;
+    backup(&m, "create @/backups --volumes --keep 1", false, "volume default/data: not included")?;
+    ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 4);
+    Ok(())
+}
