@@ -73,8 +73,8 @@ pub(crate) fn loopback_up() -> io::Result<()> {
     // SAFETY: `ifreq` is valid when zeroed; the ioctls read and write only it.
     unsafe {
         let mut request: libc::ifreq = zeroed();
-        request.ifr_name[0] = b'l'.cast_signed();
-        request.ifr_name[1] = b'o'.cast_signed();
+        request.ifr_name[0] = libc::c_char::from_ne_bytes(*b"l");
+        request.ifr_name[1] = libc::c_char::from_ne_bytes(*b"o");
         check(libc::ioctl(socket.as_raw_fd(), libc::SIOCGIFFLAGS, &raw mut request))?;
         request.ifr_ifru.ifru_flags |= i16::try_from(libc::IFF_UP | libc::IFF_RUNNING).unwrap_or(0);
         check(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &raw mut request))?;
@@ -263,7 +263,7 @@ fn address(name: &str) -> io::Result<(libc::sockaddr_un, libc::socklen_t)> {
         return Err(io::Error::from(io::ErrorKind::InvalidInput));
     }
     for (slot, byte) in address.sun_path.iter_mut().zip(name.bytes()) {
-        *slot = byte.cast_signed();
+        *slot = libc::c_char::from_ne_bytes([byte]);
     }
     let length = size_of::<libc::sa_family_t>() + name.len() + 1;
     Ok((address, libc::socklen_t::try_from(length).unwrap_or(0)))
@@ -379,6 +379,7 @@ pub(crate) fn socket_name(socket: &OwnedFd) -> Option<String> {
         check(libc::getsockname(socket.as_raw_fd(), (&raw mut address).cast(), &raw mut length)).ok()?;
         address
     };
-    let bytes: Vec<u8> = address.sun_path.iter().map(|c| c.cast_unsigned()).take_while(|b| *b != 0).collect();
+    let bytes: Vec<u8> =
+        address.sun_path.iter().flat_map(|c| c.to_ne_bytes()).take_while(|b| *b != 0).collect();
     String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
 }
