@@ -11,6 +11,13 @@ const SITES: [(u8, u8); 2] = [(2, 4), (3, 5)];
 const BEHIND_NAT: [&str; 3] = ["--behind-nat", "--node-ip", "192.168.1.10"];
 const DELETE_DEVICE: &str = "ip link delete $(ip -oneline link | grep -o 'orlop-wg-[0-9a-f]*')";
 
+const POLICY: &str = "
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: p}
+spec: {podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {allowed: 'yes'}}}]}]}
+";
+
 /// Moves a host behind a router, from where only the master's public address 203.0.113.1 is reachable.
 fn move_behind(m: &Machines, host: u8, router: u8) -> Result<()> {
     let (netns, master) = (m.lan().netns(host), m.address(0));
@@ -110,6 +117,15 @@ fn workers_behind_nat_are_full_members() -> Result<()> {
     let forwarding = Running(m.kubectl_command(0).args(["port-forward", &name, "8080:80"]).spawn()?);
     says(m.lan().command(0, "curl").args(["-s", "http://127.0.0.1:8080"]), "worker-2 for")?;
     drop(forwarding);
+
+    // NetworkPolicies see the pod behind the relay.
+    let ([allowed, ..], [denied, ..]) = (pod(&m, 3)?, pod(&m, 1)?);
+    m.kubectl(0, &["label", "pod", &allowed, "allowed=yes"])?;
+    m.apply(0, POLICY)?;
+    kubectl_says(&m, &format!("exec {denied} -- timeout 3 wget -qO- {address}"), "exit code")?;
+    connect(&m, 3, 2)?;
+    m.kubectl(0, &["delete", "networkpolicy", "p"])?;
+    connect(&m, 1, 2)?;
 
     // The range outlives its deletion, and pod traffic the processes. A master with a new key is found again.
     m.kubectl(0, &["delete", "clustercidr", "more", "--wait=false"])?;

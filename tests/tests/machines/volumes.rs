@@ -98,5 +98,17 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.kill(1)?;
     backup(&m, "create @/backups --volumes --keep 1", false, "volume default/data: not included")?;
     ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 4);
+
+    // Its pod waits for a lost directory, which comes from the last backup that has it.
+    m.restart(&[1])?;
+    m.kubectl(0, &["delete", "pod/p"])?;
+    sh(&m, 1, "btrfs subvolume delete volumes/pvc-*")?;
+    m.apply(0, WORKLOAD)?;
+    eventually("the Event", || {
+        Ok(m.kubectl(0, &["get", "events"])?.contains("is missing on node").then_some(()))
+    })?;
+    backup(&m, "restore-volumes @/backups", true, "its latest copy is from")?;
+    m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
+    ensure!(m.kubectl(0, &["exec", "p", "--", "cat", "hard"])? == "a\n");
     Ok(())
 }

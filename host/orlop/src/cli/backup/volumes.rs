@@ -8,7 +8,7 @@ use orlop_backup::{Location, Unpacked, Volume, Volumes};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// A backup, or a directory or bucket whose newest backup is used
+    /// A backup, or a directory or bucket from which the newest copy of each volume is used
     backup: String,
     /// PVCs to restore [default: all in the backup]
     #[arg(value_name = "NAMESPACE/NAME")]
@@ -31,6 +31,31 @@ pub(super) fn print(volumes: &[Volume]) {
     }
 }
 
+/// Replaces the volumes that the newest backup lacks by their latest copies. A schedule goes on after a disk has failed,
+/// so that is the usual case.
+async fn fill_from_older(data: &Volumes<'_>, newest: &str, volumes: &mut [Volume]) -> Result<()> {
+    for older in data.location.list().await?.iter().rev().filter(|entry| entry.name != newest) {
+        if volumes.iter().all(|volume| volume.error.is_none()) {
+            break;
+        }
+        let backup = match Unpacked::fetch(data.location, &older.name, data.secret, data.work).await {
+            Ok(backup) => backup,
+            Err(error) => {
+                eprintln!("warning: {}", ErrorChain(&error));
+                continue;
+            }
+        };
+        for copy in backup.volumes()?.into_iter().filter(|copy| copy.error.is_none()) {
+            if let Some(lacking) = volumes.iter_mut().find(|it| it.claim == copy.claim && it.error.is_some())
+            {
+                println!("volume {}: its latest copy is from {:.0}", copy.claim, backup.manifest.time);
+                *lacking = copy;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Restores the selected volumes. One that fails does not stop the others.
 pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
     args.api.run(async |client| {
@@ -47,6 +72,9 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
         }
         volumes.retain(|volume| args.claims.is_empty() || args.claims.contains(&volume.claim));
         println!("restoring from {name}, taken {:.0}", backup.manifest.time);
+        if !args.backup.ends_with(&name) {
+            fill_from_older(&data, &name, &mut volumes).await?;
+        }
         let mut failed = 0;
         for volume in &volumes {
             match data.restore(&client, volume, args.replace).await {
