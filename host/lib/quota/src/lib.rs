@@ -32,7 +32,7 @@ pub fn create_dir(path: &Path, limit: Option<NonZeroU64>) -> io::Result<()> {
     fs::remove_dir(path).and_then(|()| fs::create_dir(path))
 }
 
-/// Changes or removes the limit of a directory. Returns `false` if the directory was created without one.
+/// Changes or removes the limit of a directory. Returns `false` if it was created without one, or limits are not enforced.
 ///
 /// # Errors
 /// If the directory cannot be opened, or the file system rejects the limit.

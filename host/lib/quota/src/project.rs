@@ -65,6 +65,19 @@ fn quotactl(file: &File, command: libc::c_int, project: u32, mut quota: Quota) -
     }
 }
 
+/// Returns whether limits take effect. Without the mount option `prjquota`, ext4 accepts them and only counts.
+fn is_enforced(file: &File) -> bool {
+    const Q_XGETQSTAT: libc::c_int = 0x5805;
+    const FS_QUOTA_PDQ_ENFD: u16 = 0x20;
+    // `fs_quota_stat` of `linux/dqblk_xfs.h`, whose second field has the flags.
+    let mut state = [0u16; 40];
+    // SAFETY: the descriptor is open, and the buffer has the size of the structure that this command writes.
+    let result = unsafe {
+        libc::syscall(libc::SYS_quotactl_fd, file.as_raw_fd(), Q_XGETQSTAT << 8 | PRJQUOTA, 0, &raw mut state)
+    };
+    result == 0 && state[1] & FS_QUOTA_PDQ_ENFD != 0
+}
+
 fn attributes(directory: &File) -> nix::Result<ioctl::Attributes> {
     let mut attributes = ioctl::Attributes::default();
     // SAFETY: the descriptor is open, and the argument has the layout that this request writes.
@@ -106,5 +119,5 @@ pub(crate) fn set_limit(directory: &File, limit: Option<NonZeroU64>) -> io::Resu
     }
     let hard_limit = limit.map_or(0, |bytes| bytes.get().div_ceil(BLOCK));
     let quota = Quota { hard_limit, valid: libc::QIF_BLIMITS, ..Quota::default() };
-    Ok(quotactl(directory, libc::Q_SETQUOTA, project, quota)?.is_some())
+    Ok(quotactl(directory, libc::Q_SETQUOTA, project, quota)?.is_some() && is_enforced(directory))
 }
