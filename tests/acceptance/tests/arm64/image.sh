@@ -13,13 +13,17 @@ mv boot/vmlinuz-* ../vmlinuz
 kernel=$(ls usr/lib/modules)
 find "usr/lib/modules/$kernel/kernel/drivers" -type f | grep -vE 'virtio|failover|/veth|/vxlan|/wireguard|/loop|/tun\.' | xargs rm
 rm -r boot usr/share "usr/lib/modules/$kernel/kernel/sound" var/cache
+echo 'root:x:0:0::/root:/bin/sh' >etc/passwd
+echo '127.0.0.1 localhost' >etc/hosts
 depmod --basedir . "$kernel"
 for tool in iptables iptables-save iptables-restore; do ln -s xtables-nft-multi "usr/sbin/$tool"; done
 
 cat >init <<'INIT'
 #!/usr/bin/busybox sh
 export PATH=/usr/local/bin:/usr/sbin:/usr/bin
-busybox --install -s /usr/bin
+for applet in $(busybox --list); do
+    [ -e /usr/bin/$applet ] || busybox ln -s busybox /usr/bin/$applet
+done
 # runc cannot pivot away from the initial root file system.
 mkdir -p /new /in
 mount --bind / /new
