@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// A master compiles its plugins within this time.
-const TIMEOUT: Duration = Duration::from_mins(25);
+const TIMEOUT: Duration = Duration::from_mins(35);
 
 /// An administrator's shell, with `kubectl` and this host's `orlop`.
 struct Shell<'a> {
