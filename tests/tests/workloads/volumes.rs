@@ -17,7 +17,8 @@ fn a_statefulset_keeps_its_data_until_its_claim_is_deleted(driver: Driver) -> Re
         eventually("one more start", || Ok((lines() == times).then_some(())))
     };
     started(1)?;
-    c.wait_for(&["pv"], "{.items[0].metadata.labels}", r#"{"orlop.dev/create-on":""}"#)?;
+    let labels = r#"{"orlop.dev/create-on":"","orlop.dev/limit-on":"node-1"}"#;
+    c.wait_for(&["pv"], "{.items[0].metadata.labels}", labels)?;
     c.kill()?;
     c.restart()?;
     c.kubectl(&["delete", "pod", "notes-0"])?;
