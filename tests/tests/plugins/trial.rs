@@ -62,10 +62,14 @@ fn a_new_plugin_starts_in_shadow_and_is_promoted_and_disabled() -> Result<()> {
     ensure!(fleet.status("shadow.comparedWith")? == "nothing");
     ensure!(fleet.status("activeRevision")?.is_empty() && fleet.status("candidateRevision")? == "1");
     let described = fleet.cluster.kubectl(&["describe", "plugin", "guard"])?;
+    // An example names one node, and the nodes register in any order.
+    let node = ["node-1", "fake-0", "fake-1"]
+        .into_iter()
+        .find(|node| described.contains(&format!("node {node} fits")))
+        .with_context(|| format!("no example names a node in {described}"))?;
     for words in [
         "PluginShadow",
-        "node node-1 fits",
-        "node node-1 does not fit, and 2 more nodes differ",
+        &format!("node {node} does not fit, and 2 more nodes differ"),
         "choice default/shadow-0",
         "bound to node fake-",
         "no node fits",
