@@ -92,7 +92,8 @@ pub async fn take(
         },
         Err(error) => error,
     };
-    if with_volumes {
+    // An upload can succeed although its response is lost, and a listed backup must keep its volumes.
+    if with_volumes && location.list().await.is_ok_and(|all| all.iter().all(|it| it.name != entry.name)) {
         // Whatever remains is removed when later backups are pruned.
         let _ = location.remove_volumes(|of| of.name == entry.name).await;
     }
