@@ -44,9 +44,12 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.bootstrap()?;
     m.join_worker(1, &m.token(&[])?)?;
     m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
-    let start =
-        || m.apply(0, WORKLOAD).and_then(|()| m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running"));
     let run = |script: &str| m.try_kubectl(0, &["exec", "p", "--", "sh", "-ec", script]);
+    let start = || {
+        m.apply(0, WORKLOAD)?;
+        m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
+        eventually("exec to reach the new pod", || Ok(run("true")?.success.then_some(())))
+    };
     start()?;
     m.wait_for(0, &["pv"], "{..annotations.orlop\\.dev/size-enforced}", "true")?;
     let fill = |mib: u32| run(&format!("dd if=/dev/urandom of=large bs=1M count={mib} conv=fsync"));
@@ -79,7 +82,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.wait_for(0, &["pv"], "{.items}", "[]")?;
     backup(&m, "restore-volumes @/backups", false, "not found")?;
     start()?;
-    ensure!(run("echo new >new")?.success);
+    m.kubectl(0, &["exec", "p", "--", "sh", "-ec", "echo new >new"])?;
     backup(&m, "restore-volumes @/backups --replace", false, "the pod p uses the volume")?;
     m.kubectl(0, &["delete", "pod/p"])?;
     eventually("the pod to stop", || {
