@@ -1,53 +1,32 @@
 //! ResourceQuota admission: computes what a write consumes, and the quota updates that belong in its transaction.
 //!
 //! Because the updates are part of the write's transaction, `status.used` is correct at every revision, whichever masters write.
-//! `orlop_registry` decides what an object consumes and whether that is allowed. A lock per namespace keeps the writes of one
-//! master from conflicting with each other.
+//! `orlop_registry` decides what an object consumes and whether that is allowed. The module `pipeline` keeps the writes
+//! of one master from conflicting with each other.
 //!
 //! A quota takes effect as soon as its status lists it. The writer of that status decides when usage is recounted, but the server
 //! does the counting, because only the server sees all objects at one revision.
 
 mod devices;
+mod pipeline;
 
 pub use devices::DeviceUsage;
+pub use pipeline::NamespaceLock;
 
 use crate::metadata;
 use crate::offload::offload_in_place;
 use crate::target::Target;
+use bytes::Bytes;
 use orlop_apimachinery::{Selector, Status};
 use orlop_cacher::cache::{Entry, Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
 use orlop_cacher::{status, storage};
 use orlop_registry::quota::{self, Consumption, Footprint};
 use orlop_registry::{Row, find};
-use parking_lot::Mutex;
+use pipeline::Namespaces;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tokio::sync::OwnedMutexGuard;
-
-/// The number of namespace locks at which unused ones are dropped.
-const MAX_LOCKS: usize = 1024;
-
-/// One write lock for each namespace with quotas. It holds the revision of the last write under that lock.
-#[derive(Default)]
-struct NamespaceLocks(Mutex<HashMap<Box<str>, Arc<tokio::sync::Mutex<u64>>>>);
-
-/// Exclusive permission, within this master, to change a namespace's quota usage.
-pub type NamespaceLock = OwnedMutexGuard<u64>;
-
-impl NamespaceLocks {
-    async fn take(&self, namespace: &str) -> NamespaceLock {
-        let lock = {
-            let mut known = self.0.lock();
-            if known.len() >= MAX_LOCKS {
-                known.retain(|_, lock| Arc::strong_count(lock) > 1);
-            }
-            known.entry(namespace.into()).or_default().clone()
-        };
-        lock.lock_owned().await
-    }
-}
 
 /// Returns the ResourceQuota type.
 pub fn row() -> Result<&'static Row, Status> {
@@ -59,23 +38,37 @@ fn of_namespace(namespace: &str) -> Filter {
     Filter { scope, labels: Selector::everything(), fields: FieldFilter::default() }
 }
 
-/// An updated quota, which replaces the one stored at `revision`.
+/// An updated quota.
 pub struct Charge {
-    pub key: bytes::Bytes,
-    pub revision: u64,
-    pub value: bytes::Bytes,
+    pub key: Bytes,
+    /// The update must be stored only if the quota is in this state.
+    pub replaces: Expected,
+    pub value: Bytes,
+    used: Value,
 }
+
+/// The state of a quota from which a [`Charge`] was computed.
+#[derive(PartialEq, Eq)]
+pub enum Expected {
+    /// The cached quota's revision.
+    Revision(u64),
+    /// The stored value after the writes in progress, whose revisions are not known yet.
+    Value(Bytes),
+}
+
+/// `status.used` after the writes in progress, by the key of the quota.
+type PendingUsage = HashMap<Bytes, Value>;
 
 /// Checks writes against the ResourceQuotas of their namespace.
 pub struct Quotas {
     cache: Arc<WatchCache>,
-    locks: NamespaceLocks,
+    namespaces: Namespaces,
     pub devices: DeviceUsage,
 }
 
 impl Quotas {
     pub fn new(cache: Arc<WatchCache>) -> Self {
-        Self { devices: DeviceUsage::new(cache.clone()), cache, locks: NamespaceLocks::default() }
+        Self { devices: DeviceUsage::new(cache.clone()), cache, namespaces: Namespaces::default() }
     }
 
     /// Returns the cached quotas of a namespace.
@@ -127,6 +120,16 @@ impl Quotas {
 
     /// Returns the conditional updates of the quotas that a write affects.
     pub fn charge(&self, target: &Target<'_>, consumption: &Consumption) -> Result<Vec<Charge>, Status> {
+        self.charge_after(&PendingUsage::new(), target, consumption)
+    }
+
+    /// Like [`Self::charge`], for a write that follows others in progress.
+    fn charge_after(
+        &self,
+        pending: &PendingUsage,
+        target: &Target<'_>,
+        consumption: &Consumption,
+    ) -> Result<Vec<Charge>, Status> {
         let row = row()?;
         let prefix = row.storage().ok_or_else(status::no_such_path)?;
         let quotas = self.quotas(target.namespace)?;
@@ -140,30 +143,48 @@ impl Quotas {
         for (_, quota) in &others {
             quota::demand(quota, consumption).map_err(refused)?;
         }
+        let encode = |quota: &Value| storage::encode(quota).map_err(|e| status::from_storage(&e));
         let mut writes = Vec::new();
         for (entry, mut quota) in others {
-            match quota::charge(&quota, consumption).map_err(refused)? {
+            metadata::of(&mut quota)?.remove("resourceVersion");
+            let key = storage::key(prefix, target.namespace, entry.object().name());
+            let (mut replaces, mut used) = (Expected::Revision(entry.object().meta().resource_version), None);
+            if let Some(pending) = pending.get(&key)
+                && let Some(cached) = quota.get_mut("status").and_then(|status| status.get_mut("used"))
+            {
+                let cached = std::mem::replace(cached, pending.clone());
+                used = quota::charge(&quota, consumption).map_err(refused)?;
+                match used {
+                    Some(_) => replaces = Expected::Value(encode(&quota)?),
+                    // Without an update the store would not verify the pending usage, so it cannot be relied on.
+                    None => quota["status"]["used"] = cached,
+                }
+            }
+            if used.is_none() {
+                used = quota::charge(&quota, consumption).map_err(refused)?;
+            }
+            match used {
                 Some(used) => quota["status"]["used"] = used,
                 // A recount may be in progress. Writing the quota makes it notice the change.
                 None if !quota::is_settled(&quota) => {}
                 None => continue,
             }
-            metadata::of(&mut quota)?.remove("resourceVersion");
-            let key = storage::key(prefix, target.namespace, entry.object().name());
-            let revision = entry.object().meta().resource_version;
-            let value = storage::encode(&quota).map_err(|e| status::from_storage(&e))?;
-            writes.push(Charge { key, revision, value });
+            writes.push(Charge {
+                key,
+                replaces,
+                value: encode(&quota)?,
+                used: quota["status"]["used"].take(),
+            });
         }
         Ok(writes)
     }
 
-    /// Locks a namespace, and waits until the cache has the previous holder's write.
-    pub async fn lock_namespace(&self, namespace: &str) -> Result<NamespaceLock, Status> {
-        let lock = self.locks.take(namespace).await;
-        if !self.cache.wait_for(*lock).await {
-            return Err(status::too_large_revision(*lock, self.cache.revision()));
+    /// Waits until the cache has reached `revision`.
+    async fn wait_for(&self, revision: u64) -> Result<(), Status> {
+        if self.cache.wait_for(revision).await {
+            return Ok(());
         }
-        Ok(lock)
+        Err(status::too_large_revision(revision, self.cache.revision()))
     }
 
     /// Computes `status.used` for a quota's new status. This master writes no counted object until the returned lock is
@@ -175,9 +196,7 @@ impl Quotas {
         quota: &mut Value,
     ) -> Result<NamespaceLock, Status> {
         let lock = self.lock_namespace(target.namespace).await?;
-        if !self.cache.wait_for(revision).await {
-            return Err(status::too_large_revision(revision, self.cache.revision()));
-        }
+        self.wait_for(revision).await?;
         let served = self.cache.resources.served();
         let mut objects = Vec::new();
         for (group, resource) in quota::tracked(quota) {

@@ -5,13 +5,13 @@
 
 use crate::hooks::HookTable;
 use orlop_admission::conversion::Converter;
-use orlop_admission::quota::{self, Charge, Quotas};
+use orlop_admission::quota::{self, Charge, Expected, Quotas};
 use orlop_admission::target::Target;
 use orlop_apimachinery::{Object, Status};
 use orlop_cacher::cache::{Draft, Entry, WatchCache};
 use orlop_cacher::{status, storage};
 use orlop_registry::quota::Consumption;
-use orlop_store::{Compare, Op, OpResult, Store, Txn, TxnResult};
+use orlop_store::{Compare, Op, OpResult, Operand, Relation, Span, Store, Txn, TxnResult};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -166,25 +166,30 @@ impl Transactions {
         is_urgent: bool,
     ) -> Result<TxnResult, Status> {
         let Some(consumption) = consumption else { return self.run(target, txn, is_urgent).await };
-        let mut lock = self.quotas.lock_namespace(target.namespace).await?;
+        let commit = |charges: &[Charge]| {
+            let running = self.run(target, charged(&txn, charges), is_urgent);
+            async { running.await.map(|result| result.succeeded.then_some((result.revision, result))) }
+        };
+        if let Some(mut result) = Box::pin(self.quotas.pipeline(target, consumption, commit)).await? {
+            result.results.truncate(txn.success.len());
+            return Ok(result);
+        }
+        let lock = self.quotas.lock_namespace(target.namespace).await?;
         for _ in 0..QUOTA_ATTEMPTS {
             let writes = self.quotas.charge(target, consumption)?;
-            let mut charged = txn.clone();
-            for Charge { key, revision, value } in &writes {
-                charged.compares.push(Compare::ModRevision { key: key.clone(), revision: *revision });
-                charged.success.push(Op::Put { key: key.clone(), value: value.clone() });
-                charged.failure.push(Op::Get { key: key.clone() });
-            }
-            let mut result = self.run(target, charged, is_urgent).await?;
+            let mut result = self.run(target, charged(&txn, &writes), is_urgent).await?;
             if result.succeeded {
                 if !writes.is_empty() {
-                    *lock = result.revision;
+                    lock.written(result.revision);
                 }
                 result.results.truncate(txn.success.len());
                 return Ok(result);
             }
             let quotas = result.results.split_off(txn.failure.len().min(result.results.len()));
-            let is_current = |(found, Charge { revision, .. }): (&OpResult, &Charge)| matches!(found, OpResult::Get(Some(kv)) if kv.mod_revision == *revision);
+            let is_current = |(found, charge): (&OpResult, &Charge)| match found {
+                OpResult::Get(Some(kv)) => charge.replaces == Expected::Revision(kv.mod_revision),
+                _ => false,
+            };
             if quotas.iter().zip(&writes).all(is_current) {
                 return Ok(result);
             }
@@ -195,4 +200,22 @@ impl Transactions {
             "the object has been modified; please apply your changes to the latest version and try again";
         Err(Status::conflict(&quota::row()?.gvr, target.namespace, why))
     }
+}
+
+/// Adds the updates of quotas to a transaction. If it fails, it returns their current state.
+fn charged(txn: &Txn, charges: &[Charge]) -> Txn {
+    let mut txn = txn.clone();
+    for Charge { key, replaces, value, .. } in charges {
+        txn.compares.push(match replaces {
+            Expected::Revision(revision) => Compare::ModRevision { key: key.clone(), revision: *revision },
+            Expected::Value(value) => Compare::Field {
+                span: Span::single(key.clone()),
+                relation: Relation::Equal,
+                operand: Operand::Value(value.clone()),
+            },
+        });
+        txn.success.push(Op::Put { key: key.clone(), value: value.clone() });
+        txn.failure.push(Op::Get { key: key.clone() });
+    }
+    txn
 }

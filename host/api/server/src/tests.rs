@@ -26,6 +26,7 @@ mod protobuf;
 mod proxy;
 mod queues;
 mod quota;
+mod quota_pipeline;
 mod rbac;
 mod services;
 mod streams;
@@ -149,11 +150,16 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
 impl Fixture {
     /// Starts another server on the same store, as after a restart.
     async fn second(&self) -> ApiServer {
+        self.second_with(self.store.clone()).await
+    }
+
+    /// Like [`Self::second`], with a wrapper around the store.
+    async fn second_with(&self, store: Arc<dyn Store>) -> ApiServer {
         let local = self.address.ip();
         let config =
             Config { advertise_address: local, secure_port: self.address.port(), ..Config::default() };
         let parts = Parts {
-            store: self.store.clone() as Arc<dyn Store>,
+            store,
             tokens: self.pki.token_issuer(&config.service_account_issuer, &config.api_audiences).unwrap(),
             clients: self.pki.clients(),
             front_proxy: self.pki.front_proxy(),

@@ -4,8 +4,8 @@ use crate::keys::{Keys, envelope};
 use async_trait::async_trait;
 use bytes::Bytes;
 use orlop_store::{
-    KeyValue, Op, OpResult, Range, RangeResult, Store, StoreError, Txn, TxnResult, WATCH_BUFFER, WatchBatch,
-    WatchReceiver,
+    Compare, KeyValue, Op, OpResult, Operand, Range, RangeResult, Store, StoreError, Txn, TxnResult,
+    WATCH_BUFFER, WatchBatch, WatchReceiver,
 };
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -23,6 +23,12 @@ pub struct Encrypted {
 
 impl Keys {
     fn encrypt_steps(&self, txn: &mut Txn) -> Result<(), StoreError> {
+        // A compared value is written to the Raft log too. It never equals an encrypted value, whose nonce is random.
+        for compare in &mut txn.compares {
+            if let Compare::Field { span, operand: Operand::Value(value), .. } = compare {
+                self.encrypt(&span.start, value)?;
+            }
+        }
         txn.success.iter_mut().chain(&mut txn.failure).try_for_each(|op| match op {
             Op::Put { key, value } | Op::Amend { key, value: Some(value), .. } => self.encrypt(key, value),
             Op::Txn(inner) => self.encrypt_steps(inner),

@@ -1,6 +1,6 @@
 use super::*;
 use bytes::Bytes;
-use orlop_store::{MemoryStore, Op, Span, Store, StoreError, Txn};
+use orlop_store::{Compare, MemoryStore, Op, Operand, Relation, Span, Store, StoreError, Txn};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -67,6 +67,18 @@ async fn a_watch_continues_past_a_value_that_cannot_be_decrypted() {
     assert!(found.kvs[0].value.starts_with(b"orl:enc:1:old:"));
     reader.txn(put()).await.unwrap();
     assert_eq!(watch.recv().await.unwrap().unwrap().events[0].kv.value, "plain");
+}
+
+#[tokio::test]
+async fn a_compared_value_does_not_reach_the_store_as_plaintext() {
+    let below = MemoryStore::new(TaskTracker::new(), CancellationToken::new());
+    let store = Encrypted::new(below.clone(), keys(&[OLD]), TaskTracker::new());
+    for (key, is_plain) in [(SECRET, false), ("/registry/configmaps/default/a", true)] {
+        below.txn(Txn::of([Op::Put { key: key.into(), value: "plain".into() }])).await.unwrap();
+        let (span, operand) = (Span::single(key.into()), Operand::Value("plain".into()));
+        let compares = vec![Compare::Field { span, relation: Relation::Equal, operand }];
+        assert_eq!(store.txn(Txn { compares, ..Txn::default() }).await.unwrap().succeeded, is_plain);
+    }
 }
 
 #[test]

@@ -163,13 +163,18 @@ async fn serve(stream: Stream, hello: &Hello, replica: &Arc<Replica>, tracker: &
             };
             let Ok(permit) = headroom.clone().acquire_owned().await else { break };
             let (replica, answers, from) = (replica.clone(), answers.clone(), hello.from);
-            tracker.spawn(async move {
+            let is_write = matches!(ask, PeerRequest::Write { .. });
+            let mut handled = Box::pin(async move {
                 let answer = answer(&replica, from, ask, &answers).await;
                 if let Some(answer) = answer {
                     let _ = answers.send((number, answer)).await;
                 }
                 drop(permit);
             });
+            // Tasks start in any order, but a write may be conditional on the previous one. The first poll queues it.
+            if !is_write || futures::poll!(&mut handled).is_pending() {
+                tracker.spawn(handled);
+            }
         }
     };
     let writing = async {
