@@ -31,13 +31,13 @@ impl Path {
     /// Appends a list index.
     #[must_use]
     pub fn index(&self, at: usize) -> Self {
-        Self(format!("{}[{at}]", self.0))
+        self.key(&at.to_string())
     }
 
     /// Appends a map key.
     #[must_use]
     pub fn key(&self, key: &str) -> Self {
-        Self(format!("{}[{key}]", self.0))
+        Self([&self.0, "[", key, "]"].concat())
     }
 
     /// Returns the path as text.

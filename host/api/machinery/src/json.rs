@@ -89,7 +89,14 @@ pub mod pointer {
     /// Returns the nested value if it is present, even if it is `null`.
     #[must_use]
     pub fn at<'v>(value: &'v Value, pointer: &str) -> Option<&'v Value> {
-        value.pointer(pointer)
+        // `Value::pointer` allocates twice for each step, so leave only escapes and indexes to it.
+        match (value, pointer.strip_prefix('/')) {
+            (Value::Object(fields), Some(steps)) if !steps.contains('~') => {
+                let (key, rest) = steps.split_at(steps.find('/').unwrap_or(steps.len()));
+                at(fields.get(key)?, rest)
+            }
+            _ => value.pointer(pointer),
+        }
     }
 
     accessors!(pointer: &str);

@@ -105,24 +105,74 @@ pub(crate) fn value_end(text: &[u8], at: usize) -> Option<usize> {
     }
 }
 
+/// The number of bytes that [`container_end`] classifies at once, with one bit for each.
+const BLOCK: usize = u64::BITS as usize;
+
 /// Returns the offset after the object or array whose first item is at `at`.
+///
+/// It branches on brackets only, because a branch for each string is usually mispredicted. See Langdale and Lemire,
+/// *Parsing Gigabytes of JSON per Second*.
 fn container_end(text: &[u8], mut at: usize) -> Option<usize> {
-    let mut depth = 1_usize;
-    loop {
-        match text.get(at)? {
-            b'"' => {
-                at = string_end(text, at + 1)?;
-                continue;
-            }
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth -= 1,
-            _ => {}
-        }
-        at += 1;
-        if depth == 0 {
-            return Some(at);
-        }
+    if matches!(text.get(at)?, b'}' | b']') {
+        return Some(at + 1);
     }
+    let (mut depth, mut starts_in_string, mut starts_escaped) = (1_usize, false, false);
+    let mut padded = [0; BLOCK];
+    loop {
+        let rest = text.get(at..).filter(|rest| !rest.is_empty())?;
+        let block = match rest.first_chunk() {
+            Some(block) => block,
+            None => {
+                padded.get_mut(..rest.len())?.copy_from_slice(rest);
+                &padded
+            }
+        };
+        let escaped = escaped_bytes(positions(block, |byte| byte == b'\\'), &mut starts_escaped);
+        // A byte is in a string if an odd number of quotes precedes it.
+        let mut in_string = (positions(block, |byte| byte == b'"') & !escaped) ^ u64::from(starts_in_string);
+        for shift in [1, 2, 4, 8, 16, 32] {
+            in_string ^= in_string << shift;
+        }
+        starts_in_string = in_string >> (BLOCK - 1) == 1;
+        // Square and curly brackets differ in one bit.
+        let mut brackets =
+            positions(block, |byte| (byte | 0x20 == b'{') | (byte | 0x20 == b'}')) & !in_string;
+        while brackets != 0 {
+            let offset = brackets.trailing_zeros() as usize;
+            depth = depth + 2 * usize::from(block.get(offset)? | 0x20 == b'{') - 1;
+            if depth == 0 {
+                return Some(at + offset + 1);
+            }
+            brackets &= brackets - 1;
+        }
+        at += BLOCK;
+    }
+}
+
+/// Returns one bit for each byte that matches. The comparisons compile to vector instructions.
+fn positions(block: &[u8; BLOCK], matches: impl Fn(u8) -> bool) -> u64 {
+    /// A multiplication by this moves the lowest bit of each byte into the highest byte.
+    const GATHER: u64 = 0x0102_0408_1020_4080;
+    let mut flags = [0; BLOCK];
+    for (flag, byte) in flags.iter_mut().zip(block) {
+        *flag = u8::from(matches(*byte));
+    }
+    let words = flags.as_chunks().0.iter().rev();
+    words.fold(0, |bits, word| bits << 8 | u64::from_le_bytes(*word).wrapping_mul(GATHER) >> 56)
+}
+
+/// Returns the bytes of a block that a backslash escapes. `carry` specifies whether the first one is escaped, and is
+/// updated for the next block.
+fn escaped_bytes(mut backslashes: u64, carry: &mut bool) -> u64 {
+    let mut escaped = u64::from(std::mem::take(carry));
+    backslashes &= !escaped;
+    while backslashes != 0 {
+        let first = 1 << backslashes.trailing_zeros();
+        escaped |= first << 1;
+        *carry = first << 1 == 0;
+        backslashes &= !(first | escaped);
+    }
+    escaped
 }
 
 /// Returns the object with members set (`Some` raw value) or removed (`None`). `changes` must be sorted by key, and the
@@ -213,6 +263,15 @@ mod tests {
                 })
                 .collect();
             prop_assert_eq!(read, value.as_object().cloned().unwrap_or_default());
+        }
+
+        #[test]
+        fn a_container_ends_at_any_offset_in_a_block(value in value()) {
+            for padding in 0..=BLOCK {
+                let text = json!(["a".repeat(padding), value, "\\\"]\\"]).to_string();
+                prop_assert_eq!(value_end(format!("{text},[]]").as_bytes(), 0), Some(text.len()));
+                prop_assert_eq!(value_end(&text.as_bytes()[..text.len() - 1], 0), None);
+            }
         }
 
         #[test]

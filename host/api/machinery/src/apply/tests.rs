@@ -398,3 +398,22 @@ proptest! {
         prop_assert_eq!(a.union(&b), b.union(&a));
     }
 }
+
+#[test]
+fn the_creator_owns_the_differences_from_an_empty_object() {
+    use crate::managed_fields::{STRIPPED, compare};
+    let duplicates = json!([{"name": "A", "value": "1"}, {"name": "A"}, {"name": "B\""}]);
+    let container =
+        json!({"name": "a", "env": duplicates, "ports": [{"containerPort": 80}], "resources": {}});
+    let status = fields(&[&["status"]]);
+    for containers in [Value::Null, json!([]), json!([container, {"name": "b", "args": ["x"]}])] {
+        for reset in [None, Some(&status)] {
+            let mut new = deployment(1, containers.clone());
+            new["status"] = json!({"conditions": [{"type": "Available"}]});
+            new["metadata"]["finalizers"] = json!(["example.com/a"]);
+            let expected = compare(set(), id(DEPLOYMENT), &json!({}), &new).without(&STRIPPED, reset);
+            track_update(set(), id(DEPLOYMENT), None, &mut new, &writer("m", "2026-01-01T00:00:00Z"), reset);
+            assert_eq!(fields_of(&new, "m"), expected.added.join(expected.modified).to_value());
+        }
+    }
+}

@@ -35,6 +35,11 @@ impl Comparison {
 /// A field that Go encodes even when unset exists whenever its parent does, so it is never added or removed on its own.
 #[must_use]
 pub fn compare(set: &SchemaSet, id: TypeId, old: &Value, new: &Value) -> Comparison {
+    differences(set, id, old, new)
+}
+
+/// Like [`compare`], for any representation of the result.
+pub(super) fn differences<D: Differences>(set: &SchemaSet, id: TypeId, old: &Value, new: &Value) -> D {
     let empty = Map::new();
     let (old, new) = (old.as_object().unwrap_or(&empty), new.as_object().unwrap_or(&empty));
     fields(set, typed::root(set, id), Place::Root, Some(old), Some(new))
@@ -51,7 +56,7 @@ enum Place {
 
 /// How the value at a path changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+pub(super) enum Change {
     None,
     Removed,
     Modified,
@@ -69,8 +74,13 @@ impl Change {
     }
 }
 
-impl Comparison {
+/// Collects the differences below one path.
+pub(super) trait Differences: Default {
     /// Adds the result of comparing a child.
+    fn put(&mut self, element: impl Fn() -> PathElement, found: (Change, Self));
+}
+
+impl Differences for Comparison {
     fn put(&mut self, element: impl Fn() -> PathElement, (change, below): (Change, Self)) {
         for (set, own, below) in [
             (&mut self.removed, Change::Removed, below.removed),
@@ -84,15 +94,15 @@ impl Comparison {
     }
 }
 
-fn value(
+fn value<D: Differences>(
     set: &SchemaSet,
     view: View<'_>,
     place: Place,
     old: Option<&Value>,
     new: Option<&Value>,
-) -> (Change, Comparison) {
+) -> (Change, D) {
     if old == new {
-        return (Change::None, Comparison::default());
+        return (Change::None, D::default());
     }
     // Null is an empty container of either kind.
     let all =
@@ -102,7 +112,7 @@ fn value(
             fields(set, view, place, old.and_then(Value::as_object), new.and_then(Value::as_object))
         }
         View::Set | View::Keyed(..) if all(Value::is_array) => items(set, view, old, new),
-        _ => return (Change::of(old, new), Comparison::default()),
+        _ => return (Change::of(old, new), D::default()),
     };
     if is_empty(old) && is_empty(new) {
         return (Change::of(old, new), below);
@@ -114,7 +124,13 @@ fn value(
 
 type Members<'v> = Option<&'v Map<String, Value>>;
 
-fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: Members<'_>) -> Comparison {
+fn fields<D: Differences>(
+    set: &SchemaSet,
+    view: View<'_>,
+    place: Place,
+    old: Members<'_>,
+    new: Members<'_>,
+) -> D {
     let declared = match view {
         View::Struct(one) => Some(one),
         _ => None,
@@ -125,7 +141,7 @@ fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: 
     // Fields that Go always encodes are added and removed with their parent.
     let unset = declared.filter(|_| old.is_none() || new.is_none()).into_iter().flat_map(|one| &one.fields);
     let unset = unset.filter(|field| field.unset().is_some()).map(|field| &*field.name);
-    let mut result = Comparison::default();
+    let mut result = D::default();
     for key in in_old.chain(in_new).chain(unset.filter(|key| !has(old, key) && !has(new, key))) {
         if place == Place::Metadata && key == "managedFields" {
             continue;
@@ -140,7 +156,7 @@ fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: 
     result
 }
 
-fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Value>) -> Comparison {
+fn items<D: Differences>(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Value>) -> D {
     // Sorting brings the items with one key together, the old ones first. Several items may have the same key.
     let mut all: Vec<(PathElement, bool, &Value)> = Vec::new();
     for (is_new, list) in [(false, old), (true, new)] {
@@ -148,7 +164,7 @@ fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Valu
         all.extend(items.map(|item| (item_element(set, view, item), is_new, item)));
     }
     all.sort_by(|a, b| a.0.cmp(&b.0));
-    let mut result = Comparison::default();
+    let mut result = D::default();
     for same in all.chunk_by(|a, b| a.0 == b.0) {
         let Some((element, ..)) = same.first() else { continue };
         let (before, after) = same.split_at(same.partition_point(|(_, is_new, _)| !is_new));
@@ -156,7 +172,7 @@ fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Valu
             let [before, after] = [before, after].map(|items| {
                 (!items.is_empty()).then(|| items.iter().map(|item| item.2.clone()).collect::<Value>())
             });
-            (Change::of(before.as_ref(), after.as_ref()), Comparison::default())
+            (Change::of(before.as_ref(), after.as_ref()), D::default())
         } else {
             let [before, after] = [before, after].map(|items| items.first().map(|item| item.2));
             let inner = match (view.item(), before.or(after)) {

@@ -1,9 +1,10 @@
 //! Records a write other than an apply. Stored entries are edited in their encoded form, so the cost depends on the
 //! size of the change and not on how many fields the managers own.
 
+use super::compare::{Change, Differences, differences};
 use super::{
-    Comparison, Entry, FieldSet, MAX_UPDATE_MANAGERS, Managed, STRIPPED, Writer, compare, set_entries,
-    sort_key,
+    Comparison, Entry, FieldSet, MAX_UPDATE_MANAGERS, Managed, PathElement, STRIPPED, Writer, compare,
+    set_entries, sort_key,
 };
 use crate::schema::{SchemaSet, TypeId};
 use serde_json::{Map, Value, json};
@@ -25,8 +26,11 @@ pub fn track_update(
     reset: Option<&FieldSet>,
 ) {
     let mut entries = take_entries(live, new, writer);
-    // An existing object without managers is tracked again from its next apply.
-    if live.is_some() && entries.is_empty() {
+    if entries.is_empty() {
+        // An existing object without managers is tracked again from its next apply.
+        if live.is_none() {
+            entries.extend(first_entry(set, id, new, writer, reset));
+        }
         return set_entries(new, entries);
     }
     let Comparison { removed, modified, added } =
@@ -40,11 +44,11 @@ pub fn track_update(
             && identity == [writer.manager, writer.api_version, writer.subresource];
         has_own |= is_own;
         let Some(Value::Object(fields)) = entry.get_mut("fieldsV1") else { return false };
-        let has_lost = subtract(fields, &removed);
+        let has_lost = subtract(fields, &removed, false);
         if is_own {
             extend(fields, &taken);
         } else {
-            subtract(fields, &taken);
+            subtract(fields, &taken, false);
         }
         let owns_fields = !fields.is_empty();
         if is_own && (has_lost || !taken.is_empty()) {
@@ -53,21 +57,55 @@ pub fn track_update(
         owns_fields
     });
     if !has_own && !taken.is_empty() {
-        let own = Entry {
-            manager: writer.manager.to_owned(),
-            applies: false,
-            api_version: writer.api_version.to_owned(),
-            subresource: writer.subresource.to_owned(),
-            time: writer.now.to_owned(),
-            fields: taken,
-        };
-        entries.push(own.to_value());
+        entries.push(new_entry(writer, taken.to_value()));
     }
     let needs_merge = entries.len() > MAX_UPDATE_MANAGERS;
     set_entries(new, entries);
     if needs_merge {
         Managed::decode(new).unwrap_or_default().encode(new);
     }
+}
+
+fn new_entry(writer: &Writer<'_>, fields: Value) -> Value {
+    let own = Entry {
+        manager: writer.manager.to_owned(),
+        applies: false,
+        api_version: writer.api_version.to_owned(),
+        subresource: writer.subresource.to_owned(),
+        time: writer.now.to_owned(),
+        fields: FieldSet::default(),
+    };
+    let mut own = own.to_value();
+    own["fieldsV1"] = fields;
+    own
+}
+
+/// The added and modified paths as `fieldsV1`. For a new object, these are all its paths, so no [`FieldSet`] is built first.
+#[derive(Default)]
+struct Encoded(Map<String, Value>);
+
+impl Differences for Encoded {
+    fn put(&mut self, element: impl Fn() -> PathElement, (change, Self(mut below)): (Change, Self)) {
+        if mark(&mut below, matches!(change, Change::Added | Change::Modified)) {
+            self.0.insert(element().text(), below.into());
+        }
+    }
+}
+
+/// Returns the entry of the manager that creates an object, unless it owns nothing.
+fn first_entry(
+    set: &SchemaSet,
+    id: TypeId,
+    new: &Value,
+    writer: &Writer<'_>,
+    reset: Option<&FieldSet>,
+) -> Option<Value> {
+    let Encoded(mut fields) = differences(set, id, &json!({}), new);
+    subtract(&mut fields, &STRIPPED, false);
+    if let Some(reset) = reset {
+        subtract(&mut fields, reset, true);
+    }
+    (!fields.is_empty()).then(|| new_entry(writer, fields.into()))
 }
 
 /// Returns the entries from which the write starts. A client's own entries are checked and made canonical.
@@ -91,14 +129,18 @@ fn take_entries(live: Option<&Value>, new: &mut Value, writer: &Writer<'_>) -> V
     stored.cloned().unwrap_or_default()
 }
 
-/// Removes paths from an encoded set, and returns whether it had any of them.
-fn subtract(fields: &mut Map<String, Value>, gone: &FieldSet) -> bool {
+/// Removes paths from an encoded set, with their descendants if `deep` is set. Returns whether it had any of them.
+fn subtract(fields: &mut Map<String, Value>, gone: &FieldSet, deep: bool) -> bool {
     let mut has_lost = false;
     // Returns whether anything is left of the branch.
     let mut cut = |own: &mut Value, is_gone: bool, below: &FieldSet| {
         let Value::Object(own) = own else { return false };
+        if is_gone && deep {
+            has_lost = true;
+            return false;
+        }
         let was_member = unmark(own);
-        has_lost |= subtract(own, below) || was_member && is_gone;
+        has_lost |= subtract(own, below, deep) || was_member && is_gone;
         mark(own, was_member && !is_gone)
     };
     // Walks the smaller side: one large change is subtracted from the sets of many managers.
@@ -144,7 +186,6 @@ fn mark(branch: &mut Map<String, Value>, is_member: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::PathElement;
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -167,9 +208,12 @@ mod tests {
         #[test]
         fn editing_an_encoded_set_equals_editing_the_decoded_one(own in field_set(), other in field_set()) {
             let (mut less, mut more) = (own.to_value(), own.to_value());
-            let has_lost = subtract(less.as_object_mut().unwrap(), &other);
+            let has_lost = subtract(less.as_object_mut().unwrap(), &other, false);
             prop_assert_eq!(has_lost, !own.intersection(&other).is_empty());
             prop_assert_eq!(less, own.difference(&other).to_value());
+            let mut pruned = own.to_value();
+            subtract(pruned.as_object_mut().unwrap(), &other, true);
+            prop_assert_eq!(pruned, own.recursive_difference(&other).to_value());
             extend(more.as_object_mut().unwrap(), &other);
             prop_assert_eq!(more, own.union(&other).to_value());
         }
