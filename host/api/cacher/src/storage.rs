@@ -66,7 +66,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 
 /// Puts an object into its envelope. `metadata.resourceVersion` must be absent.
 pub fn encode(object: &Value) -> Result<Bytes, StorageError> {
-    let mut out = envelope(1024);
+    let mut out = envelope(4096);
     serde_json::to_writer(&mut out, object).map_err(StorageError::Encode)?;
     seal(out)
 }

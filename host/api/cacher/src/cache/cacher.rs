@@ -28,6 +28,8 @@ pub(super) const MAX_HISTORY_BYTES: usize = 32 << 20;
 /// From this many objects on, an object is compressed when its last change leaves the ring. Most clusters have fewer
 /// Nodes and Services, which every node reads in full.
 pub(super) const COMPRESSION_THRESHOLD: usize = 8_192;
+/// A replaced version of an object is compressed after this many further changes, when watchers have usually read it.
+const UNCOMPRESSED_CHANGES: usize = 512;
 
 /// Called for each change while the cacher's lock is held, with the key and the old and new entries.
 pub(crate) type Observer = Box<dyn Fn(&str, Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync>;
@@ -227,6 +229,7 @@ impl Cacher {
         let declared = self.fields();
         let now = Instant::now();
         let mut state = self.state.write();
+        let mut resting = Vec::new();
         for (key, revision, new) in events {
             let old = state.objects.set(key, new.as_ref());
             if old.is_none() && new.is_none() {
@@ -240,8 +243,11 @@ impl Cacher {
             state.watchers.dispatch(&change, declared);
             state.bytes += change.weight();
             state.ring.push_back((now, change));
+            resting.extend(
+                state.ring.iter().nth_back(UNCOMPRESSED_CHANGES).and_then(|(_, change)| change.old.clone()),
+            );
         }
-        let resting = state.trim(now);
+        resting.extend(state.trim(now));
         drop(state);
         self.pack(&resting);
     }

@@ -221,3 +221,15 @@ fn idle_objects_of_a_large_type_are_compressed_and_read_unchanged() {
     assert_eq!((gone.name(), gone.meta().resource_version), ("p09007", all + 1));
     assert_eq!(cacher.list(&on_node("n7"), "", 0).entries.len(), 163);
 }
+
+#[test]
+fn replaced_versions_are_compressed_and_replayed_unchanged() {
+    let (cacher, node) = (pods(), "long".repeat(500));
+    let changes = 2 * UNCOMPRESSED_CHANGES as u64;
+    (1..=changes).for_each(|revision| put(&cacher, "p", &node, revision));
+    let (missed, _) = cacher.watch_since(everything(), 0).unwrap();
+    let objects: Vec<_> = missed.iter().map(|it| it.change.object(it.event).unwrap()).collect();
+    assert!(objects[1].is_packed() && !objects[UNCOMPRESSED_CHANGES].is_packed());
+    let expected = (1..=changes).map(|revision| entry("p", &node, revision).object().bytes());
+    assert!(objects.iter().map(|object| object.bytes()).eq(expected));
+}
