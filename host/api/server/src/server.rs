@@ -22,7 +22,7 @@ use crate::proxy::Proxy;
 use crate::routes::Routes;
 use crate::tunnels::Tunnels;
 use crate::usage::ResourceMetrics;
-use crate::watch::{Pacing, Watches};
+use crate::watch::{Pacing, PeerViews, Watches};
 use hyper_util::service::TowerToHyperService;
 use orlop_admission::chain::AdmissionChain;
 use orlop_admission::conversion::Converter;
@@ -222,6 +222,7 @@ impl ApiServer {
             metrics: metrics.clone(),
             tasks: tasks.clone(),
             pacing: Pacing::default(),
+            peer_views: PeerViews::default(),
             min_timeout: config.min_request_timeout,
         });
         let resources = ResourceHandler {

@@ -2,9 +2,11 @@
 
 mod answer;
 mod pacing;
+mod peer_views;
 
 pub(crate) use answer::answer;
 pub(crate) use pacing::Pacing;
+pub(crate) use peer_views::PeerViews;
 
 use crate::body::Chain;
 use crate::metrics::Metrics;
@@ -38,6 +40,7 @@ pub(crate) struct Watches {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tasks: Tasks,
     pub(crate) pacing: Pacing,
+    pub(crate) peer_views: PeerViews,
     /// A watch without a timeout of its own lasts between one and two times this long.
     pub(crate) min_timeout: Duration,
 }
@@ -173,8 +176,10 @@ impl Watcher {
     fn event(&self, event: EventType, object: Arc<Object>) -> VisibleEvent {
         match self.watching.peer_view {
             None => VisibleEvent::Object(event, object),
-            Some(view) => view
-                .of(&object)
+            Some(view) => self
+                .watches
+                .peer_views
+                .of(view, &object)
                 .map_or_else(VisibleEvent::Failed, |reduced| VisibleEvent::Object(event, reduced)),
         }
     }
@@ -201,13 +206,13 @@ impl Watcher {
 
     /// Returns the watch as JSON lines, at most `batch` per chunk.
     fn into_bytes(self, writer: Writer, batch: usize) -> impl Stream<Item = Chain> + Send + 'static {
-        futures::stream::unfold(Some((self, writer, None)), move |state| async move {
-            let (mut flow, mut writer, pause) = state?;
-            if let Some(pause) = pause {
-                tokio::time::sleep(pause).await;
-            }
+        futures::stream::unfold(Some((self, writer, false)), move |state| async move {
+            let (mut flow, mut writer, is_behind) = state?;
             let mut chain = Chain::default();
             let mut next = flow.next().await;
+            if let (Some(pacing), Next::Change(_), false) = (&writer.deltas, &next, is_behind) {
+                pacing.turn().await;
+            }
             let mut left = batch;
             loop {
                 if let Some(delta) = writer.delta(&next) {
@@ -224,10 +229,7 @@ impl Watcher {
                 next = match (left > 0).then(|| flow.ready()).flatten() {
                     Some(more) => more,
                     None if chain.is_empty() => flow.next().await,
-                    None => {
-                        let pause = writer.deltas.as_ref().filter(|_| left > 0).map(Pacing::pause);
-                        return Some((chain, Some((flow, writer, pause))));
-                    }
+                    None => return Some((chain, Some((flow, writer, left == 0)))),
                 };
             }
         })
