@@ -10,6 +10,7 @@ pub(crate) mod components;
 pub mod definitions;
 pub(crate) mod escalation;
 pub(crate) mod namespaces;
+mod pod_cidrs;
 pub mod pods;
 pub mod policy_status;
 pub(crate) mod queues;

@@ -1,6 +1,7 @@
 //! The admission steps of built-in types that run natively instead of as plugins.
 
 use super::escalation::Guards;
+use super::pod_cidrs;
 use super::pods::topology::label_with_topology;
 use super::queues::QueueAdmission;
 use super::resource_claims::authorization;
@@ -62,6 +63,9 @@ impl BuiltinAdmission for NativeAdmission {
                 new,
                 old,
             )));
+        }
+        if let Err(refusal) = pod_cidrs::check(&self.cache, &cx.user, target, new, write.change.old()) {
+            return Some(Box::pin(std::future::ready(Err(refusal))));
         }
         self.queues.complete(cx, target, write, new)
     }

@@ -1,4 +1,4 @@
-//! What a node's credentials can read.
+//! What a node's credentials can read and claim.
 
 use super::*;
 
@@ -132,5 +132,34 @@ fn an_orlop_node_must_present_its_own_serving_certificate() {
         assert_eq!(reaches("n1").await.code, 200);
         let refused = reaches("n2").await;
         assert!(refused.code >= 500 && refused.text.contains("certificate"), "{}", refused.text);
+    });
+}
+
+#[test]
+fn a_node_cannot_claim_the_pod_addresses_of_another() {
+    use orlop_client::{PatchType, ResourceRef, WriteOptions};
+    run(async {
+        let f = start().await;
+        let spec = json!({"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24", "fd00:1::/64"]});
+        f.post(NODES, &json!({"metadata": {"name": "n2"}, "spec": spec})).await.ok();
+        let node = f.server.loopback(orlop_apimachinery::UserInfo::new("system:node:n1", ["system:nodes"]));
+        let (gvr, options) = (orlop_apimachinery::Gvr::new("", "v1", "nodes"), WriteOptions::default());
+        let body = |cidrs: &[&str]| {
+            let spec = json!({"podCIDR": cidrs.first(), "podCIDRs": cidrs});
+            Bytes::from(json!({"metadata": {"name": "n1"}, "spec": spec}).to_string())
+        };
+        let create = |cidrs| node.create(ResourceRef::new(&gvr, "", ""), body(cidrs), &options);
+        let patch =
+            |cidrs| node.patch(ResourceRef::new(&gvr, "", "n1"), PatchType::Merge, body(cidrs), &options);
+        let taken: [&[&str]; 3] =
+            [&["10.244.1.128/25"], &["10.244.0.0/16"], &["10.244.2.0/24", "fd00:1::/80"]];
+        for cidrs in taken {
+            assert!(create(cidrs).await.unwrap_err().to_string().contains("of the node n2"), "{cidrs:?}");
+        }
+        create(&[]).await.unwrap();
+        for cidrs in taken {
+            assert!(patch(cidrs).await.unwrap_err().to_string().contains("of the node n2"), "{cidrs:?}");
+        }
+        patch(&["10.244.2.0/24", "fd00:2::/64"]).await.unwrap();
     });
 }
