@@ -26,8 +26,8 @@ const BINDING: [&str; 4] =
 pub struct PlacedPod {
     number: u32,
     serial: u64,
+    /// The fields as JSON text, which needs a tenth of the memory of a tree.
     key: Arc<[u8]>,
-    fields: Value,
 }
 
 impl PlacedPod {
@@ -98,8 +98,7 @@ impl PlacedPods {
         });
         self.serial += 1;
         let key: Arc<[u8]> = key.into();
-        let fields = self.projection.apply(pod);
-        let pod = Arc::new(PlacedPod { number, serial: self.serial, key: key.clone(), fields });
+        let pod = Arc::new(PlacedPod { number, serial: self.serial, key: key.clone() });
         *self.pods.get_mut(number as usize)? = Some(pod.clone());
         self.numbers.insert(key, number);
         Some(pod)
@@ -173,7 +172,7 @@ impl PlacedEntries {
         }
         let Some(cell) = self.entry_of.get_mut(at) else { return 0 };
         if cell.0 != pod.serial {
-            let text = String::from_utf8(self.projection.text(&pod.fields)).unwrap_or_default();
+            let text = String::from_utf8(self.projection.narrow(&pod.key)).unwrap_or_default();
             let entry = match self.numbers.get(text.as_str()) {
                 Some(entry) => *entry,
                 None => {

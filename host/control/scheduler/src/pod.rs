@@ -5,6 +5,7 @@ use crate::projection::{HostPort, add_claims, computed, host_ports};
 use crate::resources::{Requests, pod_requests};
 use crate::table::{Footprint, NodeTable};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::pointer;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ impl PodFacts {
         let requests = pod_requests(&value);
         let ports = host_ports(spec);
         let gates = spec.get("schedulingGates").and_then(Value::as_array).into_iter().flatten();
-        let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
+        let conditions = pointer::at(&value, "/status/conditions").and_then(Value::as_array);
         let scheduled = conditions
             .into_iter()
             .flatten()
@@ -75,7 +76,7 @@ impl PodFacts {
                 message: text(c.get("message")),
                 since: text(c.get("lastTransitionTime")),
             });
-        let phase = value.pointer("/status/phase").and_then(Value::as_str);
+        let phase = pointer::at(&value, "/status/phase").and_then(Value::as_str);
         let scheduler = spec.get("schedulerName").and_then(Value::as_str).filter(|s| !s.is_empty());
         let mut facts = Self {
             node: text(spec.get("nodeName")),
@@ -97,7 +98,8 @@ impl PodFacts {
         if let Value::Object(computed) = &mut computed {
             add_claims(computed, &value);
             computed.insert("priority".to_owned(), facts.priority.into());
-            let terminating = value.pointer("/metadata/deletionTimestamp").is_some_and(|t| !t.is_null());
+            let terminating =
+                pointer::at(&value, "/metadata/deletionTimestamp").is_some_and(|t| !t.is_null());
             computed.insert("terminating".to_owned(), terminating.into());
         }
         if let Value::Object(map) = &mut value {

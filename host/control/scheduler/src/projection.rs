@@ -7,6 +7,7 @@ mod claims;
 pub use claims::add_claims;
 
 use crate::resources::{DEFAULT_MEMORY, DEFAULT_MILLI_CPU, Requests};
+use orlop_apimachinery::raw;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -66,11 +67,63 @@ impl Projection {
     /// Writes the projection directly as JSON text, without copying values.
     #[must_use]
     pub fn text(&self, pod: &Value) -> Vec<u8> {
-        let mut text = Vec::with_capacity(256);
+        self.written(pod)
+    }
+
+    /// Like [`Self::text`], from the text of a wider projection.
+    pub(crate) fn narrow(&self, wider: &[u8]) -> Vec<u8> {
+        self.written(wider)
+    }
+
+    fn written(&self, pod: &(impl Json + ?Sized)) -> Vec<u8> {
+        let mut text = Vec::with_capacity(512);
         if !write(&self.root, pod, &mut text) {
             text.extend_from_slice(b"{}");
         }
         text
+    }
+}
+
+/// JSON as a tree or as canonical text.
+trait Json {
+    /// Returns the members that `path` selects, in the order of their keys.
+    fn members<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = (&'a String, &'a Path, &'a Self)>;
+
+    /// Returns `None` if this is not an array.
+    fn items(&self) -> Option<impl Iterator<Item = &Self>>;
+
+    fn append_to(&self, text: &mut Vec<u8>);
+}
+
+impl Json for Value {
+    fn members<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = (&'a String, &'a Path, &'a Self)> {
+        path.keys.iter().filter_map(|(key, below)| Some((key, below, self.get(key)?)))
+    }
+
+    fn items(&self) -> Option<impl Iterator<Item = &Self>> {
+        Some(self.as_array()?.iter())
+    }
+
+    fn append_to(&self, text: &mut Vec<u8>) {
+        append(self, text);
+    }
+}
+
+impl Json for [u8] {
+    fn members<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = (&'a String, &'a Path, &'a Self)> {
+        // The names of a pod's fields, labels and annotations have no escapes.
+        raw::members(self).filter_map(|(key, value)| {
+            let (key, below) = path.keys.iter().find(|(name, _)| name.as_bytes() == key)?;
+            Some((key, below, value))
+        })
+    }
+
+    fn items(&self) -> Option<impl Iterator<Item = &Self>> {
+        self.starts_with(b"[").then(|| raw::items(self))
+    }
+
+    fn append_to(&self, text: &mut Vec<u8>) {
+        text.extend_from_slice(self);
     }
 }
 
@@ -100,18 +153,17 @@ fn cut(path: &Path, value: &Value) -> Option<Value> {
 }
 
 /// Appends the result of [`cut`] and returns whether it is non-empty.
-fn write(path: &Path, value: &Value, text: &mut Vec<u8>) -> bool {
+fn write(path: &Path, value: &(impl Json + ?Sized), text: &mut Vec<u8>) -> bool {
     if path.whole {
-        append(value, text);
+        value.append_to(text);
         return true;
     }
     let begin = text.len();
     let mut any = false;
-    match value {
-        Value::Object(map) => {
+    match value.items() {
+        None => {
             text.push(b'{');
-            for (key, below) in &path.keys {
-                let Some(value) = map.get(key) else { continue };
+            for (key, below, value) in value.members(path) {
                 let before = text.len();
                 if any {
                     text.push(b',');
@@ -126,10 +178,10 @@ fn write(path: &Path, value: &Value, text: &mut Vec<u8>) -> bool {
             }
             text.push(b'}');
         }
-        Value::Array(items) => {
+        Some(items) => {
             let Some(below) = path.items.as_deref() else { return false };
             text.push(b'[');
-            for (i, item) in items.iter().enumerate() {
+            for (i, item) in items.enumerate() {
                 if i > 0 {
                     text.push(b',');
                 }
@@ -141,7 +193,6 @@ fn write(path: &Path, value: &Value, text: &mut Vec<u8>) -> bool {
             }
             text.push(b']');
         }
-        _ => {}
     }
     if !any {
         text.truncate(begin);
@@ -278,6 +329,7 @@ mod tests {
             for pod in &pods {
                 let text = String::from_utf8(projection.text(pod)).unwrap();
                 assert_eq!(text, projection.apply(pod).to_string(), "{paths:?}");
+                assert_eq!(text.as_bytes(), projection.narrow(pod.to_string().as_bytes()), "{paths:?}");
             }
         }
     }
