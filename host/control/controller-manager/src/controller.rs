@@ -1,6 +1,7 @@
 //! The loop of one controller: take keys, gather their inputs, call the plugin, and apply its plans.
 
 use crate::apply::{Applier, Outcome, WriteGuard};
+use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::declaration::Declaration;
 use crate::framework::{ControllerSpec, Memo, PluginFailure};
@@ -46,7 +47,7 @@ const MAX_COOLDOWN: Duration = Duration::from_millis(500);
 const EVENT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A key with its inputs; `None` if they were not read because the request is full.
-type Gathered = (PendingKey, Option<Result<Option<Item>, GatherError>>);
+type Gathered = (PendingKey, Option<Result<Item, GatherError>>);
 
 /// One running controller.
 pub(crate) struct Controller {
@@ -125,6 +126,7 @@ impl Controller {
         // Each key waits for its own remote inputs, so that a server that hangs delays only the keys that need it.
         let is_remote = self.declaration().inputs.iter().any(|input| input.by.is_remote());
         let mut waiting = FuturesUnordered::new();
+        let mut batching = Batching::default();
         loop {
             let gathered = tokio::select! {
                 keys = self.queue.get_batch(batch), if waiting.len() < MAX_WAITING => {
@@ -153,7 +155,9 @@ impl Controller {
                     continue;
                 }
             };
-            let (asked, items) = self.ready(gathered, &mut failures).await;
+            let has_room = gathered.len() < batch && self.queue.is_empty() && !is_remote;
+            let next = has_room.then(|| batching.next_after(Instant::now())).flatten();
+            let (asked, items) = self.ready(tasks, gathered, &mut failures).await;
             if items.is_empty() {
                 // Skipped keys never await anything, and there may be one per pod, so yield explicitly.
                 tokio::task::yield_now().await;
@@ -172,6 +176,9 @@ impl Controller {
                 })
                 .unzip();
                 self.batch(tasks, &thread, &permits, asked, items, &mut failures).await;
+            }
+            if let Some(next) = next {
+                tokio::time::sleep_until(next).await;
             }
         }
     }
@@ -238,7 +245,7 @@ impl Controller {
                 return None;
             }
             let item = inputs::gather(self.declaration(), &self.caches, asked, limit).await;
-            if let Ok(Some(item)) = &item {
+            if let Ok(item) = &item {
                 held.fetch_add(item.json.len(), Ordering::Relaxed);
             }
             Some(item)
@@ -248,7 +255,12 @@ impl Controller {
     }
 
     /// Returns the keys to call the plugin with, and hands the others back to the queue.
-    async fn ready(&self, gathered: Vec<Gathered>, failures: &mut u32) -> (Vec<PendingKey>, Vec<Item>) {
+    async fn ready(
+        &self,
+        tasks: &TaskTracker,
+        gathered: Vec<Gathered>,
+        failures: &mut u32,
+    ) -> (Vec<PendingKey>, Vec<Item>) {
         let mut ready = (Vec::new(), Vec::new());
         for (asked, item) in gathered {
             let Some(item) = item else {
@@ -257,11 +269,20 @@ impl Controller {
                 continue;
             };
             match item {
-                Ok(None) => {
+                Ok(item) if item.is_idle => {
                     self.queue.forget(&asked.key);
-                    self.queue.done(&asked.key);
+                    // The inputs were read although the plugin is not called, and they may be all Nodes.
+                    let Some(cooldown) = rest(item.json.len()) else {
+                        self.queue.done(&asked.key);
+                        continue;
+                    };
+                    let queue = self.queue.clone();
+                    tasks.spawn(async move {
+                        tokio::time::sleep(cooldown).await;
+                        queue.done(&asked.key);
+                    });
                 }
-                Ok(Some(item)) => {
+                Ok(item) => {
                     ready.0.push(asked);
                     ready.1.push(item);
                 }

@@ -33,6 +33,8 @@ pub(crate) struct PendingKey {
 pub(crate) struct Item {
     pub(crate) json: Vec<u8>,
     pub(crate) object: Option<Arc<Object>>,
+    /// Whether the declaration says to skip the key.
+    pub(crate) is_idle: bool,
 }
 
 /// Starts the informers and indexes for the inputs, except those for [`reads_everything`].
@@ -93,7 +95,7 @@ pub(crate) enum GatherError {
     },
 }
 
-/// Gathers one item of at most `limit` bytes. Returns `None` if the declaration says to skip the key.
+/// Gathers one item of at most `limit` bytes.
 ///
 /// # Errors
 /// See [`GatherError`].
@@ -102,7 +104,7 @@ pub(crate) async fn gather(
     caches: &Caches,
     asked: &PendingKey,
     limit: usize,
-) -> Result<Option<Item>, GatherError> {
+) -> Result<Item, GatherError> {
     let key = &asked.key;
     let gvr = key.resource.clone().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
     let object = match &gvr {
@@ -168,16 +170,13 @@ pub(crate) async fn gather(
         json.push(b']');
         lists.push((&input.name, list));
     }
-    let idle = declaration.idle.as_ref().is_some_and(|idle| {
+    let is_idle = declaration.idle.as_ref().is_some_and(|idle| {
         let objects = earlier(&lists, &idle.input);
         asked.memo.is_null()
             && asked.failure.is_none()
             && !objects.is_empty()
             && !objects.iter().any(|o| paths::has_any(o, &idle.lacks))
     });
-    if idle {
-        return Ok(None);
-    }
     json.extend_from_slice(format!("}},\"attempt\":{}", asked.attempt).as_bytes());
     if let Some(failure) = &asked.failure {
         json.extend_from_slice(b",\"failure\":");
@@ -186,7 +185,7 @@ pub(crate) async fn gather(
     json.extend_from_slice(b",\"memo\":");
     json.extend_from_slice(asked.memo.to_string().as_bytes());
     json.push(b'}');
-    Ok(Some(Item { json, object }))
+    Ok(Item { json, object, is_idle })
 }
 
 /// Returns the paths that are passed for an input that declares `fields`.

@@ -5,8 +5,7 @@
 
 use crate::framework::Memo;
 use crate::keys::Key;
-use crate::plan::{Failure, measure};
-use serde_json::Value;
+use crate::plan::Failure;
 use std::collections::HashMap;
 
 /// The maximum total size of one controller's memos, in bytes of JSON.
@@ -22,33 +21,31 @@ pub(crate) struct KeyStates {
 
 /// The state of one key.
 struct KeyState {
-    memo: Memo,
-    bytes: usize,
+    /// JSON text, which needs a tenth of the memory of a tree. Empty if there is no memo.
+    memo: Box<str>,
     failure: Option<Failure>,
 }
 
 impl KeyStates {
     /// The memo and the failure of a key's last plan.
     pub(crate) fn of(&self, key: &Key) -> (Memo, Option<Failure>) {
-        self.by_key.get(key).map(|note| (note.memo.clone(), note.failure.clone())).unwrap_or_default()
+        self.by_key
+            .get(key)
+            .map(|note| (serde_json::from_str(&note.memo).unwrap_or_default(), note.failure.clone()))
+            .unwrap_or_default()
     }
 
     /// Replaces the state of a key. Returns `false` if the memo did not fit.
     pub(crate) fn keep(&mut self, key: &Key, memo: Memo, failure: Option<Failure>) -> bool {
         if let Some(before) = self.by_key.remove(key) {
-            self.bytes -= before.bytes;
+            self.bytes -= before.memo.len();
         }
-        let (memo, bytes, fits) = if memo == Value::Null {
-            (memo, 0, true)
-        } else {
-            match measure(&memo, MAX_BYTES - self.bytes) {
-                Some(bytes) => (memo, bytes, true),
-                None => (Value::Null, 0, false),
-            }
-        };
-        if memo != Value::Null || failure.is_some() {
-            self.bytes += bytes;
-            self.by_key.insert(key.clone(), KeyState { memo, bytes, failure });
+        let memo = if memo.is_null() { String::new() } else { memo.to_string() };
+        let fits = memo.len() <= MAX_BYTES - self.bytes;
+        let memo: Box<str> = if fits { memo.into() } else { Box::default() };
+        if !memo.is_empty() || failure.is_some() {
+            self.bytes += memo.len();
+            self.by_key.insert(key.clone(), KeyState { memo, failure });
         }
         fits
     }
@@ -57,7 +54,7 @@ impl KeyStates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn failure() -> Failure {
         Failure { op: "create", resource: "pods".into(), reason: String::new(), message: "no".into() }

@@ -21,6 +21,7 @@ pub mod simulation;
 
 mod adapters;
 mod apply;
+mod batching;
 mod cache;
 mod controller;
 mod inputs;

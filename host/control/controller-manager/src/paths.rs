@@ -43,7 +43,8 @@ impl Paths {
 
     /// Returns the object with only these fields.
     pub(crate) fn pick(&self, object: &Object) -> Vec<u8> {
-        let (text, mut out) = (object.bytes(), vec![b'{']);
+        let (text, mut out) = (object.bytes(), Vec::with_capacity(2048));
+        out.push(b'{');
         for step in &self.steps {
             if let Some(value) = object.part_in(&text, &step.name) {
                 step.pick(step.name.as_bytes(), value, &mut out);
@@ -93,6 +94,9 @@ impl Step {
         for (key, value) in raw::members(value) {
             if let Some(step) = self.below.iter().find(|step| step.name.as_bytes() == key) {
                 step.pick(key, value, out);
+            }
+            if self.below.last().is_some_and(|last| raw::compare_key(&last.name, key).is_le()) {
+                break;
             }
         }
         out.push(b'}');

@@ -69,7 +69,7 @@ pub(crate) fn times(write: &Write) -> usize {
 }
 
 /// Returns the length of a value's JSON, or `None` if it exceeds `limit`.
-pub(crate) fn measure(value: &Value, limit: usize) -> Option<usize> {
+fn measure(value: &Value, limit: usize) -> Option<usize> {
     let mut max_input_bytes = ByteCounter(limit);
     serde_json::to_writer(&mut max_input_bytes, value).ok()?;
     Some(limit - max_input_bytes.0)
