@@ -49,17 +49,36 @@ impl Registry {
         self.insert(handle);
     }
 
-    /// Finds a pod by name. If several have the name, prefers one that has not finished.
+    /// Finds a pod by name. If several have the name, prefers one that has not finished, and then the newest.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<Arc<Handle>> {
-        let named: Vec<Arc<Handle>> = self
-            .all()
-            .into_iter()
-            .filter(|h| {
-                let p = h.published();
-                p.pod.metadata.namespace.as_deref() == Some(namespace)
-                    && p.pod.metadata.name.as_deref() == Some(name)
-            })
-            .collect();
-        named.iter().find(|h| !h.published().is_finished).or(named.first()).cloned()
+        let named = self.all().into_iter().filter_map(|handle| {
+            let published = handle.published();
+            let meta = &published.pod.metadata;
+            let is_named = meta.namespace.as_deref() == Some(namespace) && meta.name.as_deref() == Some(name);
+            // Timestamps have whole seconds.
+            let rank =
+                (!published.is_finished, meta.creation_timestamp.clone(), meta.deletion_timestamp.is_none());
+            is_named.then(|| (rank, handle.clone()))
+        });
+        named.max_by(|a, b| a.0.cmp(&b.0)).map(|(_, handle)| handle)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_name_means_the_newest_pod_while_its_predecessors_terminate() {
+        let registry = Registry::default();
+        for second in 10..40 {
+            let created = format!("2026-01-01T00:00:{second}Z");
+            let pod =
+                json!({"metadata": {"namespace": "default", "name": "db-0", "creationTimestamp": created}});
+            registry.put_for_tests(&created, Arc::new(serde_json::from_value(pod).unwrap()), "db", "id");
+            assert_eq!(*registry.find("default", "db-0").unwrap().uid, created);
+        }
+        assert!(registry.find("other", "db-0").is_none());
     }
 }
