@@ -8,6 +8,7 @@
 //! log/       authoritative if it exists
 //! log.new/   becomes log/ if that does not exist; otherwise incomplete, and removed
 //! log.old/   removed
+//! log.next/  empty files that were created in advance; removed
 //! ```
 
 use super::mark::Mark;
@@ -23,6 +24,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use tokio::sync::mpsc;
 
 const VOTE: &str = "vote";
@@ -65,7 +67,26 @@ pub(crate) struct Disk {
     space: Arc<Space>,
     /// Bytes of entries written since the files were created.
     written: u64,
+    /// Runs [`prepare`] after a rewrite.
+    preparing: Option<JoinHandle<fjall::Result<()>>>,
     _lock: File,
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        // Nothing may change the directory once its lock is released.
+        self.finish_preparing();
+    }
+}
+
+/// Removes the files that a rewrite replaced, and creates those of the next one. That is most of the work of a rewrite,
+/// and writes need not wait for it.
+fn prepare(path: &Path) -> fjall::Result<()> {
+    let next = path.with_extension("next");
+    remove(&path.with_extension("old"))?;
+    remove(&next)?;
+    drop(Files::open(&next)?);
+    Ok(sync(&next)?)
 }
 
 fn remove(directory: &Path) -> std::io::Result<()> {
@@ -95,6 +116,7 @@ fn settle(path: &Path) -> std::io::Result<()> {
         orlop_durable::rename(&new, path)?;
     }
     remove(&new)?;
+    remove(&path.with_extension("next"))?;
     remove(&path.with_extension("old"))
 }
 
@@ -122,6 +144,7 @@ impl Disk {
             path,
             space: space.clone(),
             written: 0,
+            preparing: None,
             _lock: directory.hold()?,
         };
         Ok((disk, Bounds { purged, last, vote }))
@@ -161,9 +184,20 @@ impl Disk {
         batch.commit().map_err(io::Error::other)
     }
 
+    /// Waits for [`prepare`], and returns whether it has created the next files.
+    fn finish_preparing(&mut self) -> bool {
+        let Some(Ok(prepared)) = self.preparing.take().map(JoinHandle::join) else { return false };
+        prepared
+            .inspect_err(|error| tracing::warn!(%error, "could not prepare the next files of the log"))
+            .is_ok()
+    }
+
     fn renew(&mut self) -> fjall::Result<()> {
         let (new, old) = (self.path.with_extension("new"), self.path.with_extension("old"));
         remove(&new)?;
+        if self.finish_preparing() {
+            orlop_durable::rename(self.path.with_extension("next"), &new)?;
+        }
         let copied = self.files().and_then(|files| copy(files, &new));
         if let Err(error) = copied.and_then(|()| Ok(sync(&new)?)) {
             remove(&new)?;
@@ -179,7 +213,13 @@ impl Disk {
         }
         self.files = Some(Files::open(&self.path)?);
         moved?;
-        Ok(remove(&old)?)
+        if self.space.is_short() {
+            return Ok(remove(&old)?);
+        }
+        let path = self.path.clone();
+        self.preparing =
+            Some(std::thread::Builder::new().name("raft-log-files".into()).spawn(move || prepare(&path))?);
+        Ok(())
     }
 }
 

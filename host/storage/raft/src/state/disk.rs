@@ -8,6 +8,7 @@ use crate::space::Space;
 use crate::{journal, versions};
 use bytes::Bytes;
 use fjall::compaction::Leveled;
+use fjall::config::PartitioningPolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
 use orlop_store::{Table, TableError, Tables, Visit, Write};
 use std::ops::Bound;
@@ -128,6 +129,10 @@ impl Disk {
                 .max_memtable_size(MEMTABLE_BYTES)
                 .manual_journal_persist(true)
                 .compaction_strategy(levels.clone())
+                // The engine keeps the indexes of two levels and the filters of one in memory. The others go through the
+                // cache, which a whole index of a compressed table does not fit in: each lookup would read it again.
+                .index_block_partitioning_policy(PartitioningPolicy::new([false, false, true]))
+                .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         };
         let open = |name| db.keyspace(name, tables).map_err(failed);
         let keyspaces = Keyspaces {

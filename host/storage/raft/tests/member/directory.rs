@@ -263,6 +263,7 @@ async fn the_log_keeps_only_what_no_snapshot_has() {
     println!("the log took {} MiB at most for 117 MiB of writes", peak >> 20);
     assert!(peak < 100 << 20, "{peak} bytes");
     running.close().await;
+    assert!(directory.join("log.next/version").exists());
     // Simulate a kill during a log rewrite: the new files are complete and the old ones are already renamed.
     std::fs::create_dir(directory.join("log.old")).unwrap();
     std::fs::rename(directory.join("log"), directory.join("log.new")).unwrap();
@@ -278,7 +279,7 @@ async fn the_log_keeps_only_what_no_snapshot_has() {
     let last = Range { start: "k9".into(), ..Range::default() };
     assert_eq!(running.store.range(last).await.unwrap().kvs[0].value, noise(599, 200 << 10));
     running.close().await;
-    assert!(!directory.join("log.new").exists() && !directory.join("log.old").exists());
+    assert!(["log.new", "log.old", "log.next"].iter().all(|name| !directory.join(name).exists()));
 }
 
 /// Without a reserve, the engine itself hits the full disk in the middle of an operation.
