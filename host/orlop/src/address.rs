@@ -78,7 +78,7 @@ impl Addresses {
 pub(crate) async fn changed(mut current: Detected, virtual_ip: Option<Ipv4Addr>) -> IpAddr {
     let mut previous = None;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        orlop_polling::tick(POLL_INTERVAL).await;
         let addresses = Addresses::read(virtual_ip);
         current.is_routed |= addresses.route_source == Some(current.ip);
         match addresses.replacement(current) {

@@ -19,13 +19,13 @@ use anyhow::Result;
 use std::process::ExitCode;
 
 /// The C library's allocator costs a third more CPU per write, and does not return the memory that compilation briefly
-/// needs.
+/// needs. It is replaced for C code too, because it would keep the buffers of zstd.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Uses few arenas, and returns memory that has been unused for a second to the kernel.
 #[expect(unsafe_code, reason = "jemalloc reads a C string at this symbol, which nothing else defines")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
+#[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_SETTINGS: &u8 =
     &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0".to_bytes_with_nul()[0];
 

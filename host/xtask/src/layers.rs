@@ -6,6 +6,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "host/lib/cron",
         "host/lib/durable",
+        "host/lib/polling",
         "host/lib/preflight",
         "host/lib/quota",
         "host/lib/serving",

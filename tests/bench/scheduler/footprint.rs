@@ -23,7 +23,7 @@ pub(crate) fn report() {
     let program = std::env::current_exe().expect("this program");
     let mut child = Command::new(program);
     // Return freed memory immediately instead of after a second, so that it is not counted.
-    child.arg(CHILD).env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0,muzzy_decay_ms:0");
+    child.arg(CHILD).env("MALLOC_CONF", "dirty_decay_ms:0,muzzy_decay_ms:0");
     let status = child.status().expect("a child");
     assert!(status.success(), "the measurement failed");
 }

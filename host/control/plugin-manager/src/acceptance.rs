@@ -70,7 +70,10 @@ impl Watched {
     /// Waits for a change or the next poll. Returns `false` at shutdown.
     pub(crate) async fn next(&self) -> bool {
         self.cancel
-            .run_until_cancelled(tokio::time::timeout(POLL_INTERVAL, self.changed.notified()))
+            .run_until_cancelled(tokio::time::timeout_at(
+                orlop_polling::tick(POLL_INTERVAL).deadline(),
+                self.changed.notified(),
+            ))
             .await
             .is_some()
     }

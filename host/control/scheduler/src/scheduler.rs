@@ -372,7 +372,7 @@ impl Scheduler {
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
-                () = tokio::time::sleep(FILE_CHECK) => {}
+                () = orlop_polling::tick(FILE_CHECK) => {}
             }
             let now = Some(stamp(&path));
             if now == seen {

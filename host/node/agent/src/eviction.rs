@@ -124,7 +124,7 @@ impl Evictor {
                 Some(threshold) => !self.reclaim(threshold).await,
                 None => false,
             };
-            tokio::time::sleep(if is_stuck { SLOW_INTERVAL } else { MONITOR_INTERVAL }).await;
+            orlop_polling::tick(if is_stuck { SLOW_INTERVAL } else { MONITOR_INTERVAL }).await;
         }
     }
 
@@ -201,7 +201,7 @@ impl Evictor {
 
     async fn monitor_limits(&self) {
         loop {
-            tokio::time::sleep(SLOW_INTERVAL).await;
+            orlop_polling::tick(SLOW_INTERVAL).await;
             for handle in self.candidates() {
                 let pod = handle.published().pod;
                 if storage::has_limits(&pod)

@@ -69,7 +69,7 @@ impl PluginWatcher {
                     plugins.spawn(self.clone().track(socket));
                 }
             }
-            sleep(INTERVAL).await;
+            orlop_polling::tick(INTERVAL).await;
         }
     }
 
@@ -77,7 +77,7 @@ impl PluginWatcher {
         let (own, mut driver, mut reported) = (identity(&socket), None, String::new());
         let gone = async {
             while own.is_some() && identity(&socket) == own {
-                sleep(INTERVAL).await;
+                orlop_polling::tick(INTERVAL).await;
             }
         };
         let tries = async {

@@ -154,8 +154,12 @@ impl Controller<'_> {
     async fn run(mut self) {
         let (mut is_due, mut resync) = (false, Instant::now() + RESYNC);
         loop {
-            is_due |=
-                tokio::time::timeout(MAINTENANCE_INTERVAL, self.shared.changed.notified()).await.is_ok();
+            is_due |= tokio::time::timeout_at(
+                orlop_polling::tick(MAINTENANCE_INTERVAL).deadline(),
+                self.shared.changed.notified(),
+            )
+            .await
+            .is_ok();
             let (begun, leads) = (Instant::now(), self.shared.leads.as_ref().is_some_and(|leads| leads()));
             if leads != self.reporter.is_some() {
                 (self.reporter, is_due) = (leads.then(Reporter::default), true);

@@ -80,7 +80,7 @@ pub(super) fn of_master(master: &Master<'_>) {
                 let write = tokio::task::spawn_blocking(move || now.write(&data).then_some(now));
                 written = write.await.ok().flatten();
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            orlop_polling::tick(POLL_INTERVAL).await;
         }
     }));
 }

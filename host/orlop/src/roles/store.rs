@@ -21,7 +21,7 @@ use tokio::sync::watch;
 const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often the member is checked for failure or removal.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A listener, and the address at which others reach it.
 type Port = Option<(SocketAddr, TcpListener)>;
@@ -216,7 +216,7 @@ impl StoreBackend {
 /// Stops the process if this master's member fails or is removed. The next start repairs failed writes or reports the
 /// damage, and clients use other masters in the meantime.
 async fn stop_on_failure(store: Arc<RaftStore>, tasks: Tasks) {
-    while tasks.cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+    while tasks.cancel.run_until_cancelled(orlop_polling::tick(POLL_INTERVAL)).await.is_some() {
         let failure = store.failure();
         if store.progress().status.role == Role::Removed {
             tracing::error!(

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// The leader's polling interval, and the timeout for each response.
 const ROUND: Duration = Duration::from_secs(1);
+/// A single member checks its own space for each write, so this interval only delays the log message.
+const ROUND_ALONE: Duration = Duration::from_secs(5);
 
 impl Replica {
     pub(crate) fn health(&self) -> Health {
@@ -38,9 +40,14 @@ impl Replica {
 
 /// Raises and clears the alarm. Runs until cancelled.
 pub(crate) async fn watch(replica: Arc<Replica>) {
-    let mut before = Vec::new();
+    let (mut before, mut members) = (Vec::new(), replica.published.watch_membership());
     loop {
-        tokio::time::sleep(ROUND).await;
+        let is_alone = replica.published.membership().nodes().count() == 1;
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep(if is_alone { ROUND_ALONE } else { ROUND }) => {}
+            Ok(()) = members.changed(), if is_alone => {}
+        }
         let all = match replica.leader() {
             Leader::Me => replica.health_of_all().await,
             _ => BTreeMap::from([(replica.me.member, replica.health())]),

@@ -95,6 +95,7 @@ pub(crate) fn prepare(headers: &mut HeaderMap, origin: &Origin, authority: &Auth
         (value(&origin.address.to_string()), value(origin.authority.as_ref().unwrap_or(authority).as_str()));
     let scheme = HeaderValue::from_static(origin.scheme());
     let values = [address.clone(), address, host, origin.port.into(), scheme.clone(), scheme.clone(), scheme];
+    headers.reserve(OWN.len());
     for (name, value) in OWN.iter().zip(values) {
         headers.insert(name, value);
     }
