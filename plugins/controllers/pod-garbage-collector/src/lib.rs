@@ -17,6 +17,8 @@ const QUARANTINE: i64 = 40_000;
 const KEPT: usize = 12_500;
 /// The maximum number of deletions in one plan.
 const BURST: usize = 500;
+/// The minimum time between two collections of terminated pods, in milliseconds. Each reads all of them.
+const GC_CHECK_PERIOD: i64 = 20_000;
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// The plugin; it has no configuration.
@@ -110,24 +112,32 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
 
 /// Deletes surplus terminated pods: evicted ones first, then the oldest.
 fn terminated(item: &Item<'_>, now: i64) -> Result<Plan, String> {
-    let mut pods: Vec<Pod> = item.input("terminated")?;
-    if pods.len() <= KEPT {
+    if item.memo["want"].is_null() {
+        return Ok(collect_at(item.memo["next"].as_i64().unwrap_or(now).min(now + GC_CHECK_PERIOD), now));
+    }
+    let pods: Vec<Pod> = item.input("terminated")?;
+    let surplus = pods.len().saturating_sub(KEPT);
+    if surplus == 0 {
         return Ok(Plan::default());
     }
-    pods.sort_by(|a, b| {
-        let evicted = |p: &Pod| p.status.phase == "Failed" && p.status.reason == "Evicted";
-        let age = (a.metadata.created(), &a.metadata.name).cmp(&(b.metadata.created(), &b.metadata.name));
-        evicted(b).cmp(&evicted(a)).then(age)
+    let mut sorted: Vec<&Pod> = pods.iter().collect();
+    sorted.sort_by_cached_key(|&pod| {
+        let is_evicted = pod.status.phase == "Failed" && pod.status.reason == "Evicted";
+        (!is_evicted, pod.metadata.created(), &pod.metadata.name)
     });
-    let surplus = (pods.len() - KEPT).min(BURST);
-    let mut plan = Plan::default();
-    for pod in pods.iter().take(surplus) {
+    let mut plan = collect_at(if surplus > BURST { now } else { now + GC_CHECK_PERIOD }, now);
+    for pod in sorted.iter().take(surplus.min(BURST)) {
         plan.writes.extend(delete(pod, None, now).writes.into_iter().map(Write::in_parallel));
     }
-    if pods.len() - KEPT > BURST {
-        plan.look_again(1);
-    }
     Ok(plan)
+}
+
+/// Returns a plan that waits until `next`, or requests the terminated pods if that time has come.
+fn collect_at(next: i64, now: i64) -> Plan {
+    let memo = if next > now { json!({"next": next}) } else { json!({"want": ["terminated"]}) };
+    let mut plan = Plan { memo, ..Plan::default() };
+    plan.look_again((next - now).max(1));
+    plan
 }
 
 /// Marks a pod as failed unless it has terminated, then force-deletes it.

@@ -51,15 +51,38 @@ fn single_pods() {
     assert_eq!(ops(&ask(pod("n", "Running", false), &out, Value::Null, 0)), Vec::<String>::new());
 }
 
-#[test]
-fn the_oldest_surplus_pods_are_deleted() {
-    let over = |i: usize| {
+/// Returns terminated pods, the newest first.
+fn succeeded(count: usize) -> Vec<Value> {
+    let pod = |i: usize| {
         json!({"metadata": {"name": format!("p{i:05}"), "namespace": "d",
         "creationTimestamp": now_text(i64::try_from(i).unwrap() * 1000)}, "status": {"phase": "Succeeded"}})
     };
-    let pods: Vec<Value> = (0..KEPT + 2).rev().map(over).collect();
-    let plan = call(json!({"name": "terminated"}), Value::Null, json!({"terminated": pods}), Value::Null, 0);
+    (0..count).rev().map(pod).collect()
+}
+
+fn collect(pods: &[Value], memo: &Value, seconds: i64) -> Value {
+    call(json!({"name": "terminated"}), Value::Null, json!({"terminated": pods}), memo.clone(), seconds)
+}
+
+#[test]
+fn surplus_pods_are_deleted_evicted_first_and_then_by_age() {
+    let mut pods = succeeded(KEPT + 3);
+    pods[0]["status"] = json!({"phase": "Failed", "reason": "Evicted"});
+    let plan = collect(&pods, &json!({"want": ["terminated"]}), 0);
     let names: Vec<&str> =
         plan["writes"].as_array().unwrap().iter().map(|w| w["name"].as_str().unwrap()).collect();
-    assert_eq!(names, ["p00000", "p00001"]);
+    assert_eq!(names, ["p12502", "p00000", "p00001"]);
+}
+
+#[test]
+fn terminated_pods_are_read_once_per_period_unless_a_backlog_remains() {
+    let wanted = json!({"want": ["terminated"]});
+    assert_eq!(collect(&[], &Value::Null, 0)["memo"], wanted);
+    assert_eq!(collect(&succeeded(KEPT + BURST + 1), &wanted, 0)["memo"], wanted);
+
+    let collected = collect(&succeeded(KEPT + 1), &wanted, 0);
+    let waiting = collect(&[], &collected["memo"], 5);
+    assert_eq!((&waiting["memo"]["want"], &waiting["afterMilliseconds"]), (&Value::Null, &json!(15_000)));
+    assert_eq!(collect(&[], &waiting["memo"], 20)["memo"], wanted);
+    assert_eq!(collect(&[], &wanted, 21)["afterMilliseconds"], Value::Null, "an idle cluster is not polled");
 }
