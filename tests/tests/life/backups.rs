@@ -108,6 +108,16 @@ fn a_backup_of_format_1_stays_usable() -> Result<()> {
 }
 
 #[test]
+fn a_backup_with_volumes_stays_usable() -> Result<()> {
+    let directory = repository().join("tests/fixtures/backup");
+    let output = succeed(
+        Command::new(binary()?).current_dir(directory).args(words("backup verify volumes --key key")),
+    )?;
+    ensure!(output.contains("volume default/data: 216 bytes"), "{output}");
+    Ok(())
+}
+
+#[test]
 fn a_backup_in_the_age_format_stays_usable() -> Result<()> {
     let directory = repository().join("tests/fixtures/backup");
     succeed(Command::new(binary()?).current_dir(directory).args(words("backup verify age --key key")))
