@@ -1,7 +1,6 @@
 //! The loop of one controller: take keys, gather their inputs, call the plugin, and apply its plans.
 
 use crate::apply::{Applier, Outcome, WriteGuard};
-use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::declaration::Declaration;
 use crate::framework::{ControllerSpec, Memo, PluginFailure};
@@ -15,6 +14,7 @@ use crate::watches::Watches;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
+use orlop_polling::TokenBucket;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;
@@ -42,6 +42,12 @@ const LARGE_INPUT_BYTES: usize = 32 << 10;
 /// The cooldown per byte of input. The next constant is its maximum.
 const COOLDOWN_PER_BYTE: Duration = Duration::from_micros(4);
 const MAX_COOLDOWN: Duration = Duration::from_millis(500);
+
+/// The time between two batches that are not full. A call costs two thread switches and runs on cold caches, whatever the
+/// number of its keys, and the Leases of 5,000 nodes alone would cause 500 calls a second.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of batches that are not delayed after a quiet period.
+const BATCH_BURST: u32 = 100;
 
 /// How long events are still written after the controller stops.
 const EVENT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -126,7 +132,7 @@ impl Controller {
         // Each key waits for its own remote inputs, so that a server that hangs delays only the keys that need it.
         let is_remote = self.declaration().inputs.iter().any(|input| input.by.is_remote());
         let mut waiting = FuturesUnordered::new();
-        let mut batching = Batching::default();
+        let mut batching = TokenBucket::new(BATCH_INTERVAL * BATCH_BURST);
         loop {
             let gathered = tokio::select! {
                 keys = self.queue.get_batch(batch), if waiting.len() < MAX_WAITING => {
@@ -156,7 +162,7 @@ impl Controller {
                 }
             };
             let has_room = gathered.len() < batch && self.queue.is_empty() && !is_remote;
-            let next = has_room.then(|| batching.next_after(Instant::now())).flatten();
+            let next = has_room.then(|| batching.take(BATCH_INTERVAL, Instant::now())).flatten();
             let (asked, items) = self.ready(tasks, gathered, &mut failures).await;
             if items.is_empty() {
                 // Skipped keys never await anything, and there may be one per pod, so yield explicitly.

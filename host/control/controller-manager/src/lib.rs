@@ -21,7 +21,6 @@ pub mod simulation;
 
 mod adapters;
 mod apply;
-mod batching;
 mod cache;
 mod controller;
 mod inputs;

@@ -1,7 +1,9 @@
-//! Timers for periodic checks.
-//!
-//! On an idle node, waking the process costs more than most checks. These timers therefore expire together.
+//! Timers and rate limits for loops.
 #![forbid(unsafe_code)]
+
+mod bucket;
+
+pub use bucket::TokenBucket;
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -9,6 +11,8 @@ use tokio::time::{Instant, Sleep};
 
 /// Waits for between half and one and a half of `period`, until a time that all callers with this period share. In a loop, it
 /// returns once per period.
+///
+/// On an idle node, waking the process costs more than most checks.
 pub fn tick(period: Duration) -> Sleep {
     static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (epoch, latest) = (*EPOCH, Instant::now() + period + period / 2);

@@ -17,6 +17,7 @@ use orlop_client::{
     ServiceInformers, ServiceSubscriber,
 };
 use orlop_netfilter::NetfilterError;
+use orlop_polling::TokenBucket;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -29,6 +30,13 @@ use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// The longest pause after a sync. The same as kube-proxy's default `minSyncPeriod`.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Under constant changes, the time between two syncs is this multiple of their duration, up to [`MAX_PAUSE`].
+const PAUSE_FACTOR: u32 = 50;
+/// The sum of those pauses that is waived after a quiet period.
+const BURST: Duration = Duration::from_secs(60);
 
 const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
@@ -405,6 +413,7 @@ impl Proxy {
         let mut canary_at = Instant::now() + self.config.canary;
         let mut failures = 0u32;
         let mut pending = true;
+        let mut budget = TokenBucket::new(BURST);
         loop {
             if !pending {
                 tokio::select! {
@@ -432,8 +441,10 @@ impl Proxy {
                     if full {
                         full_at = Instant::now() + self.config.full_sync;
                     }
-                    // Under constant changes, spend at most half of the time syncing.
-                    tokio::time::sleep(started.elapsed().min(Duration::from_secs(1))).await;
+                    let (took, now) = (started.elapsed(), Instant::now());
+                    let next = budget.take((took * PAUSE_FACTOR).min(MAX_PAUSE), now).unwrap_or(now);
+                    // Even during a burst, spend at most half of the time syncing.
+                    tokio::time::sleep_until(next.max(now + took.min(MAX_PAUSE))).await;
                 }
                 Err(error) => {
                     tracing::error!(error = %ErrorChain(&error), "failed to apply the Service rules; retrying");
