@@ -2,6 +2,7 @@
 
 mod admission;
 mod applied;
+mod compiler;
 mod frozen;
 mod hostile;
 mod modules;

@@ -118,6 +118,15 @@ fn feed(mut child: Child, wasm: &[u8]) -> io::Result<(std::process::ExitStatus, 
 /// A non-zero exit code tells the parent's [`Runtime::compile`] what failed.
 #[must_use]
 pub fn compile_from_stdin(directory: &Path) -> ExitCode {
+    // The engine's settings depend on the address space limit, and must equal the parent's. It is lowered only afterwards.
+    let options = RuntimeOptions { cache: Some(directory.to_owned()), ..RuntimeOptions::default() };
+    let runtime = match Runtime::new(&options) {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            eprintln!("{error}");
+            return SETUP_FAILED.into();
+        }
+    };
     for (limit, max) in [(Resource::RLIMIT_CPU, MAX_CPU_SECONDS), (Resource::RLIMIT_AS, MAX_ADDRESS_SPACE)] {
         // Keep an existing lower limit.
         let held = getrlimit(limit).map_or(max, |(soft, hard)| soft.min(hard));
@@ -134,15 +143,7 @@ pub fn compile_from_stdin(directory: &Path) -> ExitCode {
         eprintln!("cannot read standard input: {error}");
         return SETUP_FAILED.into();
     }
-    let options = RuntimeOptions { cache: Some(directory.to_owned()), ..RuntimeOptions::default() };
-    let compiled = match Runtime::new(&options) {
-        Ok(runtime) => runtime.compile(&wasm),
-        Err(error) => {
-            eprintln!("{error}");
-            return SETUP_FAILED.into();
-        }
-    };
-    match compiled {
+    match runtime.compile(&wasm) {
         Ok(_) => ExitCode::SUCCESS,
         Err(PluginError::Malformed { message }) => {
             eprintln!("{message}");

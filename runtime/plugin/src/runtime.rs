@@ -123,8 +123,14 @@ impl Runtime {
         if let Some(component) = cache.load(engine, digest) {
             return Ok(Some(component));
         }
-        let done = compiler.compile(wasm, cache.directory())?;
-        Ok(if done { cache.load(engine, digest) } else { None })
+        if !compiler.compile(wasm, cache.directory())? {
+            return Ok(None);
+        }
+        let component = cache.load(engine, digest);
+        if component.is_none() {
+            tracing::warn!(%digest, "the compiler's output is not in the plugin cache; compiling in this process");
+        }
+        Ok(component)
     }
 
     /// Caches compiled code on disk if possible, and returns its memory-mapped form.
