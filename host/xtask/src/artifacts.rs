@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 
 /// The directory of all artifacts.
@@ -171,4 +172,17 @@ pub(crate) fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     let fresh = to.with_extension("new");
     fs::write(&fresh, bytes).with_context(|| format!("cannot write {}", fresh.display()))?;
     fs::rename(&fresh, to).with_context(|| format!("cannot write {}", to.display()))
+}
+
+/// Fills the tests' cache of compiled plugins; needs [`for_tests`]. Otherwise the first tests would spend their timeouts
+/// waiting for that, in competition with the tests that run rustc.
+pub(crate) fn compile_plugins() -> Result<()> {
+    step("compiling the plugins to native code");
+    for entry in fs::read_dir(directory().join("plugins"))? {
+        run(Command::new(binary(Profile::Dev))
+            .arg("compile-plugin")
+            .arg(directory().join("plugin-cache"))
+            .stdin(fs::File::open(entry?.path())?))?;
+    }
+    Ok(())
 }

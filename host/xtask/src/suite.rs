@@ -66,6 +66,9 @@ pub(crate) fn processors() -> usize {
 }
 
 fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
+    if filter.is_empty() {
+        artifacts::compile_plugins()?;
+    }
     step("running the tests");
     // Most tests spend half of their time waiting for a server or a node.
     let mut command = runner("default", processors() + processors().div_ceil(2).min(4));
