@@ -65,6 +65,8 @@ pub(crate) struct WireGuard {
     check_interval: Duration,
     /// `None` if a check is due now.
     checked: Option<Instant>,
+    /// Whether the last check left the state of a peer open. The next one then does not wait for `check_interval`.
+    is_unsettled: bool,
     health: Health,
     status: watch::Sender<WireGuardStatus>,
 }
@@ -88,6 +90,7 @@ impl WireGuard {
             is_working: false,
             check_interval: config.check * 2,
             checked: None,
+            is_unsettled: false,
             health: Health::default(),
             status,
         };
@@ -140,7 +143,7 @@ impl WireGuard {
     }
 
     pub(crate) async fn repair(&mut self) {
-        if self.checked.is_none_or(|at| at.elapsed() >= self.check_interval) {
+        if self.is_unsettled || self.checked.is_none_or(|at| at.elapsed() >= self.check_interval) {
             self.check().await;
         }
     }
@@ -148,6 +151,8 @@ impl WireGuard {
     async fn check(&mut self) {
         let checked = self.compare().await;
         self.checked = Some(Instant::now());
+        let has_changes = self.complete && !self.peers.dirty.is_empty();
+        self.is_unsettled = checked.is_ok() && (has_changes || self.health.is_undecided);
         match checked {
             Ok(status) => {
                 self.is_working = true;

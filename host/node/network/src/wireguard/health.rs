@@ -17,6 +17,8 @@ pub(super) struct Health {
     sent_bytes: BTreeMap<PublicKey, u64>,
     /// When the first and the last unanswered handshake with each peer were noticed.
     attempts: BTreeMap<PublicKey, (i64, i64)>,
+    /// Whether more observations are needed to tell if a peer without a session is idle or unreachable.
+    pub(super) is_undecided: bool,
 }
 
 impl Health {
@@ -25,6 +27,7 @@ impl Health {
         let (before, mut silent) = (std::mem::take(self), Vec::new());
         for (key, state) in dump.peers.iter().filter(|(_, state)| !state.has_session(now)) {
             self.sent_bytes.insert(key.clone(), state.sent_bytes);
+            self.is_undecided |= !before.sent_bytes.contains_key(key);
             let is_trying = before.sent_bytes.get(key).is_some_and(|sent| *sent < state.sent_bytes);
             let (first, last) = match before.attempts.get(key) {
                 known if is_trying => (known.map_or(now, |(first, _)| *first), now),
@@ -32,6 +35,7 @@ impl Health {
                 _ => continue,
             };
             self.attempts.insert(key.clone(), (first, last));
+            self.is_undecided |= last - first < REPORT_AFTER;
             let node = peers.nodes_with(key).find(|node| !node.is_down && last - first >= REPORT_AFTER);
             silent.extend(node.zip(state.config.endpoint).map(|(node, at)| format!("{} at {at}", node.name)));
         }
