@@ -241,8 +241,11 @@ impl WatchCache {
             match Entry::decode(&kv.value, kv.mod_revision) {
                 Ok(entry) => {
                     let (loaded, entry) = (loads.entry(Arc::as_ptr(&cacher)).or_default(), Arc::new(entry));
+                    if loaded.len() == cacher::COMPRESSION_THRESHOLD {
+                        cacher.pack(loaded.iter().map(|(_, entry)| entry));
+                    }
                     if loaded.len() >= cacher::COMPRESSION_THRESHOLD {
-                        cacher.pack(std::slice::from_ref(&entry));
+                        cacher.pack([&entry]);
                     }
                     loaded.push((key.into(), entry));
                 }

@@ -2,7 +2,7 @@
 
 use super::entry::{Change, Entry};
 use super::objects::{Earlier, Objects, rewound};
-use super::packer::Packer;
+use super::packer::{Packer, WorkloadPacker};
 use super::recall::RecoveredHistory;
 use super::unreadable::{Unreadable, UnreadableByKey};
 use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
@@ -40,7 +40,9 @@ pub struct Cacher {
     row: Row,
     observer: OnceLock<Observer>,
     state: RwLock<State>,
-    packer: Mutex<Packer>,
+    packer: Mutex<WorkloadPacker>,
+    /// For replaced versions. They use up bases quickly, which current objects must not keep alive.
+    history_packer: Mutex<Packer>,
     /// The load revision for which the earlier history has been requested.
     pub(super) recalled: tokio::sync::Mutex<u64>,
 }
@@ -96,6 +98,7 @@ impl Cacher {
             observer: OnceLock::new(),
             state: RwLock::new(state),
             packer: Mutex::default(),
+            history_packer: Mutex::default(),
             recalled: 0.into(),
         }
     }
@@ -229,7 +232,7 @@ impl Cacher {
         let declared = self.fields();
         let now = Instant::now();
         let mut state = self.state.write();
-        let mut resting = Vec::new();
+        let mut replaced = Vec::new();
         for (key, revision, new) in events {
             let old = state.objects.set(key, new.as_ref());
             if old.is_none() && new.is_none() {
@@ -243,17 +246,20 @@ impl Cacher {
             state.watchers.dispatch(&change, declared);
             state.bytes += change.weight();
             state.ring.push_back((now, change));
-            resting.extend(
+            replaced.extend(
                 state.ring.iter().nth_back(UNCOMPRESSED_CHANGES).and_then(|(_, change)| change.old.clone()),
             );
         }
-        resting.extend(state.trim(now));
+        let resting = state.trim(now);
         drop(state);
+        for entry in replaced {
+            self.history_packer.lock().pack(entry.object());
+        }
         self.pack(&resting);
     }
 
-    /// Compresses entries.
-    pub(super) fn pack(&self, entries: &[Arc<Entry>]) {
+    /// Compresses current entries.
+    pub(super) fn pack<'e>(&self, entries: impl IntoIterator<Item = &'e Arc<Entry>>) {
         for entry in entries {
             self.packer.lock().pack(entry.object());
         }
