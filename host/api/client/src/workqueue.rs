@@ -23,6 +23,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+/// The capacity that an empty queue keeps. At startup, a queue may hold a key for every pod.
+const IDLE_CAPACITY: usize = 64;
+
 /// The rate limits for retries.
 #[derive(Clone, Copy, Debug)]
 pub struct RateLimits {
@@ -304,6 +307,10 @@ impl<K: Clone + Eq + Hash> State<K> {
         if let (Some(since), Some(metrics)) = (self.dirty.remove(&key), &self.metrics) {
             metrics.waited.observe((now - since).as_secs_f64());
         }
+        if self.queue.is_empty() && self.queue.capacity() > 4 * IDLE_CAPACITY {
+            self.queue.shrink_to(IDLE_CAPACITY);
+            self.dirty.shrink_to(IDLE_CAPACITY);
+        }
         self.processing.insert(key.clone(), now);
         Some(key)
     }
@@ -330,6 +337,18 @@ impl<K: Clone + Eq + Hash> State<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_memory_of_a_burst_is_released() {
+        let queue = WorkQueue::default();
+        (0..10_000).for_each(|key| queue.add(key));
+        for key in 0..10_000 {
+            assert_eq!(queue.get().await, Some(key));
+            queue.done(&key);
+        }
+        let state = queue.shared.state.lock();
+        assert!(state.queue.capacity() + state.dirty.capacity() < 4 * IDLE_CAPACITY);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_key_is_queued_once_and_held_by_one_worker() {

@@ -123,7 +123,8 @@ pub struct Engine {
     surroundings: Surroundings,
     devices: Devices,
     siblings: Siblings,
-    pods: HashMap<Uid, Pod>,
+    /// Boxed, because under churn up to three quarters of the table are empty.
+    pods: HashMap<Uid, Box<Pod>>,
     by_key: HashMap<Key, Uid>,
     /// The pods that are accounted to each slot.
     on_node: Vec<Vec<Uid>>,

@@ -170,7 +170,7 @@ impl Engine {
             unconfirmed: false,
             evicting,
         };
-        self.pods.insert(uid.clone(), pod);
+        self.pods.insert(uid.clone(), Box::new(pod));
     }
 
     fn is_called(&self, slot: Slot, node: &str) -> bool {
@@ -240,7 +240,7 @@ impl Engine {
             unconfirmed,
             evicting: false,
         };
-        self.pods.insert(uid.clone(), pod);
+        self.pods.insert(uid.clone(), Box::new(pod));
         self.release_claims(uid);
         let Some((at, def)) = class.filter(|_| !self.is_queued(uid, object)) else {
             self.queue.remove(uid);

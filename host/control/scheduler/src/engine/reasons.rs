@@ -14,7 +14,7 @@ const MAX_MOVES: usize = 1024;
 
 /// Returns the nodes that have nominated pods relevant to this priority, with those pods added.
 pub(super) fn reserved<'a>(
-    (table, nominated, pods): (&NodeTable, &Nominated, &'a HashMap<Uid, Pod>),
+    (table, nominated, pods): (&NodeTable, &Nominated, &'a HashMap<Uid, Box<Pod>>),
     (uid, priority): (&Uid, i32),
     fits: impl Fn(Slot) -> bool,
 ) -> Vec<Row<'a>> {
