@@ -2,7 +2,7 @@
 //! and of an idle node, binding rate on fake nodes, and the cost of repeated plugin reloads.
 //!
 //! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `start`, `pods`, `memory`,
-//! `schedule`, `reloads`.
+//! `schedule`, `distinct`, `reloads`.
 
 mod load;
 mod reloads;
@@ -24,7 +24,7 @@ const AT_ONCE: usize = 50;
 fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let runs = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
-    if !["start", "pods", "memory", "schedule", "reloads"].into_iter().any(runs) {
+    if !["start", "pods", "memory", "schedule", "distinct", "reloads"].into_iter().any(runs) {
         return Ok(());
     }
     println!("machine noise: {}", noise());
@@ -35,16 +35,16 @@ fn main() -> Result<()> {
     if runs("pods") || runs("memory") {
         let cluster = Cluster::start()?;
         std::thread::sleep(Duration::from_secs(3));
-        println!(
-            "idle node, every role, plugins loaded: {:.1} MiB resident (limit 100)",
-            resident(&cluster)?
-        );
+        println!("idle node, every role, plugins loaded: {:.1} MiB resident", resident(&cluster)?);
         if runs("pods") {
             runtime.block_on(pods(&cluster))?;
         }
     }
     if runs("schedule") {
-        runtime.block_on(load::load())?;
+        runtime.block_on(load::identical())?;
+    }
+    if runs("distinct") {
+        runtime.block_on(load::distinct())?;
     }
     if runs("reloads") {
         reloads::reloads()?;
@@ -61,7 +61,7 @@ fn start() -> Result<()> {
     times.sort();
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
     println!(
-        "exec to a serving API, empty data directory: median {} ms of {} (limit 500; Kubernetes 4400)",
+        "exec to a serving API, empty data directory: median {} ms of {}",
         median.as_millis(),
         times.len()
     );
@@ -114,7 +114,7 @@ async fn pods(cluster: &Cluster) -> Result<()> {
         one.push(ready.get(&name).copied().context("not seen")?.duration_since(begin));
     }
     println!(
-        "pod created → Ready, one by one: p50 {} ms, max {} ms of {ONE_BY_ONE} (limit 150, goal 60; kubelet and containerd 183)",
+        "pod created → Ready, one by one: p50 {} ms, max {} ms of {ONE_BY_ONE}",
         percentile(&mut one, 0.5),
         percentile(&mut one, 1.0)
     );
@@ -130,10 +130,7 @@ async fn pods(cluster: &Cluster) -> Result<()> {
     created?;
     seen?;
     let last = names.iter().filter_map(|n| ready.get(n)).max().context("none")?.duration_since(begin);
-    println!(
-        "{AT_ONCE} pods at once: all Ready after {} ms (limit 3000, goal 1200; kubelet and containerd 5800)",
-        last.as_millis()
-    );
+    println!("{AT_ONCE} pods at once: all Ready after {} ms", last.as_millis());
     let mut shims = Vec::new();
     for entry in std::fs::read_dir("/proc")? {
         let Ok(pid) = entry?.file_name().to_string_lossy().parse::<u32>() else { continue };
@@ -143,11 +140,7 @@ async fn pods(cluster: &Cluster) -> Result<()> {
         }
     }
     let mean = shims.iter().sum::<f64>() / shims.len().max(1) as f64;
-    println!(
-        "shim memory per running pod: {:.2} MiB resident in {} shims (limit 2; containerd's shims 26)",
-        mean / 1024.0,
-        shims.len()
-    );
+    println!("shim memory per running pod: {:.2} MiB resident in {} shims", mean / 1024.0, shims.len());
     println!("node with {} pods: {:.1} MiB resident", shims.len(), resident(cluster)?);
     Ok(())
 }

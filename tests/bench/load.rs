@@ -17,42 +17,71 @@ const NODES: u32 = 5_000;
 const CONNECTIONS: usize = 32;
 /// Number of pods that are created as fast as the server accepts them.
 const FLOOD: u32 = 9_000;
-/// How long pods are created at half the target rate.
+/// How long pods are created at a fixed rate.
 const PACED: Duration = Duration::from_secs(8);
 /// How long the benchmark waits for a pod to be bound.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Pods per second: Orlop's target, and the rate of Kubernetes on a comparable host.
-const fn rates(shape: Shape) -> (u32, u32) {
-    match shape {
-        Shape::Plain => (3_000, 149),
-        Shape::Spread => (1_500, 64),
-        Shape::Affinity => (1_500, 33),
-        Shape::AntiAffinity => (1_500, 61),
+/// How the pods of a run differ.
+#[derive(Clone, Copy)]
+enum Workload {
+    /// Like the replicas of a Deployment.
+    Identical(Shape),
+    /// Like the jobs of many users, of all shapes.
+    Distinct,
+}
+
+impl Workload {
+    fn pod(self, i: u32) -> Value {
+        if let Self::Identical(shape) = self {
+            // An app has fewer pods than there are nodes, so that each pod gets its own node.
+            let mut pod = shape.pod(i / (NODES * 3 / 4), 0);
+            pod["spec"]["automountServiceAccountToken"] = false.into();
+            return pod;
+        }
+        let app = i / 50;
+        let mut pod = Shape::ALL[app as usize % Shape::ALL.len()].pod(app, i % 997);
+        pod["metadata"]["labels"]["run"] = i.to_string().into();
+        pod["metadata"]["annotations"] = json!({"example.com/owner": format!("user-{}", i % 61)});
+        let container = &mut pod["spec"]["containers"][0];
+        container["args"] = json!(["--input", format!("/data/{i}")]);
+        container["env"] = (0..i % 8)
+            .map(|n| json!({"name": format!("OPTION_{n}"), "value": (i + n).to_string()}))
+            .collect();
+        container["resources"]["limits"] = json!({"memory": format!("{}Mi", 500 + i % 509)});
+        pod
     }
 }
 
-/// Prints one line per shape, each measured on a new cluster.
-pub(crate) async fn load() -> Result<()> {
+/// Prints one line per shape of identical pods.
+pub(crate) async fn identical() -> Result<()> {
     for shape in Shape::ALL {
-        let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
-        let client = orlop_tests::api::client(&cluster).await?;
-        make_nodes(&client).await?;
-        let (asked, kubernetes) = rates(shape);
-        let flood = Run::new(&client, shape, "flood", FLOOD, None).await?;
-        let half = asked / 2;
-        let count = half * u32::try_from(PACED.as_secs())?;
-        let paced = Run::new(&client, shape, "paced", count, Some(f64::from(half))).await?;
-        let mut waits = paced.waits;
-        println!(
-            "{:>20}: {:.0} pods/s bound while they are created over {NODES} nodes (target {asked}; Kubernetes {kubernetes}); at {half}/s created → bound p50 {} ms, p99 {} ms (target 100); {:.1} MiB resident",
-            shape.name(),
-            f64::from(FLOOD) / flood.took.as_secs_f64(),
-            percentile(&mut waits, 0.5),
-            percentile(&mut waits, 0.99),
-            resident(&cluster)?
-        );
+        let rate = if shape == Shape::Plain { 1_500 } else { 750 };
+        measure(shape.name(), Workload::Identical(shape), rate).await?;
     }
+    Ok(())
+}
+
+/// Prints one line for pods that all differ.
+pub(crate) async fn distinct() -> Result<()> {
+    measure("distinct", Workload::Distinct, 500).await
+}
+
+/// On a new cluster, measures the highest rate, and the latency at `rate` pods per second.
+async fn measure(name: &str, workload: Workload, rate: u32) -> Result<()> {
+    let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let client = orlop_tests::api::client(&cluster).await?;
+    make_nodes(&client).await?;
+    let flood = Run::new(&client, workload, "flood", FLOOD, None).await?;
+    let count = rate * u32::try_from(PACED.as_secs())?;
+    let mut waits = Run::new(&client, workload, "paced", count, Some(f64::from(rate))).await?.waits;
+    println!(
+        "{name:>20}: {:.0} pods/s bound while they are created over {NODES} nodes; at {rate}/s created → bound p50 {} ms, p99 {} ms; {:.1} MiB resident",
+        f64::from(FLOOD) / flood.took.as_secs_f64(),
+        percentile(&mut waits, 0.5),
+        percentile(&mut waits, 0.99),
+        resident(&cluster)?
+    );
     Ok(())
 }
 
@@ -106,7 +135,7 @@ impl Run {
     /// Creates pods in a new namespace, as fast as possible or at a fixed rate, and waits until all are bound.
     async fn new(
         client: &Client,
-        shape: Shape,
+        workload: Workload,
         namespace: &str,
         pods: u32,
         rate: Option<f64>,
@@ -123,11 +152,9 @@ impl Run {
             let path = &path;
             async move {
                 tokio::time::sleep_until((begin + due(i)).into()).await;
-                // An app has fewer pods than there are nodes, so that each pod gets its own node.
-                let mut pod = shape.pod(i / (NODES * 3 / 4), 0);
+                let mut pod = workload.pod(i);
                 pod["metadata"]["namespace"] = namespace.into();
                 pod["metadata"]["name"] = format!("pod-{i}").into();
-                pod["spec"]["automountServiceAccountToken"] = false.into();
                 send(client, "POST", path, json, &pod).await
             }
         }));

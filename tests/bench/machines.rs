@@ -33,7 +33,7 @@ fn main() -> Result<()> {
     }
     let three = creations(&machines, 1, "three")?;
     println!(
-        "objects created: {alone:.0}/s by one master, {three:.0}/s by three; ratio {:.2} (limit 0.5)",
+        "objects created: {alone:.0}/s by one master, {three:.0}/s by three; ratio {:.2}",
         three / alone
     );
     worker(&mut machines)?;
@@ -84,7 +84,7 @@ fn worker(machines: &mut Machines) -> Result<()> {
         Ok(line.split_whitespace().nth(1).context("no value")?.parse::<f64>()? / 1024.0)
     };
     println!(
-        "a worker is Ready after {} ms (limit 3000); idle it has {:.1} MiB resident (limit 40), a master {:.1} (limit 100)",
+        "a worker is Ready after {} ms; idle it has {:.1} MiB resident, a master {:.1}",
         ready.as_millis(),
         of(WORKER)?,
         of(0)?
@@ -134,7 +134,7 @@ fn failover(machines: &mut Machines) -> Result<()> {
         waits.get(((waits.len() - 1) as f64 * part) as usize).copied().unwrap_or_default().as_millis()
     };
     println!(
-        "leader killed {kills} times: writes resume after {} ms, p99 {} ms, at most {} ms (limit 2000)",
+        "leader killed {kills} times: writes resume after {} ms, p99 {} ms, at most {} ms",
         at(0.5),
         at(0.99),
         at(1.0)

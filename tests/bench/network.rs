@@ -31,7 +31,7 @@ fn compare(mode: Mode) {
         .map(|_| (throughput(&world.pods, "10.244.2.2"), throughput(&world.pods, "10.9.2.2")))
         .collect();
     println!(
-        "pod → pod on another host: {:.2} Gbit/s; by plain {mode} {:.2} Gbit/s; ratio {:.2} (limit 0.9)",
+        "pod → pod on another host: {:.2} Gbit/s; by plain {mode} {:.2} Gbit/s; ratio {:.2}",
         median(rounds.iter().map(|(ours, _)| *ours)),
         median(rounds.iter().map(|(_, plain)| *plain)),
         median(rounds.iter().map(|(ours, plain)| ours / plain)),

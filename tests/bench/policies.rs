@@ -58,6 +58,6 @@ fn main() {
         };
         let mut times: Vec<Duration> = (0..10).map(change).collect();
         times.sort();
-        println!("a change of {} takes {:.0?}; at most {:.0?} (limit 1 s)", gvr.resource, times[5], times[9]);
+        println!("a change of {} takes {:.0?}; at most {:.0?}", gvr.resource, times[5], times[9]);
     }
 }

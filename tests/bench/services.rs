@@ -60,9 +60,6 @@ fn measure(mode: Mode) {
     };
     let mut times: Vec<Duration> = (1..=21).map(change).collect();
     times.sort();
-    println!(
-        "{mode:?}: a change among 10,000 Services takes {:.0?}; p90 {:.0?} (limit 50 ms)",
-        times[10], times[18]
-    );
+    println!("{mode:?}: a change among 10,000 Services takes {:.0?}; p90 {:.0?}", times[10], times[18]);
     cancel.cancel();
 }

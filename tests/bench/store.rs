@@ -226,7 +226,7 @@ fn large() -> Result<()> {
         }
         Ok(())
     })?;
-    println!("with 1 GB, writes resume {:.2?} after the start (limit 2 s)", begun.elapsed());
+    println!("with 1 GB, writes resume {:.2?} after the start", begun.elapsed());
     machines.kill(0)?;
     machines.restart(&[0])?;
 
@@ -249,7 +249,7 @@ fn large() -> Result<()> {
     times.sort();
     let (p99, most) = (times[times.len() * 99 / 100], times[times.len() - 1]);
     println!(
-        "a new member has caught up after {:.1?}; {} writes meanwhile took {p99:.1?} at p99, {most:.1?} at most (limit 100 ms)",
+        "a new member has caught up after {:.1?}; {} writes meanwhile took {p99:.1?} at p99, {most:.1?} at most",
         begun.elapsed(),
         times.len()
     );

@@ -183,7 +183,7 @@ fn failover(m: &Machines) -> Result<()> {
     })?;
     let lost: Vec<f64> = said.lines().filter_map(|line| line.strip_prefix(" 000 ")?.parse().ok()).collect();
     println!(
-        "{} was unplugged: {} of 250 requests failed, for {:.2} s (limit 3 s)",
+        "{} was unplugged: {} of 250 requests failed, for {:.2} s",
         m.name(holder),
         lost.len(),
         lost.iter().sum::<f64>()
