@@ -16,6 +16,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if env::var("PROFILE")? == "release" && links_with_lld() {
         // Generic functions often compile to identical code.
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
+        // Separates hot from cold code, so that fewer pages are resident.
+        println!("cargo::rustc-link-arg-bins=-Wl,-z,keep-text-section-prefix");
     }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| manifest.join("../../target"), PathBuf::from);
     println!("cargo::rerun-if-env-changed=ORLOP_XTASK");
@@ -60,7 +62,10 @@ fn links_with_lld() -> bool {
     const TARGET: &str = "x86_64-unknown-linux-gnu";
     let is_default = env::var("TARGET").is_ok_and(|target| target == TARGET)
         && env::var_os("RUSTC_LINKER").is_none()
-        && env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default().is_empty();
+        && env::var("CARGO_ENCODED_RUSTFLAGS")
+            .unwrap_or_default()
+            .split('\x1f')
+            .all(|flag| flag.is_empty() || flag.starts_with("-Cprofile-") || flag.starts_with("-Cllvm-args"));
     let sysroot =
         env::var_os("RUSTC").and_then(|rustc| Command::new(rustc).arg("--print=sysroot").output().ok());
     is_default

@@ -33,9 +33,14 @@ impl Architecture {
         }
     }
 
+    /// The Rust target.
+    pub(crate) fn target(self) -> String {
+        format!("{}-unknown-linux-gnu", self.machine())
+    }
+
     /// The Rust target, unless it is the host's.
     pub(crate) fn cross_target(self) -> Option<String> {
-        (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.machine()))
+        (self != Self::HOST).then(|| self.target())
     }
 
     /// The name of a GCC or binutils program for this architecture.

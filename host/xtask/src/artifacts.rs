@@ -88,7 +88,7 @@ pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
 }
 
 /// The cargo arguments that select the binary and its libraries. Builds of the same packages resolve the same features.
-fn release_packages() -> Result<Vec<String>> {
+pub(crate) fn release_packages() -> Result<Vec<String>> {
     let metadata = crate::shell::output(cargo().args(["metadata", "--format-version", "1", "--no-deps"]))?;
     let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
     let of_binary = |package: &serde_json::Value| {
@@ -174,15 +174,11 @@ pub(crate) fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     fs::rename(&fresh, to).with_context(|| format!("cannot write {}", to.display()))
 }
 
-/// Fills the tests' cache of compiled plugins; needs [`for_tests`]. Otherwise the first tests would spend their timeouts
-/// waiting for that, in competition with the tests that run rustc.
-pub(crate) fn compile_plugins() -> Result<()> {
+/// Compiles the built-in plugins into `cache`.
+pub(crate) fn compile_plugins(binary: &Path, cache: &Path) -> Result<()> {
     step("compiling the plugins to native code");
     for entry in fs::read_dir(directory().join("plugins"))? {
-        run(Command::new(binary(Profile::Dev))
-            .arg("compile-plugin")
-            .arg(directory().join("plugin-cache"))
-            .stdin(fs::File::open(entry?.path())?))?;
+        run(Command::new(binary).arg("compile-plugin").arg(cache).stdin(fs::File::open(entry?.path())?))?;
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ mod layers;
 mod lints;
 mod modules;
 mod package;
+mod pgo;
 mod prerequisites;
 mod progress;
 mod shell;
@@ -25,6 +26,7 @@ mod timings;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
@@ -83,6 +85,9 @@ enum Command {
     ApiSupport,
     /// Run the benchmarks against a release build and print the results
     Bench {
+        /// Measure this binary, such as a package's. Benchmarks that do not start a server still use a release build
+        #[arg(long, value_name = "FILE")]
+        binary: Option<PathBuf>,
         /// Names of the benchmarks to run; all by default
         names: Vec<String>,
     },
@@ -116,6 +121,6 @@ fn run(command: Command) -> Result<()> {
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),
         Command::ApiSupport => api_support::write(),
-        Command::Bench { names } => suite::bench(&names),
+        Command::Bench { binary, names } => suite::bench(binary, &names),
     }
 }

@@ -3,8 +3,8 @@
 
 use crate::architecture::Architecture;
 use crate::artifacts;
-use crate::prerequisites;
 use crate::shell::{cargo, output, root, run, step, target, which};
+use crate::{pgo, prerequisites};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,9 @@ pub(crate) struct Args {
     /// Package this binary instead of building one, with faster compression
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+    /// Use profile-guided and link-time optimization. Builds twice, needs root, and cannot cross-compile
+    #[arg(long, conflicts_with = "binary")]
+    pgo: bool,
     /// Output directory [default: target/package]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -28,8 +31,9 @@ pub(crate) struct Args {
 pub(crate) fn make(args: Args) -> Result<()> {
     let level = if args.binary.is_some() { 1 } else { 9 };
     let arch = args.arch;
+    let optimized = args.pgo.then(|| pgo::build(arch)).transpose()?;
     arch.install_tools()?;
-    let binary = match args.binary {
+    let binary = match args.binary.or(optimized) {
         Some(binary) => binary,
         None => {
             prerequisites::packages_to_run()?;

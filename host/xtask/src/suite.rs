@@ -4,7 +4,8 @@ use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, root, run, step, which};
 use crate::{api_support, artifacts, bindings, dependencies, lints, prerequisites, tidy};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 
@@ -67,7 +68,11 @@ pub(crate) fn processors() -> usize {
 
 fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     if filter.is_empty() {
-        artifacts::compile_plugins()?;
+        // Otherwise the first tests would spend their timeouts waiting for that, in competition with those that run rustc.
+        artifacts::compile_plugins(
+            &artifacts::binary(Profile::Dev),
+            &artifacts::directory().join("plugin-cache"),
+        )?;
     }
     step("running the tests");
     // Most tests spend half of their time waiting for a server or a node.
@@ -114,11 +119,13 @@ pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["fmt", "--all"]))
 }
 
-/// Runs the benchmarks in `tests/bench` against a release build.
-pub(crate) fn bench(names: &[String]) -> Result<()> {
+/// Runs the benchmarks in `tests/bench` against `binary`, or else a release build.
+pub(crate) fn bench(binary: Option<PathBuf>, names: &[String]) -> Result<()> {
+    let find = |file: PathBuf| file.canonicalize().with_context(|| format!("cannot find {}", file.display()));
+    let binary = binary.map(find).transpose()?;
     prerequisites::packages_to_bench()?;
     prerequisites::wasm_target()?;
-    artifacts::release()?;
+    if binary.is_some() { artifacts::embedded() } else { artifacts::release() }?;
     let mut command = cargo();
     command.args(["bench", "--package=orlop-tests"]);
     command.args(
@@ -126,7 +133,7 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
             .map(|name| format!("--bench={name}")),
     );
     command.arg("--").args(names);
-    command.env("ORLOP_BIN", artifacts::binary(Profile::Release));
+    command.env("ORLOP_BIN", binary.unwrap_or_else(|| artifacts::binary(Profile::Release)));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
     run(&mut command)?;
     let of_scheduler = ["scheduler", "plugins", "class", "pod", "engine", "footprint"];

@@ -1,0 +1,100 @@
+//! Profile-guided optimization: builds an instrumented binary, runs benchmarks on it, and builds again with the profile.
+
+use crate::architecture::Architecture;
+use crate::shell::{cargo, output, root, run, step, target, which};
+use crate::{artifacts, prerequisites, progress};
+use anyhow::{Context, Result, ensure};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Cryptography and compression that the training does not run. With counts of zero, their loops would be optimized
+/// for size, so they are removed from the profile.
+const UNTRAINED: &str =
+    "blowfish|chacha20|lzma_rust2|miniz_oxide|poly1305|salsa20|scrypt|sha512|simd_adler32|zlib_rs";
+
+/// Returns the path of the optimized binary.
+pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
+    ensure!(
+        architecture == Architecture::HOST,
+        "--pgo runs the binary, so it cannot cross-compile; build on an {} host, or omit --pgo",
+        architecture.debian()
+    );
+    ensure!(
+        prerequisites::is_root()?,
+        "--pgo starts test clusters, which requires root; run it with sudo -E"
+    );
+    for name in ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"] {
+        ensure!(std::env::var_os(name).is_none(), "{name} would replace the flags of --pgo; unset it");
+    }
+    prerequisites::packages_to_bench()?;
+    prerequisites::wasm_target()?;
+    let profdata = llvm_profdata()?;
+    artifacts::embedded()?;
+
+    // Profiles of another binary must not be merged in.
+    let work = std::path::absolute(target().join("pgo"))?;
+    if work.exists() {
+        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+    }
+    let (raw, profile) = (work.join("raw"), work.join("orlop.profdata"));
+
+    step("building orlop with instrumentation");
+    // The benchmarks kill their servers, so the counters are mapped to a file. That mode has no value profiling.
+    let instrumented = compile(&[
+        &format!("-Cprofile-generate={}", raw.display()),
+        "-Cllvm-args=-runtime-counter-relocation",
+        "-Cllvm-args=-disable-vp",
+    ])?;
+    train(&instrumented, &raw, &work.join("plugin-cache"))?;
+    run(Command::new(profdata).args(["merge", "--no-function", UNTRAINED, "-o"]).args([&profile, &raw]))?;
+
+    step("building orlop with the profile");
+    // Only code that never ran is cold. The linker moves it to pages of its own, which then need not be resident.
+    compile(&[
+        &format!("-Cprofile-use={}", profile.display()),
+        "-Cllvm-args=-profile-summary-cold-count=0",
+        "-Cllvm-args=-disable-vp",
+    ])
+}
+
+/// Builds the `dist` profile. With an explicit target, the flags do not apply to build scripts and macros.
+fn compile(flags: &[&str]) -> Result<PathBuf> {
+    let triple = Architecture::HOST.target();
+    let packages = [artifacts::release_packages()?, vec![format!("--target={triple}")]].concat();
+    let flags = format!("--config=target.{triple}.rustflags={}", serde_json::to_string(flags)?);
+    progress::build("orlop", &packages, &["--profile=dist", "--bin=orlop", &flags])?;
+    Ok(target().join(triple).join("dist/orlop"))
+}
+
+/// Runs the workloads whose speed matters: the plugin compiler, containers, scheduling, controllers and ingress.
+fn train(binary: &Path, raw: &Path, plugin_cache: &Path) -> Result<()> {
+    artifacts::compile_plugins(binary, plugin_cache)?;
+    step("running benchmarks to collect the profile (their results mean nothing)");
+    // The load generators need no optimization, and share their dependencies with the tests.
+    run(cargo()
+        .args(["test", "--quiet", "--workspace", "--bench=cluster", "--bench=size", "--bench=traffic"])
+        .args(["--", "pods", "distinct", "size", "traffic"])
+        .envs([("ORLOP_NODES", "200"), ("ORLOP_PODS_PER_NODE", "30"), ("ORLOP_MINUTES", "1")])
+        .env("ORLOP_BIN", binary)
+        .env("ORLOP_TEST_IMAGE", artifacts::image_file())
+        .env("LLVM_PROFILE_FILE", raw.join("%m%c.profraw")))
+}
+
+/// Finds or installs the `llvm-profdata` of rustc's LLVM version. Other versions may not read its profiles.
+fn llvm_profdata() -> Result<PathBuf> {
+    let rustc = |argument| output(Command::new("rustc").arg(argument).current_dir(root()));
+    let version = rustc("-vV")?;
+    let major = version.lines().find_map(|line| line.strip_prefix("LLVM version: ")?.split('.').next());
+    let name = format!("llvm-profdata-{}", major.context("rustc does not report its LLVM version")?);
+    if let Some(installed) = which(&name) {
+        return Ok(installed);
+    }
+    let bundled = Path::new(rustc("--print=target-libdir")?.trim()).with_file_name("bin/llvm-profdata");
+    if !bundled.is_file() {
+        step("adding the Rust component llvm-tools");
+        run(Command::new("rustup").args(["component", "add", "llvm-tools"]).current_dir(root()))
+            .with_context(|| format!("--pgo needs rustup's llvm-tools, or {name} on the PATH"))?;
+    }
+    Ok(bundled)
+}
