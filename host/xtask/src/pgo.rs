@@ -13,6 +13,14 @@ use std::process::Command;
 const UNTRAINED: &str =
     "blowfish|chacha20|lzma_rust2|miniz_oxide|poly1305|salsa20|scrypt|sha512|simd_adler32|zlib_rs";
 
+/// Both builds need these flags, or the profile does not match the code.
+const COMMON_FLAGS: [&str; 2] = [
+    // Value profiles are written only when a process exits normally.
+    "-Cllvm-args=-disable-vp",
+    // This inlining precedes the profile, so it also enlarges code that never runs. The default is 75.
+    "-Cllvm-args=-preinline-threshold=25",
+];
+
 /// Returns the path of the optimized binary.
 pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
     ensure!(
@@ -40,42 +48,42 @@ pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
     let (raw, profile) = (work.join("raw"), work.join("orlop.profdata"));
 
     step("building orlop with instrumentation");
-    // The benchmarks kill their servers, so the counters are mapped to a file. That mode has no value profiling.
+    // The benchmarks kill their servers, so the counters are mapped to a file.
     let instrumented = compile(&[
         &format!("-Cprofile-generate={}", raw.display()),
         "-Cllvm-args=-runtime-counter-relocation",
-        "-Cllvm-args=-disable-vp",
     ])?;
     train(&instrumented, &raw, &work.join("plugin-cache"))?;
     run(Command::new(profdata).args(["merge", "--no-function", UNTRAINED, "-o"]).args([&profile, &raw]))?;
 
     step("building orlop with the profile");
     // Only code that never ran is cold. The linker moves it to pages of its own, which then need not be resident.
-    compile(&[
-        &format!("-Cprofile-use={}", profile.display()),
-        "-Cllvm-args=-profile-summary-cold-count=0",
-        "-Cllvm-args=-disable-vp",
-    ])
+    compile(&[&format!("-Cprofile-use={}", profile.display()), "-Cllvm-args=-profile-summary-cold-count=0"])
 }
 
 /// Builds the `dist` profile. With an explicit target, the flags do not apply to build scripts and macros.
 fn compile(flags: &[&str]) -> Result<PathBuf> {
     let triple = Architecture::HOST.target();
     let packages = [artifacts::release_packages()?, vec![format!("--target={triple}")]].concat();
-    let flags = format!("--config=target.{triple}.rustflags={}", serde_json::to_string(flags)?);
+    let flags = format!(
+        "--config=target.{triple}.rustflags={}",
+        serde_json::to_string(&[flags, &COMMON_FLAGS].concat())?
+    );
     progress::build("orlop", &packages, &["--profile=dist", "--bin=orlop", &flags])?;
     Ok(target().join(triple).join("dist/orlop"))
 }
 
-/// Runs the workloads whose speed matters: the plugin compiler, containers, scheduling, controllers and ingress.
+/// Runs the workloads whose speed matters: the plugin compiler, containers, scheduling, Raft, controllers and ingress.
 fn train(binary: &Path, raw: &Path, plugin_cache: &Path) -> Result<()> {
     artifacts::compile_plugins(binary, plugin_cache)?;
     step("running benchmarks to collect the profile (their results mean nothing)");
     // The load generators need no optimization, and share their dependencies with the tests.
     run(cargo()
-        .args(["test", "--quiet", "--workspace", "--bench=cluster", "--bench=size", "--bench=traffic"])
-        .args(["--", "pods", "distinct", "size", "traffic"])
+        .args(["test", "--quiet", "--workspace"])
+        .args(["cluster", "machines", "size", "traffic"].map(|name| format!("--bench={name}")))
+        .args(["--", "pods", "distinct", "machines", "size", "traffic"])
         .envs([("ORLOP_NODES", "200"), ("ORLOP_PODS_PER_NODE", "30"), ("ORLOP_MINUTES", "1")])
+        .env("ORLOP_KILLS", "3")
         .env("ORLOP_BIN", binary)
         .env("ORLOP_TEST_IMAGE", artifacts::image_file())
         .env("LLVM_PROFILE_FILE", raw.join("%m%c.profraw")))
