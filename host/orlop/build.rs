@@ -35,6 +35,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(entries) => entries.filter_map(|e| e.ok().map(|e| e.path())).collect(),
         Err(_) => Vec::new(),
     };
+    let dictionary = plugins_dir.join("dictionary");
+    plugins.retain(|file| *file != dictionary && dictionary.is_file());
     plugins.sort();
     if plugins.is_empty() || !shim.is_file() {
         println!(
@@ -42,10 +44,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         );
     }
 
-    let mut out = String::from("pub(crate) static PLUGINS: &[(&str, &[u8])] = &[\n");
+    let mut out = String::new();
+    if !plugins.is_empty() {
+        out.push_str("use orlop_plugin_manager::object::EmbeddedModule::Compressed;\n");
+        writeln!(out, "static DICTIONARY: &[u8] = include_bytes!({});", literal(&dictionary)?)?;
+    }
+    out.push_str("pub(crate) static PLUGINS: Builtins = &[\n");
     for plugin in &plugins {
         let name = plugin.file_stem().unwrap_or_default().to_string_lossy();
-        writeln!(out, "    ({name:?}, include_bytes!({})),", literal(plugin)?)?;
+        writeln!(
+            out,
+            "    ({name:?}, Compressed {{ frame: include_bytes!({}), dictionary: DICTIONARY }}),",
+            literal(plugin)?
+        )?;
     }
     out.push_str("];\n");
     if shim.is_file() {

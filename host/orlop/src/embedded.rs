@@ -1,6 +1,7 @@
 //! The built-in plugins and the shim, which `cargo xtask plugins` builds and `build.rs` embeds.
 
 use anyhow::{Context, Result, bail};
+use orlop_plugin_manager::Builtins;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +11,7 @@ include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 ///
 /// # Errors
 /// If the binary was built without them.
-pub(crate) fn plugins() -> Result<&'static [(&'static str, &'static [u8])]> {
+pub(crate) fn plugins() -> Result<Builtins> {
     if PLUGINS.is_empty() || SHIM.is_empty() {
         bail!(
             "this binary was built without its plugins: build it with `cargo build --release`, or run `cargo xtask plugins` first"
@@ -33,4 +34,16 @@ pub(crate) fn extract_shim(dir: &Path) -> Result<PathBuf> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     orlop_durable::write(&path, SHIM, 0o755).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_embedded_modules_are_the_built_ones() {
+        let (embedded, built) = (super::plugins().unwrap(), orlop_plugin_fixtures::built_in());
+        assert_eq!(embedded.len(), built.len());
+        for (name, module) in embedded {
+            assert!(built.contains(&(name, &module.unpack().unwrap())), "{name}");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The artifacts under `target/orlop/` that the `orlop` binary embeds and the tests use.
 //!
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
-//! - `embedded/<name>.zst`: the same, compressed for the binary
+//! - `embedded/<name>.zst`: the same, compressed for the binary with `embedded/dictionary`
 //! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
@@ -14,6 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
+use zstd::bulk::{Compressor, Decompressor};
 
 /// The directory of all artifacts.
 pub(crate) fn directory() -> PathBuf {
@@ -106,17 +107,15 @@ fn guests() -> Result<()> {
     let (plain, compressed) = (directory().join("plugins"), directory().join("embedded"));
     fs::create_dir_all(&plain)?;
     fs::create_dir_all(&compressed)?;
-    let mut current = BTreeSet::new();
+    let dictionary = compressed.join("dictionary");
+    let (mut current, mut modules) = (BTreeSet::from([dictionary.clone()]), Vec::new());
     for (name, from) in crate::modules::build()? {
         let files = [plain.join(format!("{name}.wasm")), compressed.join(format!("{name}.zst"))];
         copy_if_changed(&from, &files[0])?;
-        let module = fs::read(&from)?;
-        // Checking takes a hundredth of the time of compressing.
-        if !fs::File::open(&files[1]).and_then(zstd::decode_all).is_ok_and(|old| old == module) {
-            write_if_changed(&files[1], &zstd::bulk::compress(&module, 17)?)?;
-        }
+        modules.push((files[1].clone(), fs::read(&from)?));
         current.extend(files);
     }
+    compress(&modules, &dictionary)?;
     // A plugin that was deleted from the tree must not stay in the binary.
     for entry in fs::read_dir(&plain)?.chain(fs::read_dir(&compressed)?) {
         let file = entry?.path();
@@ -125,6 +124,27 @@ fn guests() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Compresses each module to its file. A dictionary of the code that they share halves the total size.
+fn compress(modules: &[(PathBuf, Vec<u8>)], dictionary_file: &Path) -> Result<()> {
+    // Checking takes a hundredth of the time of compressing.
+    let mut old = Decompressor::with_dictionary(&fs::read(dictionary_file).unwrap_or_default())?;
+    let is_current = |(file, module): &(PathBuf, Vec<u8>)| {
+        fs::read(file).and_then(|frame| old.decompress(&frame, module.len())).is_ok_and(|old| old == *module)
+    };
+    if dictionary_file.is_file() && modules.iter().all(is_current) {
+        return Ok(());
+    }
+    // zstd trains on the first three quarters of the samples, so those must come from all modules.
+    let samples = modules.iter().flat_map(|(_, module)| module.chunks(64 << 10));
+    let samples: Vec<_> = (0..4).flat_map(|first| samples.clone().skip(first).step_by(4)).collect();
+    let dictionary = zstd::dict::from_samples(&samples, 768 << 10)?;
+    let mut compressor = Compressor::with_dictionary(19, &dictionary)?;
+    for (file, module) in modules {
+        write_if_changed(file, &compressor.compress(module)?)?;
+    }
+    write_if_changed(dictionary_file, &dictionary)
 }
 
 /// Builds the per-pod shim.

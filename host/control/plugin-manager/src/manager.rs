@@ -60,8 +60,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The plugins embedded in the binary, as object name and module. A module may be compressed.
-pub type Builtins = &'static [(&'static str, &'static [u8])];
+/// The plugins embedded in the binary, as object name and module.
+pub type Builtins = &'static [(&'static str, crate::object::EmbeddedModule)];
 
 /// Returns the embedded plugins that are not loaded on demand.
 fn standing(embedded: Builtins) -> Builtins {

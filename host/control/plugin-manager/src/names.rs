@@ -5,7 +5,7 @@
 //! first runs.
 
 use super::manager::Builtins;
-use super::object::StageError;
+use super::object::{EmbeddedModule, StageError};
 use super::set::PluginSets;
 use orlop_controller_manager::Declaration;
 use orlop_plugin::{Kind, Manifest};
@@ -52,8 +52,8 @@ impl NameRegistry {
     }
 
     fn embedded(&self) -> &BTreeMap<&'static str, (Kind, Names)> {
-        let read = |(object, bytes): &(&'static str, &'static [u8])| {
-            let manifest = orlop_plugin::manifest_of(&crate::object::unpack(bytes.to_vec()).ok()?).ok()?;
+        let read = |(object, module): &(&'static str, EmbeddedModule)| {
+            let manifest = orlop_plugin::manifest_of(&module.unpack().ok()?).ok()?;
             Some((*object, (manifest.kind, Names::of(&manifest))))
         };
         self.embedded.get_or_init(|| self.builtins.iter().filter_map(read).collect())

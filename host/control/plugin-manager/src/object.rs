@@ -11,6 +11,7 @@
 //! running.
 
 pub mod config;
+mod embedded;
 mod source;
 
 use super::policy::signature::SignatureError;
@@ -18,6 +19,7 @@ use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
 use super::rollout::{Rollout, RolloutError};
 use super::selection::Selection;
 use super::set::FailurePolicy;
+pub use embedded::EmbeddedModule;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_cloud::Endpoint;
 use orlop_plugin::manifest::Permission;

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
-use orlop_plugin_manager::object::{unpack, unpack_text};
+use orlop_plugin_manager::object::unpack_text;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
 /// Where this master keeps the modules that the API does not store.
 #[derive(Clone)]
 pub(crate) struct Modules {
-    builtins: &'static [(&'static str, &'static [u8])],
+    builtins: orlop_plugin_manager::Builtins,
     directory: PathBuf,
 }
 
@@ -40,7 +40,7 @@ impl Modules {
     pub(crate) fn find(&self, digest: &str) -> Option<Vec<u8>> {
         let digest =
             digest.strip_prefix("sha256:").filter(|digest| digest.bytes().all(|b| b.is_ascii_hexdigit()))?;
-        let mut builtins = self.builtins.iter().filter_map(|(_, module)| unpack(module.to_vec()).ok());
+        let mut builtins = self.builtins.iter().filter_map(|(_, module)| module.unpack().ok());
         let fetched = std::fs::read(self.directory.join(format!("{digest}.wasm"))).ok();
         fetched.or_else(|| builtins.find(|module| format!("{:x}", Sha256::digest(module)) == digest))
     }

@@ -5,8 +5,8 @@ use crate::snapshot::ClusterPlugin;
 use orlop_apimachinery::ErrorChain;
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
+use orlop_plugin_manager::object::EmbeddedModule;
 use orlop_plugin_manager::object::config;
-use orlop_plugin_manager::object::unpack;
 use orlop_plugin_manager::planner::WasmPlanner;
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::{access, sections};
@@ -48,13 +48,13 @@ const fn is_simulated(kind: Kind) -> bool {
 }
 
 impl Modules {
-    /// Takes the scheduler and planner plugins among `builtins`, which may be gzipped. `cache` is a directory for compiled code; it is not used if it cannot
-    /// be created.
+    /// Takes the scheduler and planner plugins among `builtins`. `cache` is a directory for compiled code; it is not
+    /// used if it cannot be created.
     ///
     /// # Errors
     /// If the runtime cannot start.
     pub fn new(
-        builtins: impl IntoIterator<Item = &'static [u8]>,
+        builtins: impl IntoIterator<Item = EmbeddedModule>,
         cache: Option<PathBuf>,
     ) -> Result<Self, Error> {
         let cached = Runtime::new(&RuntimeOptions { cache, ..RuntimeOptions::default() });
@@ -66,7 +66,7 @@ impl Modules {
             missing: BTreeMap::new(),
             planner: None,
         };
-        let builtins = builtins.into_iter().filter_map(|wasm| unpack(wasm.to_vec()).ok());
+        let builtins = builtins.into_iter().filter_map(|module| module.unpack().ok());
         for wasm in builtins.filter(|wasm| manifest_of(wasm).is_ok_and(|m| is_simulated(m.kind))) {
             this.add(wasm, "that is built in", true)?;
         }

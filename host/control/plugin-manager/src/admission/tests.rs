@@ -25,7 +25,7 @@ async fn door(
     let bytes: &'static [u8] = Box::leak(wasm.into_boxed_slice());
     let manager = Arc::new(PluginManager::new(
         runtime.clone(),
-        Box::leak(Box::new([("it", bytes)])),
+        Box::leak(Box::new([("it", crate::object::EmbeddedModule::Plain(bytes))])),
         policy.subscribe(),
     ));
     manager.load_builtins(Kind::Admission).await;
@@ -140,7 +140,9 @@ fn the_default_policy_is_the_file_in_the_tree() {
 /// Runs the embedded WebAssembly plugins against an API with one namespace.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_built_in_plugins_decide_as_kubernetes_does() {
-    let builtins = orlop_plugin_fixtures::built_in();
+    let builtins = orlop_plugin_fixtures::built_in().iter();
+    let builtins: crate::Builtins =
+        Box::leak(builtins.map(|(name, wasm)| (*name, crate::object::EmbeddedModule::Plain(wasm))).collect());
     let cache = Some(orlop_plugin_fixtures::compiled());
     let runtime = Arc::new(Runtime::new(&RuntimeOptions { cache, ..RuntimeOptions::default() }).unwrap());
     let mut rules = PluginPolicy::parse(policy::DEFAULT).unwrap();

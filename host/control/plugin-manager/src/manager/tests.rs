@@ -30,8 +30,8 @@ struct Cluster {
     _policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
-fn leak(bytes: Vec<u8>) -> &'static [u8] {
-    Box::leak(bytes.into_boxed_slice())
+fn leak(bytes: Vec<u8>) -> crate::object::EmbeddedModule {
+    crate::object::EmbeddedModule::Plain(bytes.leak())
 }
 
 fn builtins() -> Builtins {

@@ -1,6 +1,6 @@
 //! Where a module comes from: `spec.source`.
 
-use super::{SpecError, StageError};
+use super::{EmbeddedModule, SpecError, StageError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_container::Registries;
@@ -76,13 +76,13 @@ impl Source {
     /// Fetches the bytes. Cancel-safe.
     pub(crate) async fn fetch(
         &self,
-        builtins: &[(&'static str, &'static [u8])],
+        builtins: &[(&'static str, EmbeddedModule)],
     ) -> Result<Fetched, StageError> {
         let (failed, unreadable) = (StageError::Fetch, |error| StageError::Fetch(FetchError::Module(error)));
         if let Some(name) = &self.builtin {
             let found = builtins.iter().find(|(n, _)| n == name);
-            let &(_, bytes) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
-            return Ok(Fetched::owned(blocking(|| unpack(bytes.to_vec())).await.map_err(unreadable)?));
+            let &(_, module) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
+            return Ok(Fetched::owned(blocking(move || module.unpack()).await.map_err(unreadable)?));
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(

@@ -10,7 +10,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersion};
 use kube::discovery::{Discovery, Scope};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::manifest::admission::{AdmissionManifest, ContextObject};
-use orlop_plugin_manager::object::{PluginSpec, unpack, unpack_text};
+use orlop_plugin_manager::object::{PluginSpec, unpack_text};
 use orlop_plugin_tools::golden;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -128,7 +128,7 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     } else if let Some((_, wasm)) =
         crate::embedded::PLUGINS.iter().find(|(name, _)| spec.source.builtin.as_deref() == Some(name))
     {
-        unpack(wasm.to_vec())?
+        wasm.unpack()?
     } else {
         bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
     };

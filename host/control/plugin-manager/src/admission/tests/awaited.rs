@@ -52,7 +52,7 @@ impl Place {
         let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
         let policy = watch::Sender::new(Arc::new(PluginPolicy::parse(&with("It", "{}")).unwrap()));
         let bytes: &'static [u8] = Box::leak(admission::plugin("It", admission::ALLOW).into_boxed_slice());
-        let builtins = Box::leak(Box::new([("it", bytes)]));
+        let builtins = Box::leak(Box::new([("it", crate::object::EmbeddedModule::Plain(bytes))]));
         let (access, modules) = (Arc::new(GrantsOnly), ModuleStore::default());
         let manager = PluginManager::with_access(
             runtime.clone(),

@@ -31,7 +31,7 @@ impl Fixture {
         let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
         let policy = watch::Sender::new(Arc::new(PluginPolicy::parse(&with("It", plugins)).unwrap()));
         let bytes: &'static [u8] = Box::leak(wasm.into_boxed_slice());
-        let builtins = Box::leak(Box::new([("it", bytes)]));
+        let builtins = Box::leak(Box::new([("it", crate::object::EmbeddedModule::Plain(bytes))]));
         let manager = Arc::new(PluginManager::new(runtime.clone(), builtins, policy.subscribe()));
         let api = Arc::new(MemoryApi::new());
         api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "default" } })).unwrap();

@@ -11,7 +11,12 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 fn workbench() -> Workbench {
-    let scheduler_plugins = || Modules::new(built_in().iter().map(|(_, wasm)| *wasm), Some(compiled()));
+    let scheduler_plugins = || {
+        Modules::new(
+            built_in().iter().map(|(_, wasm)| orlop_plugin_manager::object::EmbeddedModule::Plain(wasm)),
+            Some(compiled()),
+        )
+    };
     Workbench::deterministic(Host { scheduler_plugins, ..HOST }, Some(compiled())).unwrap()
 }
 
