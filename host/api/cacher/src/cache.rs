@@ -10,6 +10,7 @@
 mod cacher;
 mod drafts;
 mod entry;
+mod field_values;
 mod objects;
 mod packer;
 mod queue;
@@ -39,7 +40,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use unreadable::{Unreadable, UnreadableByKey};
 
-pub use entry::{Entry, field_values};
+pub use entry::Entry;
+pub use field_values::FieldValues;
 pub use unreadable::UnreadableObjects;
 pub use watcher::{Delivery, EventType, Filter, Scope, Subscription};
 

@@ -1,6 +1,6 @@
 //! Field selectors resolved against what a type declares as selectable.
 
-use crate::cache::{Entry, Filter, field_values};
+use crate::cache::{Entry, FieldValues, Filter};
 use crate::resources::conversion_webhook;
 use orlop_apimachinery::selector::{FieldSelector, Selector};
 use orlop_apimachinery::{Object, Status};
@@ -96,7 +96,7 @@ impl FieldFilter {
 
     /// Whether an object is selected.
     pub fn matches(&self, entry: &Entry, declared: &[SelectableField]) -> bool {
-        self.selects(entry.object(), |at| entry.fields(declared).get(at).map_or("", AsRef::as_ref))
+        self.selects(entry.object(), |at| entry.fields(declared).get(at))
     }
 
     fn selects<'f>(&'f self, object: &'f Object, declared: impl Fn(usize) -> &'f str) -> bool {
@@ -149,8 +149,8 @@ impl PostConversionFilter {
         let declared = self.row.strategy.selectable_fields();
         let values = std::cell::OnceCell::new();
         let value = |at: usize| {
-            let values = values.get_or_init(|| field_values(declared, &object.to_value()));
-            values.get(at).map_or("", AsRef::as_ref)
+            let values = values.get_or_init(|| FieldValues::of(declared, &object.to_value()));
+            values.get(at)
         };
         self.labels.matches(&object.meta().labels) && self.fields.selects(object, value)
     }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a draft is used for an event only if the key and the bytes are equal. Any other event is parsed.
 
-use super::entry::{Entry, field_values};
+use super::{Entry, FieldValues};
 use crate::storage::{self, StorageError};
 use bytes::Bytes;
 use orlop_apimachinery::{Object, ObjectMeta};
@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 pub struct Draft {
     value: Bytes,
     meta: ObjectMeta,
-    fields: Option<Box<[Box<str>]>>,
+    fields: Option<FieldValues>,
     made: OnceLock<Arc<Entry>>,
 }
 
@@ -31,7 +31,7 @@ impl Draft {
         Ok(Self {
             value: storage::encode(object)?,
             meta: ObjectMeta::from_value(object).map_err(StorageError::Object)?,
-            fields: declared.map(|declared| field_values(declared, object)),
+            fields: declared.map(|declared| FieldValues::of(declared, object)),
             made: OnceLock::new(),
         })
     }
@@ -44,9 +44,9 @@ impl Draft {
         declared: &[SelectableField],
         changed: &[(&str, &str)],
     ) -> Result<Self, StorageError> {
-        let fields = declared.iter().zip(before.fields(declared)).map(|(field, value)| {
+        let fields = declared.iter().enumerate().map(|(index, field)| {
             let new = changed.iter().find(|(name, _)| *name == field.name);
-            new.map_or_else(|| value.clone(), |(_, new)| (*new).into())
+            new.map_or_else(|| before.fields(declared).get(index), |(_, new)| new)
         });
         Ok(Self {
             value: storage::encode_json(json)?,
@@ -63,7 +63,7 @@ impl Draft {
     }
 
     /// Creates a draft from already parsed parts.
-    pub const fn from_parts(value: Bytes, meta: ObjectMeta, fields: Box<[Box<str>]>) -> Self {
+    pub const fn from_parts(value: Bytes, meta: ObjectMeta, fields: FieldValues) -> Self {
         Self { value, meta, fields: Some(fields), made: OnceLock::new() }
     }
 

@@ -1,5 +1,6 @@
 //! A cached object, and a change to it.
 
+use super::FieldValues;
 use super::watcher::EventType;
 use crate::storage::{self, StorageError};
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 pub struct Entry {
     object: Arc<Object>,
     splice: u32,
-    fields: OnceLock<Box<[Box<str>]>>,
+    fields: OnceLock<FieldValues>,
     /// The object in other API versions, if a webhook had to convert it.
     converted: OnceLock<Box<Converted>>,
 }
@@ -30,7 +31,7 @@ impl Entry {
     }
 
     /// Creates an entry from the writer's already parsed parts.
-    pub(super) fn from_parts(object: Object, splice: u32, fields: Option<Box<[Box<str>]>>) -> Self {
+    pub(super) fn from_parts(object: Object, splice: u32, fields: Option<FieldValues>) -> Self {
         let fields = fields.map(OnceLock::from).unwrap_or_default();
         Self { object: Arc::new(object), splice, fields, converted: OnceLock::new() }
     }
@@ -64,12 +65,12 @@ impl Entry {
     }
 
     /// The values of the type's selectable fields, in their order. The body is parsed once.
-    pub fn fields(&self, declared: &[SelectableField]) -> &[Box<str>] {
+    pub fn fields(&self, declared: &[SelectableField]) -> &FieldValues {
         self.fields.get_or_init(|| {
             if declared.is_empty() {
-                return Box::default();
+                return FieldValues::default();
             }
-            field_values(declared, &without_lists(&self.object.bytes()))
+            FieldValues::of(declared, &without_lists(&self.object.bytes()))
         })
     }
 
@@ -92,11 +93,6 @@ fn without_lists(text: &[u8]) -> Value {
             .collect(),
         _ => serde_json::from_slice(text).unwrap_or_default(),
     }
-}
-
-/// The values of all fields of an object, in their order.
-pub fn field_values(declared: &[SelectableField], body: &Value) -> Box<[Box<str>]> {
-    declared.iter().map(|field| field.value(body).into()).collect()
 }
 
 /// One change of one object; `old` and `new` are never both `None`.

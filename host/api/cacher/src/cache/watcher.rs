@@ -172,7 +172,7 @@ impl Watchers {
         let indexed: Vec<usize> = self.fields.keys().copied().collect();
         for field in indexed {
             let value = |entry: &Option<Arc<Entry>>| {
-                entry.as_ref().and_then(|e| e.fields(declared).get(field).cloned())
+                entry.as_ref().map(|e| Box::<str>::from(e.fields(declared).get(field)))
             };
             let (old, new) = (value(&change.old), value(&change.new));
             if let Some(old) = &old

@@ -17,7 +17,7 @@ use orlop_admission::query::WriteQuery;
 use orlop_admission::target::Target;
 use orlop_admission::{managed, metadata};
 use orlop_apimachinery::{Object, ObjectMeta, Status, names, raw};
-use orlop_cacher::cache::{Draft, field_values};
+use orlop_cacher::cache::{Draft, FieldValues};
 use orlop_cacher::storage;
 use orlop_client::admission::{Grounds, Operation};
 use orlop_registry::{Guard, SelectableField};
@@ -57,7 +57,7 @@ struct Template {
     /// The object in its stored form.
     value: Bytes,
     meta: ObjectMeta,
-    fields: Box<[Box<str>]>,
+    fields: FieldValues,
     /// `metadata.generateName`
     base: String,
     /// The offsets in `value` of the name, the UID and the creation time.
@@ -199,7 +199,7 @@ impl Template {
             // Any other occurrence may be a coincidence or a copy of the value.
             (found.len() == count).then_some(found)
         };
-        let fields = field_values(declared, &body);
+        let fields = FieldValues::of(declared, &body);
         let (name, uid) = (*places(&meta.name, 1)?.first()?, *places(&meta.uid, 1)?.first()?);
         let times = places(&meta.creation_timestamp, times)?;
         Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, value })
