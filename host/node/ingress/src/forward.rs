@@ -96,7 +96,7 @@ fn route<'a>(
         .filter(|path| path.starts_with('/') && request.method != "CONNECT")
         .ok_or(MALFORMED)?;
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
-    let port = table.ports.get(&client.port).filter(|port| port.is_tls == client.is_tls);
+    let port = table.ports.get(&client.origin.port).filter(|port| port.is_tls == client.origin.is_https);
     let route = port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
     Ok((route, authority, path.into_owned()))
 }
@@ -104,8 +104,8 @@ fn route<'a>(
 pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> HttpResponse {
     let (begun, (request, body)) = (Instant::now(), request.into_parts());
     let (body, table) = (Upload::new(&request, body), client.served.table.load_full());
-    let origin = Origin::direct(client.address, client.is_tls, client.port)
-        .forwarded(&request.headers, &table.settings.trusted_proxies);
+    let forwarded = client.origin.forwarded(&request.headers, &table.settings.trusted_proxies);
+    let origin = forwarded.as_ref().unwrap_or(&client.origin);
     // Without the query, which may hold secrets.
     let logged = table
         .settings
@@ -117,7 +117,7 @@ pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> H
     drop(table);
     let (answer, counts, host) = match found {
         Ok((route, authority, path)) => {
-            let routed = Routed { client: &client, route: &route, origin: &origin, authority, path, begun };
+            let routed = Routed { client: &client, route: &route, origin, authority, path, begun };
             (routed.respond(request, body).await, route.action.counts.clone(), Some(routed.authority))
         }
         Err(refusal) => (refusal.into(), client.served.unrouted.clone(), None),

@@ -1,5 +1,6 @@
 //! The listening ports and their connections.
 
+use crate::forward::origin::Origin;
 use crate::metrics::RouteMetrics;
 use crate::request_line::Escaping;
 use crate::table::Table;
@@ -50,9 +51,8 @@ impl Default for Served {
 /// A client connection.
 pub(crate) struct Client {
     pub(crate) served: Arc<Served>,
-    pub(crate) address: IpAddr,
-    pub(crate) port: u16,
-    pub(crate) is_tls: bool,
+    /// That of the connection itself, whatever the headers say.
+    pub(crate) origin: Origin,
     peer: Peer,
     _seat: OwnedSemaphorePermit,
 }
@@ -141,9 +141,7 @@ impl Listener {
         let (port, is_tls) = (self.port, self.served.table.load().ports.get(&self.port)?.is_tls);
         let client = Arc::new(Client {
             served: self.served.clone(),
-            address: from.to_canonical(),
-            port,
-            is_tls,
+            origin: Origin::direct(from.to_canonical(), is_tls, port),
             peer: Peer::default(),
             _seat: seat,
         });

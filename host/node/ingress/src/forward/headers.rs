@@ -65,10 +65,17 @@ pub(crate) fn address(request: &mut Parts, protocol: Protocol, host: &str, targe
         request.uri = format!("{scheme}://{host}{}", percent_encoded(target)).try_into().ok()?;
     } else {
         request.version = Version::HTTP_11;
-        request.headers.insert(HOST, host.parse().ok()?);
-        request.uri = target.try_into().ok()?;
+        request.headers.insert(HOST, host_value(&request.headers, host)?);
+        if request.uri.authority().is_some() || request.uri.path_and_query().is_none_or(|old| old != target) {
+            request.uri = target.try_into().ok()?;
+        }
     }
     Some(())
+}
+
+/// Returns `host` as a header value, without allocating if the `Host` header has it.
+fn host_value(headers: &HeaderMap, host: &str) -> Option<HeaderValue> {
+    headers.get(HOST).filter(|value| *value == host).cloned().or_else(|| host.parse().ok())
 }
 
 /// Prepares the headers of a request for a backend. What a client claims about itself is replaced with `origin`.
@@ -90,11 +97,11 @@ pub(crate) fn prepare(headers: &mut HeaderMap, origin: &Origin, authority: &Auth
             headers.insert(COOKIE, joined);
         }
     }
-    let value = |text: &str| text.parse().unwrap_or(HeaderValue::from_static(""));
-    let (address, host) =
-        (value(&origin.address.to_string()), value(origin.authority.as_ref().unwrap_or(authority).as_str()));
+    let host = origin.authority.as_ref().unwrap_or(authority).as_str();
+    let host = host_value(headers, host).unwrap_or(HeaderValue::from_static(""));
+    let (address, port) = (origin.address_header.clone(), origin.port_header.clone());
     let scheme = HeaderValue::from_static(origin.scheme());
-    let values = [address.clone(), address, host, origin.port.into(), scheme.clone(), scheme.clone(), scheme];
+    let values = [address.clone(), address, host, port, scheme.clone(), scheme.clone(), scheme];
     headers.reserve(OWN.len());
     for (name, value) in OWN.iter().zip(values) {
         headers.insert(name, value);

@@ -1,8 +1,8 @@
 //! The client address and scheme of a request: those of the connection, or those that a trusted proxy reports in
 //! `X-Forwarded-*`.
 
-use http::HeaderMap;
 use http::uri::Authority;
+use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 
@@ -15,6 +15,9 @@ pub(crate) struct Origin {
     pub(crate) authority: Option<Authority>,
     /// The peer is a trusted proxy.
     pub(crate) is_forwarded: bool,
+    /// `address` and `port`, formatted once for all requests of a connection.
+    pub(crate) address_header: HeaderValue,
+    pub(crate) port_header: HeaderValue,
 }
 
 /// An entry of `X-Forwarded-For`. Some load balancers add the port.
@@ -25,33 +28,40 @@ fn address(entry: &[u8]) -> Option<IpAddr> {
 }
 
 impl Origin {
-    pub(crate) const fn direct(address: IpAddr, is_https: bool, port: u16) -> Self {
-        Self { address, is_https, port, authority: None, is_forwarded: false }
+    pub(crate) fn direct(address: IpAddr, is_https: bool, port: u16) -> Self {
+        Self {
+            address,
+            is_https,
+            port,
+            authority: None,
+            is_forwarded: false,
+            address_header: address.to_string().try_into().unwrap_or(HeaderValue::from_static("")),
+            port_header: port.into(),
+        }
     }
 
-    /// Applies the headers if the peer is in `trusted`. The client is the last address that no trusted proxy has.
-    pub(crate) fn forwarded(mut self, headers: &HeaderMap, trusted: &[IpNet]) -> Self {
+    /// The origin that the headers report, if the peer is in `trusted`. The client is the last address that no trusted
+    /// proxy has.
+    pub(crate) fn forwarded(&self, headers: &HeaderMap, trusted: &[IpNet]) -> Option<Self> {
         let is_trusted = |address: &IpAddr| trusted.iter().any(|cidr| cidr.contains(address));
-        if !is_trusted(&self.address) {
-            return self;
-        }
+        let mut client = Some(self.address).filter(is_trusted)?;
         let lines = headers.get_all("x-forwarded-for").into_iter().rev();
         for hop in lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')).map_while(address) {
-            self.address = hop;
+            client = hop;
             if !is_trusted(&hop) {
                 break;
             }
         }
         let first = |name: &str| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
-        match first("x-forwarded-proto").map(str::to_ascii_lowercase).as_deref() {
-            Some("https" | "wss") if !self.is_https => (self.is_https, self.port) = (true, 443),
-            Some("http" | "ws") if self.is_https => (self.is_https, self.port) = (false, 80),
-            _ => {}
-        }
-        self.port = first("x-forwarded-port").and_then(|port| port.parse().ok()).unwrap_or(self.port);
-        self.authority =
+        let (is_https, port) = match first("x-forwarded-proto").map(str::to_ascii_lowercase).as_deref() {
+            Some("https" | "wss") if !self.is_https => (true, 443),
+            Some("http" | "ws") if self.is_https => (false, 80),
+            _ => (self.is_https, self.port),
+        };
+        let port = first("x-forwarded-port").and_then(|port| port.parse().ok()).unwrap_or(port);
+        let authority =
             first("x-forwarded-host").filter(|host| !host.contains('@')).and_then(|host| host.parse().ok());
-        Self { is_forwarded: true, ..self }
+        Some(Self { authority, is_forwarded: true, ..Self::direct(client, is_https, port) })
     }
 
     pub(crate) const fn scheme(&self) -> &'static str {
@@ -69,7 +79,9 @@ mod tests {
             headers.append("x-forwarded-for", line.parse().unwrap());
         }
         let origin = Origin::direct(peer.parse().unwrap(), false, 80);
-        origin.forwarded(&headers, &["10.0.0.0/8".parse().unwrap()]).address.to_string()
+        let origin = origin.forwarded(&headers, &["10.0.0.0/8".parse().unwrap()]).unwrap_or(origin);
+        assert_eq!(origin.address_header, origin.address.to_string());
+        origin.address.to_string()
     }
 
     #[test]
