@@ -23,11 +23,13 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Uses few arenas, and returns memory that has been unused for a second to the kernel.
+/// Uses few arenas, and returns memory that has been unused for a second to the kernel. Thread caches are small, because
+/// an idle thread keeps what it has cached. `cache_oblivious` would add a page to each large allocation.
 #[expect(unsafe_code, reason = "jemalloc reads a C string at this symbol, which nothing else defines")]
 #[unsafe(export_name = "malloc_conf")]
-static ALLOCATOR_SETTINGS: &u8 =
-    &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0".to_bytes_with_nul()[0];
+static ALLOCATOR_SETTINGS: &u8 = &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,\
+    tcache_nslots_small_max:64,tcache_nslots_large:4,cache_oblivious:false"
+    .to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
     match cli::help::parse().map_err(anyhow::Error::from).and_then(run) {
