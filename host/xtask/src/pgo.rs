@@ -57,8 +57,13 @@ pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
     run(Command::new(profdata).args(["merge", "--no-function", UNTRAINED, "-o"]).args([&profile, &raw]))?;
 
     step("building orlop with the profile");
-    // Only code that never ran is cold. The linker moves it to pages of its own, which then need not be resident.
-    compile(&[&format!("-Cprofile-use={}", profile.display()), "-Cllvm-args=-profile-summary-cold-count=0"])
+    compile(&[
+        &format!("-Cprofile-use={}", profile.display()),
+        // Only code that never ran is cold. The linker moves it to pages of its own, which then need not be resident.
+        "-Cllvm-args=-profile-summary-cold-count=0",
+        // Cold calls are inlined as rarely as at level "z". The default is 45.
+        "-Cllvm-args=-inline-cold-callsite-threshold=5",
+    ])
 }
 
 /// Builds the `dist` profile. With an explicit target, the flags do not apply to build scripts and macros.
