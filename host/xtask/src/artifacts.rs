@@ -75,10 +75,19 @@ pub(crate) fn release() -> Result<()> {
     release_for(Architecture::HOST).map(drop)
 }
 
+/// Like [`release`], but does not optimize the crates in `.cargo/quick.toml`.
+pub(crate) fn quick_release() -> Result<()> {
+    build_release(Architecture::HOST, vec!["--config=.cargo/quick.toml".into()]).map(drop)
+}
+
 /// Like [`release`], for any architecture. Returns the path of the binary.
 pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
+    build_release(architecture, Vec::new())
+}
+
+fn build_release(architecture: Architecture, cargo_args: Vec<String>) -> Result<PathBuf> {
     step("building orlop (release)");
-    let packages = [release_packages()?, architecture.cargo_args()].concat();
+    let packages = [release_packages()?, architecture.cargo_args(), cargo_args].concat();
     embedded_beside(|| progress::build("orlop", &packages, &["--release", "--lib"]))?;
     if architecture != Architecture::HOST {
         shim(architecture)?;

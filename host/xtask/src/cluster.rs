@@ -24,7 +24,7 @@ const EXAMPLE: &str = "docs/examples/web.yaml";
 pub(crate) fn up(size: Size) -> Result<()> {
     prerequisites::packages_to_run()?;
     prerequisites::wasm_target()?;
-    artifacts::release()?;
+    artifacts::quick_release()?;
     if !prerequisites::is_root()? {
         bail!(
             "the build is complete, but running a node requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" {} xtask up\n",
@@ -82,7 +82,7 @@ pub(crate) fn down() -> Result<()> {
         running.stop()?;
     }
     if !artifacts::binary(Profile::Release).is_file() {
-        artifacts::release()?;
+        artifacts::quick_release()?;
     }
     if several::exists() {
         several::down()?;
