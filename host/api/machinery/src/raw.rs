@@ -26,6 +26,18 @@ pub fn member<'t>(text: &'t [u8], name: &str) -> Option<&'t [u8]> {
     left.find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
 }
 
+/// The value at a path of member names.
+#[must_use]
+pub fn at<'t>(text: &'t [u8], path: &[&str]) -> Option<&'t [u8]> {
+    path.iter().try_fold(text, |text, name| member(text, name))
+}
+
+/// The text between the quotes of a string, with its escapes unchanged. Returns `None` for other values.
+#[must_use]
+pub fn string(text: &[u8]) -> Option<&str> {
+    str::from_utf8(text.strip_prefix(b"\"")?.strip_suffix(b"\"")?).ok()
+}
+
 /// Iterates over the items of an array. Yields nothing for other values.
 pub fn items(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut at = 0;

@@ -2,7 +2,7 @@
 //!
 //! The grammar and the error messages are those of `k8s.io/apimachinery/pkg/labels` and `pkg/fields`.
 
-use crate::names;
+use crate::{names, raw};
 use serde_json::Value;
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub use node_selector::{NodeRequirement, NodeSelector, NodeSelectorTerm};
 pub struct SelectorError(pub String);
 
 /// The operator of a requirement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operator {
     /// `a in (x,y)`
     In,
@@ -40,7 +40,7 @@ pub enum Operator {
 }
 
 /// One condition on one label.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Requirement {
     /// The label's key.
     pub key: Box<str>,
@@ -51,7 +51,7 @@ pub struct Requirement {
 }
 
 /// A label selector: all requirements must hold. Empty selects everything.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selector {
     requirements: Vec<Requirement>,
     nothing: bool,
@@ -234,6 +234,12 @@ impl Selector {
     #[must_use]
     pub fn matches_value(&self, labels: &Value) -> bool {
         self.matches_with(|key| labels.get(key).and_then(Value::as_str))
+    }
+
+    /// Whether labels in [canonical JSON](raw) are selected. Valid labels have no characters that need escaping.
+    #[must_use]
+    pub fn matches_json(&self, labels: &[u8]) -> bool {
+        self.matches_with(|key| raw::string(raw::member(labels, key)?))
     }
 
     /// Whether labels that `get` looks up are selected.

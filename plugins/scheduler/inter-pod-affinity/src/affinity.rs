@@ -7,7 +7,7 @@ use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, DictionaryDelta, Explanation, Mirror, Prepared, Replaced, Stale, Synced,
     Topology, column, dictionary, pod_changes,
 };
-use orlop_sdk::serde_json::{self, Value};
+use orlop_sdk::serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
 
 /// The plugin.
@@ -25,7 +25,8 @@ pub struct InterPodAffinity {
     /// The groups that each entry affects.
     affected_groups: Vec<Vec<usize>>,
     groups: Vec<Option<Group>>,
-    by_signature: HashMap<String, usize>,
+    /// The group of each pod that is reduced to the selected labels.
+    by_signature: HashMap<Pod, usize>,
     /// The label keys that the terms of entries select. Pods that differ only in other labels share a group, which matters
     /// because creating a group visits every entry.
     selected_keys: BTreeSet<String>,
@@ -47,7 +48,7 @@ impl InterPodAffinity {
                 .truncate(self.entries_with_terms.partition_point(|entry| *entry < additions.first));
             for json in &additions.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-                let entry = Pod::read_placed(&serde_json::from_str(json).unwrap_or(Value::Null));
+                let entry = Pod::read_placed(json.as_bytes());
                 self.split_groups_for(&entry);
                 let mut matters = Vec::new();
                 for (at, group) in self.groups.iter_mut().enumerate() {
@@ -81,10 +82,9 @@ impl InterPodAffinity {
 
     /// Moves a class to the group for its pod, which `create` provides if there is none. Returns that group's index.
     fn assign(&mut self, class: u32, pod: Pod, create: impl FnOnce(&mut Self, Pod) -> Group) -> usize {
-        let reduced = pod.reduced_to(&self.selected_keys);
-        let signature = format!("{reduced:?}");
+        let signature = pod.reduced_to(&self.selected_keys);
         let at = self.by_signature.get(&signature).copied().unwrap_or_else(|| {
-            let group = create(self, reduced);
+            let group = create(self, signature.clone());
             let at = self.groups.iter().position(Option::is_none).unwrap_or(self.groups.len());
             for entry in group.interests() {
                 self.affected_groups.get_mut(entry as usize).into_iter().for_each(|groups| groups.push(at));

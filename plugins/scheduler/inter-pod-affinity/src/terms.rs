@@ -2,20 +2,22 @@
 //!
 //! Source: `AffinityTerm` of `pkg/scheduler/framework/types.go`.
 
+use orlop_sdk::apimachinery::json::key;
+use orlop_sdk::apimachinery::raw;
 use orlop_sdk::apimachinery::selector::Selector;
-use orlop_sdk::serde_json::{Value, json};
-use std::collections::BTreeSet;
+use orlop_sdk::serde_json::{self, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The pod fields that terms match.
-#[derive(Clone, Debug, Default)]
+/// The pod fields that terms match. Labels are JSON text, which needs a tenth of the memory of a tree.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Subject {
-    namespace: String,
-    namespace_labels: Value,
-    labels: Value,
+    namespace: Box<str>,
+    namespace_labels: Box<[u8]>,
+    labels: Box<[u8]>,
 }
 
 /// One term.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Term {
     pub(crate) topology_key: String,
     namespaces: Vec<String>,
@@ -24,7 +26,7 @@ pub(crate) struct Term {
 }
 
 /// All terms of a pod.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Terms {
     pub(crate) affinity: Vec<Term>,
     pub(crate) anti_affinity: Vec<Term>,
@@ -33,22 +35,23 @@ pub(crate) struct Terms {
 }
 
 /// A pod, placed or not.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Pod {
     pub(crate) subject: Subject,
     pub(crate) terms: Terms,
 }
 
 impl Term {
-    fn read(term: &Value, owner: &Subject) -> Result<Self, String> {
+    /// Reads a term of the pod with this `metadata`.
+    fn read(term: &Value, metadata: &Value) -> Result<Self, String> {
         let null = Value::Null;
         let namespaces = term.get("namespaces").and_then(Value::as_array).into_iter().flatten();
         let mut namespaces: Vec<String> = namespaces.filter_map(|n| n.as_str().map(str::to_owned)).collect();
         let namespace_selector = term.get("namespaceSelector").unwrap_or(&null);
         if namespaces.is_empty() && namespace_selector.is_null() {
-            namespaces.push(owner.namespace.clone());
+            namespaces.push(key::text(metadata, "namespace").to_owned());
         }
-        let selector = narrowed(term, &owner.labels);
+        let selector = narrowed(term, &metadata["labels"]);
         Ok(Self {
             topology_key: term.get("topologyKey").and_then(Value::as_str).unwrap_or("").to_owned(),
             namespaces,
@@ -60,9 +63,9 @@ impl Term {
 
     /// Whether the term matches the pod.
     pub(crate) fn matches(&self, pod: &Subject) -> bool {
-        let here = self.namespaces.contains(&pod.namespace)
-            || self.namespace_selector.matches_value(&pod.namespace_labels);
-        here && self.selector.matches_value(&pod.labels)
+        let here = self.namespaces.iter().any(|namespace| **namespace == *pod.namespace)
+            || self.namespace_selector.matches_json(&pod.namespace_labels);
+        here && self.selector.matches_json(&pod.labels)
     }
 }
 
@@ -88,68 +91,67 @@ fn narrowed(term: &Value, labels: &Value) -> Value {
     selector
 }
 
-fn required(pod: &Value, kind: &str, owner: &Subject) -> Vec<Result<Term, String>> {
-    let path = format!("/spec/affinity/{kind}/requiredDuringSchedulingIgnoredDuringExecution");
-    let terms = pod.pointer(&path).and_then(Value::as_array).into_iter().flatten();
-    terms.map(|term| Term::read(term, owner)).collect()
+fn required(pod: &Value, kind: &str) -> impl Iterator<Item = Result<Term, String>> {
+    key::items(&pod["spec"]["affinity"][kind], "requiredDuringSchedulingIgnoredDuringExecution")
+        .map(|term| Term::read(term, &pod["metadata"]))
 }
 
-fn preferred(pod: &Value, kind: &str, sign: i64, owner: &Subject) -> Vec<Result<(i64, Term), String>> {
-    let path = format!("/spec/affinity/{kind}/preferredDuringSchedulingIgnoredDuringExecution");
-    let terms = pod.pointer(&path).and_then(Value::as_array).into_iter().flatten();
-    let weighed = |term: &Value| {
-        let weight = term.get("weight").and_then(Value::as_i64).unwrap_or(0);
-        Ok((sign * weight, Term::read(term.get("podAffinityTerm").unwrap_or(&Value::Null), owner)?))
-    };
-    terms.map(weighed).collect()
+fn preferred(pod: &Value) -> impl Iterator<Item = Result<(i64, Term), String>> {
+    [("podAffinity", 1), ("podAntiAffinity", -1)].into_iter().flat_map(move |(kind, sign)| {
+        let terms =
+            key::items(&pod["spec"]["affinity"][kind], "preferredDuringSchedulingIgnoredDuringExecution");
+        terms.map(move |term| {
+            let weight = term["weight"].as_i64().unwrap_or(0);
+            Ok((sign * weight, Term::read(&term["podAffinityTerm"], &pod["metadata"])?))
+        })
+    })
 }
 
 impl Pod {
-    fn subject(pod: &Value) -> Subject {
-        let at = |path: &str| pod.pointer(path).cloned().unwrap_or_default();
-        Subject {
-            namespace: at("/metadata/namespace").as_str().unwrap_or("").to_owned(),
-            namespace_labels: at("/computed/namespaceLabels"),
-            labels: at("/metadata/labels"),
-        }
-    }
-
     /// Reads a pending pod. An invalid term is an error.
     pub(crate) fn read(pod: &Value) -> Result<Self, String> {
-        let subject = Self::subject(pod);
+        let text = |labels: &Value| serde_json::to_vec(labels).unwrap_or_default().into();
+        let subject = Subject {
+            namespace: key::text(&pod["metadata"], "namespace").into(),
+            namespace_labels: text(&pod["computed"]["namespaceLabels"]),
+            labels: text(&pod["metadata"]["labels"]),
+        };
         let terms = Terms {
-            affinity: required(pod, "podAffinity", &subject).into_iter().collect::<Result<_, _>>()?,
-            anti_affinity: required(pod, "podAntiAffinity", &subject)
-                .into_iter()
-                .collect::<Result<_, _>>()?,
-            preferred: preferred(pod, "podAffinity", 1, &subject)
-                .into_iter()
-                .chain(preferred(pod, "podAntiAffinity", -1, &subject))
-                .collect::<Result<_, _>>()?,
+            affinity: required(pod, "podAffinity").collect::<Result<_, _>>()?,
+            anti_affinity: required(pod, "podAntiAffinity").collect::<Result<_, _>>()?,
+            preferred: preferred(pod).collect::<Result<_, _>>()?,
         };
         Ok(Self { subject, terms })
     }
 
     /// Returns the pod with only the labels that are among `keys`, or that its own terms select.
     pub(crate) fn reduced_to(&self, keys: &BTreeSet<String>) -> Self {
-        let (mut pod, own) = (self.clone(), self.terms.label_keys().collect::<BTreeSet<_>>());
-        if let Some(labels) = pod.subject.labels.as_object_mut() {
-            labels.retain(|key, _| keys.contains(key) || own.contains(key.as_str()));
-        }
+        let own: BTreeSet<_> = self.terms.label_keys().collect();
+        let labels: BTreeMap<_, _> = raw::members(&self.subject.labels)
+            .filter_map(|(key, value)| Some((str::from_utf8(key).ok()?, raw::string(value)?)))
+            .filter(|(key, _)| keys.contains(*key) || own.contains(key))
+            .collect();
+        let mut pod = self.clone();
+        pod.subject.labels = serde_json::to_vec(&labels).unwrap_or_default().into();
         pod
     }
 
-    /// Reads a placed pod, skipping invalid terms.
-    pub(crate) fn read_placed(pod: &Value) -> Self {
-        let subject = Self::subject(pod);
+    /// Reads a placed pod, skipping invalid terms. It is parsed only if it has terms.
+    pub(crate) fn read_placed(json: &[u8]) -> Self {
+        let metadata = raw::member(json, "metadata").unwrap_or_default();
+        let subject = Subject {
+            namespace: raw::member(metadata, "namespace").and_then(raw::string).unwrap_or_default().into(),
+            namespace_labels: raw::at(json, &["computed", "namespaceLabels"]).unwrap_or_default().into(),
+            labels: raw::member(metadata, "labels").unwrap_or_default().into(),
+        };
+        if raw::at(json, &["spec", "affinity"]).is_none() {
+            return Self { subject, terms: Terms::default() };
+        }
+        let pod = serde_json::from_slice(json).unwrap_or_default();
         let terms = Terms {
-            affinity: required(pod, "podAffinity", &subject).into_iter().flatten().collect(),
-            anti_affinity: required(pod, "podAntiAffinity", &subject).into_iter().flatten().collect(),
-            preferred: preferred(pod, "podAffinity", 1, &subject)
-                .into_iter()
-                .chain(preferred(pod, "podAntiAffinity", -1, &subject))
-                .flatten()
-                .collect(),
+            affinity: required(&pod, "podAffinity").flatten().collect(),
+            anti_affinity: required(&pod, "podAntiAffinity").flatten().collect(),
+            preferred: preferred(&pod).flatten().collect(),
         };
         Self { subject, terms }
     }

@@ -77,15 +77,14 @@ fn spec(constraint: &Value, labels: &Value, default: Option<&Selector>) -> Resul
 impl Wanted {
     /// Reads a pod.
     pub(crate) fn read(pod: &Value, defaults: &Defaults) -> Result<Self, String> {
-        let null = Value::Null;
-        let labels = pod.pointer("/metadata/labels").unwrap_or(&null);
-        let own = pod.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
+        let labels = &pod["metadata"]["labels"];
+        let own = pod["spec"]["topologySpreadConstraints"].as_array();
         let own = own.filter(|constraints| !constraints.is_empty());
         let mut wanted = Self { lenient: own.is_none() && defaults.lenient, ..Self::default() };
         let default = match own {
             Some(_) => None,
             None => {
-                let selector = pod.pointer("/computed/defaultSelector").unwrap_or(&null);
+                let selector = &pod["computed"]["defaultSelector"];
                 let selector = Selector::from_label_selector(selector).map_err(|e| e.to_string())?;
                 if selector.is_nothing() || selector.is_everything() {
                     return Ok(Self::default());

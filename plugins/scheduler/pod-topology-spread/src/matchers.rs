@@ -3,28 +3,19 @@
 //! Pods that are equal in the declared fields share a dictionary entry, so a selector is evaluated once per entry.
 //! Constraints with the same namespace and selector share a matcher.
 
+use orlop_sdk::apimachinery::raw;
 use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::scheduler::{DictionaryDelta, Mirror, pod_changes};
-use orlop_sdk::serde_json::{self, Value};
 use std::collections::{BTreeMap, HashMap, btree_map};
 
-/// A placed pod that is not being deleted.
-#[derive(Debug)]
-struct Entry {
-    namespace: String,
-    labels: Value,
-}
-
-impl Entry {
-    fn read(json: &str) -> Option<Self> {
-        let mut pod: Value = serde_json::from_str(json).ok()?;
-        if pod.pointer("/computed/terminating").and_then(Value::as_bool) == Some(true) {
-            return None;
-        }
-        let namespace = pod.pointer("/metadata/namespace").and_then(Value::as_str).unwrap_or("").to_owned();
-        let labels = pod.pointer_mut("/metadata/labels").map(Value::take).unwrap_or_default();
-        Some(Self { namespace, labels })
+/// Returns the namespace of a placed pod and its labels as JSON, unless it is being deleted.
+fn read_entry(json: &[u8]) -> Option<(&str, &[u8])> {
+    if raw::at(json, &["computed", "terminating"]) == Some(b"true") {
+        return None;
     }
+    let metadata = raw::member(json, "metadata").unwrap_or_default();
+    let namespace = raw::member(metadata, "namespace").and_then(raw::string).unwrap_or_default();
+    Some((namespace, raw::member(metadata, "labels").unwrap_or_default()))
 }
 
 #[derive(Debug)]
@@ -43,9 +34,9 @@ struct Matcher {
 /// All matchers.
 #[derive(Debug, Default)]
 pub(crate) struct Matchers {
-    /// The decoded entries. `None` for terminating pods, which are never counted.
-    entries: Vec<Option<Entry>>,
-    /// The entries of each namespace, in order. A matcher is evaluated only against those of its namespace.
+    /// The labels of each entry as JSON text, which needs a tenth of the memory of a tree.
+    entries: Vec<Box<[u8]>>,
+    /// The entries of each namespace in order, without terminating pods. A matcher is evaluated only against these.
     by_namespace: HashMap<String, Vec<u32>>,
     /// The matchers that select each entry.
     selected_by: Vec<Vec<usize>>,
@@ -81,12 +72,12 @@ impl Matchers {
             self.truncate(additions.first);
             for json in &additions.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-                let (entry, mut by) = (Entry::read(json), Vec::new());
-                if let Some(Entry { namespace, labels }) = &entry {
-                    self.by_namespace.entry(namespace.clone()).or_default().push(number);
+                let (entry, mut by) = (read_entry(json.as_bytes()), Vec::new());
+                if let Some((namespace, labels)) = entry {
+                    self.by_namespace.entry(namespace.to_owned()).or_default().push(number);
                     for (at, matcher) in self.matchers.iter_mut().enumerate() {
                         let selects =
-                            |m: &&mut Matcher| m.key.0 == *namespace && m.selector.matches_value(labels);
+                            |m: &&mut Matcher| m.key.0 == namespace && m.selector.matches_json(labels);
                         if let Some(matcher) = matcher.as_mut().filter(selects) {
                             matcher.entries.push(number);
                             by.push(at);
@@ -94,7 +85,7 @@ impl Matchers {
                     }
                 }
                 self.selected_by.push(by);
-                self.entries.push(entry);
+                self.entries.push(entry.unwrap_or_default().1.into());
             }
         }
     }
@@ -180,8 +171,7 @@ impl Matchers {
             pods: vec![0; mirror.slots()],
         };
         for number in self.by_namespace.get(namespace).into_iter().flatten().copied() {
-            let entry = self.entries.get(number as usize).and_then(Option::as_ref);
-            if !entry.is_some_and(|entry| selector.matches_value(&entry.labels)) {
+            if !self.entries.get(number as usize).is_some_and(|labels| selector.matches_json(labels)) {
                 continue;
             }
             matcher.entries.push(number);
