@@ -180,7 +180,7 @@ impl ResourceMetrics {
             self.nodes.as_deref(),
             &self.tunnels,
             name,
-            &reader.get(&node, Some(0)).await?.to_value(),
+            &reader.get(&node, Some(0)).await?.to_unmanaged_value(),
         )?;
         let mut sender = agent.connect(&self.tasks).await.map_err(internal)?;
         let request = Request::get("/stats/summary?only_cpu_and_memory=true")

@@ -36,6 +36,7 @@ use crate::queue::{Backoff, Queue};
 use crate::surroundings::Surroundings;
 pub use crate::table::NodeUsage;
 use crate::table::{Footprint, NodeFacts, NodeTable, Slot};
+use crate::unread::UnreadFields;
 use hints::Hints;
 use orlop_apimachinery::Object;
 use placing::{Moves, Placing};
@@ -123,6 +124,7 @@ pub struct Engine {
     surroundings: Surroundings,
     devices: Devices,
     siblings: Siblings,
+    unread: UnreadFields,
     /// Boxed, because under churn up to three quarters of the table are empty.
     pods: HashMap<Uid, Box<Pod>>,
     by_key: HashMap<Key, Uid>,
@@ -160,6 +162,7 @@ impl Engine {
             surroundings: Surroundings::default(),
             devices: Devices::default(),
             siblings: Siblings::default(),
+            unread: UnreadFields::default(),
             pods: HashMap::new(),
             by_key: HashMap::new(),
             on_node: Vec::new(),
@@ -298,7 +301,7 @@ impl Engine {
     pub fn node(&mut self, name: &str, object: Option<&Object>) {
         match object {
             Some(object) => {
-                let events = self.table.set_node(name, &NodeFacts::from_value(&object.to_value()));
+                let events = self.table.set_node(name, &NodeFacts::from_value(&object.to_unmanaged_value()));
                 self.hints.note(events);
                 self.node_changed(events);
             }
@@ -330,6 +333,7 @@ impl Engine {
         self.update_watches();
         self.update_usage_tracking();
         self.siblings = Siblings::of(&self.profiles);
+        self.unread = UnreadFields::new(|field| reads(&self.profiles, field));
         self.surroundings.read(
             reads(&self.profiles, "computed.namespaceLabels"),
             reads(&self.profiles, "computed.defaultSelector"),

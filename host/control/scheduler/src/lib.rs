@@ -42,6 +42,7 @@ mod sources;
 pub mod standalone;
 pub mod surroundings;
 pub mod table;
+mod unread;
 
 pub use config::{ConfigError, SchedulerConfig};
 pub use decisions::Decisions;

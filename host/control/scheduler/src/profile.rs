@@ -144,7 +144,7 @@ impl Profile {
     pub fn reads(&self, field: &str) -> bool {
         let same = |declared: &str| {
             let below = |a: &str, b: &str| {
-                a.strip_prefix(b).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+                a.strip_prefix(b).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
             };
             below(declared, field) || below(field, declared)
         };

@@ -83,7 +83,7 @@ impl Engine {
 
     /// Parses a pod and adds the computed fields for plugins.
     pub(super) fn facts(&mut self, object: &Object) -> PodFacts {
-        let mut facts = PodFacts::from_object(object);
+        let mut facts = PodFacts::from_value(self.unread.parse(object));
         self.surroundings.complete(&mut facts.value);
         self.devices.complete(object, &mut facts.value);
         facts
@@ -92,7 +92,7 @@ impl Engine {
     /// Reparses the placed pods that match `affected`, because the fields that plugins read have changed.
     pub(super) fn reaccount(&mut self, affected: impl Fn(&Pod) -> bool) {
         for pod in self.pods.values_mut().filter(|p| affected(p)) {
-            let mut facts = PodFacts::from_object(&pod.object);
+            let mut facts = PodFacts::from_value(self.unread.parse(&pod.object));
             self.surroundings.complete(&mut facts.value);
             self.devices.complete(&pod.object, &mut facts.value);
             let footprint = facts.footprint(&mut self.table);

@@ -85,3 +85,19 @@ fn a_mirror_never_lags_enough_to_need_a_full_resync() {
     assert_eq!(full, 1);
     assert!((10..30).contains(&reported.len()), "told {} times", reported.len());
 }
+
+#[test]
+fn a_plugin_receives_the_bulky_fields_that_it_declares() {
+    for field in ["spec", "spec.containers", "spec.containers[]", "spec.containers[].env[].value"] {
+        let (listener, calls) = Listener::new(&json!({ "hooks": ["score"], "podFields": [field] }));
+        let (mut engine, now) = engine(listener);
+        for name in ["first", "second"] {
+            let mut pod = pod(name, "1", 0);
+            pod["spec"]["containers"][0]["env"] = json!([{ "name": "A", "value": name }]);
+            put(&mut engine, &pod, now);
+            run(&mut engine, now);
+        }
+        let classes = calls.take().iter().filter(|call| call.starts_with("prepare")).count();
+        assert_eq!(classes, 2, "{field}");
+    }
+}
