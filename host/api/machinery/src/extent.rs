@@ -25,6 +25,8 @@ pub struct Extent {
     pub depth: usize,
     /// Sum, over all values, of the lengths of the keys that lead to the value.
     pub path_bytes: usize,
+    /// Items of the longest array.
+    pub longest_array: usize,
 }
 
 impl Extent {
@@ -52,6 +54,7 @@ impl Extent {
         match value {
             Value::Array(items) => {
                 self.depth = self.depth.max(depth + 1);
+                self.longest_array = self.longest_array.max(items.len());
                 items.iter().for_each(|item| self.visit(item, excluded, depth + 1, path));
             }
             Value::Object(fields) => {
@@ -78,6 +81,7 @@ mod tests {
         let value = json!({"ab": [{"c": "xyz"}, 1], "skipped": {"a": {"b": {"c": {}}}}});
         let extent = Extent::excluding(&value, value.get("skipped"));
         assert_eq!((extent.values, extent.objects, extent.depth, extent.path_bytes), (5, 2, 3, 9));
+        assert_eq!(extent.longest_array, 2);
         assert_eq!((Extent::of(&value).depth, Extent::of(&json!(1)).depth), (5, 0));
     }
 }

@@ -21,6 +21,9 @@ const MAX_MANAGED_DEPTH: usize = MAX_DEPTH + 5;
 /// Lists in the metadata of any object.
 const METADATA_LISTS: [(&str, usize); 2] = [("finalizers", 1000), ("managedFields", 2000)];
 
+/// The lowest limit that [`max_items`] returns.
+const MAX_SHORT_LIST: usize = 100;
+
 /// The limit of a list with this name, wherever it is in a built-in type. Validation compares the items of these lists with
 /// one another or with those of another list.
 fn max_items(field: &str) -> Option<usize> {
@@ -32,7 +35,7 @@ fn max_items(field: &str) -> Option<usize> {
         | "conditions"
         | "drivers" => Some(1000),
         "volumes" | "volumeMounts" => Some(10_000),
-        "matchLabelKeys" | "mismatchLabelKeys" | "usages" => Some(100),
+        "matchLabelKeys" | "mismatchLabelKeys" | "usages" => Some(MAX_SHORT_LIST),
         _ => None,
     }
 }
@@ -91,7 +94,8 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
         }
     }
     // Field names have no fixed meaning in custom resources, or in the defaults inside a CRD.
-    if row.custom.is_none() && row.gvr.group != apiextensions::GROUP {
+    if extent.longest_array > MAX_SHORT_LIST && row.custom.is_none() && row.gvr.group != apiextensions::GROUP
+    {
         long_lists(object, &mut Vec::new(), &mut found);
     }
     (extent.bytes + of_managed.bytes, found)
@@ -151,6 +155,7 @@ mod tests {
     fn errors_name_the_limit() {
         assert_eq!(errors(&with("containers", 1000), None), [""; 0]);
         assert_eq!(errors(&with("tolerations", 70_000), None), [""; 0]);
+        assert_eq!([100, 101].map(|count| errors(&with("usages", count), None).len()), [0, 1]);
         assert_eq!(
             errors(&with("containers", 1001), None),
             ["spec.template.spec.containers: Too many: 1001: must have at most 1000 items"]

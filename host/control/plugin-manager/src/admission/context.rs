@@ -10,7 +10,7 @@ use orlop_plugin::PluginError;
 use orlop_plugin::manifest::admission::{ContextObject, Phase};
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ pub(super) enum ContextError {
 /// Serialized lists shared by the requests of one batch, each with its cache version. Pods that are created together
 /// get the same list.
 #[derive(Default)]
-pub(super) struct Lists(HashMap<(Gvr, String), (u64, Bytes)>);
+pub(super) struct Lists(BTreeMap<(Gvr, String), (u64, Bytes)>);
 
 /// The memory budget of one request, and the lists that it can share.
 struct Budget<'l> {
@@ -108,7 +108,7 @@ impl ContextError {
 pub(super) type Fetched = Result<Bytes, ContextError>;
 
 /// The revision for which a context object was looked up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
     /// The active revision at this position in the chain.
     Active(usize),
@@ -117,7 +117,7 @@ pub(super) enum Place {
 }
 
 /// The lookups for one request: (revision, context index) → (object name, JSON).
-pub(super) type Prefetched = HashMap<(Place, usize), (Option<String>, Fetched)>;
+pub(super) type Prefetched = BTreeMap<(Place, usize), (Option<String>, Fetched)>;
 
 /// An informer and its cancellation handle.
 struct Watched {
@@ -273,6 +273,9 @@ impl ContextSource {
         until: Instant,
         budget: Budget<'_>,
     ) -> Fetched {
+        if name == Some("") {
+            return Ok(Bytes::from_static(b"null"));
+        }
         let gvr = gvr(context);
         let cache =
             self.caches.lock().get(&gvr).map(|f| f.cache.clone()).filter(|c| c.resource_version() > 0);
@@ -308,9 +311,6 @@ impl ContextSource {
             budget.lists.0.insert(at, (changes, list.clone()));
             return Ok(list);
         };
-        if name.is_empty() {
-            return Ok(Bytes::from_static(b"null"));
-        }
         if let Some(object) = cache.as_ref().and_then(|c| c.get(namespace, name)) {
             return Ok(object.bytes());
         }
