@@ -22,6 +22,8 @@ const INSTALLING: &str = "installing";
 
 /// Maximum memtable size of a keyspace, in bytes.
 pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
+/// The same for the keyspaces with small records, which take twice their size in memory and are cheap to flush.
+const SMALL_MEMTABLE_BYTES: u64 = 1 << 20;
 /// Number of flushed memtables that are merged at once.
 pub(crate) const L0_TABLES: u8 = 8;
 /// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables.
@@ -124,9 +126,9 @@ impl Disk {
         // the merged batches large.
         let levels = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
         let levels = Arc::new(levels);
-        let tables = || {
+        let tables = |memtable_bytes| {
             KeyspaceCreateOptions::default()
-                .max_memtable_size(MEMTABLE_BYTES)
+                .max_memtable_size(memtable_bytes)
                 .manual_journal_persist(true)
                 .compaction_strategy(levels.clone())
                 // The engine keeps the indexes of two levels and the filters of one in memory. The others go through the
@@ -134,13 +136,13 @@ impl Disk {
                 .index_block_partitioning_policy(PartitioningPolicy::new([false, false, true]))
                 .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         };
-        let open = |name| db.keyspace(name, tables).map_err(failed);
+        let open = |name, memtable_bytes| db.keyspace(name, || tables(memtable_bytes)).map_err(failed);
         let keyspaces = Keyspaces {
-            current: open(Table::Current.name())?,
-            old: open(Table::Old.name())?,
-            changes: open(Table::Changes.name())?,
-            meta: open(Table::Meta.name())?,
-            raft: open("raft")?,
+            current: open(Table::Current.name(), MEMTABLE_BYTES)?,
+            old: open(Table::Old.name(), MEMTABLE_BYTES)?,
+            changes: open(Table::Changes.name(), SMALL_MEMTABLE_BYTES)?,
+            meta: open(Table::Meta.name(), SMALL_MEMTABLE_BYTES)?,
+            raft: open("raft", SMALL_MEMTABLE_BYTES)?,
         };
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
         let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
