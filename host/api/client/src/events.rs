@@ -14,8 +14,8 @@ use crate::api::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use crate::write::Reference;
 use bytes::Bytes;
 use correlator::{Correlator, Entry};
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::Gvr;
 use parking_lot::Mutex;
@@ -118,7 +118,8 @@ impl EventRecorder {
             dropped: WarningLimiter::default(),
             failed: WarningLimiter::default(),
         };
-        (Self { queue, once, lost }, writer.run(inbox, inbox_of_once, options))
+        // Boxed, so that it is compiled once, in this crate.
+        (Self { queue, once, lost }, writer.run(inbox, inbox_of_once, options).boxed())
     }
 
     /// Queues an event, or drops it if the queue is full.

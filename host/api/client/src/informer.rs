@@ -129,7 +129,9 @@ impl Informer {
         let cache =
             Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::new(self.index_fns), revision };
         let writer = Writer { cache: cache.clone(), handlers: self.handlers, revision: revision_tx };
-        (cache, Reflector::new(self.client, self.gvr, self.options, self.hints, writer).run(cancel))
+        let reflector = Reflector::new(self.client, self.gvr, self.options, self.hints, writer);
+        // Boxed, so that it is compiled once, in this crate.
+        (cache, futures::FutureExt::boxed(reflector.run(cancel)))
     }
 }
 

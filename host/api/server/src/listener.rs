@@ -5,6 +5,7 @@ use crate::body::{self, ResponseBody};
 use crate::metrics;
 use crate::pipeline::Pipeline;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use http::{HeaderValue, Response, Version, header};
 use http_body_util::BodyStream;
 use hyper::service::service_fn;
@@ -51,12 +52,14 @@ impl Listener {
     }
 
     /// Serves connections until the listener is closed.
-    pub(crate) async fn serve(
+    ///
+    /// The future is boxed, or the pipeline would be compiled in the caller's crate, at its optimization level.
+    pub(crate) fn serve(
         self: Arc<Self>,
         pipeline: Arc<Pipeline>,
         socket: TcpListener,
         tls: Arc<rustls::ServerConfig>,
-    ) {
+    ) -> BoxFuture<'static, ()> {
         if let Ok(address) = socket.local_addr() {
             pipeline.aggregation.listening.get_or_init(|| address);
         }
@@ -78,7 +81,7 @@ impl Listener {
             idle: IDLE_TIMEOUT,
             ..Limits::default()
         };
-        orlop_serving::serve(socket, tls, limits, tasks, cancel, service).await;
+        Box::pin(orlop_serving::serve(socket, tls, limits, tasks, cancel, service))
     }
 
     /// Applies the listener's shutdown state to a response. An `endless` response ends between two chunks when the

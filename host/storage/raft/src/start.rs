@@ -16,6 +16,7 @@ use crate::store::RaftStore;
 use crate::transport::{PeerTransport, Transport, listen};
 use crate::types::{Command, FIRST_MEMBER, MemberId, Node, TypeConfig};
 use crate::{health, housekeeping, leases, log, stalls, state, status};
+use futures::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
 use orlop_store::encode_batch;
 use std::collections::BTreeMap;
@@ -170,17 +171,20 @@ impl RaftStore {
     ///
     /// # Errors
     /// [`OpenError`]
-    pub async fn open(
+    pub fn open(
         directory: &Path,
         options: Options,
         tracker: TaskTracker,
         cancel: CancellationToken,
-    ) -> Result<Arc<Self>, OpenError> {
-        let (path, wanted, threads) = (directory.to_owned(), options.clone(), tracker.clone());
-        let opening = tracker.spawn_blocking(move || open_directory(&path, &wanted, &threads));
-        // The engine panics on some kinds of damage.
-        let parts = opening.await.map_err(|e| corrupt(directory, e))??;
-        Self::start(parts, options, tracker, cancel).await
+    ) -> BoxFuture<'_, Result<Arc<Self>, OpenError>> {
+        // Boxed, or all of Raft would be compiled in the caller's crate, at its optimization level.
+        Box::pin(async move {
+            let (path, wanted, threads) = (directory.to_owned(), options.clone(), tracker.clone());
+            let opening = tracker.spawn_blocking(move || open_directory(&path, &wanted, &threads));
+            // The engine panics on some kinds of damage.
+            let parts = opening.await.map_err(|e| corrupt(directory, e))??;
+            Self::start(parts, options, tracker, cancel).await
+        })
     }
 
     pub(crate) async fn start(
