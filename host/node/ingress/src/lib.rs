@@ -32,6 +32,7 @@ mod template;
 mod tests;
 mod tls;
 mod watches;
+mod workers;
 
 pub use controller::{Ingress, IsLeader};
 

@@ -3,12 +3,14 @@
 use crate::balance::stable_hash;
 use crate::forward::body::Upload;
 use crate::request_line::{Original, restoring};
+use crate::workers;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,7 +45,8 @@ pub(crate) struct Endpoint {
 
 #[derive(Default)]
 struct State {
-    idle: Vec<(http1::SendRequest<Upload>, Instant)>,
+    /// By the worker that drives them.
+    idle: BTreeMap<usize, Vec<(http1::SendRequest<Upload>, Instant)>>,
     /// Each request holds one reference.
     shared: Vec<Arc<http2::SendRequest<Upload>>>,
     failed: Option<Instant>,
@@ -90,9 +93,10 @@ impl Endpoint {
                     .clone(),
             )
         } else {
-            while state.idle.pop_if(|(one, _)| one.is_closed()).is_some() {}
-            let at = state.idle.iter().rposition(|(one, _)| one.is_ready())?;
-            Sender::Http1(state.idle.swap_remove(at).0)
+            let idle = state.idle.get_mut(&workers::current())?;
+            while idle.pop_if(|(one, _)| one.is_closed()).is_some() {}
+            let at = idle.iter().rposition(|(one, _)| one.is_ready())?;
+            Sender::Http1(idle.swap_remove(at).0)
         };
         Some(Connection { endpoint: self.clone(), sender })
     }
@@ -140,7 +144,9 @@ impl Endpoint {
 
     pub(crate) fn sweep(&self) {
         let mut state = self.state.lock();
-        state.idle.retain(|(one, since)| !one.is_closed() && since.elapsed() < IDLE);
+        for idle in state.idle.values_mut() {
+            idle.retain(|(one, since)| !one.is_closed() && since.elapsed() < IDLE);
+        }
         state.shared.retain(|one| Arc::strong_count(one) > 1);
     }
 }
@@ -161,9 +167,9 @@ impl Connection {
     pub(crate) fn return_to_pool(self) {
         let mut state = self.endpoint.state.lock();
         if let Sender::Http1(sender) = self.sender
-            && state.idle.len() < MAX_IDLE
+            && state.idle.values().map(Vec::len).sum::<usize>() < MAX_IDLE
         {
-            state.idle.push((sender, Instant::now()));
+            state.idle.entry(workers::current()).or_default().push((sender, Instant::now()));
         }
     }
 }

@@ -4,11 +4,13 @@ use crate::forward::origin::Origin;
 use crate::metrics::RouteMetrics;
 use crate::request_line::Escaping;
 use crate::table::Table;
+use crate::workers::{Worker, Workers};
 use crate::{forward, proxy_protocol};
 use arc_swap::ArcSwap;
 use hyper::service::service_fn;
 use nix::sys::resource::{Resource, getrlimit};
 use orlop_serving::{Limits, Peer};
+use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use std::convert::Infallible;
@@ -37,6 +39,7 @@ pub(crate) struct Served {
     pub(crate) table: ArcSwap<Table>,
     pub(crate) unrouted: Arc<RouteMetrics>,
     seats: Arc<Semaphore>,
+    workers: Mutex<Workers>,
 }
 
 impl Default for Served {
@@ -44,8 +47,19 @@ impl Default for Served {
         // Each client needs a second file descriptor for its backend, and the rest of the node needs some too.
         let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
         let seats = usize::try_from(files / 4).unwrap_or(usize::MAX).min(LIMITS.connections);
-        Self { table: ArcSwap::default(), unrouted: Arc::default(), seats: Arc::new(Semaphore::new(seats)) }
+        Self {
+            table: ArcSwap::default(),
+            unrouted: Arc::default(),
+            seats: Arc::new(Semaphore::new(seats)),
+            workers: Mutex::default(),
+        }
     }
+}
+
+/// What a connection occupies until it closes.
+struct Seat {
+    _permit: OwnedSemaphorePermit,
+    _worker: Arc<Worker>,
 }
 
 /// A client connection.
@@ -54,7 +68,7 @@ pub(crate) struct Client {
     /// That of the connection itself, whatever the headers say.
     pub(crate) origin: Origin,
     peer: Peer,
-    _seat: OwnedSemaphorePermit,
+    _seat: Seat,
 }
 
 struct Listener {
@@ -111,29 +125,30 @@ pub(crate) fn listen(
 
 impl Listener {
     async fn accept(self: Arc<Self>, socket: TcpListener, tls: TlsAcceptor) {
-        while let Ok(seat) = self.served.seats.clone().acquire_owned().await {
-            match socket.accept().await {
-                Ok((stream, from)) => {
-                    _ = self.tasks.spawn(self.clone().serve(
-                        stream,
-                        from.ip().to_canonical(),
-                        seat,
-                        tls.clone(),
-                    ))
-                }
-                // This usually means that the process is out of file descriptors.
-                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+        while let Ok(permit) = self.served.seats.clone().acquire_owned().await {
+            let dispatched = socket.accept().await.and_then(|(stream, from)| {
+                let worker = self.served.workers.lock().choose()?;
+                let seat = Seat { _permit: permit, _worker: worker.clone() };
+                let served =
+                    self.clone().serve(stream.into_std()?, from.ip().to_canonical(), seat, tls.clone());
+                self.tasks.spawn_on(served, &worker.runtime);
+                Ok(())
+            });
+            // This usually means that the process is out of file descriptors.
+            if dispatched.is_err() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
     }
 
     async fn serve(
         self: Arc<Self>,
-        mut stream: TcpStream,
+        stream: std::net::TcpStream,
         mut from: IpAddr,
-        seat: OwnedSemaphorePermit,
+        seat: Seat,
         tls: TlsAcceptor,
     ) -> Option<()> {
+        let mut stream = TcpStream::from_std(stream).ok()?;
         orlop_serving::prepare(&stream);
         if self.served.table.load().settings.proxies.iter().any(|range| range.contains(&from)) {
             from = timeout(HANDSHAKE_TIMEOUT, proxy_protocol::read(&mut stream, from)).await.ok()??;
