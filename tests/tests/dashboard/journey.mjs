@@ -239,7 +239,11 @@ async function asksWhy(page) {
     .getByRole("row", { name: /node-1 chosen/ })
     .waitFor();
   await page.presses("Replay now");
-  await page.sees("1 of 2 nodes fits now.");
+  await eventually("the replay's result", async () => {
+    // The page changes while the pod starts, which can discard a click.
+    if (!(await page.getByLabel("Filter nodes by name").isVisible())) await page.presses("Replay now");
+    return page.getByText("1 of 2 nodes fits now.").isVisible();
+  });
   await page.presses("Toggle dark mode");
   await look(page, "why-dark");
 }
