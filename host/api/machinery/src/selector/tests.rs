@@ -153,7 +153,9 @@ proptest! {
 #[test]
 fn labels_match_as_text_like_as_a_tree() {
     let selectors = ["a", "!a", "a=1", "a!=1", "a=", "a in (1,2),example.com/b notin (x)", "a>0", "c=1", ""];
-    for labels in [json!(null), json!({}), json!({"a": ""}), json!({"a": "1", "example.com/b": "y"}), json!({"a": 1})] {
+    for labels in
+        [json!(null), json!({}), json!({"a": ""}), json!({"a": "1", "example.com/b": "y"}), json!({"a": 1})]
+    {
         for selector in selectors.map(|text| Selector::parse(text).unwrap()) {
             let as_text = selector.matches_json(labels.to_string().as_bytes());
             assert_eq!(as_text, selector.matches_value(&labels), "{selector} on {labels}");
