@@ -27,7 +27,7 @@ use async_trait::async_trait;
 use chain::Chain;
 use context::{ContextSource, Lists};
 use failure::Role;
-use orlop_apimachinery::{Gvk, Gvr, Reason, Status, UserInfo};
+use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ApiClient;
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_plugin::Runtime;
@@ -159,32 +159,19 @@ impl PluginAdmission {
     }
 }
 
-/// Moves a request out, and leaves an empty one in its place.
+/// Moves the object into a copy of its request.
 fn lend(request: &mut AdmissionRequest) -> AdmissionRequest {
-    let empty = AdmissionRequest {
-        uid: String::new(),
-        operation: request.operation,
-        gvr: Gvr::new("", "", ""),
-        gvk: Gvk::new("", "", ""),
-        subresource: String::new(),
-        namespace: String::new(),
-        name: String::new(),
-        object: None,
-        old_object: None,
-        user: UserInfo::default(),
-        options: serde_json::Value::Null,
-        dry_run: request.dry_run,
-    };
-    std::mem::replace(request, empty)
+    let object = request.object.take();
+    AdmissionRequest { object, ..request.clone() }
 }
 
-/// Moves the requests back, and returns the verdicts.
+/// Moves the objects back, and returns the verdicts.
 fn restore(
     requests: &mut [AdmissionRequest],
     (lent, verdicts): (Vec<AdmissionRequest>, Vec<Verdict>),
 ) -> Vec<Verdict> {
     for (request, lent) in requests.iter_mut().zip(lent) {
-        *request = lent;
+        request.object = lent.object;
     }
     verdicts
 }

@@ -5,14 +5,12 @@
 //! traps on every pod never looks healthy.
 
 mod convert;
-mod last_result;
 mod skip_cache;
 #[cfg(test)]
 mod tests;
 
 pub use convert::convert_error;
 use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, with_proposal};
-use last_result::LastResult;
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
 use orlop_scheduler::framework::{
@@ -54,8 +52,8 @@ pub trait Supervisor: Send {
         None
     }
 
-    /// Whether to cache results that depend only on the pod, to avoid a call per class. This is off when calls are being
-    /// measured.
+    /// Whether to cache that the plugin permanently skips a kind of pod, to avoid a call per class. This is off when
+    /// calls are being measured.
     fn remembers(&self) -> bool {
         true
     }
@@ -69,8 +67,6 @@ pub struct WasmPlugin {
     /// Why there is no instance.
     failure: String,
     silent: SkipCache,
-    enqueued: LastResult<Option<String>>,
-    sort_key: LastResult<Vec<i64>>,
     required: bool,
     supervisor: Box<dyn Supervisor>,
 }
@@ -106,33 +102,14 @@ impl WasmPlugin {
         let descriptor =
             Descriptor::from_manifest(&manifest.name, &section).map_err(|e| refused(e.to_string()))?;
         let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
-        let major = if supervisor.remembers() { major } else { 0 };
-        let silent = SkipCache::new(major);
-        let (enqueued, sort_key) = (LastResult::new(major >= 2), LastResult::new(major >= 2));
+        let silent = SkipCache::new(if supervisor.remembers() { major } else { 0 });
         let failure = "the plugin has not been started".to_owned();
-        Ok(Self {
-            descriptor,
-            plugin,
-            instance: None,
-            failure,
-            silent,
-            enqueued,
-            sort_key,
-            required,
-            supervisor,
-        })
-    }
-
-    /// Drops the instance and its cached results.
-    fn discard(&mut self) {
-        self.instance = None;
-        self.enqueued.clear();
-        self.sort_key.clear();
+        Ok(Self { descriptor, plugin, instance: None, failure, silent, required, supervisor })
     }
 
     /// Records a failure and frees the instance's memory immediately.
     fn fail(&mut self, error: &RuntimeError) -> PluginError {
-        self.discard();
+        self.instance = None;
         self.failure = error.to_string();
         self.weigh();
         self.supervisor.ended(Err(error));
@@ -219,7 +196,7 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
-        self.discard();
+        self.instance = None;
         self.silent.clear();
         self.instance = Some(self.plugin.instantiate().map_err(|error| self.fail(&error))?);
         self.weigh();
@@ -292,22 +269,15 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
-        self.enqueued.clear();
         self.call(|i| with_changes(changes, |changes| i.update_objects(full, changes))).map(stale)
     }
 
     fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        if let Some(known) = self.enqueued.get(pod) {
-            return Ok(known);
-        }
-        self.answer(|i| i.pre_enqueue(pod)).inspect(|result| self.enqueued.set(pod, result))
+        self.answer(|i| i.pre_enqueue(pod))
     }
 
     fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        if let Some(known) = self.sort_key.get(pod) {
-            return Ok(known);
-        }
-        self.answer(|i| i.sort_key(pod)).inspect(|result| self.sort_key.set(pod, result))
+        self.answer(|i| i.sort_key(pod))
     }
 
     fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {

@@ -170,20 +170,3 @@ fn a_user_plugin_writes_only_what_its_manifest_requests() {
     }
     assert!(record.refuses(b"{").unwrap().contains("malformed"));
 }
-
-#[test]
-fn queue_hooks_are_called_again_only_if_their_input_may_have_changed() {
-    let (mut plugin, health) = open(&fixture(r#"{"hooks": ["pre-enqueue", "queue-sort"]}"#, &[]));
-    let calls = |plugin: &mut WasmPlugin, pod: &[u8]| {
-        let before = health.latency.count();
-        assert_eq!((plugin.pre_enqueue(pod).unwrap(), plugin.sort_key(pod).unwrap()), (None, vec![]));
-        health.latency.count() - before
-    };
-    assert_eq!([b"{}", b"{}", b"[]", b"[]"].map(|pod| calls(&mut plugin, pod)), [2, 0, 2, 0]);
-    plugin.objects(true, &[]).unwrap();
-    assert_eq!(calls(&mut plugin, b"[]"), 1, "only pre-enqueue may depend on watched objects");
-    plugin.reset().unwrap();
-    assert_eq!(calls(&mut plugin, b"[]"), 2);
-    plugin.reject_output("invalid".to_owned());
-    assert!(plugin.pre_enqueue(b"[]").is_err() && plugin.sort_key(b"[]").is_err());
-}
