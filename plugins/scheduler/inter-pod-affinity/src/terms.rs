@@ -8,7 +8,7 @@ use orlop_sdk::apimachinery::selector::Selector;
 use orlop_sdk::serde_json::{self, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The pod fields that terms match. Labels are JSON text, which needs a tenth of the memory of a tree.
+/// The pod fields that terms match. Labels are JSON text, which needs less memory than a tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Subject {
     namespace: Box<str>,

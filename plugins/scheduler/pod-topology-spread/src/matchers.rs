@@ -34,7 +34,7 @@ struct Matcher {
 /// All matchers.
 #[derive(Debug, Default)]
 pub(crate) struct Matchers {
-    /// The labels of each entry as JSON text, which needs a tenth of the memory of a tree.
+    /// The labels of each entry as JSON text, which needs less memory than a tree.
     entries: Vec<Box<[u8]>>,
     /// The entries of each namespace in order, without terminating pods. A matcher is evaluated only against these.
     by_namespace: HashMap<String, Vec<u32>>,

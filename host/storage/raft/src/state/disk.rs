@@ -22,7 +22,7 @@ const INSTALLING: &str = "installing";
 
 /// Maximum memtable size of a keyspace, in bytes.
 pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
-/// The same for the keyspaces with small records, which take twice their size in memory and are cheap to flush.
+/// The same for the keyspaces with small records, which are cheap to flush.
 const SMALL_MEMTABLE_BYTES: u64 = 1 << 20;
 /// Number of flushed memtables that are merged at once.
 pub(crate) const L0_TABLES: u8 = 8;
