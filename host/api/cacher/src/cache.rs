@@ -243,10 +243,11 @@ impl WatchCache {
             match Entry::decode(&kv.value, kv.mod_revision) {
                 Ok(entry) => {
                     let (loaded, entry) = (loads.entry(Arc::as_ptr(&cacher)).or_default(), Arc::new(entry));
-                    if loaded.len() == cacher::COMPRESSION_THRESHOLD {
+                    let threshold = cacher::compression_threshold(cacher.row());
+                    if loaded.len() == threshold {
                         cacher.pack(loaded.iter().map(|(_, entry)| entry));
                     }
-                    if loaded.len() >= cacher::COMPRESSION_THRESHOLD {
+                    if loaded.len() >= threshold {
                         cacher.pack([&entry]);
                     }
                     loaded.push((key.into(), entry));

@@ -25,11 +25,16 @@ const CAPACITY: usize = 2_048;
 const CAPACITY_PER_OBJECT: usize = 4;
 /// The maximum total size of the objects in the ring.
 pub(super) const MAX_HISTORY_BYTES: usize = 32 << 20;
-/// From this many objects on, an object is compressed when its last change leaves the ring. Most clusters have fewer
-/// Nodes and Services, which every node reads in full.
-pub(super) const COMPRESSION_THRESHOLD: usize = 8_192;
-/// A replaced version of an object is compressed after this many further changes, when watchers have usually read it.
+/// A type with this many objects is large: its history is long, and even the objects that every node reads are
+/// compressed.
+const LARGE_TYPE: usize = 8_192;
+/// From this many objects on, the current objects of other types are compressed.
+const COMPRESSION_THRESHOLD: usize = 1_024;
+/// A version of an object is compressed after this many further changes, when watchers have usually read it.
 const UNCOMPRESSED_CHANGES: usize = 512;
+/// A current object also waits for one further change for each this many objects. In a large cluster, that skips the
+/// versions through which a starting pod passes.
+const OBJECTS_PER_UNCOMPRESSED_CHANGE: usize = 16;
 
 /// Called for each change while the cacher's lock is held, with the key and the old and new entries.
 pub(crate) type Observer = Box<dyn Fn(&str, Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync>;
@@ -60,6 +65,8 @@ struct State {
     loaded: u64,
     /// Revision of the last change.
     changed: u64,
+    /// See [`compression_threshold`].
+    compression_threshold: usize,
     watchers: Watchers,
 }
 
@@ -81,6 +88,15 @@ pub struct TooOld {
     pub floor: u64,
 }
 
+/// Returns the number of objects from which the current objects of a type are compressed.
+pub(super) fn compression_threshold(row: &Row) -> usize {
+    let is_listed_by_every_node = matches!(
+        (&*row.gvr.group, &*row.gvr.resource),
+        ("", "services") | ("discovery.k8s.io", "endpointslices")
+    );
+    if is_listed_by_every_node { LARGE_TYPE } else { COMPRESSION_THRESHOLD }
+}
+
 impl Cacher {
     pub fn new(row: &Row) -> Self {
         let state = State {
@@ -91,6 +107,7 @@ impl Cacher {
             floor: 0,
             loaded: 0,
             changed: 0,
+            compression_threshold: compression_threshold(row),
             watchers: Watchers::default(),
         };
         Self {
@@ -191,11 +208,11 @@ impl Cacher {
         }
     }
 
-    /// Returns the load revision if the ring starts there and `since` is earlier. Returns `None` for a type with
-    /// [`COMPRESSION_THRESHOLD`] objects, whose history is long, and for a type whose definition may have changed.
+    /// Returns the load revision if the ring starts there and `since` is earlier. Returns `None` for a
+    /// [`LARGE_TYPE`], and for a type whose definition may have changed.
     pub(super) fn missing_history_until(&self, since: u64) -> Option<u64> {
         let state = self.state.read();
-        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < COMPRESSION_THRESHOLD;
+        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < LARGE_TYPE;
         (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
     }
 
@@ -232,7 +249,7 @@ impl Cacher {
         let declared = self.fields();
         let now = Instant::now();
         let mut state = self.state.write();
-        let mut replaced = Vec::new();
+        let (mut replaced, mut resting) = (Vec::new(), Vec::new());
         for (key, revision, new) in events {
             let old = state.objects.set(key, new.as_ref());
             if old.is_none() && new.is_none() {
@@ -249,8 +266,11 @@ impl Cacher {
             replaced.extend(
                 state.ring.iter().nth_back(UNCOMPRESSED_CHANGES).and_then(|(_, change)| change.old.clone()),
             );
+            let age = UNCOMPRESSED_CHANGES.max(state.objects.all().len() / OBJECTS_PER_UNCOMPRESSED_CHANGE);
+            resting
+                .extend(state.ring.iter().nth_back(age).and_then(|(_, change)| state.compressible(change)));
         }
-        let resting = state.trim(now);
+        resting.extend(state.trim(now));
         drop(state);
         for entry in replaced {
             self.history_packer.lock().pack(entry.object());
@@ -377,9 +397,16 @@ impl State {
         (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MAX_CAPACITY)
     }
 
+    /// Returns the entry that a change wrote, if it is still current and the type has enough objects to compress it.
+    fn compressible(&self, change: &Change) -> Option<Arc<Entry>> {
+        let all = self.objects.all();
+        let new = change.new.as_ref().filter(|_| all.len() >= self.compression_threshold)?;
+        (!new.object().is_packed() && Arc::ptr_eq(all.get(&*change.key)?, new)).then(|| new.clone())
+    }
+
     /// Removes old changes, and returns the entries to compress.
     fn trim(&mut self, now: Instant) -> Vec<Arc<Entry>> {
-        let (capacity, all, mut resting) = (self.capacity(), self.objects.all(), Vec::new());
+        let (capacity, mut resting) = (self.capacity(), Vec::new());
         while let Some((at, _)) = self.ring.front() {
             let old = self.ring.len() > MIN_CAPACITY && now.duration_since(*at) > HISTORY_DURATION;
             if !old && self.ring.len() <= capacity && self.bytes <= MAX_HISTORY_BYTES {
@@ -388,16 +415,7 @@ impl State {
             if let Some((_, change)) = self.ring.pop_front() {
                 self.floor = change.revision;
                 self.bytes = self.bytes.saturating_sub(change.weight());
-                let is_current =
-                    |new: &&Arc<Entry>| all.get(&*change.key).is_some_and(|now| Arc::ptr_eq(now, new));
-                resting.extend(
-                    change
-                        .new
-                        .as_ref()
-                        .filter(|_| all.len() >= COMPRESSION_THRESHOLD)
-                        .filter(is_current)
-                        .cloned(),
-                );
+                resting.extend(self.compressible(&change));
             }
         }
         resting

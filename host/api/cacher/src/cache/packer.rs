@@ -23,8 +23,9 @@ const MAX_MISSES: u8 = 8;
 const MIN_WORKLOADS: usize = 4_096;
 
 thread_local! {
-    /// The last decompressed text and its number. A caller that reads one field of an object usually reads a dozen.
-    static LAST: RefCell<(u64, Bytes)> = const { RefCell::new((0, Bytes::new())) };
+    /// The last two decompressed texts and their numbers, the latest first. A caller that reads one field of an object
+    /// usually reads a dozen, and often compares them with those of the previous version.
+    static RECENT: RefCell<[(u64, Bytes); 2]> = const { RefCell::new([const { (0, Bytes::new()) }; 2]) };
 }
 
 #[derive(Debug)]
@@ -63,12 +64,15 @@ impl Difference {
 
 impl Packed for Difference {
     fn unpack(&self) -> Bytes {
-        LAST.with_borrow_mut(|(number, text)| {
-            if *number != self.number {
-                // Decompression was verified before the original text was dropped.
-                (*number, *text) = (self.number, self.decompress().unwrap_or_default().into());
+        RECENT.with_borrow_mut(|[latest, previous]| {
+            if latest.0 != self.number {
+                std::mem::swap(latest, previous);
             }
-            text.clone()
+            if latest.0 != self.number {
+                // Decompression was verified before the original text was dropped.
+                *latest = (self.number, self.decompress().unwrap_or_default().into());
+            }
+            latest.1.clone()
         })
     }
 
@@ -178,6 +182,20 @@ mod tests {
             assert_eq!((object.size(), &object.clone().to_value()), (value.to_string().len(), value));
             assert_eq!(object.written("spec.nodeName").unwrap(), format!("\"n{number}\""));
             assert_eq!((object.part("kind").unwrap(), object.part("status")), ("\"Pod\"".into(), None));
+        }
+    }
+
+    #[test]
+    fn two_objects_that_are_read_in_turns_are_decompressed_once() {
+        let (mut packer, template) = (Packer::default(), noise(4096));
+        let objects = [0, 1, 2, 3].map(|number| Object::from_value(&pod(&template, number)).unwrap());
+        let texts = objects.each_ref().map(Object::bytes);
+        assert!(objects.iter().map(|object| packer.pack(object)).sum::<usize>() < 2 * template.len());
+        let first = [objects[1].bytes(), objects[2].bytes()];
+        let again = [objects[1].bytes(), objects[2].bytes()];
+        assert_eq!(first.each_ref().map(|text| text.as_ptr()), again.each_ref().map(|text| text.as_ptr()));
+        for index in [3, 1, 3, 2, 2, 1] {
+            assert_eq!(objects[index].bytes(), texts[index]);
         }
     }
 

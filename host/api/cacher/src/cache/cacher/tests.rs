@@ -201,12 +201,12 @@ fn idle_objects_of_a_large_type_are_compressed_and_read_unchanged() {
         let pod = json!({"metadata": metadata, "spec": {"nodeName": format!("n{}", number % 100)}});
         Entry::decode(&storage::encode(&pod).unwrap(), number).unwrap()
     };
-    let all = 2 * COMPRESSION_THRESHOLD as u64;
+    let all = 2 * LARGE_TYPE as u64;
     for number in 1..=all {
         cacher.apply([(&*format!("d/p{number:05}"), number, Some(Arc::new(pod(number))))].into_iter());
     }
     let is_packed = |number: u64| cacher.get(&format!("d/p{number:05}")).unwrap().object().is_packed();
-    assert!(!is_packed(1) && is_packed(9_007) && !is_packed(all));
+    assert!(is_packed(9_007) && !is_packed(all));
 
     let (mut listed, mut wanted) = (Vec::new(), Vec::new());
     for (entry, number) in cacher.list(&on_node("n7"), "", 0).entries.iter().zip((7..=all).step_by(100)) {
@@ -220,6 +220,39 @@ fn idle_objects_of_a_large_type_are_compressed_and_read_unchanged() {
     let gone = watch.changes.try_recv().unwrap().change.object(EventType::Deleted).unwrap();
     assert_eq!((gone.name(), gone.meta().resource_version), ("p09007", all + 1));
     assert_eq!(cacher.list(&on_node("n7"), "", 0).entries.len(), 163);
+}
+
+/// Creates `count` similar objects, and returns which of them are compressed.
+fn compressed_after_creating(cacher: &Cacher, count: usize) -> Vec<bool> {
+    let text = "long ".repeat(200);
+    for number in 1..=count as u64 {
+        let name = format!("p{number:05}");
+        let object = json!({"metadata": {"name": name, "namespace": "d", "annotations": {"a": text}}});
+        let entry = Entry::decode(&storage::encode(&object).unwrap(), number).unwrap();
+        cacher.apply([(&*format!("d/{name}"), number, Some(Arc::new(entry)))].into_iter());
+    }
+    cacher.all().iter().map(|entry| entry.object().is_packed()).collect()
+}
+
+#[test]
+fn current_objects_are_compressed_while_their_changes_are_still_in_the_ring() {
+    assert!(!compressed_after_creating(&pods(), COMPRESSION_THRESHOLD - 1).contains(&true));
+
+    let (cacher, count) = (pods(), 2 * COMPRESSION_THRESHOLD);
+    let compressed = compressed_after_creating(&cacher, count);
+    assert_eq!(cacher.state.read().ring.len(), count);
+    let (older, recent) = compressed.split_at(count - UNCOMPRESSED_CHANGES);
+    // The first objects were old before the threshold was reached, and a few others are dictionaries.
+    assert!(older.iter().filter(|is_packed| **is_packed).count() > COMPRESSION_THRESHOLD * 9 / 10);
+    assert!(!recent.contains(&true));
+}
+
+#[test]
+fn types_that_every_node_lists_stay_uncompressed_until_they_are_large() {
+    for (group, resource) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
+        let cacher = Cacher::new(find(group, "v1", resource).unwrap());
+        assert!(!compressed_after_creating(&cacher, LARGE_TYPE - 1).contains(&true), "{resource}");
+    }
 }
 
 #[test]
