@@ -1,72 +1,22 @@
 //! Response bodies: chains of shared buffers that are sent without being concatenated.
 
 use bytes::{Buf, Bytes};
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
-use orlop_apimachinery::schema::TypeId;
-use orlop_apimachinery::{Object, raw};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Several buffers that are sent as if they were one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
-    /// Empty only if nothing remains.
+    /// None of them is empty.
     parts: VecDeque<Bytes>,
-    /// The content that follows `parts`.
-    later: VecDeque<Deferred>,
     left: usize,
 }
-
-/// Compressed objects are decompressed only when they are sent, so that listing all pods needs no extra memory.
-#[derive(Clone, Debug)]
-enum Deferred {
-    Bytes(Bytes),
-    Object(Arc<Object>),
-    /// An item of a list of a built-in type.
-    Item(Arc<Object>, TypeId),
-}
-
-impl Deferred {
-    fn append_to(self, parts: &mut VecDeque<Bytes>) {
-        match self {
-            Self::Bytes(bytes) => parts.push_back(bytes),
-            Self::Object(object) => parts.push_back(object.bytes()),
-            Self::Item(object, id) => item_parts(&object, id, |part| parts.push_back(part)),
-        }
-    }
-}
-
-/// Yields the JSON of a list item, which has no `apiVersion` and `kind`, as non-empty slices of the object's JSON.
-fn item_parts(object: &Object, id: TypeId, mut push: impl FnMut(Bytes)) {
-    let text = orlop_registry::schemas().encode_json(id, object);
-    let (mut members, mut start, mut sent) = (raw::members(&text), 1, 0);
-    while let Some((key, _)) = members.next() {
-        // Both are followed by a comma, because `metadata` comes later.
-        let next = members.end() + 1;
-        if matches!(key, b"apiVersion" | b"kind") && text.get(members.end()) == Some(&b',') {
-            if sent < start {
-                push(text.slice(sent..start));
-            }
-            sent = next;
-        }
-        if key >= b"kind".as_slice() {
-            break;
-        }
-        start = next;
-    }
-    push(text.slice(sent..));
-}
-
-/// How many parts are prepared at a time.
-const PREPARED_PARTS: usize = 32;
-/// Encoded items of a list that are held in memory. Further ones are encoded again when they are sent.
-const MAX_ENCODED_BYTES: usize = 4 << 20;
 
 impl Chain {
     /// Appends a buffer.
@@ -76,29 +26,7 @@ impl Chain {
             return;
         }
         self.left += part.len();
-        if self.later.is_empty() {
-            self.parts.push_back(part);
-        } else {
-            self.later.push_back(Deferred::Bytes(part));
-        }
-    }
-
-    /// Appends the JSON of an object.
-    pub(crate) fn push_object(&mut self, object: &Arc<Object>) {
-        if self.parts.is_empty() || !object.is_packed() {
-            return self.push(object.bytes());
-        }
-        self.left += object.size();
-        self.later.push_back(Deferred::Object(object.clone()));
-    }
-
-    /// Appends an object of a built-in type as an item of a list.
-    pub(crate) fn push_item(&mut self, object: &Arc<Object>, id: TypeId) {
-        if self.left < MAX_ENCODED_BYTES {
-            return item_parts(object, id, |part| self.push(part));
-        }
-        item_parts(object, id, |part| self.left += part.len());
-        self.later.push_back(Deferred::Item(object.clone(), id));
+        self.parts.push_back(part);
     }
 
     /// Whether nothing is left.
@@ -145,11 +73,6 @@ impl Buf for Chain {
             }
             count -= front.len();
             self.parts.pop_front();
-            if self.parts.is_empty() {
-                for deferred in self.later.drain(..PREPARED_PARTS.min(self.later.len())) {
-                    deferred.append_to(&mut self.parts);
-                }
-            }
         }
     }
 
@@ -208,8 +131,15 @@ pub(crate) fn replace(response: &mut http::Response<ResponseBody>, body: Respons
 
 /// Creates a streaming body.
 pub(crate) fn stream(pieces: impl Stream<Item = Chain> + Send + 'static) -> ResponseBody {
-    use futures::StreamExt;
     frames(pieces.map(|c| Ok(Frame::data(c))))
+}
+
+/// Creates a body whose pieces are computed as the client reads them. It yields to other requests before sending each.
+pub(crate) fn incremental(pieces: impl Iterator<Item = io::Result<Chain>> + Send + 'static) -> ResponseBody {
+    frames(futures::stream::iter(pieces).then(|piece| async {
+        tokio::task::yield_now().await;
+        piece.map(Frame::data)
+    }))
 }
 
 /// Converts an `axum` response body.
@@ -225,47 +155,6 @@ pub(crate) fn frames(frames: impl Stream<Item = io::Result<Frame<Chain>>> + Send
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_long_list_has_the_announced_length() {
-        let id = orlop_registry::schemas().by_name("api.core.v1.ConfigMap").unwrap();
-        let mut map = serde_json::json!({"data": {"kind": "x".repeat(1 << 20)}, "metadata": {}});
-        let expected = map.to_string().repeat(6);
-        (map["apiVersion"], map["kind"]) = ("v1".into(), "ConfigMap".into());
-        let map = Arc::new(Object::from_value(&map).unwrap());
-        let mut chain = Chain::default();
-        (0..6).for_each(|_| chain.push_item(&map, id));
-        assert_eq!(chain.later.len(), 2);
-        assert!(chain.into_bytes() == expected);
-    }
-
-    #[derive(Debug)]
-    struct Uncompressed(Bytes);
-
-    impl orlop_apimachinery::Packed for Uncompressed {
-        fn unpack(&self) -> Bytes {
-            self.0.clone()
-        }
-
-        fn size(&self) -> usize {
-            self.0.len()
-        }
-    }
-
-    #[test]
-    fn packed_objects_are_sent_in_order() {
-        let (mut chain, mut wanted) = (Chain::default(), Vec::new());
-        for number in 0..4 {
-            let object = Arc::new(Object::from_value(&serde_json::json!({"number": number})).unwrap());
-            wanted.extend([&object.bytes()[..], b","].concat());
-            if number % 2 == 1 {
-                object.pack(Box::new(Uncompressed(object.bytes())));
-            }
-            chain.push_object(&object);
-            chain.push(",");
-        }
-        assert_eq!(chain.into_bytes(), wanted);
-    }
 
     #[test]
     fn a_chain_reads_as_one_buffer() {

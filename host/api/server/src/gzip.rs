@@ -4,9 +4,7 @@ use crate::body::{self, Chain, ResponseBody};
 use bytes::{Buf, Bytes};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::StreamExt;
 use http::{HeaderMap, header};
-use hyper::body::Frame;
 use std::io::{self, Write};
 
 /// Smaller responses are not worth compressing. This matches upstream.
@@ -25,19 +23,27 @@ pub(crate) fn is_accepted(asked: &HeaderMap) -> bool {
 }
 
 /// Returns `plain` as a compressed body.
-pub(crate) fn body(mut plain: Chain) -> ResponseBody {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let pieces = (0..plain.remaining().div_ceil(CHUNK_BYTES)).map(move |_| {
-        encoder.write_all(&plain.copy_to_bytes(CHUNK_BYTES.min(plain.remaining())))?;
-        if plain.is_empty() {
-            encoder.try_finish()?;
-        }
-        io::Result::Ok(Frame::data(Chain::from(Bytes::from(std::mem::take(encoder.get_mut())))))
-    });
-    body::frames(futures::stream::iter(pieces).then(|piece| async {
-        tokio::task::yield_now().await;
-        piece
+pub(crate) fn body(plain: Chain) -> ResponseBody {
+    stream(std::iter::once(plain))
+}
+
+/// Returns the concatenation of non-empty `pieces` as a compressed body.
+pub(crate) fn stream(pieces: impl Iterator<Item = Chain> + Send + 'static) -> ResponseBody {
+    let (mut encoder, mut pieces) = (GzEncoder::new(Vec::new(), Compression::fast()), pieces.peekable());
+    body::incremental(std::iter::from_fn(move || {
+        let piece = pieces.peek_mut()?;
+        let plain = piece.copy_to_bytes(CHUNK_BYTES.min(piece.remaining()));
+        pieces.next_if(Chain::is_empty);
+        Some(compress(&mut encoder, &plain, pieces.peek().is_none()))
     }))
+}
+
+fn compress(encoder: &mut GzEncoder<Vec<u8>>, plain: &[u8], is_last: bool) -> io::Result<Chain> {
+    encoder.write_all(plain)?;
+    if is_last {
+        encoder.try_finish()?;
+    }
+    Ok(Bytes::from(std::mem::take(encoder.get_mut())).into())
 }
 
 #[cfg(test)]
@@ -65,5 +71,14 @@ mod tests {
         let packed = body(plain.clone()).collect().await.unwrap().to_bytes();
         assert!(plain.remaining() > 2 * CHUNK_BYTES && packed.len() < plain.remaining() / 2);
         assert!(io::read_to_string(flate2::read::GzDecoder::new(&*packed)).unwrap() == plain.into_bytes());
+    }
+
+    #[tokio::test]
+    async fn pieces_of_any_size_form_one_gzip_stream() {
+        let texts =
+            [1, CHUNK_BYTES, 3, 2 * CHUNK_BYTES + 1, 5].map(|length| length.to_string().repeat(length));
+        let pieces = texts.clone().map(|text| Chain::from(Bytes::from(text)));
+        let packed = stream(pieces.into_iter()).collect().await.unwrap().to_bytes();
+        assert!(io::read_to_string(flate2::read::GzDecoder::new(&*packed)).unwrap() == texts.concat());
     }
 }

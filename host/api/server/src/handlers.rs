@@ -162,7 +162,11 @@ impl Call<'_> {
         if chain.remaining() < gzip::MIN_BYTES || !gzip::is_accepted(&request.headers) {
             return respond(code, self.accepted.content_type(), body::whole(chain));
         }
-        let mut response = respond(code, self.accepted.content_type(), gzip::body(chain));
+        self.answer_compressed(code, gzip::body(chain))
+    }
+
+    fn answer_compressed(&self, code: u16, body: ResponseBody) -> Response<ResponseBody> {
+        let mut response = respond(code, self.accepted.content_type(), body);
         response.headers_mut().insert(header::CONTENT_ENCODING, header::HeaderValue::from_static("gzip"));
         response.headers_mut().append(header::VARY, header::ACCEPT_ENCODING.into());
         response
@@ -232,8 +236,20 @@ impl Call<'_> {
             }
             other => other?,
         };
+        self.show_list(request, page).await
+    }
+
+    async fn show_list(&self, request: &HttpRequest, page: Page) -> Result<Response<ResponseBody>, Status> {
         let view = self.view(request, self.target.row)?;
         self.audit_response(view, |view| view.list(&page));
+        if view.is_plain_json() && is_large(&page) {
+            let pieces = view.list_in_pieces(page);
+            return Ok(if gzip::is_accepted(&request.headers) {
+                self.answer_compressed(200, gzip::stream(pieces))
+            } else {
+                respond(200, self.accepted.content_type(), body::incremental(pieces.map(Ok)))
+            });
+        }
         let chain = if page.items.len() <= LONG_LIST {
             view.list(&page)?
         } else {
@@ -317,11 +333,17 @@ impl Call<'_> {
         let items = self.rest.writer.delete_collection(self.cx, &self.target, &options, &query).await?;
         let revision = self.cache.revision();
         let page = Page { items, revision, continue_token: String::new(), remaining: None };
-        let view = self.view(request, self.target.row)?;
-        self.audit_response(view, |view| view.list(&page));
-        let chain = view.list(&page)?;
-        Ok(self.answer(request, 200, chain))
+        self.show_list(request, page).await
     }
+}
+
+/// Whether the objects of a page are large enough to be compressed, and to be sent in pieces.
+fn is_large(page: &Page) -> bool {
+    let mut bytes = 0;
+    page.items.iter().any(|item| {
+        bytes += item.size();
+        bytes >= gzip::MIN_BYTES
+    })
 }
 
 /// Builds an error response whose metadata has a continue token for the rest of the list.

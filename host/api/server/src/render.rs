@@ -1,10 +1,12 @@
 //! Renders responses: objects, lists, tables and partial metadata.
 
+mod json_list;
 pub(crate) mod protobuf;
 
 use crate::body::Chain;
 use crate::negotiate::{Accepted, Encoding, Shape};
 use bytes::Bytes;
+use json_list::JsonList;
 use orlop_admission::schema;
 use orlop_apimachinery::schema::TypeId;
 use orlop_apimachinery::{Gvk, Object, Status};
@@ -13,6 +15,7 @@ use orlop_rest::read::Page;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 /// How much of each object a Table row includes.
@@ -79,17 +82,8 @@ impl View<'_> {
 
     /// Renders a page of a list.
     pub(crate) fn list(&self, page: &Page) -> Result<Chain, Status> {
-        let is_protobuf = self.accepted.encoding == Encoding::Protobuf;
-        let mut meta = json!({"resourceVersion": page.revision.to_string()});
-        if let Value::Object(map) = &mut meta {
-            if !page.continue_token.is_empty() {
-                map.insert("continue".to_owned(), page.continue_token.clone().into());
-            }
-            if let Some(remaining) = page.remaining {
-                map.insert("remainingItemCount".to_owned(), remaining.into());
-            }
-        }
-        if is_protobuf {
+        let meta = list_metadata(page);
+        if self.accepted.encoding == Encoding::Protobuf {
             let of = match self.accepted.shape {
                 Shape::Partial(_) => None,
                 Shape::Object | Shape::Table(_) => Some(self.row.gvk()),
@@ -107,21 +101,30 @@ impl View<'_> {
                 );
                 let items: Result<Vec<Bytes>, Status> =
                     page.items.iter().map(|o| partial(o, version).map(Bytes::from)).collect();
-                joined(head, items?, Chain::push)
+                joined(head, items?)
             }
-            Shape::Object => {
-                let head = format!(
-                    "{{\"kind\":\"{}\",\"apiVersion\":\"{}\",\"metadata\":{meta},\"items\":[",
-                    self.row.list_kind(),
-                    self.row.gvr.api_version()
-                );
-                match self.go_type(|| self.row.gvk()) {
-                    Some(id) => joined(head, &page.items, |chain, item| chain.push_item(item, id)),
-                    None => joined(head, &page.items, Chain::push_object),
-                }
-            }
+            Shape::Object => self.json_list(&meta, page.items.iter()).into_chain(),
         };
         self.encode(chain)
+    }
+
+    /// Whether lists can be rendered with [`Self::list_in_pieces`].
+    pub(crate) fn is_plain_json(&self) -> bool {
+        matches!((self.accepted.shape, self.accepted.encoding), (Shape::Object, Encoding::Json))
+    }
+
+    /// Like [`Self::list`], but each piece is rendered when it is read.
+    pub(crate) fn list_in_pieces(&self, page: Page) -> impl Iterator<Item = Chain> + use<> {
+        self.json_list(&list_metadata(&page), page.items.into_iter())
+    }
+
+    fn json_list<I: Iterator<Item: Borrow<Arc<Object>>>>(&self, meta: &Value, items: I) -> JsonList<I> {
+        let head = format!(
+            "{{\"kind\":\"{}\",\"apiVersion\":\"{}\",\"metadata\":{meta},\"items\":[",
+            self.row.list_kind(),
+            self.row.gvr.api_version()
+        );
+        JsonList::new(head, items, self.go_type(|| self.row.gvk()))
     }
 
     fn encode(&self, chain: Chain) -> Result<Chain, Status> {
@@ -238,14 +241,27 @@ fn head(column: &Column) -> Value {
     })
 }
 
-fn joined<T>(head: String, items: impl IntoIterator<Item = T>, push: impl Fn(&mut Chain, T)) -> Chain {
+fn list_metadata(page: &Page) -> Value {
+    let mut meta = json!({"resourceVersion": page.revision.to_string()});
+    if let Value::Object(map) = &mut meta {
+        if !page.continue_token.is_empty() {
+            map.insert("continue".to_owned(), page.continue_token.clone().into());
+        }
+        if let Some(remaining) = page.remaining {
+            map.insert("remainingItemCount".to_owned(), remaining.into());
+        }
+    }
+    meta
+}
+
+fn joined(head: String, items: Vec<Bytes>) -> Chain {
     const COMMA: Bytes = Bytes::from_static(b",");
     let mut chain = Chain::from(Bytes::from(head));
     for (at, item) in items.into_iter().enumerate() {
         if at > 0 {
             chain.push(COMMA);
         }
-        push(&mut chain, item);
+        chain.push(item);
     }
     chain.push(Bytes::from_static(b"]}"));
     chain
