@@ -166,10 +166,33 @@ impl Connection {
     /// incomplete response.
     pub(crate) fn return_to_pool(self) {
         let mut state = self.endpoint.state.lock();
-        if let Sender::Http1(sender) = self.sender
-            && state.idle.values().map(Vec::len).sum::<usize>() < MAX_IDLE
-        {
-            state.idle.entry(workers::current()).or_default().push((sender, Instant::now()));
+        if let Sender::Http1(sender) = self.sender {
+            keep_idle(&mut state.idle, workers::current(), (sender, Instant::now()));
         }
+    }
+}
+
+/// Adds an idle connection of a worker. At the limit, the worker that has the most loses one.
+fn keep_idle<T>(idle: &mut BTreeMap<usize, Vec<T>>, worker: usize, connection: T) {
+    idle.entry(worker).or_default().push(connection);
+    if idle.values().map(Vec::len).sum::<usize>() > MAX_IDLE {
+        idle.values_mut().max_by_key(|connections| connections.len()).and_then(Vec::pop);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_that_fills_the_pool_does_not_keep_the_others_out() {
+        let mut idle = BTreeMap::new();
+        let mut fill = |worker, count| {
+            (0..count).for_each(|_| keep_idle(&mut idle, worker, ()));
+            idle.values().map(Vec::len).collect::<Vec<_>>()
+        };
+        assert_eq!(fill(1, 2 * MAX_IDLE), [MAX_IDLE]);
+        assert_eq!(fill(2, 10), [MAX_IDLE - 10, 10]);
+        assert_eq!(fill(2, 2 * MAX_IDLE), [MAX_IDLE / 2, MAX_IDLE / 2]);
     }
 }

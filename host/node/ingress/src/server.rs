@@ -21,6 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -135,7 +136,8 @@ impl Listener {
                 Ok(())
             });
             // This usually means that the process is out of file descriptors.
-            if dispatched.is_err() {
+            if let Err(error) = dispatched {
+                tracing::warn!(%error, port = self.port, "the ingress failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -168,21 +170,15 @@ impl Listener {
         });
         // Use a child token, or all connections would contend for one lock whenever they wake.
         let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());
-        if is_tls {
-            let stream = timeout(HANDSHAKE_TIMEOUT, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
-            Box::pin(orlop_serving::connection(
-                Escaping::new(stream),
-                &client.peer,
-                service,
-                LIMITS,
-                tasks,
-                cancel,
+        // One stream type, so that the HTTP server is compiled once.
+        let stream = if is_tls {
+            Either::Right(Box::new(
+                timeout(HANDSHAKE_TIMEOUT, Box::pin(tls.accept(stream))).await.ok()?.ok()?,
             ))
-            .await;
         } else {
-            orlop_serving::connection(Escaping::new(stream), &client.peer, service, LIMITS, tasks, cancel)
-                .await;
-        }
+            Either::Left(stream)
+        };
+        orlop_serving::connection(Escaping::new(stream), &client.peer, service, LIMITS, tasks, cancel).await;
         Some(())
     }
 }
