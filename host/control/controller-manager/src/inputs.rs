@@ -106,7 +106,7 @@ pub(crate) async fn gather(
     limit: usize,
 ) -> Result<Item, GatherError> {
     let key = &asked.key;
-    let gvr = key.resource.clone().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
+    let gvr = key.resource.as_deref().cloned().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
     let object = match &gvr {
         None => None,
         Some(gvr) if declaration.live => {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// all resources, or just a name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
-    pub(crate) resource: Option<Gvr>,
+    /// Boxed, because few keys have one, and a queue can hold several copies of a key for each node.
+    pub(crate) resource: Option<Box<Gvr>>,
     pub(crate) namespace: Box<str>,
     pub(crate) name: Box<str>,
 }
@@ -326,5 +327,9 @@ impl Mapper {
 }
 
 fn key_of(gvr: &Gvr, object: &Object) -> Key {
-    Key { resource: Some(gvr.clone()), namespace: object.namespace().into(), name: object.name().into() }
+    Key {
+        resource: Some(Box::new(gvr.clone())),
+        namespace: object.namespace().into(),
+        name: object.name().into(),
+    }
 }

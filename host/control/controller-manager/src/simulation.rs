@@ -49,7 +49,7 @@ pub struct EnqueuedKey {
 impl From<&Key> for EnqueuedKey {
     fn from(key: &Key) -> Self {
         Self {
-            resource: key.resource.clone(),
+            resource: key.resource.as_deref().cloned(),
             namespace: key.namespace.to_string(),
             name: key.name.to_string(),
         }
