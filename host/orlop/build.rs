@@ -71,12 +71,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// Whether rustc links with the LLD that it includes, as rustup's toolchains do for x86-64.
 fn links_with_lld() -> bool {
     const TARGET: &str = "x86_64-unknown-linux-gnu";
+    /// The flags of `cargo xtask package --pgo`, none of which selects a linker.
+    const KNOWN_FLAGS: [&str; 4] = ["-Cprofile-", "-Cllvm-args", "-Crelro-level", "-Clink-arg=-Wl,-z,"];
     let is_default = env::var("TARGET").is_ok_and(|target| target == TARGET)
         && env::var_os("RUSTC_LINKER").is_none()
         && env::var("CARGO_ENCODED_RUSTFLAGS")
             .unwrap_or_default()
             .split('\x1f')
-            .all(|flag| flag.is_empty() || flag.starts_with("-Cprofile-") || flag.starts_with("-Cllvm-args"));
+            .all(|flag| flag.is_empty() || KNOWN_FLAGS.iter().any(|known| flag.starts_with(known)));
     let sysroot =
         env::var_os("RUSTC").and_then(|rustc| Command::new(rustc).arg("--print=sysroot").output().ok());
     is_default

@@ -14,11 +14,15 @@ const UNTRAINED: &str =
     "blowfish|chacha20|lzma_rust2|miniz_oxide|poly1305|salsa20|scrypt|sha512|simd_adler32|zlib_rs";
 
 /// Both builds need these flags, or the profile does not match the code.
-const COMMON_FLAGS: [&str; 2] = [
+const COMMON_FLAGS: [&str; 4] = [
     // Value profiles are written only when a process exits normally.
     "-Cllvm-args=-disable-vp",
     // This inlining precedes the profile, so it also enlarges code that never runs. The default is 75.
     "-Cllvm-args=-preinline-threshold=25",
+    // With full RELRO, rustc calls other crates through the global offset table, which is slower and adds a relocation
+    // for each function. These two flags give direct calls, and the linker still makes the table read-only.
+    "-Crelro-level=partial",
+    "-Clink-arg=-Wl,-z,now",
 ];
 
 /// Returns the path of the optimized binary.
