@@ -46,7 +46,7 @@ pub struct Options {
     pub peers: Option<PeerTransport>,
     /// The result of [`RaftStore::invite`], if this member is joining a cluster.
     pub join: Option<Invitation>,
-    /// Size of the cache of disk blocks, in bytes.
+    /// Size of the cache of disk blocks, in bytes. It can be small, because the kernel caches the files too.
     pub cache_bytes: u64,
     /// The number of reader threads.
     pub readers: usize,
@@ -67,7 +67,7 @@ impl Default for Options {
             address: String::new(),
             peers: None,
             join: None,
-            cache_bytes: 8 << 20,
+            cache_bytes: 4 << 20,
             readers: 2,
             min_free_bytes: 64 << 20,
             quota_bytes: 0,
