@@ -10,6 +10,7 @@ use orlop_apimachinery::{Object, raw};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The `metadata` fields that are unique to each pod.
 const OWN: [&str; 5] = ["creationTimestamp", "managedFields", "name", "resourceVersion", "uid"];
@@ -74,7 +75,8 @@ impl Siblings {
 fn sibling_hash(pod: &Object) -> u64 {
     let mut hash = DefaultHasher::new();
     let meta = pod.meta();
-    (&meta.namespace, &meta.labels, pod.part("spec")).hash(&mut hash);
+    // A collision only replaces an entry, so the long spec can use a fast hash.
+    (&meta.namespace, &meta.labels, pod.part("spec").map(|spec| xxh3_64(&spec))).hash(&mut hash);
     hash.finish()
 }
 
