@@ -4,6 +4,7 @@ use super::field_set::{FieldSet, PathElement};
 use super::typed::{self, View, item_element};
 use crate::schema::{SchemaSet, TypeId};
 use serde_json::{Map, Value};
+use std::cmp::Ordering;
 
 /// The difference of two objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -135,25 +136,39 @@ fn fields<D: Differences>(
         View::Struct(one) => Some(one),
         _ => None,
     };
-    let has = |members: Members<'_>, key: &str| members.is_some_and(|members| members.contains_key(key));
-    let in_old = old.into_iter().flat_map(Map::keys).map(String::as_str);
-    let in_new = new.into_iter().flat_map(Map::keys).map(String::as_str).filter(|key| !has(old, key));
     // Fields that Go always encodes are added and removed with their parent.
+    let has = |key: &str| old.or(new).is_some_and(|members| members.contains_key(key));
     let unset = declared.filter(|_| old.is_none() || new.is_none()).into_iter().flat_map(|one| &one.fields);
-    let unset = unset.filter(|field| field.unset().is_some()).map(|field| &*field.name);
+    let unset = unset.filter(|field| field.unset().is_some() && !has(&field.name));
+    let present = paired(old, new).filter(|(key, ..)| place != Place::Metadata || *key != "managedFields");
     let mut result = D::default();
-    for key in in_old.chain(in_new).chain(unset.filter(|key| !has(old, key) && !has(new, key))) {
-        if place == Place::Metadata && key == "managedFields" {
-            continue;
-        }
+    for (key, before, after) in present.chain(unset.map(|field| (&*field.name, None, None))) {
         let field = declared.and_then(|one| one.field(key));
-        let [before, after] = [old, new].map(|members| members?.get(key).or_else(|| field?.unset()));
+        let [before, after] =
+            [(old, before), (new, after)].map(|(of, value)| of.and(value.or_else(|| field?.unset())));
         let sample = before.filter(|value| !value.is_null()).or(after).unwrap_or(&Value::Null);
         let inner = typed::view(set, field.map(|field| &field.node).or_else(|| view.child(key)), sample);
         let place = if place == Place::Root && key == "metadata" { Place::Metadata } else { Place::Other };
         result.put(|| PathElement::field(key), value(set, inner, place, before, after));
     }
     result
+}
+
+/// Returns each key of two objects with its old and new value. Maps are sorted by key, so this needs no lookups.
+fn paired<'v>(
+    old: Members<'v>,
+    new: Members<'v>,
+) -> impl Iterator<Item = (&'v str, Option<&'v Value>, Option<&'v Value>)> {
+    let [mut old, mut new] = [old, new].map(|members| members.into_iter().flatten().peekable());
+    std::iter::from_fn(move || {
+        let order = match (old.peek(), new.peek()) {
+            (Some((a, _)), Some((b, _))) => a.cmp(b),
+            (Some(_), None) => Ordering::Less,
+            (None, _) => Ordering::Greater,
+        };
+        let (before, after) = (old.next_if(|_| order.is_le()), new.next_if(|_| order.is_ge()));
+        Some((before.or(after)?.0.as_str(), before.map(|(_, value)| value), after.map(|(_, value)| value)))
+    })
 }
 
 fn items<D: Differences>(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Value>) -> D {
