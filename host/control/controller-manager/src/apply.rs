@@ -8,7 +8,7 @@ use crate::cache::Caches;
 use crate::declaration::Grant;
 use crate::paths;
 use crate::plan::{Event, Failure, Op, Reference, Write, times};
-use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
     ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, ResourceRef,
 };
@@ -90,19 +90,22 @@ impl Applier {
         let mut written = Vec::new();
         let mut outcome = Outcome { failure: None, conflict: false, writes: 0 };
         let is_parallel = |w: &Write| w.parallel || w.count.is_some();
-        let mut rest = writes.as_slice();
+        let (mut rest, mut existing) = (writes.as_slice(), None);
         while !rest.is_empty() {
             let (group, later) = rest.split_at(rest.iter().take_while(|w| is_parallel(w)).count().max(1));
             rest = later;
-            if let Err((op, resource, error)) = self.group(about, group, &mut written).await {
+            if let Err((write, error)) = self.group(about, group, &mut written).await {
                 outcome.conflict = error.is_conflict();
-                outcome.failure = Some(failure(op, &resource, &error));
+                outcome.failure = Some(failure(write.op, &write.resource, &error));
+                if error.is(Reason::AlreadyExists) {
+                    existing = self.existing(write).await;
+                }
                 break;
             }
         }
         outcome.writes = written.len();
         let until = Instant::now() + VISIBILITY_TIMEOUT;
-        for write in &written {
+        for write in written.iter().chain(&existing) {
             if !self.visible(write, until).await {
                 break;
             }
@@ -110,14 +113,23 @@ impl Applier {
         outcome
     }
 
+    /// Returns the object that has the name of a failed creation, if its resource is watched. It may be the result of an
+    /// earlier attempt or leader, which the plugin must see before it concludes that the name is taken.
+    async fn existing(&self, write: &Write) -> Option<Written> {
+        let gvr = self.caches.existing(&write.gvr())?.gvr.clone();
+        let at = ResourceRef::new(&gvr, &write.namespace, write.body["metadata"]["name"].as_str()?);
+        let object = self.caches.client.get(at).await.ok()?;
+        Some(stored(gvr, &object))
+    }
+
     /// Performs a group of writes with slow start, in batches of 1, 2, 4 and so on. It stops at the first batch with a
     /// failure, so that an exhausted quota is not hammered.
-    async fn group(
+    async fn group<'w>(
         &self,
         about: Option<&Object>,
-        group: &[Write],
+        group: &'w [Write],
         written: &mut Vec<Written>,
-    ) -> Result<(), (Op, String, ApiError)> {
+    ) -> Result<(), (&'w Write, ApiError)> {
         let mut each = RepeatedWrites { rest: group, done: 0 };
         let mut size = 1;
         loop {
@@ -133,7 +145,7 @@ impl Applier {
                     Ok(more) => written.extend(more),
                     Err(error) if write.ignores(&error) => {}
                     Err(error) => {
-                        failed.get_or_insert((write.op, write.resource.clone(), error));
+                        failed.get_or_insert((write, error));
                     }
                 }
             }
@@ -175,14 +187,8 @@ impl Applier {
         let Some(object) = write.perform(self.client.as_ref(), &self.manager).await? else {
             return Ok(vec![deleted(&gvr, &write.namespace, &write.name, &write.uid)]);
         };
-        let revision = Some(object.meta().resource_version).filter(|_| write.subresource != "binding");
-        Ok(vec![Written {
-            gvr,
-            namespace: object.namespace().to_owned(),
-            name: object.name().to_owned(),
-            revision,
-            uid: object.uid().to_owned(),
-        }])
+        let written = stored(gvr, &object);
+        Ok(vec![Written { revision: written.revision.filter(|_| write.subresource != "binding"), ..written }])
     }
 
     fn check(&self, write: &Write, gvr: &Gvr) -> Result<(), Status> {
@@ -297,6 +303,16 @@ fn failure(op: Op, resource: &str, error: &ApiError) -> Failure {
         ApiError::Transport { .. } => String::new(),
     };
     Failure { op: op.verb(), resource: resource.to_owned(), reason, message: error.to_string() }
+}
+
+fn stored(gvr: Gvr, object: &Object) -> Written {
+    Written {
+        gvr,
+        namespace: object.namespace().to_owned(),
+        name: object.name().to_owned(),
+        revision: Some(object.meta().resource_version),
+        uid: object.uid().to_owned(),
+    }
 }
 
 fn deleted(gvr: &Gvr, namespace: &str, name: &str, uid: &str) -> Written {

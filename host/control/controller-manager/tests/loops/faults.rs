@@ -7,6 +7,7 @@ use orlop_client::ApiError;
 use orlop_testkit::{Call, MemoryApi, Verb};
 use proptest::prelude::*;
 use serde_json::json;
+use std::sync::{Arc, Mutex};
 
 /// What happens to one write.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +87,45 @@ proptest! {
     fn a_killed_manager_is_replaced(fates in prop::collection::vec(fate(), 0..12), at in 1usize..14) {
         block_on(converges(fates, Some(at)));
     }
+}
+
+#[tokio::test]
+async fn a_lost_response_is_not_mistaken_for_a_name_collision() {
+    let cluster = Cluster::start(workloads());
+    let reset = || ApiError::Transport { message: "connection reset".into() };
+    let attempts = Arc::new(Mutex::new(Vec::new()));
+    let noted = attempts.clone();
+    cluster.api.intercept(move |call: &Call| {
+        if call.gvr != REPLICASETS || call.verb != Verb::Create {
+            return Ok(());
+        }
+        noted.lock().unwrap().push(call.body.clone());
+        Err(reset())
+    });
+    cluster.api.put(&DEPLOYMENTS, deployment("web", 1, "a")).unwrap();
+    cluster.until("three creations have failed", || attempts.lock().unwrap().len() >= 3).await;
+
+    // One of them was applied after all. The cache lags until the controller has reacted to AlreadyExists.
+    let (api, mut set) = (cluster.api.clone(), attempts.lock().unwrap()[0].clone());
+    let is_stored = Arc::new(Mutex::new(false));
+    let (stored, mut requests) = (is_stored.clone(), 0);
+    api.intercept(move |call: &Call| match call.verb {
+        _ if call.gvr != REPLICASETS || requests >= 2 => Ok(()),
+        Verb::Create | Verb::Get if *stored.lock().unwrap() => {
+            requests += 1;
+            Ok(())
+        }
+        _ => Err(reset()),
+    });
+    api.disconnect();
+    tokio::spawn(crate::harness::run_pods(api.clone()));
+    set["metadata"]["namespace"] = json!("default");
+    api.put(&REPLICASETS, set).unwrap();
+    *is_stored.lock().unwrap() = true;
+
+    cluster.until("the pod is ready", || is_rolled_out(&cluster, "web", 1)).await;
+    assert_eq!(api.peek_all(&REPLICASETS).len(), 1);
+    cluster.stop().await;
 }
 
 #[tokio::test]
