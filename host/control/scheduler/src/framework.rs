@@ -390,6 +390,13 @@ pub struct Prepared {
     pub rejected: Option<Reason>,
 }
 
+impl Prepared {
+    /// Whether the plugin is not called for the class, whatever the state of the cluster.
+    pub(crate) const fn always_skips(&self) -> bool {
+        self.skip_filter && self.skip_score && !self.until_stale && !self.reads_objects
+    }
+}
+
 /// Why a node, or all of them, are rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Reason {

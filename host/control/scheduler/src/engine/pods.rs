@@ -10,6 +10,7 @@ use crate::profile::{ClassDef, Failed};
 use crate::queue::Group;
 use crate::table::Slot;
 use orlop_apimachinery::{Object, raw};
+use orlop_batch::JOB_LABEL;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -44,7 +45,8 @@ impl Engine {
         if let (Some(object), Some(uid)) = (object, uid) {
             if !self.confirm(&uid, object, now) {
                 let is_new = !self.pods.contains_key(&uid);
-                if let Some(parsed) = self.siblings.find(object).filter(|_| is_new) {
+                let known = is_new.then(|| self.foreign(object).or_else(|| self.siblings.find(object)));
+                if let Some(parsed) = known.flatten() {
                     self.by_key.insert(key, uid.clone());
                     self.enter(&uid, object, parsed, now);
                 } else {
@@ -56,6 +58,18 @@ impl Engine {
             self.track_member(&uid, now);
         }
         self.settle(now);
+    }
+
+    /// Returns the form of a pod that waits for another scheduler, without parsing it. It is parsed once it changes.
+    fn foreign(&self, object: &Object) -> Option<ParsedPod> {
+        let name = object.written("spec.schedulerName")?;
+        let scheduler = raw::string(&name).filter(|name| !name.is_empty() && !name.contains('\\'))?;
+        let is_foreign = self.profiles.iter().all(|profile| profile.name() != scheduler)
+            && object.written("spec.nodeName").is_none()
+            && object.written("status.phase").is_none_or(|phase| phase == "\"Pending\"")
+            // The batch queue counts the requests of all its members.
+            && object.label(JOB_LABEL).is_none();
+        is_foreign.then(|| ParsedPod { scheduler: scheduler.into(), ..ParsedPod::default() })
     }
 
     fn read(&mut self, key: Key, uid: &Uid, object: &Arc<Object>, now: Instant) {

@@ -18,7 +18,7 @@ const OWN: [&str; 5] = ["creationTimestamp", "managedFields", "name", "resourceV
 const MAX_ENTRIES: usize = 256;
 
 /// The parsed form of an unbound pod.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct ParsedPod {
     /// The profile's index and the class definition, or `None` if this scheduler must not place the pod.
     pub(super) class: Option<(usize, Arc<ClassDef>)>,

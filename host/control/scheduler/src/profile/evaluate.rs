@@ -101,9 +101,19 @@ fn update_results(
                     return Ok(());
                 }
             }
-            if standing.known || !loaded.skips(&class.pod) || !loaded.may_lag(table) {
-                loaded.sync_mirror(table, now)?;
+            if !standing.known && loaded.may_lag(table) {
+                let fields = loaded.projection.text(&class.pod);
+                // A plugin that skips the class needs no current mirror.
+                if loaded.skipped.is_likely(&fields) {
+                    replaced |= answers.generation != 0;
+                    ask = PendingCall::All;
+                    prepare_with(loaded, fields, answers)?;
+                    if answers.prepared.always_skips() {
+                        return Ok(());
+                    }
+                }
             }
+            loaded.sync_mirror(table, now)?;
             let standing = Validity::of(loaded, answers);
             if !standing.known || standing.stale {
                 ask = PendingCall::All;
@@ -260,21 +270,26 @@ pub(super) fn prepare_class(
     pod: &serde_json::Value,
     answers: &mut Answers,
 ) -> Result<(), PluginError> {
-    let fields = loaded.projection.text(pod);
+    prepare_with(loaded, loaded.projection.text(pod), answers)
+}
+
+/// Like [`prepare_class`], with the plugin's projection of the pod.
+fn prepare_with(loaded: &mut Loaded, fields: Vec<u8>, answers: &mut Answers) -> Result<(), PluginError> {
     let prepared = match loaded.enabled.plugin.prepare(answers.number, &fields) {
         Err(PluginError::Refused { message }) if loaded.filters() => {
             Prepared { rejected: Some(refusal(&message)), ..Prepared::default() }
         }
         other => other?,
     };
-    if fields == b"{}" {
-        let is_constant = !prepared.reads_objects && !prepared.until_stale;
-        loaded.skips_empty = prepared.skip_filter && prepared.skip_score && is_constant;
+    if prepared.always_skips() {
+        loaded.skipped.note(&fields);
     }
+    loaded.stale.remove(&answers.number);
     answers.clear();
     answers.begin();
     answers.fields = fields;
     answers.generation = loaded.generation;
+    (answers.round, answers.objects_round) = (loaded.round, loaded.objects_round);
     answers.filters = loaded.filters() && !prepared.skip_filter;
     answers.normalize = loaded.normalize();
     if loaded.scores() && prepared.skip_score {

@@ -30,6 +30,25 @@ const PROBE_VALIDITY: Duration = Duration::from_secs(10);
 /// Largest class, in bytes of its key, that is kept for probes.
 const MAX_PROBE_BYTES: usize = 16 << 10;
 
+/// The kinds of pods that a plugin has skipped regardless of the cluster's state.
+#[derive(Default)]
+pub(super) struct Skipped {
+    /// Pods that have none of its fields.
+    empty: bool,
+    others: bool,
+}
+
+impl Skipped {
+    pub(super) fn note(&mut self, fields: &[u8]) {
+        *(if fields == b"{}" { &mut self.empty } else { &mut self.others }) = true;
+    }
+
+    /// Whether it has skipped a pod of this kind.
+    pub(super) fn is_likely(&self, fields: &[u8]) -> bool {
+        if fields == b"{}" { self.empty } else { self.others }
+    }
+}
+
 pub(crate) struct Loaded {
     pub(super) enabled: Enabled,
     pub(super) descriptor: Descriptor,
@@ -47,8 +66,7 @@ pub(crate) struct Loaded {
     /// Counts the updates of watched objects that it received.
     pub(super) objects_round: u64,
     pub(super) needs_reset: bool,
-    /// Whether it skips pods that have none of its fields, whatever the state of the cluster.
-    pub(super) skips_empty: bool,
+    pub(super) skipped: Skipped,
     pub(super) failures: u32,
     resting: Option<(Instant, String)>,
     pub(super) quarantine: Quarantine,
@@ -72,7 +90,7 @@ impl Loaded {
             stale: HashSet::new(),
             objects_round: 0,
             needs_reset: false,
-            skips_empty: false,
+            skipped: Skipped::default(),
             failures: 0,
             resting: None,
             quarantine: Quarantine::default(),
@@ -219,11 +237,6 @@ impl Loaded {
     /// Whether its result for a row applies to every row with the same values.
     pub(super) fn answers_by_row(&self) -> bool {
         self.descriptor.row_by_row && !self.normalize().is_own()
-    }
-
-    /// Whether it is known to skip a pod, and thus needs no current mirror to prepare it.
-    pub(super) fn skips(&self, pod: &Value) -> bool {
-        self.skips_empty && self.projection.text(pod) == b"{}"
     }
 
     /// Whether the latest table changes may be deferred and sent with later ones.

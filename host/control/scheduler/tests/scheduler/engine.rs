@@ -240,6 +240,24 @@ fn gated_foreign_and_terminating_pods_are_not_scheduled() {
 }
 
 #[test]
+fn a_pod_of_another_scheduler_uses_resources_once_it_is_bound() {
+    for is_created_bound in [false, true] {
+        let (mut engine, now) = (engine(), Instant::now());
+        add_node(&mut engine, "a", &plain_node("4"), now);
+        let mut foreign = plain_pod("foreign", "3");
+        foreign["spec"]["schedulerName"] = json!("other");
+        if !is_created_bound {
+            add_pod(&mut engine, &foreign, now);
+        }
+        foreign["spec"]["nodeName"] = json!("a");
+        add_pod(&mut engine, &foreign, now);
+        add_pod(&mut engine, &plain_pod("large", "2"), now);
+        add_pod(&mut engine, &plain_pod("small", "1"), now);
+        assert_eq!(bindings(&run(&mut engine, now)), [("small".into(), "a".into())]);
+    }
+}
+
+#[test]
 fn other_profiles_take_over_without_losing_a_pod() {
     let (mut engine, now) = (engine(), Instant::now());
     add_node(&mut engine, "a", &plain_node("4"), now);

@@ -66,8 +66,22 @@ fn a_plugin_that_skips_a_class_is_synced_later() {
         assert_eq!(reported.len(), if is_observed { 5 } else { 2 }, "{reported:?}");
         place(&mut engine, 4..5, "2", now);
         let reported = calls.take();
-        assert_eq!((reported.len(), &*reported[1]), (2, "prepare 2"), "{reported:?}");
+        assert_eq!(reported.len(), if is_observed { 2 } else { 1 }, "{reported:?}");
+        assert_eq!(reported.last().unwrap(), "prepare 2");
     }
+}
+
+#[test]
+fn a_plugin_that_stops_skipping_is_synced_before_it_scores() {
+    let section =
+        json!({ "hooks": ["score"], "columns": ["requested.pods"], "podFields": ["computed.requests"] });
+    let (mut listener, calls) = Listener::new(&section);
+    listener.skipped_classes = vec![1];
+    let (mut engine, now) = engine(listener);
+    place(&mut engine, 0..4, "1", now);
+    assert_eq!(calls.take(), ["sync all [0, 1, 2, 3]", "prepare 1"]);
+    place(&mut engine, 4..5, "2", now);
+    assert_eq!(calls.take(), ["prepare 2", "sync [0, 1, 2, 3]"]);
 }
 
 #[test]

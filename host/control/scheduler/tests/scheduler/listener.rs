@@ -24,8 +24,9 @@ pub(crate) struct Listener {
     descriptor: Descriptor,
     heard: CallLog,
     slots: u32,
-    /// The result of every `prepare`.
+    /// The result of `prepare`, except for `skipped_classes`.
     pub(crate) prepared: Prepared,
+    pub(crate) skipped_classes: Vec<u32>,
     /// The slot that it scores 10; all others have 0.
     pub(crate) favourite: Option<u32>,
     pub(crate) is_observed: bool,
@@ -40,6 +41,7 @@ impl Listener {
             heard: heard.clone(),
             slots: 0,
             prepared,
+            skipped_classes: Vec::new(),
             favourite: None,
             is_observed: false,
         };
@@ -65,6 +67,9 @@ impl SchedulerPlugin for Listener {
     }
     fn prepare(&mut self, class: u32, _: &[u8]) -> Result<Prepared, PluginError> {
         self.heard.note(format!("prepare {class}"));
+        if self.skipped_classes.contains(&class) {
+            return Ok(Prepared { skip_filter: true, skip_score: true, ..Prepared::default() });
+        }
         Ok(self.prepared.clone())
     }
     fn release(&mut self, class: u32) -> Result<(), PluginError> {
