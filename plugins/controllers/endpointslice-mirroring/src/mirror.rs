@@ -180,7 +180,9 @@ pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, S
             .as_ref()
             .is_none_or(|s| s.is_null() || s.as_object().is_some_and(|s| s.is_empty()))
     });
-    let endpoints = item.object::<Endpoints>()?.filter(|e| without_selector && e.are_mirrored());
+    // Most changes are to the large Endpoints of Services with a selector, which need not be parsed.
+    let endpoints =
+        if without_selector { item.object::<Endpoints>()?.filter(Endpoints::are_mirrored) } else { None };
     let delete = |slice: Slice| Write::delete(API, RESOURCE, &slice.metadata);
     let Some(endpoints) = endpoints else {
         return Ok(Plan::writes(slices.into_iter().map(delete).collect()));
