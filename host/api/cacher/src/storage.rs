@@ -128,7 +128,7 @@ pub fn cluster_info_key() -> Bytes {
     key("configmaps", "kube-public", "cluster-info")
 }
 
-/// Decodes a stored value, for a master that needs the object before its API server starts.
+/// Decodes a stored value as a tree, without a resourceVersion.
 #[must_use]
 pub fn stored_object(value: &Bytes) -> Option<Value> {
     serde_json::from_slice(&open(value).ok()?.0).ok()

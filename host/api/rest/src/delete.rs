@@ -112,11 +112,8 @@ impl Writer {
             }
             return Ok(Some(Deleted::Pending(object.clone())));
         }
-        let mut desired = new;
-        if let Ok(meta) = metadata::of(&mut desired) {
-            meta.insert("resourceVersion".to_owned(), revision.to_string().into());
-        }
-        match self.put(target, desired, revision).await? {
+        drop(old);
+        match self.put(target, new, revision).await? {
             Some(stored) => Ok(Some(Deleted::Pending(stored))),
             None => Ok(None),
         }

@@ -10,6 +10,7 @@ use orlop_admission::target::Target;
 use orlop_apimachinery::{Object, Status};
 use orlop_cacher::cache::{Draft, Entry, WatchCache};
 use orlop_cacher::{status, storage};
+use orlop_registry::Row;
 use orlop_registry::quota::Consumption;
 use orlop_store::{Compare, Op, OpResult, Operand, Relation, Span, Store, Txn, TxnResult};
 use serde_json::Value;
@@ -51,15 +52,8 @@ pub struct Transactions {
 }
 
 impl Transactions {
-    /// Writes the object if its key is still at `revision`. Revision 0 means that the key must not exist.
-    pub async fn commit(
-        &self,
-        target: &Target<'_>,
-        object: &Value,
-        revision: u64,
-        claims: Claims,
-    ) -> Result<Commit, Status> {
-        let row = target.row;
+    /// Converts an object to its stored form.
+    pub(crate) async fn draft(&self, row: &Row, object: &Value) -> Result<Draft, Status> {
         // The selectable fields of a custom resource can change at any time, so only built-in ones are used here.
         let cacher = self.cache.require(row)?;
         let declared = row.custom.is_none().then(|| cacher.fields());
@@ -71,11 +65,14 @@ impl Transactions {
         } else {
             Draft::new(object, declared)
         };
-        self.commit_draft(target, draft.map_err(|e| status::from_storage(&e))?, revision, claims).await
+        draft.map_err(|e| status::from_storage(&e))
     }
 
-    /// Like [`Self::commit`], for an object that is already in its stored form.
-    pub(crate) async fn commit_draft(
+    /// Writes an object if its key is still at `revision`. Revision 0 means that the key must not exist.
+    ///
+    /// This waits for the disk, so drop the object's parsed trees first. They are many times larger than the draft, and
+    /// the next request can then reuse their memory while it is still in the CPU's cache.
+    pub(crate) async fn commit(
         &self,
         target: &Target<'_>,
         draft: Draft,
@@ -122,7 +119,8 @@ impl Transactions {
         object: &Value,
         revision: u64,
     ) -> Result<Option<Arc<Object>>, Status> {
-        match self.commit(target, object, revision, Claims::default()).await? {
+        let draft = self.draft(target.row, object).await?;
+        match self.commit(target, draft, revision, Claims::default()).await? {
             Commit::Done(entry) => self.converter.view(target.row, &entry).await.map(Some),
             Commit::Lost(_) | Commit::Taken => Ok(None),
         }

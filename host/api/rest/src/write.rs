@@ -11,6 +11,7 @@ pub use templates::TemplateCache;
 use crate::hooks::{HookTable, Reserved, Update};
 use crate::read::Reader;
 use crate::transaction::{Claims, Commit, Removal, Transactions};
+use bytes::Bytes;
 use orlop_admission::chain::AdmissionChain;
 use orlop_admission::change::{Change, DesiredObject, Part, WriteRequest};
 use orlop_admission::context::RequestCx;
@@ -24,8 +25,8 @@ use orlop_admission::target::{Target, set_type};
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Object, Status};
 use orlop_auth::authz::{Attributes, Authorizer, Decision, forbidden};
-use orlop_cacher::cache::{Entry, WatchCache};
-use orlop_cacher::status;
+use orlop_cacher::cache::{Draft, Entry, WatchCache};
+use orlop_cacher::{status, storage};
 use orlop_registry::{Allocation, GenerationRule, Resource, Row, SubresourceKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -122,11 +123,14 @@ impl Writer {
             let named = Target { name: &name, ..*target };
             let mut claims = claims_of(reservation.as_deref(), &object)?;
             claims.consumption = consumption.clone();
-            match self.transactions.commit(&named, &object, 0, claims).await? {
+            let draft = self.transactions.draft(row, &object).await?;
+            let admitted = Admitted::new(row, object, &draft);
+            match self.transactions.commit(&named, draft, 0, claims).await? {
                 // Another master allocated the value first. Its Service will reach the cache shortly.
                 Commit::Taken if attempt < NAME_ATTEMPTS => {
                     self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
                     drop(reservation);
+                    object = admitted.into_tree()?;
                     if let Some(spec) = &spec {
                         object["spec"] = spec.clone();
                     }
@@ -143,6 +147,7 @@ impl Writer {
                     return Ok(Written { object: self.converter.view(row, &entry).await?, created: true });
                 }
                 Commit::Lost(_) if generated && attempt < NAME_ATTEMPTS => {
+                    object = admitted.into_tree()?;
                     metadata::of(&mut object)?.remove("name");
                     metadata::resolve_name(&mut object, "")?;
                     hooks.after_rename(&mut object)?;
@@ -370,7 +375,9 @@ impl Writer {
         }
         let mut claims = claims_of(reservation.as_deref(), &new)?;
         claims.consumption = consumption;
-        match self.transactions.commit(target, &new, revision, claims).await? {
+        let draft = self.transactions.draft(row, &new).await?;
+        drop((old, new));
+        match self.transactions.commit(target, draft, revision, claims).await? {
             Commit::Taken => {
                 self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
                 Ok(Attempt::Refresh)
@@ -400,6 +407,27 @@ impl Writer {
         set_type(&mut object, row);
         let object = Object::from_value(&object).map_err(|e| Status::internal(e.to_string()))?;
         Ok(Written { object: Arc::new(object), created })
+    }
+}
+
+/// A new object while it is being committed. Only a retry needs it as a tree again.
+enum Admitted {
+    Stored(Bytes),
+    /// The stored form is that of another version or type.
+    Tree(Value),
+}
+
+impl Admitted {
+    fn new(row: &Resource, object: Value, draft: &Draft) -> Self {
+        if row.converts { Self::Tree(object) } else { Self::Stored(draft.value().clone()) }
+    }
+
+    fn into_tree(self) -> Result<Value, Status> {
+        match self {
+            Self::Stored(value) => storage::stored_object(&value)
+                .ok_or_else(|| Status::internal("could not decode the object to retry its creation")),
+            Self::Tree(object) => Ok(object),
+        }
     }
 }
 

@@ -125,8 +125,7 @@ impl Writer {
                 break;
             };
             let named = Target { name: &name, ..*target };
-            if let Commit::Done(entry) =
-                self.transactions.commit_draft(&named, draft, 0, Claims::default()).await?
+            if let Commit::Done(entry) = self.transactions.commit(&named, draft, 0, Claims::default()).await?
             {
                 template.annotations.iter().for_each(|(key, value)| cx.annotate(key, value));
                 return Ok(Some(Written { object: entry.object().clone(), created: true }));

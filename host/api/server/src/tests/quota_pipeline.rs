@@ -1,51 +1,12 @@
 //! Concurrent writes to a namespace with a quota, on a store that holds back their transactions.
 
+use super::holding_store::{Held, Holding};
 use super::quota::{limit, used};
 use super::*;
 use futures::future::join_all;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::{ResourceRef, WriteOptions};
-use orlop_store::{Op, Range, RangeResult, StoreError, Txn, TxnResult, WatchReceiver};
-use tokio::sync::{mpsc, oneshot};
-
-type Held = (Txn, oneshot::Sender<Result<TxnResult, StoreError>>);
-
-/// Passes the transactions that write a quota to the test.
-struct Holding(Arc<MemoryStore>, mpsc::UnboundedSender<Held>);
-
-#[async_trait::async_trait]
-impl Store for Holding {
-    async fn txn(&self, txn: Txn) -> Result<TxnResult, StoreError> {
-        if !txn
-            .any(&mut |op| matches!(op, Op::Put { key, .. } if key.starts_with(b"/registry/resourcequotas/")))
-        {
-            return self.0.txn(txn).await;
-        }
-        let (reply, result) = oneshot::channel();
-        self.1.send((txn, reply)).unwrap();
-        result.await.unwrap_or(Err(StoreError::Unavailable))
-    }
-
-    async fn range(&self, range: Range) -> Result<RangeResult, StoreError> {
-        self.0.range(range).await
-    }
-
-    async fn watch(&self, start: Bytes, end: Bytes, after: u64) -> Result<WatchReceiver, StoreError> {
-        self.0.watch(start, end, after).await
-    }
-
-    fn revision(&self) -> u64 {
-        self.0.revision()
-    }
-
-    async fn read_index(&self) -> Result<u64, StoreError> {
-        self.0.read_index().await
-    }
-
-    async fn compact(&self, revision: u64) -> Result<(), StoreError> {
-        self.0.compact(revision).await
-    }
-}
+use tokio::sync::mpsc;
 
 /// The quota's number of pods.
 const LIMIT: usize = 5;
@@ -56,7 +17,7 @@ async fn create(names: &str, interfere: impl AsyncFnOnce(&Fixture, &mut Vec<Held
     let f = start().await;
     limit(&f, "q", json!({"hard": {"pods": LIMIT.to_string()}})).await;
     let (sender, mut transactions) = mpsc::unbounded_channel();
-    let server = f.second_with(Arc::new(Holding(f.store.clone(), sender))).await;
+    let server = f.second_with(Arc::new(Holding(f.store.clone(), sender, "/registry/resourcequotas/"))).await;
     let (client, gvr) = (server.loopback(UserInfo::master("admin")), Gvr::new("", "v1", "pods"));
     let writes = join_all(names.chars().map(async |name| {
         let body = pod(&name.to_string()).to_string().into();

@@ -251,7 +251,7 @@ impl Bindings {
                 return Ok(bound());
             }
             let draft = draft.map_err(|e| status::from_storage(&e))?;
-            match self.transactions.commit_draft(target, draft, revision, Claims::default()).await? {
+            match self.transactions.commit(target, draft, revision, Claims::default()).await? {
                 Commit::Done(_) => return Ok(bound()),
                 Commit::Lost(_) if binding.version.is_some() => return Err(modified(target)),
                 Commit::Taken => {}
