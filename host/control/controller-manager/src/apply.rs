@@ -94,12 +94,15 @@ impl Applier {
         while !rest.is_empty() {
             let (group, later) = rest.split_at(rest.iter().take_while(|w| is_parallel(w)).count().max(1));
             rest = later;
-            if let Err((write, error)) = self.group(about, group, &mut written).await {
+            if let Err((write, mut error)) = self.group(about, group, &mut written).await {
+                if error.is(Reason::AlreadyExists) {
+                    match self.existing(write).await {
+                        Ok(found) => existing = found,
+                        Err(unread) => error = unread,
+                    }
+                }
                 outcome.conflict = error.is_conflict();
                 outcome.failure = Some(failure(write.op, &write.resource, &error));
-                if error.is(Reason::AlreadyExists) {
-                    existing = self.existing(write).await;
-                }
                 break;
             }
         }
@@ -115,11 +118,20 @@ impl Applier {
 
     /// Returns the object that has the name of a failed creation, if its resource is watched. It may be the result of an
     /// earlier attempt or leader, which the plugin must see before it concludes that the name is taken.
-    async fn existing(&self, write: &Write) -> Option<Written> {
-        let gvr = self.caches.existing(&write.gvr())?.gvr.clone();
-        let at = ResourceRef::new(&gvr, &write.namespace, write.body["metadata"]["name"].as_str()?);
-        let object = self.caches.client.get(at).await.ok()?;
-        Some(stored(gvr, &object))
+    ///
+    /// # Errors
+    /// The object could not be read, so it is unknown whether the name is taken.
+    async fn existing(&self, write: &Write) -> Result<Option<Written>, ApiError> {
+        let (Some(watched), Some(name)) =
+            (self.caches.existing(&write.gvr()), write.body["metadata"]["name"].as_str())
+        else {
+            return Ok(None);
+        };
+        match self.caches.client.get(ResourceRef::new(&watched.gvr, &write.namespace, name)).await {
+            Ok(object) => Ok(Some(stored(watched.gvr.clone(), &object))),
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Performs a group of writes with slow start, in batches of 1, 2, 4 and so on. It stops at the first batch with a

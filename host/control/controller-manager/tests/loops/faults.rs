@@ -91,6 +91,16 @@ proptest! {
 
 #[tokio::test]
 async fn a_lost_response_is_not_mistaken_for_a_name_collision() {
+    lose_the_response_to_a_creation(0).await;
+}
+
+#[tokio::test]
+async fn an_existing_object_that_cannot_be_read_is_not_a_name_collision() {
+    lose_the_response_to_a_creation(2).await;
+}
+
+/// Checks that a Deployment gets only one ReplicaSet, although the first `failed_reads` reads of that set fail.
+async fn lose_the_response_to_a_creation(mut failed_reads: u32) {
     let cluster = Cluster::start(workloads());
     let reset = || ApiError::Transport { message: "connection reset".into() };
     let attempts = Arc::new(Mutex::new(Vec::new()));
@@ -108,11 +118,15 @@ async fn a_lost_response_is_not_mistaken_for_a_name_collision() {
     // One of them was applied after all. The cache lags until the controller has reacted to AlreadyExists.
     let (api, mut set) = (cluster.api.clone(), attempts.lock().unwrap()[0].clone());
     let is_stored = Arc::new(Mutex::new(false));
-    let (stored, mut requests) = (is_stored.clone(), 0);
+    let (stored, mut is_read) = (is_stored.clone(), false);
     api.intercept(move |call: &Call| match call.verb {
-        _ if call.gvr != REPLICASETS || requests >= 2 => Ok(()),
+        _ if call.gvr != REPLICASETS || is_read => Ok(()),
+        Verb::Get if failed_reads > 0 => {
+            failed_reads -= 1;
+            Err(reset())
+        }
         Verb::Create | Verb::Get if *stored.lock().unwrap() => {
-            requests += 1;
+            is_read = call.verb == Verb::Get;
             Ok(())
         }
         _ => Err(reset()),
