@@ -4,6 +4,7 @@
 //! WebAssembly plugins make the decisions, and the other crates carry them out.
 
 mod address;
+mod allocator;
 mod cidrs;
 mod cli;
 mod codes;
@@ -17,19 +18,6 @@ mod roles;
 
 use anyhow::Result;
 use std::process::ExitCode;
-
-/// The C library's allocator costs a third more CPU per write, and does not return the memory that compilation briefly
-/// needs. It is replaced for C code too, because it would keep the buffers of zstd.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// Uses few arenas, and returns memory that has been unused for a second to the kernel. Thread caches are small, because
-/// an idle thread keeps what it has cached. `cache_oblivious` would add a page to each large allocation.
-#[expect(unsafe_code, reason = "jemalloc reads a C string at this symbol, which nothing else defines")]
-#[unsafe(export_name = "malloc_conf")]
-static ALLOCATOR_SETTINGS: &u8 = &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,\
-    tcache_nslots_small_max:64,tcache_nslots_large:4,cache_oblivious:false"
-    .to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
     match cli::help::parse().map_err(anyhow::Error::from).and_then(run) {

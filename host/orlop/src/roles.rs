@@ -157,7 +157,10 @@ pub(crate) fn supervise(config: orlop_supervisor::Config) -> Result<()> {
 
 /// Runs `serve` on a new multi-threaded runtime.
 fn block_on(serve: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .on_thread_start(crate::allocator::use_shared_arena)
+        .enable_all()
+        .build()?;
     let served = runtime.block_on(serve);
     runtime.shutdown_timeout(Duration::from_secs(1));
     served
