@@ -7,7 +7,7 @@ mod rbac;
 mod union;
 mod webhook;
 
-pub use node::name as node_name;
+pub use node::{name as node_name, not_found_or};
 pub use peers::{AGENT, PeerView, Selection};
 pub use policy::{Policies, PolicyError};
 pub use rbac::{GROUP, Rbac, RoleRef, Rule, describe, missing, missing_within_limits};

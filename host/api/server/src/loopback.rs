@@ -14,7 +14,7 @@ use orlop_admission::query::{FieldValidation, WriteQuery};
 use orlop_admission::target::Target;
 use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
 use orlop_auth::audit::AuditTrail;
-use orlop_auth::authz::{Attributes, Selection, UnionAuthorizer};
+use orlop_auth::authz::{Attributes, Selection, UnionAuthorizer, not_found_or};
 use orlop_cacher::cache::WatchCache;
 use orlop_cacher::status;
 use orlop_client::https::HttpsClient;
@@ -168,7 +168,11 @@ impl LoopbackClient {
     }
 
     async fn may(&self, at: &ResourceRef<'_>, verb: &str) -> Result<(), Status> {
-        self.api.authorizer.authorize_request(self.trail(), &self.user, &attributes(at, verb)).await
+        let attributes = attributes(at, verb);
+        match self.api.authorizer.authorize_request(self.trail(), &self.user, &attributes).await {
+            Ok(()) => Ok(()),
+            Err(denial) => Err(not_found_or(denial, &self.api.cache, &self.user, &attributes).await),
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use orlop_apimachinery::Status;
 use orlop_apimachinery::user::GROUP_UNAUTHENTICATED;
 use orlop_auth::audit::AuditTrail;
 use orlop_auth::authn::{Authenticator, Certificate};
-use orlop_auth::authz::UnionAuthorizer;
+use orlop_auth::authz::{UnionAuthorizer, not_found_or};
 use orlop_auth::impersonate;
 use orlop_cacher::cache::WatchCache;
 use orlop_cacher::status;
@@ -169,10 +169,15 @@ impl Pipeline {
                         DashboardRoute::Api | DashboardRoute::Link => {}
                     }
                     let selection = request_info::selection(&request, &cx);
-                    cx.peer_view = self
+                    let (audit, user) = (cx.audit.as_deref(), &*cx.user);
+                    cx.peer_view = match self
                         .authorizer
-                        .authorize_selection(cx.audit.as_deref(), &cx.user, &attributes, &selection)
-                        .await?;
+                        .authorize_selection(audit, user, &attributes, &selection)
+                        .await
+                    {
+                        Ok(view) => view,
+                        Err(denial) => return Err(not_found_or(denial, &self.cache, user, &attributes).await),
+                    };
                     if info.is_stream {
                         request.keep_connection();
                     }

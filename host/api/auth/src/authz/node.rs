@@ -3,10 +3,10 @@
 //! Source: upstream's Node authorizer and NodeRestriction admission.
 
 use super::{Attributes, Decision};
-use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
 use orlop_apimachinery::node_network::TUNNEL_PATH;
 use orlop_apimachinery::selector::Selector;
+use orlop_apimachinery::{Status, UserInfo};
 use orlop_cacher::cache::{Entry, Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
 use orlop_registry::find;
@@ -20,6 +20,26 @@ const PREFIX: &str = "system:node:";
 #[must_use]
 pub fn name(user: &UserInfo) -> Option<&str> {
     if user.in_group(GROUP) { user.name.strip_prefix(PREFIX).filter(|n| !n.is_empty()) } else { None }
+}
+
+/// Returns 404 instead of `denial` if a node tried to delete, evict or report on a pod that does not exist.
+///
+/// Upstream authorizes these requests for all pods and checks the node during admission, so nodes rely on the 404 to stop
+/// retrying. Here the authorizer checks the node, so the request is denied in any case.
+pub async fn not_found_or(denial: Status, cache: &WatchCache, user: &UserInfo, a: &Attributes<'_>) -> Status {
+    let changes_a_pod = (a.group, a.resource) == ("", "pods")
+        && matches!(
+            (a.verb, a.subresource),
+            ("delete", "") | ("update" | "patch", "status") | ("create", "eviction")
+        );
+    let Some(pods) = find("", "v1", "pods").filter(|_| changes_a_pod && name(user).is_some()) else {
+        return denial;
+    };
+    // The cache may not have a pod that another master has just created.
+    match cache.read_from_store(pods, a.namespace, a.name).await {
+        Ok(None) => Status::not_found(&pods.gvr, a.name),
+        Ok(Some(_)) | Err(_) => denial,
+    }
 }
 
 /// In addition to upstream: a node watches for changes of the cluster's CAs, and fetches them.

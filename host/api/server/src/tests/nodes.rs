@@ -71,6 +71,33 @@ fn a_node_reads_only_its_own_pods_and_its_own_node() {
 }
 
 #[test]
+fn a_node_that_changes_a_deleted_pod_gets_not_found() {
+    run(async {
+        let f = two_nodes().await;
+        for (method, subresource, kind, body) in [
+            ("DELETE", "", "application/json", "{}"),
+            ("PATCH", "/status", "application/merge-patch+json", "{}"),
+            ("PUT", "/status", "application/json", "{}"),
+            ("POST", "/eviction", "application/json", "{}"),
+        ] {
+            let code = async |caller, pod: &str| {
+                let path = format!("{PODS}/{pod}{subresource}");
+                f.call(caller, method, &path, &[("content-type", kind)], body).await.code
+            };
+            assert_eq!(code(Caller::Node, "deleted").await, 404, "{method} {subresource}");
+            assert_eq!(code(Caller::Node, "n2").await, 403, "{method} {subresource}");
+            assert_eq!(code(Caller::Nobody, "deleted").await, 403, "{method} {subresource}");
+        }
+        f.call(Caller::Node, "GET", &format!("{PODS}/deleted"), &[], "").await.refused(403);
+
+        let local = f.server.loopback(orlop_apimachinery::UserInfo::new("system:node:n1", ["system:nodes"]));
+        let gvr = orlop_apimachinery::Gvr::new("", "v1", "pods");
+        let at = orlop_client::ResourceRef::new(&gvr, "default", "deleted");
+        assert!(local.delete(at, &orlop_client::DeleteOptions::default()).await.unwrap_err().is_not_found());
+    });
+}
+
+#[test]
 fn an_agent_gets_the_network_fields_of_all_pods_and_nodes() {
     run(async {
         let f = two_nodes().await;
