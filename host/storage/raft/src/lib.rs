@@ -49,6 +49,7 @@ mod health;
 mod housekeeping;
 mod identity;
 mod journal;
+mod keyspace;
 mod leases;
 mod log;
 mod members;

@@ -17,30 +17,31 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MERGE_THRESHOLD: u64 = 4 << 20;
 const DELAYED_MERGE_THRESHOLD: u64 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The threshold when there is enough free space. Superseded data must also be a third of the total.
+/// The threshold when there is enough free space. Superseded data must also be a third of the tables' compressed size.
 const RELAXED_MERGE_THRESHOLD: u64 = 16 << 20;
 /// Delay before retrying a merge that lacked space. Other merges may have freed some.
 const RETRY: Duration = Duration::from_secs(10);
 /// How long the engine may take to flush a memtable.
 const FLUSH: Duration = Duration::from_secs(30);
 
-/// Assumed merge throughput on a busy host, in bytes per second.
+/// Assumed merge throughput on a busy host, in compressed bytes per second.
 const MERGED_PER_SECOND: u64 = 16 << 20;
 
 /// Estimates the write rate of the tables.
 #[derive(Default)]
 struct WriteRate {
-    /// Superseded bytes and total size at the last check.
+    /// Superseded and written bytes at the last check.
     before: Option<(u64, u64)>,
     per_second: u64,
 }
 
 impl WriteRate {
     /// Records the measurements of one [`POLL_INTERVAL`]. The estimate decays slowly after a burst.
-    fn observe(&mut self, garbage: u64, size: u64) {
-        let (old_garbage, old_size) = self.before.replace((garbage, size)).unwrap_or((garbage, size));
-        let written = garbage.saturating_sub(old_garbage).max(size.saturating_sub(old_size));
-        self.per_second = (written / POLL_INTERVAL.as_secs()).max(self.per_second / 4 * 3);
+    fn observe(&mut self, garbage: u64, written: u64) {
+        let (old_garbage, old_written) =
+            self.before.replace((garbage, written)).unwrap_or((garbage, written));
+        let added = garbage.saturating_sub(old_garbage).max(written.saturating_sub(old_written));
+        self.per_second = (added / POLL_INTERVAL.as_secs()).max(self.per_second / 4 * 3);
     }
 
     /// Returns whether writes could continue during a merge of `size` bytes. The engine flushes no memtable during a
@@ -78,7 +79,7 @@ impl Reclaimer {
             space.measure(&self.keyspaces);
             let (garbage, compacted) =
                 (space.garbage.load(Ordering::Relaxed), space.compacted.load(Ordering::Relaxed));
-            pace.observe(garbage, space.size());
+            pace.observe(garbage, space.written.load(Ordering::Relaxed));
             let is_worth = if space.is_short() {
                 garbage >= if last.elapsed() < TIMEOUT { MERGE_THRESHOLD } else { DELAYED_MERGE_THRESHOLD }
             } else {
@@ -144,11 +145,14 @@ mod tests {
 
     #[test]
     fn large_store_is_merged_when_idle() {
-        let (mut pace, large) = (WriteRate::default(), 700 << 20);
-        pace.observe(0, large);
-        pace.observe(10 << 20, large);
-        assert!(!pace.allows_merge(large) && pace.allows_merge(32 << 20));
-        (0..15).for_each(|_| pace.observe(10 << 20, large));
-        assert!(pace.allows_merge(large));
+        let large = 700 << 20;
+        for (garbage, written) in [(10 << 20, 0), (0, 10 << 20)] {
+            let mut pace = WriteRate::default();
+            pace.observe(0, 0);
+            pace.observe(garbage, written);
+            assert!(!pace.allows_merge(large) && pace.allows_merge(32 << 20));
+            (0..15).for_each(|_| pace.observe(garbage, written));
+            assert!(pace.allows_merge(large));
+        }
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Space {
     reserve: u64,
     /// Bytes that the next merge may need.
     merge: AtomicU64,
+    /// Bytes of values written since the store was opened, before compression.
+    pub(crate) written: AtomicU64,
     /// Bytes superseded or deleted since space was last reclaimed.
     pub(crate) garbage: AtomicU64,
     /// The part of `garbage` that compactions have removed.
@@ -44,11 +46,12 @@ pub(crate) struct Space {
 
 impl Space {
     pub(crate) fn new(directory: &Path, reserve: u64, quota: u64) -> Self {
-        let (merge, garbage, compacted, size, peer_out_of_space) = Default::default();
+        let (merge, written, garbage, compacted, size, peer_out_of_space) = Default::default();
         Self {
             directory: directory.to_owned(),
             reserve,
             merge,
+            written,
             garbage,
             compacted,
             quota,

@@ -236,6 +236,8 @@ impl Worker {
         let before = self.published.view().unwrap_or_else(|| self.view());
         let applied = apply(&*before.tables, self.counters, requests)?;
         let garbage: usize = applied.events.iter().filter_map(|e| Some(e.prev.as_ref()?.value.len())).sum();
+        let written: usize = applied.events.iter().map(|e| e.kv.value.len()).sum();
+        self.published.space.written.fetch_add(written as u64, Ordering::Relaxed);
         // The data is stored twice: once as the current state and once as history.
         self.published.space.garbage.fetch_add(garbage as u64, Ordering::Relaxed);
         self.superseded += garbage as u64;

@@ -14,11 +14,12 @@
 use super::mark::Mark;
 use super::{Bounds, Engine, Job};
 use crate::directory::{Directory, OpenError, corrupt, engine, io};
+use crate::keyspace::{LARGE_BLOCK_BYTES, keyspace_options, seal_if_full};
 use crate::record::{decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote};
 use crate::space::Space;
 use crate::types::{LogId, MemberId, TypeConfig};
 use crate::{journal, versions};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{Database, Keyspace, OwnedWriteBatch, PersistMode};
 use openraft::{Entry, Vote};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -33,6 +34,8 @@ const PURGED: &str = "purged";
 /// Bytes that must be written before a purge rewrites the files. The limit is lower when disk space is low.
 const RENEW_BYTES: u64 = 32 << 20;
 const RENEW_BYTES_WHEN_SHORT: u64 = 2 << 20;
+
+const MEMTABLE_BYTES: u64 = 4 << 20;
 
 /// Bytes of entries that are copied to new files at once.
 const COPY_STEP: usize = 1 << 20;
@@ -52,9 +55,16 @@ impl Files {
             .max_journaling_size(64 << 20)
             .manual_journal_persist(true)
             .open()?;
-        let options =
-            || KeyspaceCreateOptions::default().max_memtable_size(4 << 20).manual_journal_persist(true);
+        let options = || keyspace_options(MEMTABLE_BYTES, LARGE_BLOCK_BYTES);
         Ok(Self { log: db.keyspace("log", options)?, meta: db.keyspace("meta", options)?, db })
+    }
+
+    /// Commits a batch, and seals the memtables that it has filled.
+    fn write(&self, batch: OwnedWriteBatch) -> fjall::Result<()> {
+        batch.commit()?;
+        [&self.log, &self.meta]
+            .into_iter()
+            .try_for_each(|keyspace| seal_if_full(&self.db, keyspace, MEMTABLE_BYTES))
     }
 }
 
@@ -172,16 +182,12 @@ impl Disk {
         self.files.as_ref().ok_or(fjall::Error::Poisoned)
     }
 
-    fn write(
-        &self,
-        mode: PersistMode,
-        fill: impl FnOnce(&Files, &mut fjall::OwnedWriteBatch),
-    ) -> io::Result<()> {
+    fn write(&self, mode: PersistMode, fill: impl FnOnce(&Files, &mut OwnedWriteBatch)) -> io::Result<()> {
         let files = self.files().map_err(io::Error::other)?;
         let mut batch = files.db.batch().durability(Some(mode));
         fill(files, &mut batch);
         let _timed = (mode != PersistMode::Buffer).then(|| orlop_telemetry::metrics::WAL_FSYNC.start_timer());
-        batch.commit().map_err(io::Error::other)
+        files.write(batch).map_err(io::Error::other)
     }
 
     /// Waits for [`prepare`], and returns whether it has created the next files.
@@ -298,10 +304,10 @@ fn copy(from: &Files, to: &Path) -> fjall::Result<()> {
             batch.insert(into, key, record);
             if size >= COPY_STEP {
                 size = 0;
-                std::mem::replace(&mut batch, to.db.batch()).commit()?;
+                to.write(std::mem::replace(&mut batch, to.db.batch()))?;
             }
         }
-        batch.commit()?;
+        to.write(batch)?;
     }
     to.db.persist(PersistMode::SyncAll)
 }

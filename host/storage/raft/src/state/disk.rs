@@ -2,6 +2,7 @@
 
 use super::Engine;
 use crate::directory::{Directory, OpenError, corrupt, engine};
+use crate::keyspace::{BLOCK_BYTES, LARGE_BLOCK_BYTES, keyspace_options, seal_if_full};
 use crate::record::Progress;
 use crate::snapshot::{self, SnapshotError};
 use crate::space::Space;
@@ -9,7 +10,7 @@ use crate::{journal, versions};
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::config::PartitioningPolicy;
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable};
 use orlop_store::{Table, TableError, Tables, Visit, Write};
 use std::ops::Bound;
 use std::path::Path;
@@ -26,12 +27,13 @@ pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
 const SMALL_MEMTABLE_BYTES: u64 = 1 << 20;
 /// The size below which a memtable is not flushed early.
 const MIN_MEMTABLE_BYTES: u64 = 2 << 20;
-/// The ratio of the first level's size to [`MEMTABLE_BYTES`]. A keyspace that keeps it needs no more merging for each
-/// written byte than a large one.
-const DISK_TO_MEMTABLE_RATIO: u64 = L0_TABLES as u64 * TABLE_BYTES / MEMTABLE_BYTES;
+/// The ratio of a small keyspace's compressed size to that of its memtable. A smaller memtable needs more merging for
+/// each written byte.
+const DISK_TO_MEMTABLE_RATIO: u64 = 2;
 /// Number of flushed memtables that are merged at once.
 pub(crate) const L0_TABLES: u8 = 8;
-/// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables.
+/// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables. The engine merges only once
+/// for each flush, and may move a single table, so it falls behind if tables are smaller than memtables.
 pub(crate) const TABLE_BYTES: u64 = 16 << 20;
 
 /// Bytes of records per batch when installing a snapshot, and between measurements of the tables' size.
@@ -131,23 +133,23 @@ impl Disk {
         // the merged batches large.
         let levels = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
         let levels = Arc::new(levels);
-        let tables = |memtable_bytes| {
-            KeyspaceCreateOptions::default()
-                .max_memtable_size(memtable_bytes)
-                .manual_journal_persist(true)
+        let tables = |memtable_bytes, block_bytes| {
+            keyspace_options(memtable_bytes, block_bytes)
                 .compaction_strategy(levels.clone())
                 // The engine keeps the indexes of two levels and the filters of one in memory. The others go through the
                 // cache, which a whole index of a compressed table does not fit in: each lookup would read it again.
                 .index_block_partitioning_policy(PartitioningPolicy::new([false, false, true]))
                 .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         };
-        let open = |name, memtable_bytes| db.keyspace(name, || tables(memtable_bytes)).map_err(failed);
+        let open = |name, memtable_bytes, block_bytes| {
+            db.keyspace(name, || tables(memtable_bytes, block_bytes)).map_err(failed)
+        };
         let keyspaces = Keyspaces {
-            current: open(Table::Current.name(), MEMTABLE_BYTES)?,
-            old: open(Table::Old.name(), MEMTABLE_BYTES)?,
-            changes: open(Table::Changes.name(), SMALL_MEMTABLE_BYTES)?,
-            meta: open(Table::Meta.name(), SMALL_MEMTABLE_BYTES)?,
-            raft: open("raft", SMALL_MEMTABLE_BYTES)?,
+            current: open(Table::Current.name(), MEMTABLE_BYTES, BLOCK_BYTES)?,
+            old: open(Table::Old.name(), MEMTABLE_BYTES, LARGE_BLOCK_BYTES)?,
+            changes: open(Table::Changes.name(), SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
+            meta: open(Table::Meta.name(), SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
+            raft: open("raft", SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
         };
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
         let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
@@ -180,6 +182,16 @@ impl Disk {
         Table::ALL.map(|table| self.keyspaces.table(table).clone())
     }
 
+    /// Commits a batch, and seals the memtables that it has filled.
+    fn write(&self, batch: OwnedWriteBatch) -> fjall::Result<()> {
+        batch.commit()?;
+        let Keyspaces { current, old, changes, meta, raft } = &*self.keyspaces;
+        [current, old].into_iter().try_for_each(|large| seal_if_full(&self.db, large, MEMTABLE_BYTES))?;
+        [changes, meta, raft]
+            .into_iter()
+            .try_for_each(|small| seal_if_full(&self.db, small, SMALL_MEMTABLE_BYTES))
+    }
+
     /// Writes the records of a snapshot, as filtered and transformed by `keep`. Returns the snapshot's progress.
     pub(crate) fn fill(
         &mut self,
@@ -195,17 +207,17 @@ impl Disk {
             }
             if size >= STEP {
                 size = 0;
-                std::mem::replace(&mut batch, new_batch()).commit()?;
+                self.write(std::mem::replace(&mut batch, new_batch()))?;
             }
             Ok(())
         })?;
-        batch.commit()?;
+        self.write(batch)?;
         Ok(progress)
     }
 }
 
-/// Keeps the memtable of a small keyspace small. While flushes lag, it grows to its full size instead, because the engine
-/// stalls writes by the number of waiting memtables.
+/// Keeps the memtable of a small keyspace small. While flushes lag, it grows to its full size instead, because writes
+/// stall by the number of waiting memtables.
 fn flush_early(keyspace: &Keyspace) -> fjall::Result<()> {
     let limit = MIN_MEMTABLE_BYTES.max(keyspace.disk_space() / DISK_TO_MEMTABLE_RATIO);
     if keyspace.tree.active_memtable().size() >= limit && keyspace.sealed_memtable_count() == 0 {
@@ -230,7 +242,7 @@ impl Engine for Disk {
             }
         }
         batch.insert(&self.keyspaces.raft, PROGRESS, progress.encode());
-        batch.commit().map_err(storage)?;
+        self.write(batch).map_err(storage)?;
         if self.unmeasured >= STEP {
             self.unmeasured = 0;
             self.space.measure(&self.all());
@@ -272,12 +284,57 @@ impl Engine for Disk {
 mod tests {
     use super::*;
 
+    fn open(directory: &Directory) -> (Disk, Progress) {
+        Disk::open(directory, 1 << 20, &Arc::new(Space::new(&directory.path, 0, 0))).unwrap()
+    }
+
+    #[test]
+    fn similar_records_are_compressed_together() {
+        let path = tempfile::tempdir().unwrap();
+        let (mut disk, progress) = open(&Directory::claim(path.path()).unwrap());
+        // No record can be compressed on its own.
+        let record: Vec<u8> = (0..4096).map(|_| rand::random()).collect();
+        for table in [Table::Current, Table::Old] {
+            let writes = (0..200).map(|key| (table, vec![key], Some(record.clone()))).collect();
+            disk.commit(writes, &progress).unwrap();
+            let keyspace = disk.keyspaces.table(table);
+            keyspace.rotate_memtable_and_wait().unwrap();
+            let size = keyspace.disk_space();
+            assert!((1..200 * 4096 / 3).contains(&size), "{table:?} has {size} bytes");
+            assert_eq!(disk.tables().get(table, &[101]).unwrap().unwrap(), record);
+        }
+    }
+
+    #[test]
+    fn no_memtable_stays_full_while_the_worker_is_busy() {
+        let path = tempfile::tempdir().unwrap();
+        let (mut disk, progress) = open(&Directory::claim(path.path()).unwrap());
+        let changes = disk.keyspaces.changes.clone();
+        let busy = changes.tree.get_flush_lock();
+        std::thread::scope(|threads| {
+            let writer = threads.spawn(|| {
+                for key in 0..6000_u16 {
+                    let write = (Table::Changes, key.to_be_bytes().into(), Some(vec![0; 1024]));
+                    disk.commit(vec![write], &progress).unwrap();
+                    assert!(changes.tree.active_memtable().size() <= SMALL_MEMTABLE_BYTES, "{key}");
+                    assert!(changes.sealed_memtable_count() <= 3, "{key}");
+                }
+            });
+            // The writer must wait now, until the worker continues.
+            let is_full = || changes.tree.active_memtable().size() > SMALL_MEMTABLE_BYTES;
+            while !(writer.is_finished() || changes.sealed_memtable_count() == 3 && is_full()) {
+                std::thread::yield_now();
+            }
+            drop(busy);
+        });
+        assert_eq!(changes.len().unwrap(), 6000);
+    }
+
     #[test]
     fn a_small_store_flushes_its_memtable_early_and_keeps_the_records() {
         let path = tempfile::tempdir().unwrap();
         let directory = Directory::claim(path.path()).unwrap();
-        let space = Arc::new(Space::new(path.path(), 0, 0));
-        let (mut disk, progress) = Disk::open(&directory, 1 << 20, &space).unwrap();
+        let (mut disk, progress) = open(&directory);
         let record = |number: u8| vec![number; STEP / 4];
         let sizes: Vec<u64> = (0..12)
             .map(|number| {
@@ -292,7 +349,7 @@ mod tests {
 
         disk.sync().unwrap();
         drop(disk);
-        let (disk, _) = Disk::open(&directory, 1 << 20, &space).unwrap();
+        let (disk, _) = open(&directory);
         let tables = disk.tables();
         assert!(
             (0..12).all(|number| tables.get(Table::Current, &[number]).unwrap().unwrap() == record(number))

@@ -139,7 +139,7 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     let directory = disk.0.join("data");
     let options = Options { min_free_bytes: 48 << 20, ..Options::default() };
     let running = try_open(&directory, options.clone()).await.unwrap();
-    let value = Bytes::from(vec![7; 256 << 10]);
+    let value = noise(7, 256 << 10);
     let mut written = 0;
     let error = loop {
         match running.store.txn(put(&format!("big{written}"), value.clone())).await {
@@ -292,7 +292,7 @@ async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
     let directory = disk.0.join("data");
     let options = Options { min_free_bytes: 0, ..Options::default() };
     let running = try_open(&directory, options.clone()).await.unwrap();
-    let value = Bytes::from((0..256 << 10).map(|n| ((n * 7919) >> 3) as u8).collect::<Vec<_>>());
+    let value = noise(7, 256 << 10);
     let mut written = 0u64;
     let error = loop {
         match running.store.txn(put(&format!("big{written}"), value.clone())).await {
