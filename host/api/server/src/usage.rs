@@ -122,19 +122,22 @@ impl ComputedResource for ResourceMetrics {
 impl ResourceMetrics {
     /// Returns the usage of these nodes or pods.
     async fn usage_of(&self, reader: &Reader, row: &Row, measured: &[Arc<Object>]) -> Vec<Arc<Object>> {
-        let mut on_nodes: HashMap<String, Vec<(usize, &Object)>> = HashMap::new();
+        let mut on_nodes: HashMap<String, Vec<usize>> = HashMap::new();
         for (at, object) in measured.iter().enumerate() {
             let written = object.written(if row.namespaced { "spec.nodeName" } else { "metadata.name" });
             if let Some(node) = written.and_then(|name| serde_json::from_slice(&name).ok()) {
-                on_nodes.entry(node).or_default().push((at, object));
+                on_nodes.entry(node).or_default().push(at);
             }
             tokio::task::coop::consume_budget().await;
         }
         // Process each response as it arrives. Holding those of all nodes, or all parsed pods, would take gigabytes.
-        let asking: Vec<_> =
-            on_nodes.iter().map(|(node, objects)| self.usage_on(reader, row, node, objects)).collect();
-        let mut found: Vec<(usize, Arc<Object>)> =
-            stream::iter(asking).buffer_unordered(MAX_CONCURRENT).concat().await;
+        // A query's future has kilobytes too, so it is created only when its turn comes.
+        let queries = stream::iter(on_nodes).map(|(node, positions): (String, Vec<usize>)| async move {
+            let objects: Vec<_> =
+                positions.into_iter().filter_map(|at| Some((at, &**measured.get(at)?))).collect();
+            self.usage_on(reader, row, &node, &objects).await
+        });
+        let mut found: Vec<(usize, Arc<Object>)> = queries.buffer_unordered(MAX_CONCURRENT).concat().await;
         found.sort_unstable_by_key(|(at, _)| *at);
         found.into_iter().map(|(_, object)| object).collect()
     }
