@@ -92,6 +92,15 @@ fn namespace(deployment: u32) -> String {
     format!("team-{}", deployment / NEIGHBOURS)
 }
 
+/// Returns the median, the 99th percentile and the maximum as text.
+fn summary(mut times: Vec<Duration>) -> String {
+    times.sort();
+    let ms = |per_cent: usize| {
+        times.get(times.len().saturating_sub(1) * per_cent / 100).map_or(0.0, |t| t.as_secs_f64() * 1e3)
+    };
+    format!("p50 {:.1} ms, p99 {:.1}, at most {:.0}", ms(50), ms(99), ms(100))
+}
+
 /// Waits until a count is reached, as long as it makes progress.
 fn until(what: &str, count: &AtomicU32, wanted: u32) -> Result<()> {
     let mut last = (count.load(Relaxed), Instant::now());
@@ -151,6 +160,8 @@ impl Bench {
                 String::from_utf8_lossy(&du.stdout).split_whitespace().next().unwrap_or_default(),
                 TALLY.slice_bytes.swap(0, Relaxed) >> 20,
             );
+            let pauses = std::mem::take(&mut *locked(&TALLY.slice_pauses));
+            println!("time between writes to a node's watch of EndpointSlices: {}", summary(pauses));
         }
         Ok(())
     }
@@ -288,15 +299,9 @@ impl Bench {
             after.resident / MIB,
             after.peak / MIB
         );
-        for (verb, (mut took, failed)) in times {
-            took.sort();
-            let ms = |per_cent: usize| {
-                took.get((took.len() - 1) * per_cent / 100).map_or(0.0, |t| t.as_secs_f64() * 1e3)
-            };
-            let (count, median, high, most) = (took.len(), ms(50), ms(99), ms(100));
-            println!(
-                "{verb:>8}: {count:6} requests, {failed} failed; p50 {median:.1} ms, p99 {high:.1}, at most {most:.0}"
-            );
+        for (verb, (took, failed)) in times {
+            let count = took.len();
+            println!("{verb:>8}: {count:6} requests, {failed} failed; {}", summary(took));
         }
         Ok(())
     }

@@ -3,7 +3,8 @@
 use crate::objects::{self, Stage};
 use crate::wire::{Authority, User, Wire, is_race, locked};
 use anyhow::{Result, bail};
-use futures::future::try_join_all;
+use futures::TryStreamExt;
+use futures::stream::FuturesUnordered;
 use rand::seq::IteratorRandom;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,6 +22,8 @@ const RENEW: Duration = Duration::from_secs(10);
 const REPORT: Duration = Duration::from_secs(300);
 /// A watch that is not rejected within this time counts as accepted.
 const TAKEN: Duration = Duration::from_millis(50);
+/// Events that arrive within this time count as one write of the master.
+const SAME_WRITE: Duration = Duration::from_millis(10);
 /// The rarely changing resources that an agent watches in addition to its pods and its Node.
 const WATCHED: [&str; 7] = [
     "/api/v1/services?",
@@ -52,6 +55,8 @@ pub(crate) struct Tally {
     pub(crate) complete: SetOnce<String>,
     /// The bytes that the watches of EndpointSlices have received.
     pub(crate) slice_bytes: AtomicU64,
+    /// The times between two writes to such a watch during the churn, which bound how long a change waits.
+    pub(crate) slice_pauses: Mutex<Vec<Duration>>,
     /// Watches of all Nodes or EndpointSlices that the master could not continue, which would have made an agent relist.
     pub(crate) expired: AtomicU32,
     /// Requests that failed, and the last reason.
@@ -69,6 +74,7 @@ pub(crate) static TALLY: Tally = Tally {
     joined: SetOnce::const_new(),
     complete: SetOnce::const_new(),
     slice_bytes: AtomicU64::new(0),
+    slice_pauses: Mutex::new(Vec::new()),
     expired: AtomicU32::new(0),
     failures: Mutex::new((0, String::new())),
     turns: Semaphore::const_new(128),
@@ -200,7 +206,10 @@ impl Node {
         ];
         let paths: Vec<&str> = own.iter().map(String::as_str).chain(WATCHED).collect();
         let synced = Semaphore::new(0);
-        let watches = try_join_all(paths.iter().map(|path| self.follow(&wire, path, &synced)));
+        // Unlike `try_join_all`, this polls only the watches that have received something.
+        let watches: FuturesUnordered<_> =
+            paths.iter().map(|path| self.follow(&wire, path, &synced)).collect();
+        let watches = watches.try_collect::<()>();
         let peers = async {
             let joined = TALLY.joined.wait().await;
             locked(&self.revisions).entry(PEERS.to_owned()).or_insert_with(|| joined.clone());
@@ -378,7 +387,12 @@ impl Node {
 /// Receives all changes of EndpointSlices, without parsing them. The watch ends only if the node falls too far behind.
 async fn follow_slices(wire: &Wire) -> Result<()> {
     let mut lines = wire.watch(SLICES, Some(TALLY.complete.wait().await)).await?;
+    let mut last = None;
     while let Ok(line) = lines.next().await {
+        let now = Instant::now();
+        if let Some(pause) = last.replace(now).map(|last| now - last).filter(|pause| *pause > SAME_WRITE) {
+            locked(&TALLY.slice_pauses).push(pause);
+        }
         TALLY.slice_bytes.fetch_add(line.len() as u64, Relaxed);
     }
     TALLY.expired.fetch_add(1, Relaxed);
