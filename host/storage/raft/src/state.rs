@@ -53,6 +53,10 @@ pub(crate) trait Engine: Send {
     fn sync(&mut self) -> Result<(), TableError>;
     /// Replaces the tables with a verified snapshot, syncs them, and removes the spool file.
     fn install(&mut self, spool: &Path) -> Result<Progress, SnapshotError>;
+    /// Whether further commits may soon stall. A compaction pauses meanwhile, and leaves the remaining capacity to writes.
+    fn is_backlogged(&self) -> bool {
+        false
+    }
     /// Releases files that no view refers to any more.
     fn release(&mut self) -> Result<(), TableError> {
         Ok(())
@@ -147,7 +151,7 @@ impl Worker {
                 }
                 Poll::Pending if self.collected < self.counters.compacted => {
                     thread::park_timeout(GARBAGE_PAUSE);
-                    if self.work.is_empty() {
+                    if self.work.is_empty() && !self.engine.is_backlogged() {
                         self.tidy();
                     }
                 }
@@ -179,7 +183,7 @@ impl Worker {
                     self.published.write_failed(&chain(&e));
                     StorageIOError::write_state_machine(&e)
                 }));
-                while self.owed >= GARBAGE_STEP {
+                while self.owed >= GARBAGE_STEP && !self.engine.is_backlogged() {
                     self.owed = if self.tidy() { self.owed - GARBAGE_STEP } else { 0 };
                 }
             }

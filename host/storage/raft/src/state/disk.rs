@@ -273,6 +273,13 @@ impl Engine for Disk {
         Ok(progress)
     }
 
+    /// More than one sealed memtable means that the engine's worker is busy with a long merge.
+    fn is_backlogged(&self) -> bool {
+        [&self.keyspaces.old, &self.keyspaces.changes]
+            .iter()
+            .any(|history| history.sealed_memtable_count() > 1)
+    }
+
     /// The engine keeps a replaced table until no view refers to it, and only looks for such tables when it flushes a
     /// memtable.
     fn release(&mut self) -> Result<(), TableError> {
@@ -310,6 +317,8 @@ mod tests {
         let path = tempfile::tempdir().unwrap();
         let (mut disk, progress) = open(&Directory::claim(path.path()).unwrap());
         let changes = disk.keyspaces.changes.clone();
+        let mut was_backlogged = disk.is_backlogged();
+        assert!(!was_backlogged);
         let busy = changes.tree.get_flush_lock();
         std::thread::scope(|threads| {
             let writer = threads.spawn(|| {
@@ -318,6 +327,7 @@ mod tests {
                     disk.commit(vec![write], &progress).unwrap();
                     assert!(changes.tree.active_memtable().size() <= SMALL_MEMTABLE_BYTES, "{key}");
                     assert!(changes.sealed_memtable_count() <= 3, "{key}");
+                    was_backlogged |= disk.is_backlogged();
                 }
             });
             // The writer must wait now, until the worker continues.
@@ -327,6 +337,7 @@ mod tests {
             }
             drop(busy);
         });
+        assert!(was_backlogged);
         assert_eq!(changes.len().unwrap(), 6000);
     }
 
