@@ -135,6 +135,11 @@ impl Entries {
         self.at
     }
 
+    /// Returns the file offset of the next chunk.
+    fn offset(&self) -> u64 {
+        self.at + self.rest.len() as u64
+    }
+
     /// Processes the next chunk. Returns `false` if the byte limit is reached.
     fn push(&mut self, chunk: &[u8], out: &mut Vec<u8>) -> bool {
         self.rest.extend_from_slice(chunk);
@@ -170,7 +175,8 @@ pub(crate) fn tail_of_file(path: &Path, limit: usize) -> io::Result<String> {
 /// Returns the last lines of a log, for `terminationMessagePolicy: FallbackToLogsOnError`.
 pub(crate) fn tail_of_log(path: &Path, lines: u64, limit: usize) -> io::Result<String> {
     let mut file = File::open(path)?;
-    let from = tail::Tail::new(lines).search(&mut file)?;
+    let length = file.metadata()?.len();
+    let from = tail::Tail::new(lines).search(&mut file, length)?;
     let mut entries = Entries::new(Render::new(&LogOptions::default()));
     file.seek(SeekFrom::Start(entries.begin(from)))?;
     let mut raw = Vec::new();
@@ -231,7 +237,7 @@ mod tests {
         for text in files.iter().rev() {
             let path = dir.path().join("log");
             std::fs::write(&path, text).unwrap();
-            parts.push((text, search.search(&mut File::open(&path).unwrap()).unwrap()));
+            parts.push((text, search.search(&mut File::open(&path).unwrap(), text.len() as u64).unwrap()));
             if search.is_done() {
                 break;
             }
@@ -283,6 +289,8 @@ mod tests {
         assert_eq!(tail(&[mixed, next], 2), "two\nthree\n", "across files");
         let cut = [entry("stdout", "F one") + &entry("stdout", "P tw"), entry("stdout", "F o")];
         assert_eq!(tail(&cut, 1), "two\n");
+        let being_written = entry("stdout", "F one") + entry("stdout", "F tw").trim_end();
+        assert_eq!(tail(&[being_written], 1), "one\n");
     }
 
     proptest! {

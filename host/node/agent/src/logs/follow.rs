@@ -1,7 +1,7 @@
-//! Reads a log to its end and optionally follows it. The reader is woken by inotify, never by a timer.
+//! Reads a log and optionally follows it. The reader is woken by inotify, never by a timer.
 //!
-//! Rotated files come first. If a file is rotated while it is being read, it is read to its end, followed by all its
-//! successors.
+//! Rotated files come first. A reader that does not follow stops where the log ended when it was opened. If a file is
+//! rotated while it is being followed, it is read to its end, followed by all its successors.
 
 use super::files::{self, Input, Position, Rotated};
 use super::tail::Tail;
@@ -81,9 +81,8 @@ pub(crate) async fn stream(
     let (latest, parts) = tokio::task::spawn_blocking(move || find_start(&log, tail, since))
         .await
         .map_err(io::Error::other)??;
-    let place = Position::Latest { inode: latest.metadata()?.ino() };
+    let mut place = Position::Latest { inode: latest.metadata()?.ino() };
     let mut reader = Reader { input: Input::Plain(latest), entries };
-    let newest = parts.newest;
     for (file, from) in parts.older {
         // The file may have been compressed or removed since it was listed.
         let Some(file) = files::find(&path, &file.stamp)? else { continue };
@@ -95,8 +94,11 @@ pub(crate) async fn stream(
             return Ok(());
         }
     }
-    reader.begin(newest)?;
-    let mut place = place;
+    reader.begin(parts.newest)?;
+    let Some(watch) = watch else {
+        // Later entries would exceed `tailLines`, and a fast writer could prolong the response indefinitely.
+        return reader.read_until(parts.length, &out).await.map(drop);
+    };
     loop {
         // Check for the exit before the last read, so that no output is missed.
         let over = *ended.borrow_and_update();
@@ -112,7 +114,9 @@ pub(crate) async fn stream(
             reader.begin([0; 2])?;
             continue;
         }
-        let Some(watch) = watch.as_ref().filter(|_| !over) else { return Ok(()) };
+        if over {
+            return Ok(());
+        }
         tokio::select! {
             () = cancel.cancelled() => return Ok(()),
             () = out.closed() => return Ok(()),
@@ -131,11 +135,14 @@ struct Parts {
     /// The oldest first.
     older: Vec<(Rotated, [u64; 2])>,
     newest: [u64; 2],
+    /// The length of the newest file when it was opened.
+    length: u64,
 }
 
 /// Opens the newest file and finds the start offsets.
 fn find_start(path: &Path, tail: Option<u64>, since: Option<Timestamp>) -> io::Result<(File, Parts)> {
     let (mut latest, before) = files::open_latest(path)?;
+    let length = latest.metadata()?.len();
     // Skip files that were last written before `since`.
     let wanted = |file: &Rotated| {
         let changed = std::fs::metadata(&file.path).and_then(|m| m.modified()).ok();
@@ -145,20 +152,22 @@ fn find_start(path: &Path, tail: Option<u64>, since: Option<Timestamp>) -> io::R
     let before: Vec<Rotated> = before.into_iter().filter(wanted).collect();
     let Some(lines) = tail else {
         let older = before.into_iter().map(|file| (file, [0; 2])).collect();
-        return Ok((latest, Parts { older, newest: [0; 2] }));
+        return Ok((latest, Parts { older, newest: [0; 2], length }));
     };
     let mut search = Tail::new(lines);
-    let newest = search.search(&mut latest)?;
+    let newest = search.search(&mut latest, length)?;
     let mut older = Vec::new();
     for file in before.into_iter().rev() {
         if search.is_done() {
             break;
         }
-        let from = search.search(&mut file.open_seekable()?)?;
+        let mut text = file.open_seekable()?;
+        let length = text.metadata()?.len();
+        let from = search.search(&mut text, length)?;
         older.push((file, from));
     }
     older.reverse();
-    Ok((latest, Parts { older, newest }))
+    Ok((latest, Parts { older, newest, length }))
 }
 
 struct Reader {
@@ -174,10 +183,16 @@ impl Reader {
 
     /// Reads to the end of the file. Returns `false` if the stream should stop.
     async fn drain(&mut self, out: &mpsc::Sender<Bytes>) -> io::Result<bool> {
+        self.read_until(u64::MAX, out).await
+    }
+
+    /// Reads to the offset `end` or the end of the file. Returns `false` if the stream should stop.
+    async fn read_until(&mut self, end: u64, out: &mpsc::Sender<Bytes>) -> io::Result<bool> {
+        let mut input = (&mut self.input).take(end.saturating_sub(self.entries.offset()));
         let mut block = vec![0; BLOCK];
         loop {
             // This blocking read is not worth another thread: the file is local and in the page cache.
-            let n = self.input.read(&mut block)?;
+            let n = input.read(&mut block)?;
             if n == 0 {
                 return Ok(true);
             }
@@ -235,5 +250,27 @@ mod tests {
         }
         task.await.unwrap().unwrap();
         assert_eq!(seen, "one\ntwo\nthree\nfour\nfive\n");
+    }
+
+    #[tokio::test]
+    async fn lines_written_during_a_request_are_not_returned() {
+        let lines = |text: &str, count| format!("2026-01-01T00:00:01Z stdout F {text}\n").repeat(count);
+        for (tail_lines, expected) in [(Some(BLOCK as u64), BLOCK), (None, BLOCK + 1)] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("0.log");
+            std::fs::write(&path, lines("old", BLOCK + 1)).unwrap();
+            let (_end, ended) = watch::channel(false);
+            // The reader waits for this channel long before the end of the file.
+            let (tx, mut rx) = mpsc::channel(1);
+            let options = LogOptions { tail_lines, ..LogOptions::default() };
+            let task = tokio::spawn(stream(path.clone(), options, ended, tx, CancellationToken::new()));
+            let mut seen = rx.recv().await.unwrap().to_vec();
+            File::options().append(true).open(&path).unwrap().write_all(lines("new", 1).as_bytes()).unwrap();
+            while let Some(bytes) = rx.recv().await {
+                seen.extend_from_slice(&bytes);
+            }
+            task.await.unwrap().unwrap();
+            assert!(seen == "old\n".repeat(expected).as_bytes(), "{} bytes for {tail_lines:?}", seen.len());
+        }
     }
 }

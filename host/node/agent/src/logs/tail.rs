@@ -39,11 +39,12 @@ impl Tail {
         self.left == 0 && (self.passed > MAX_LOOKBEHIND || self.streams.iter().all(|s| s.over || !s.seen))
     }
 
-    /// Searches a file. Returns the offsets at which the selected parts of the two streams start, which may be the end
-    /// of the file.
-    pub(super) fn search(&mut self, file: &mut File) -> io::Result<[u64; 2]> {
-        let end = file.seek(SeekFrom::End(0))?;
-        let mut entries = Entries { file, block_at: end, block: Vec::new() };
+    /// Searches the first `length` bytes of a file. Returns the offsets at which the selected parts of the two streams
+    /// start, which may be the end of the last complete entry.
+    pub(super) fn search(&mut self, file: &mut File, length: u64) -> io::Result<[u64; 2]> {
+        let mut entries = Entries { file, block_at: length, block: Vec::new() };
+        // The last entry may be only partly written.
+        let end = entries.after_last_newline(length)?;
         let mut from = [end; 2];
         let mut upper = end;
         while !self.is_done()
@@ -105,20 +106,21 @@ impl Entries<'_> {
 
     /// Start of the entry that ends at `upper`.
     fn before(&mut self, upper: u64) -> io::Result<Option<u64>> {
-        if upper == 0 {
-            return Ok(None);
-        }
-        // The byte before `upper` is this entry's newline (or its last byte, at the end of a file).
-        let mut at = upper - 1;
+        // The byte before `upper` is this entry's newline.
+        upper.checked_sub(1).map(|newline| self.after_last_newline(newline)).transpose()
+    }
+
+    /// Returns the offset after the last newline before `at`, or 0 if there is none.
+    fn after_last_newline(&mut self, mut at: u64) -> io::Result<u64> {
         while at > 0 {
             let bytes = self.until(at - 1, at)?;
             let length = bytes.len() as u64;
             if let Some(newline) = bytes.iter().rposition(|b| *b == b'\n') {
-                return Ok(Some(at - length + newline as u64 + 1));
+                return Ok(at - length + newline as u64 + 1);
             }
             at -= length;
         }
-        Ok(Some(0))
+        Ok(0)
     }
 
     /// Returns whether an entry belongs to stderr, and whether it is partial.
