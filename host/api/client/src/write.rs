@@ -6,6 +6,7 @@ use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// One write.
@@ -131,17 +132,23 @@ impl Write {
     }
 
     /// A merge patch with the preconditions that the server checks.
-    fn conditional(&self) -> Value {
-        let mut patch = self.body.clone();
-        for (field, value) in [("uid", &self.uid), ("resourceVersion", &self.resource_version)] {
-            if !value.is_empty() && patch.is_object() {
-                if !patch["metadata"].is_object() {
-                    patch["metadata"] = json!({});
-                }
-                patch["metadata"][field] = json!(value);
-            }
+    fn conditional(&self) -> String {
+        let conditions = [("uid", &self.uid), ("resourceVersion", &self.resource_version)];
+        let Some(patch) =
+            self.body.as_object().filter(|_| conditions.iter().any(|(_, value)| !value.is_empty()))
+        else {
+            return self.body.to_string();
+        };
+        let mut metadata =
+            patch.get("metadata").filter(|m| m.is_object()).cloned().unwrap_or_else(|| json!({}));
+        for (field, value) in conditions.into_iter().filter(|(_, value)| !value.is_empty()) {
+            metadata[field] = json!(value);
         }
-        patch
+        // The other members may be large, so they are not copied.
+        let mut members: BTreeMap<&str, &Value> =
+            patch.iter().map(|(key, value)| (key.as_str(), value)).collect();
+        members.insert("metadata", &metadata);
+        serde_json::to_string(&members).unwrap_or_default()
     }
 
     /// Performs one create, update, patch or delete, ignoring `count`, and returns the written object if there is one.
@@ -171,7 +178,7 @@ impl Write {
                 client.patch(at, PatchType::Json, body(), &options).await.map(Some)
             }
             Op::Patch => {
-                let patch = Bytes::from(self.conditional().to_string());
+                let patch = Bytes::from(self.conditional());
                 let kind = if self.strategic_merge { PatchType::StrategicMerge } else { PatchType::Merge };
                 client.patch(at, kind, patch, &options).await.map(Some)
             }

@@ -209,12 +209,24 @@ pub fn strategic_merge_patch(
     target: &mut Value,
     patch: &Value,
 ) -> Result<(), PatchError> {
+    *target = strategic_merge(set, id, target.clone(), patch)?;
+    Ok(())
+}
+
+/// Like [`strategic_merge_patch`], but consumes the object, which saves a copy.
+///
+/// # Errors
+/// See [`strategic_merge_patch`].
+pub fn strategic_merge(
+    set: &SchemaSet,
+    id: TypeId,
+    target: Value,
+    patch: &Value,
+) -> Result<Value, PatchError> {
     let Some(changes) = patch.as_object() else {
         return Err(PatchError::Malformed("invalid JSON document".to_owned()));
     };
-    let merged = strategic::merge_root(set, id, target, changes)?;
-    *target = merged;
-    Ok(())
+    strategic::merge_root(set, id, target, changes)
 }
 
 #[cfg(test)]

@@ -125,7 +125,8 @@ fn patched(
             Ok(())
         }
         PatchType::StrategicMerge | PatchType::Apply => match schema::of_kind(&gvk) {
-            Some(id) => patch::strategic_merge_patch(orlop_registry::schemas(), id, &mut new, patch),
+            Some(id) => patch::strategic_merge(orlop_registry::schemas(), id, new.take(), patch)
+                .map(|merged| new = merged),
             None => {
                 return Err(decode::unsupported(
                     "",

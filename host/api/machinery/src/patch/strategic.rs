@@ -34,11 +34,11 @@ struct Merger<'a> {
 pub(super) fn merge_root(
     set: &SchemaSet,
     id: TypeId,
-    target: &Value,
+    target: Value,
     patch: &Object,
 ) -> Result<Value, PatchError> {
     let place = set.get(id).map_or(Place::Unknown, Place::Struct);
-    let original = target.as_object().cloned().unwrap_or_default();
+    let original = if let Value::Object(members) = target { members } else { Map::new() };
     Merger { set, work: Work::default() }.merge_map(place, original, patch).map(Value::Object)
 }
 
