@@ -57,39 +57,80 @@ pub struct Status {
 
 type Owner = Object<Spec, Status>;
 
+/// A number of pods that agree in labels, phase, readiness and deletion.
+#[derive(Deserialize)]
+struct Group {
+    count: usize,
+    /// Has only those fields, unless the group is one pod of the input `pods` or `orphans`.
+    object: Pod,
+}
+
+impl Group {
+    fn each_of(pods: Vec<Pod>) -> Vec<Self> {
+        pods.into_iter().map(|object| Self { count: 1, object }).collect()
+    }
+}
+
+fn total<'g>(groups: impl IntoIterator<Item = &'g &'g Group>) -> usize {
+    groups.into_iter().map(|group| group.count).sum()
+}
+
 /// The plan for one ReplicaSet or ReplicationController.
+///
+/// Counts of pods suffice to create pods and to report status. Individual pods are requested in the memo for as long as
+/// some must be released or deleted, or `minReadySeconds` makes the time of their readiness matter.
 pub fn reconcile(flavor: &Flavor, item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let Some(owner) = item.object::<Owner>()? else { return Ok(Plan::default()) };
     let Ok(selector) = (flavor.selector)(&owner.spec.selector) else { return Ok(Plan::default()) };
-    let owned: Vec<Pod> = item.input("pods")?;
-    let orphans: Vec<Pod> = item.input("orphans")?;
+    let has = |input: &str| {
+        item.memo["want"].as_array().is_some_and(|names| names.iter().any(|name| name == input))
+    };
+    let owned = if has("pods") { Group::each_of(item.input("pods")?) } else { item.input("counts")? };
+    let orphans = Group::each_of(item.input("orphans")?);
     let matches = |pod: &Pod| selector.matches(&pod.metadata.label_pairs());
     let deleting = owner.metadata.is_being_deleted();
     let reference = OwnerReference::controller_of(flavor.api_version, flavor.kind, &owner.metadata);
     let mut plan = Plan::default();
 
-    let mut active: Vec<&Pod> = Vec::new();
+    let mut active: Vec<&Group> = Vec::new();
     let mut terminating = 0;
-    for pod in owned.iter().filter(|p| !p.is_over()) {
+    for group in owned.iter().filter(|group| !group.object.is_over()) {
+        let pod = &group.object;
         if !matches(pod) {
             if !deleting && !pod.metadata.is_being_deleted() {
                 plan.writes.push(release(&reference, "v1", "pods", &pod.metadata));
             }
         } else if pod.metadata.is_being_deleted() {
-            terminating += 1;
+            terminating += group.count;
         } else {
-            active.push(pod);
+            active.push(group);
         }
     }
+    let releases = !plan.writes.is_empty();
     if !deleting {
-        for pod in orphans.iter().filter(|p| p.is_active() && matches(p)) {
-            plan.writes.push(adopt(&reference, "v1", "pods", &pod.metadata));
-            active.push(pod);
+        for group in orphans.iter().filter(|group| group.object.is_active() && matches(&group.object)) {
+            plan.writes.push(adopt(&reference, "v1", "pods", &group.object.metadata));
+            active.push(group);
         }
     }
-    active.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
+    active.sort_by(|a, b| a.object.metadata.name.cmp(&b.object.metadata.name));
 
     let wanted = usize::try_from(owner.spec.replicas.unwrap_or(1)).unwrap_or(0);
+    let min_ready = owner.spec.min_ready_seconds;
+    let needed: &[&str] = if !deleting && total(&active) > wanted {
+        &["pods", "siblings", "related"]
+    } else if releases || (min_ready > 0 && active.iter().any(|group| group.object.is_ready())) {
+        &["pods"]
+    } else {
+        &[]
+    };
+    if !needed.is_empty() {
+        plan.memo = json!({"want": needed});
+    }
+    if !needed.iter().all(|input| has(input)) {
+        return Ok(Plan { memo: plan.memo, after_milliseconds: Some(0), ..Plan::default() });
+    }
+
     let changes = if deleting { Vec::new() } else { manage(&reference, &owner, &active, wanted, item, now)? };
     let failure = item.failure.as_ref().filter(|f| f.resource == "pods" && !changes.is_empty());
     let status = status(flavor, &owner, &active, terminating, wanted, failure, now);
@@ -101,11 +142,10 @@ pub fn reconcile(flavor: &Flavor, item: &Item<'_>, now: i64) -> Result<Plan, Str
     }
     plan.writes.extend(changes);
 
-    let min_ready = owner.spec.min_ready_seconds;
     let wanted = owner.spec.replicas.unwrap_or(1);
     if min_ready > 0 && status.ready_replicas == wanted && status.available_replicas != wanted {
-        let soonest = active.iter().filter_map(|p| p.available_at(min_ready)).filter(|at| *at > now).min();
-        plan.look_again(soonest.map_or(min_ready * 1000, |at| at - now));
+        let times = active.iter().filter_map(|group| group.object.available_at(min_ready));
+        plan.look_again(times.filter(|at| *at > now).min().map_or(min_ready * 1000, |at| at - now));
     }
     Ok(plan)
 }
@@ -114,12 +154,13 @@ pub fn reconcile(flavor: &Flavor, item: &Item<'_>, now: i64) -> Result<Plan, Str
 fn manage(
     reference: &OwnerReference,
     owner: &Owner,
-    active: &[&Pod],
+    active: &[&Group],
     wanted: usize,
     item: &Item<'_>,
     now: i64,
 ) -> Result<Vec<Write>, String> {
-    if active.len() < wanted {
+    let replicas = total(active);
+    if replicas < wanted {
         let mut create = Write::create(
             "v1",
             "pods",
@@ -129,15 +170,16 @@ fn manage(
         .ignoring("NamespaceTerminating")
         .then(Event::normal("SuccessfulCreate", "Created pod: {name}"))
         .or_else(Event::warning("FailedCreate", "Error creating: {error}"));
-        create.count = Some((wanted - active.len()).min(BURST));
+        create.count = Some((wanted - replicas).min(BURST));
         return Ok(vec![create]);
     }
-    let surplus = (active.len() - wanted).min(BURST);
+    let surplus = (replicas - wanted).min(BURST);
     if surplus == 0 {
         return Ok(Vec::new());
     }
     let related: Vec<Pod> = item.input("related")?;
-    let going = ranking::to_delete(active, &related, surplus, now);
+    let pods: Vec<&Pod> = active.iter().map(|group| &group.object).collect();
+    let going = ranking::to_delete(&pods, &related, surplus, now);
     let delete = |pod: &&Pod| {
         Write::delete("v1", "pods", &pod.metadata)
             .in_parallel()
@@ -150,8 +192,8 @@ fn manage(
 fn status(
     flavor: &Flavor,
     owner: &Owner,
-    active: &[&Pod],
-    terminating: i64,
+    active: &[&Group],
+    terminating: usize,
     wanted: usize,
     failure: Option<&Failure>,
     now: i64,
@@ -160,8 +202,8 @@ fn status(
         owner.spec.template.pointer("/metadata/labels").cloned().unwrap_or_else(|| json!({}));
     let template = Selector::from_map(&template_labels);
     let min_ready = owner.spec.min_ready_seconds;
-    let count =
-        |f: &dyn Fn(&Pod) -> bool| i64::try_from(active.iter().filter(|p| f(p)).count()).unwrap_or(i64::MAX);
+    let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    let count = |f: &dyn Fn(&Pod) -> bool| signed(total(active.iter().filter(|group| f(&group.object))));
     let mut conditions = owner.status.conditions.clone();
     let known = conditions.iter().position(|c| c.kind == "ReplicaFailure");
     match (failure, known) {
@@ -169,7 +211,7 @@ fn status(
             kind: "ReplicaFailure".into(),
             status: "True".into(),
             last_transition_time: Some(now_text(now)),
-            reason: if active.len() < wanted { "FailedCreate" } else { "FailedDelete" }.into(),
+            reason: if total(active) < wanted { "FailedCreate" } else { "FailedDelete" }.into(),
             message: failure.message.clone(),
             ..Condition::default()
         }),
@@ -183,7 +225,7 @@ fn status(
         fully_labeled_replicas: count(&|p| template.matches(&p.metadata.label_pairs())),
         ready_replicas: count(&Pod::is_ready),
         available_replicas: count(&|p| p.is_available(min_ready, now)),
-        terminating_replicas: flavor.terminating_replicas.then_some(terminating),
+        terminating_replicas: flavor.terminating_replicas.then(|| signed(terminating)),
         observed_generation: owner.metadata.generation,
         conditions,
     }

@@ -3,6 +3,7 @@
 //! Invariant: when [`Shared::cache`] reports a revision as reached, indexes and subscribers have seen everything up to
 //! it, because the informer advances only after its handlers ran.
 
+use crate::counts::{Group, OwnedCounts};
 use crate::names::{self, Name};
 use crate::paths;
 use crate::served::Served;
@@ -74,6 +75,7 @@ type Subscriber = Arc<dyn Fn(&Delta) + Send + Sync>;
 #[derive(Default)]
 struct Hub {
     indexes: RwLock<Vec<(IndexKind, Index)>>,
+    counts: RwLock<Vec<Arc<OwnedCounts>>>,
     subscribers: RwLock<Arc<Vec<(u64, Subscriber)>>>,
     /// Parsed selectors by path, then object; valid for one resourceVersion.
     selectors: Mutex<HashMap<String, Selectors>>,
@@ -88,6 +90,9 @@ impl Hub {
         let key = Arc::new(object_key(latest));
         for (kind, index) in self.indexes.write().iter_mut() {
             reindex(kind, index, &key, delta.old.as_deref(), delta.new.as_deref());
+        }
+        for counts in self.counts.read().iter() {
+            counts.change(&key, delta);
         }
         if delta.new.is_none() {
             for known in self.selectors.lock().values_mut() {
@@ -193,12 +198,31 @@ impl Shared {
 
     /// Returns the objects with this index value, or none if the index was never built.
     pub(crate) fn by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<Object>> {
-        let keys: Vec<Arc<ObjectKey>> = {
-            let indexes = self.hub.indexes.read();
-            let index = indexes.iter().find(|(k, _)| k == kind).map(|(_, i)| i);
-            index.and_then(|i| i.get(value)).into_iter().flatten().cloned().collect()
+        self.keys_by_index(kind, value).iter().filter_map(|key| self.cache.get(&key.0, &key.1)).collect()
+    }
+
+    fn keys_by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<ObjectKey>> {
+        let indexes = self.hub.indexes.read();
+        let index = indexes.iter().find(|(k, _)| k == kind).map(|(_, i)| i);
+        index.and_then(|i| i.get(value)).into_iter().flatten().cloned().collect()
+    }
+
+    /// Counts the objects of a controller owner by the fields at `group_by`. Requires [`IndexKind::Controller`].
+    pub(crate) fn owned_counts(&self, owner: &str, group_by: &[String]) -> Vec<(Group, usize)> {
+        let counts = {
+            let mut all = self.hub.counts.write();
+            all.iter().find(|counts| counts.group_by == group_by).cloned().unwrap_or_else(|| {
+                let counts = Arc::new(OwnedCounts::new(group_by));
+                all.push(counts.clone());
+                counts
+            })
         };
-        keys.iter().filter_map(|key| self.cache.get(&key.0, &key.1)).collect()
+        counts.of(owner, || {
+            let keys = self.keys_by_index(&IndexKind::Controller, owner);
+            keys.into_iter()
+                .filter_map(|key| self.cache.get(&key.0, &key.1).map(|object| (key, object)))
+                .collect()
+        })
     }
 
     /// Returns the objects in a namespace that match a selector. If it requires a label value, only objects with that

@@ -36,9 +36,12 @@ const THROTTLE_AFTER_FAILURES: u32 = 3;
 /// The maximum pause between two calls of a failing plugin.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// A key whose inputs exceed this many bytes gets a cooldown, so that its next reconcile covers several changes. Every
-/// reconcile of a workload reads all its pods.
+/// A key whose inputs exceed this many bytes gets a cooldown, so that its next reconcile and its writes cover several
+/// changes.
 const LARGE_INPUT_BYTES: usize = 32 << 10;
+/// For the cooldown, each listed or counted object has at least this size. The number of objects decides how often a
+/// key changes, however few of their fields are passed.
+const MIN_OBJECT_BYTES: usize = 1536;
 /// The cooldown per byte of input. The next constant is its maximum.
 const COOLDOWN_PER_BYTE: Duration = Duration::from_micros(4);
 const MAX_COOLDOWN: Duration = Duration::from_millis(500);
@@ -278,7 +281,7 @@ impl Controller {
                 Ok(item) if item.is_idle => {
                     self.queue.forget(&asked.key);
                     // The inputs were read although the plugin is not called, and they may be all Nodes.
-                    let Some(cooldown) = rest(item.json.len()) else {
+                    let Some(cooldown) = cooldown(&item) else {
                         self.queue.done(&asked.key);
                         continue;
                     };
@@ -360,7 +363,11 @@ impl Controller {
     ) {
         let this = self.clone();
         let gone = item.object.is_none() && self.names_an_object(&asked.key);
-        let (rested, Item { object, .. }) = (rest(item.json.len()).map(|rest| Instant::now() + rest), item);
+        // A plan that only requests more inputs is the first half of a reconcile.
+        let requests_inputs = plan.writes.is_empty()
+            && inputs::wanted(&plan.memo).any(|name| !inputs::wanted(&asked.memo).any(|had| had == name));
+        let rested = cooldown(&item).filter(|_| !requests_inputs).map(|cooldown| Instant::now() + cooldown);
+        let Item { object, .. } = item;
         if plan.writes.is_empty() && rested.is_none() {
             this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, None);
             this.queue.done(&asked.key);
@@ -436,8 +443,9 @@ impl Controller {
     }
 }
 
-/// Returns the cooldown of a key whose inputs had this many bytes.
-fn rest(bytes: usize) -> Option<Duration> {
+/// Returns the cooldown of a key with these inputs.
+fn cooldown(item: &Item) -> Option<Duration> {
+    let bytes = item.json.len().max(item.input_objects.saturating_mul(MIN_OBJECT_BYTES));
     (bytes > LARGE_INPUT_BYTES)
         .then(|| (COOLDOWN_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(MAX_COOLDOWN))
 }

@@ -5,6 +5,7 @@
 mod input;
 mod watch;
 
+pub use crate::paths::split_step;
 pub use input::{Input, InputRule, OnlyIf};
 pub use watch::{KeyRule, Link, Then, Watch};
 
@@ -168,7 +169,10 @@ impl Declaration {
                 }
                 let needs_primary = matches!(
                     rule,
-                    KeyRule::Selectors { .. } | KeyRule::References { .. } | KeyRule::Primaries { .. }
+                    KeyRule::Selectors { .. }
+                        | KeyRule::References { .. }
+                        | KeyRule::Primaries { .. }
+                        | KeyRule::Controller { only_if: Some(_), .. }
                 );
                 if needs_primary && self.primary.is_none() {
                     return fault(format!("watches[{i}].keys[{k}]"), "requires `primary` to be set");
@@ -187,11 +191,19 @@ impl Declaration {
             }
         }
         for (i, input) in self.inputs.iter().enumerate() {
+            let has_objects =
+                |name: &String| self.inputs.iter().take(i).any(|x| x.name == *name && !x.by.is_counted());
             if self.inputs.iter().take(i).any(|other| other.name == input.name) {
                 return fault(format!("inputs[{i}].name"), "is listed twice");
             }
             if input.by.has_no_resource() != input.resource.is_empty() {
                 return fault(format!("inputs[{i}].resource"), "is either missing, or set but not used");
+            }
+            if input.by.is_counted() && !input.fields.is_empty() {
+                return fault(
+                    format!("inputs[{i}].fields"),
+                    "cannot be used with `ownedCounts`; use `groupBy`",
+                );
             }
             let other = match &input.by {
                 InputRule::OwnedByInput { input }
@@ -206,14 +218,20 @@ impl Declaration {
                 _ => None,
             };
             if let Some(other) = other
-                && !self.inputs.iter().take(i).any(|x| x.name == *other)
+                && !has_objects(other)
             {
-                return fault(format!("inputs[{i}].input"), "must name an earlier input");
+                return fault(
+                    format!("inputs[{i}].input"),
+                    "must name an earlier input that is not `ownedCounts`",
+                );
             }
             if let InputRule::ControllerScales { except, .. } = &input.by
-                && !except.iter().all(|other| self.inputs.iter().take(i).any(|x| x.name == *other))
+                && !except.iter().all(has_objects)
             {
-                return fault(format!("inputs[{i}].except"), "must name only earlier inputs");
+                return fault(
+                    format!("inputs[{i}].except"),
+                    "must name only earlier inputs that are not `ownedCounts`",
+                );
             }
             if let InputRule::SelectedBy { input, .. } | InputRule::AdapterMetrics { input, .. } = &input.by
                 && !self
@@ -226,9 +244,15 @@ impl Declaration {
             }
         }
         if let Some(idle) = &self.idle
-            && !self.inputs.iter().any(|input| input.name == idle.input && !input.resource.is_empty())
+            && !self
+                .inputs
+                .iter()
+                .any(|input| input.name == idle.input && !input.resource.is_empty() && !input.by.is_counted())
         {
-            return fault("idle.input".into(), "must name an input that has a resource");
+            return fault(
+                "idle.input".into(),
+                "must name an input that has a resource and is not `ownedCounts`",
+            );
         }
         Ok(())
     }
@@ -238,5 +262,32 @@ impl Declaration {
     pub fn needs_all_resources(&self) -> bool {
         self.watches.iter().any(|w| w.resource.is_empty())
             || self.inputs.iter().any(|i| matches!(i.by, InputRule::Dependents {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn counts_cannot_be_used_as_objects() {
+        let input = |fields: Value| {
+            let mut input = json!({ "name": "counts", "apiVersion": "v1", "resource": "pods" });
+            orlop_apimachinery::patch::merge_patch(&mut input, &fields);
+            input
+        };
+        let counts = input(json!({ "by": "ownedCounts", "groupBy": [] }));
+        let dependent = input(json!({ "name": "other", "by": "ownedByInput", "input": "counts" }));
+        let with_fields = input(json!({ "by": "ownedCounts", "groupBy": [], "fields": ["spec"] }));
+        for (inputs, idle, at) in [
+            (json!([with_fields]), Value::Null, "inputs[0].fields"),
+            (json!([counts, dependent]), Value::Null, "inputs[1].input"),
+            (json!([counts]), json!({ "input": "counts", "lacks": [] }), "idle.input"),
+        ] {
+            let section = json!({ "name": "c", "watches": [], "inputs": inputs, "idle": idle });
+            let error = Declaration::parse(&section).unwrap_err().to_string();
+            assert!(error.contains(at) && error.contains("`ownedCounts`"), "{error}");
+        }
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct PendingKey {
 pub(crate) struct Item {
     pub(crate) json: Vec<u8>,
     pub(crate) object: Option<Arc<Object>>,
+    /// The number of objects that the inputs list or count.
+    pub(crate) input_objects: usize,
     /// Whether the declaration says to skip the key.
     pub(crate) is_idle: bool,
 }
@@ -46,9 +48,10 @@ pub(crate) fn prepare(declaration: &Declaration, caches: &Caches) -> Vec<Arc<Sha
         }
         let shared = caches.resource(&gvr_of(input));
         match &input.by {
-            InputRule::Owned {} | InputRule::Siblings {} | InputRule::OwnedByInput { .. } => {
-                shared.ensure_index(&IndexKind::Controller)
-            }
+            InputRule::Owned {}
+            | InputRule::OwnedCounts { .. }
+            | InputRule::Siblings {}
+            | InputRule::OwnedByInput { .. } => shared.ensure_index(&IndexKind::Controller),
             InputRule::Orphans { .. } => shared.ensure_index(&IndexKind::Orphans),
             InputRule::Selected { .. } | InputRule::SelectedBy { .. } | InputRule::Namespace {} => {
                 shared.ensure_index(&IndexKind::Namespace)
@@ -131,6 +134,7 @@ pub(crate) async fn gather(
     json.extend_from_slice(b",\"inputs\":{");
     let mut lists: Vec<(&str, Vec<Arc<Object>>)> = Vec::new();
     let mut answers = Answers::new();
+    let mut input_objects = 0;
     for (i, input) in declaration.inputs.iter().enumerate() {
         if i > 0 {
             json.push(b',');
@@ -140,7 +144,7 @@ pub(crate) async fn gather(
         let holds = |path: &str, is: &str| object.as_ref().is_some_and(|o| paths::text(o, path) == is);
         let skipped = input.when_deleting && !object.as_ref().is_some_and(|o| o.is_being_deleted())
             || (!input.for_key.is_empty() && *input.for_key != *key.name)
-            || (input.on_demand && !wants(&asked.memo, &input.name))
+            || (input.on_demand && !wanted(&asked.memo).any(|name| name == input.name))
             || (!input.having.is_empty()
                 && !object.as_ref().is_some_and(|o| paths::has_any(o, &input.having)))
             || input.only_if.as_ref().is_some_and(|only| !holds(&only.path, &only.is));
@@ -154,6 +158,13 @@ pub(crate) async fn gather(
                 answers.push((&input.name, values));
             }
             Vec::new()
+        } else if let InputRule::OwnedCounts { group_by } = &input.by {
+            let shared = caches.resource(&gvr_of(input));
+            let groups = object.as_ref().map(|o| shared.owned_counts(o.uid(), group_by)).unwrap_or_default();
+            input_objects += groups.iter().map(|(_, count)| count).sum::<usize>();
+            let entries = groups.iter().map(|(fields, count)| count_entry(fields, *count));
+            join(&mut json, entries, limit).ok_or_else(too_large)?;
+            Vec::new()
         } else if let InputRule::SelectedBy { input: from, path } = &input.by {
             live::selected(&caches.resource(&gvr_of(input)), &key.namespace, live::text(&answers, from, path))
         } else if let Some(names) = named(input, object.as_slice(), &lists, &asked.memo) {
@@ -161,7 +172,8 @@ pub(crate) async fn gather(
         } else {
             cached(input, caches, key, gvr.as_ref(), object.as_deref(), &lists)
         };
-        let picked = (!input.fields.is_empty()).then(|| passed_paths(&input.fields));
+        input_objects += list.len();
+        let picked = (!input.fields.is_empty() && !list.is_empty()).then(|| passed_paths(&input.fields));
         let texts = list.iter().map(|o| match &picked {
             Some(fields) => fields.pick(o).into(),
             None => o.bytes(),
@@ -185,7 +197,7 @@ pub(crate) async fn gather(
     json.extend_from_slice(b",\"memo\":");
     json.extend_from_slice(asked.memo.to_string().as_bytes());
     json.push(b'}');
-    Ok(Item { json, object, is_idle })
+    Ok(Item { json, object, input_objects, is_idle })
 }
 
 /// Returns the paths that are passed for an input that declares `fields`.
@@ -194,8 +206,14 @@ pub(crate) fn passed_paths(fields: &[String]) -> Paths {
     Paths::new(&fields.iter().cloned().chain(identity).collect::<Vec<_>>())
 }
 
-fn wants(memo: &Value, input: &str) -> bool {
-    memo["want"].as_array().is_some_and(|names| names.iter().any(|n| n == input))
+/// Returns one entry of an input of the rule `ownedCounts`.
+pub(crate) fn count_entry(fields: &[u8], count: usize) -> Vec<u8> {
+    [format!("{{\"count\":{count},\"object\":").as_bytes(), fields, b"}"].concat()
+}
+
+/// Returns the names of the `onDemand` inputs that a memo requests.
+pub(crate) fn wanted(memo: &Value) -> impl Iterator<Item = &str> {
+    memo["want"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn earlier<'l>(lists: &'l [(&str, Vec<Arc<Object>>)], name: &str) -> &'l [Arc<Object>] {
@@ -334,6 +352,7 @@ fn cached(
         }
         InputRule::All {} => shared.cache.list(),
         InputRule::FieldOf { .. }
+        | InputRule::OwnedCounts { .. }
         | InputRule::Memo { .. }
         | InputRule::SelectedBy { .. }
         | InputRule::NamespaceContent {}

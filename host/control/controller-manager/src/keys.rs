@@ -4,7 +4,7 @@
 //! objects that were deleted or no longer match.
 
 use crate::cache::{Caches, IndexKind, Shared};
-use crate::declaration::{Declaration, KeyRule, Link, Then, Watch};
+use crate::declaration::{Declaration, KeyRule, Link, OnlyIf, Then, Watch};
 use crate::names;
 use crate::paths::{self, Paths};
 use orlop_apimachinery::{Gvr, Object};
@@ -142,9 +142,9 @@ impl Mapper {
                     self.queue.add(Key::new(latest.namespace(), latest.name()));
                 }
             }
-            KeyRule::Controller { group, kind, then } => {
+            KeyRule::Controller { group, kind, then, only_if } => {
                 for key in states().filter_map(|o| self.controller(o, group, kind, then.as_ref())) {
-                    if change.counts() {
+                    if change.counts() && only_if.as_ref().is_none_or(|only| self.primary_meets(&key, only)) {
                         self.queue.add(key);
                     }
                 }
@@ -268,6 +268,11 @@ impl Mapper {
         };
         let owner = owner.filter(|owner| *owner.kind == *then.kind)?;
         Some(Key::new(object.namespace(), &owner.name))
+    }
+
+    fn primary_meets(&self, key: &Key, only: &OnlyIf) -> bool {
+        let object = self.primary.as_ref().and_then(|primary| primary.cache.get(&key.namespace, &key.name));
+        object.is_some_and(|object| paths::text(&object, &only.path) == only.is)
     }
 
     /// Like upstream's graph builder, enqueues objects with a missing owner, dependents of deleted objects, objects

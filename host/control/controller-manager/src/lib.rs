@@ -23,6 +23,7 @@ mod adapters;
 mod apply;
 mod cache;
 mod controller;
+mod counts;
 mod inputs;
 mod key_state;
 mod keys;

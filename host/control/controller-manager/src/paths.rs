@@ -4,21 +4,49 @@
 use orlop_apimachinery::{Object, raw};
 use serde_json::Value;
 
-/// A parsed list of dotted paths, read together.
+/// A parsed list of dotted paths, read together. In a path, `list[]` selects all items of a list, and `list[key=value]`
+/// those that have this string.
 #[derive(Clone, Debug)]
 pub(crate) struct Paths {
     count: usize,
+    enters_lists: bool,
     steps: Vec<Step>,
 }
 
 /// A node in the tree of paths.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Step {
     name: String,
-    /// The positions of the paths that end here.
+    /// The positions of the paths that end here or enter this list.
     ends: Vec<usize>,
+    /// Whether a path selects the whole value.
+    is_whole: bool,
+    /// The items that paths select from a list. `below` then applies to each of them.
+    items: Vec<Items>,
+    /// Whether a path ends at the selected items.
+    has_whole_items: bool,
     /// Sorted by name.
     below: Vec<Step>,
+}
+
+/// Selects items of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Items {
+    All,
+    /// Those whose member `key` has this JSON.
+    With {
+        key: String,
+        json: String,
+    },
+}
+
+/// Splits one step of a path into the field's name and, for `name[]` or `name[key=value]`, the text in brackets.
+#[must_use]
+pub fn split_step(step: &str) -> (&str, Option<&str>) {
+    match step.strip_suffix(']').and_then(|step| step.split_once('[')) {
+        Some((name, filter)) if filter.is_empty() || filter.contains('=') => (name, Some(filter)),
+        _ => (step, None),
+    }
 }
 
 impl Paths {
@@ -27,7 +55,7 @@ impl Paths {
         for (at, path) in paths.iter().enumerate() {
             insert(&mut steps, path, at);
         }
-        Self { count: paths.len(), steps }
+        Self { count: paths.len(), enters_lists: paths.iter().any(|path| path.contains('[')), steps }
     }
 
     /// Returns the raw JSON of each field, or `None` if it is absent.
@@ -57,27 +85,55 @@ impl Paths {
     /// Whether at least one field differs between two objects.
     pub(crate) fn differ(&self, a: &Object, b: &Object) -> bool {
         self.read(a, &a.bytes()) != self.read(b, &b.bytes())
+            && (!self.enters_lists || self.pick(a) != self.pick(b))
     }
 }
 
 fn insert(steps: &mut Vec<Step>, path: &str, at: usize) {
-    let (name, rest) = path.split_once('.').map_or((path, None), |(name, rest)| (name, Some(rest)));
+    let (first, rest) = path.split_once('.').map_or((path, None), |(first, rest)| (first, Some(rest)));
+    let (name, filter) = split_step(first);
     let place = steps.binary_search_by(|step| step.name.as_str().cmp(name)).unwrap_or_else(|place| {
-        steps.insert(place, Step { name: name.to_owned(), ends: Vec::new(), below: Vec::new() });
+        steps.insert(place, Step { name: name.to_owned(), ..Step::default() });
         place
     });
     let Some(step) = steps.get_mut(place) else { return };
-    match rest {
-        Some(rest) => insert(&mut step.below, rest, at),
-        None => step.ends.push(at),
+    if filter.is_some() || rest.is_none() {
+        step.ends.push(at);
+    }
+    if let Some(filter) = filter {
+        let items = match filter.split_once('=') {
+            None => Items::All,
+            Some((key, value)) => {
+                // Without the key, a reader could not tell the selected items apart.
+                insert(&mut step.below, key, at);
+                Items::With { key: key.to_owned(), json: Value::from(value).to_string() }
+            }
+        };
+        if !step.items.contains(&items) {
+            step.items.push(items);
+        }
+    }
+    match (rest, filter) {
+        (Some(rest), _) => insert(&mut step.below, rest, at),
+        (None, Some(_)) => step.has_whole_items = true,
+        (None, None) => step.is_whole = true,
+    }
+}
+
+impl Items {
+    fn selects(&self, item: &[u8]) -> bool {
+        match self {
+            Self::All => true,
+            Self::With { key, json } => raw::member(item, key) == Some(json.as_bytes()),
+        }
     }
 }
 
 impl Step {
     /// Writes the selected parts of this field. `key` is its raw key in the object.
     fn pick(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        let is_whole = !self.ends.is_empty();
-        if !is_whole && !value.starts_with(b"{") {
+        let opening = if self.items.is_empty() { b"{" } else { b"[" };
+        if !self.is_whole && !value.starts_with(opening) {
             return;
         }
         if !out.ends_with(b"{") {
@@ -86,10 +142,32 @@ impl Step {
         out.push(b'"');
         out.extend_from_slice(key);
         out.extend_from_slice(b"\":");
-        if is_whole {
+        if self.is_whole {
             out.extend_from_slice(value);
-            return;
+        } else if self.items.is_empty() {
+            self.pick_members(value, out);
+        } else {
+            self.pick_items(value, out);
         }
+    }
+
+    fn pick_items(&self, list: &[u8], out: &mut Vec<u8>) {
+        out.push(b'[');
+        let selected = raw::items(list).filter(|item| self.items.iter().any(|items| items.selects(item)));
+        for (i, item) in selected.enumerate() {
+            if i > 0 {
+                out.push(b',');
+            }
+            if self.has_whole_items || !item.starts_with(b"{") {
+                out.extend_from_slice(item);
+            } else {
+                self.pick_members(item, out);
+            }
+        }
+        out.push(b']');
+    }
+
+    fn pick_members(&self, value: &[u8], out: &mut Vec<u8>) {
         out.push(b'{');
         for (key, value) in raw::members(value) {
             if let Some(step) = self.below.iter().find(|step| step.name.as_bytes() == key) {
@@ -194,6 +272,54 @@ mod tests {
             json!({"spec": {}, "status": {}})
         );
         assert_eq!(pick(&[]), json!({}));
+    }
+
+    #[test]
+    fn paths_select_items_of_lists() {
+        let pod = |ready: &str, scheduled: &str| {
+            let conditions = json!([
+                {"type": "PodScheduled", "status": scheduled}, {"type": "Ready", "status": ready, "reason": "]"}, 7,
+            ]);
+            let containers =
+                json!([{"name": "a", "ports": [{"name": "http", "containerPort": 80}]}, {"name": "b"}]);
+            Object::from_value(
+                &json!({"spec": {"containers": containers}, "status": {"conditions": conditions}}),
+            )
+            .unwrap()
+        };
+        let paths = |paths: &str| Paths::new(&paths.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let (ready, scheduled) =
+            (json!({"type": "Ready", "status": "True"}), json!({"type": "PodScheduled", "status": "True"}));
+        let whole = json!({"type": "Ready", "status": "True", "reason": "]"});
+        for (selected, at, expected) in [
+            ("status.conditions[type=Ready].status", "/status/conditions", json!([ready])),
+            ("status.conditions[type=Ready]", "/status/conditions", json!([whole])),
+            ("status.conditions[type=Read].status", "/status/conditions", json!([])),
+            (
+                "status.conditions[type=Ready].status status.conditions[type=PodScheduled].status",
+                "/status/conditions",
+                json!([scheduled, ready]),
+            ),
+            (
+                "status.conditions[type=Ready].status status.conditions",
+                "/status/conditions",
+                json!([scheduled, whole, 7]),
+            ),
+            ("status.conditions[].reason", "/status/conditions", json!([{}, {"reason": "]"}, 7])),
+            (
+                "spec.containers[].ports[].name",
+                "/spec/containers",
+                json!([{"ports": [{"name": "http"}]}, {}]),
+            ),
+            ("spec.containers.name spec.containers[0]", "/spec", json!({})),
+            ("spec[].containers", "", json!({})),
+        ] {
+            let picked: Value = serde_json::from_slice(&paths(selected).pick(&pod("True", "True"))).unwrap();
+            assert_eq!(picked.pointer(at), Some(&expected), "{selected}");
+        }
+        let readiness = paths("status.conditions[type=Ready].status");
+        assert!(readiness.differ(&pod("True", "True"), &pod("False", "True")));
+        assert!(!readiness.differ(&pod("True", "True"), &pod("True", "False")));
     }
 
     #[test]

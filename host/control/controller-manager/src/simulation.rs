@@ -17,7 +17,7 @@ use orlop_client::{
     WatchEvent, WatchOptions, WatchStream, WorkQueue, WriteOptions,
 };
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -257,6 +257,19 @@ impl ApiClient for ScriptedApi {
 #[must_use]
 pub fn project_input(fields: &[String], object: &Object) -> serde_json::Value {
     serde_json::from_slice(&crate::inputs::passed_paths(fields).pick(object)).unwrap_or_default()
+}
+
+/// Returns the entries that a controller receives for these objects in an input of the rule `ownedCounts`.
+#[must_use]
+pub fn count_input(group_by: &[String], objects: &[Object]) -> Vec<serde_json::Value> {
+    let (fields, mut groups) = (crate::paths::Paths::new(group_by), BTreeMap::<_, usize>::new());
+    for object in objects {
+        *groups.entry(fields.pick(object)).or_default() += 1;
+    }
+    let entry = |(fields, count): (Vec<u8>, usize)| {
+        serde_json::from_slice(&crate::inputs::count_entry(&fields, count)).unwrap_or_default()
+    };
+    groups.into_iter().map(entry).collect()
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ impl Found {
         self.note(&format!("{at}.resource"), vocabulary::resource(&watch.api_version, &watch.resource));
         let of = type_of(&watch.api_version, &watch.resource);
         for (k, path) in watch.changed.iter().enumerate() {
-            self.path(&format!("{at}.changed[{k}]"), of, path, Lists::Closed);
+            self.path(&format!("{at}.changed[{k}]"), of, path, Lists::Filtered);
         }
         for (k, rule) in watch.keys.iter().enumerate() {
             let at = format!("{at}.keys[{k}]");
@@ -212,7 +212,10 @@ impl Found {
                         self.path(&format!("{at}.having[{n}]"), of, path, Lists::Entered);
                     }
                 }
-                KeyRule::Controller { group, kind, then } => {
+                KeyRule::Controller { group, kind, then, only_if } => {
+                    if let Some(only) = only_if {
+                        self.path(&format!("{at}.onlyIf.path"), primary, &only.path, Lists::Closed);
+                    }
                     self.note(&format!("{at}.kind"), vocabulary::kind(group, kind));
                     if let Some(then) = then {
                         let resource = vocabulary::resource(&then.api_version, &then.resource);
@@ -254,7 +257,12 @@ impl Found {
             self.path(&format!("{at}.having[{i}]"), primary, path, Lists::Entered);
         }
         for (i, path) in input.fields.iter().enumerate() {
-            self.path(&format!("{at}.fields[{i}]"), of, path, Lists::Closed);
+            self.path(&format!("{at}.fields[{i}]"), of, path, Lists::Filtered);
+        }
+        if let InputRule::OwnedCounts { group_by } = &input.by {
+            for (i, path) in group_by.iter().enumerate() {
+                self.path(&format!("{at}.groupBy[{i}]"), of, path, Lists::Filtered);
+            }
         }
         if let InputRule::Referencing { input, of, .. } = &input.by {
             self.names(&format!("{at}.of"), named(input), of);

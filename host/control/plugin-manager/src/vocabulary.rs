@@ -5,6 +5,7 @@
 
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::schema::{Kind, Resolved, SchemaSet, Shape, StructType, TypeId};
+use orlop_controller_manager::declaration::split_step;
 use orlop_plugin::did_you_mean;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -128,6 +129,8 @@ pub(crate) fn kind(group: &str, name: &str) -> Result<(), NameError> {
 pub(crate) enum Lists {
     /// `[]` after a list's name goes through its items.
     Entered,
+    /// As `Entered`, and `[key=value]` goes through the items that have this value.
+    Filtered,
     /// A path ends at a list.
     Closed,
 }
@@ -141,14 +144,14 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError
     let mut at = Resolved::Struct(id, root);
     let mut walked = String::new();
     for step in path.split('.') {
-        let (name, enters) = match step.strip_suffix("[]") {
-            Some(name) if lists == Lists::Entered => (name, true),
-            _ => (step, false),
+        let (name, filter) = match (split_step(step), lists) {
+            (split, Lists::Filtered) | (split @ (_, Some("")), Lists::Entered) => split,
+            _ => (step, None),
         };
         let one = match at {
             Resolved::Struct(_, one) => one,
             Resolved::Shape(Shape::Any | Shape::Map(_)) => return Ok(()),
-            Resolved::Shape(Shape::List(_)) if lists == Lists::Entered => {
+            Resolved::Shape(Shape::List(_)) if lists != Lists::Closed => {
                 return Err(NameError::MissingBrackets { path: walked });
             }
             Resolved::Shape(Shape::List(_)) => {
@@ -162,11 +165,18 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError
         }
         walked.push_str(step);
         at = set().resolve(&field.node.shape);
-        if enters {
+        if let Some(filter) = filter {
             let Resolved::Shape(Shape::List(item)) = at else {
                 return Err(NameError::NotAList { path: walked });
             };
             at = set().resolve(&item.shape);
+            match (filter.split_once('='), at) {
+                (Some((key, _)), Resolved::Struct(_, one)) if one.field(key).is_none() => {
+                    return unknown(root, one, &walked, key);
+                }
+                (None, _) | (_, Resolved::Struct(..) | Resolved::Shape(Shape::Any | Shape::Map(_))) => {}
+                (Some(_), Resolved::Shape(_)) => return Err(NameError::Scalar { path: walked }),
+            }
         }
     }
     Ok(())
@@ -256,7 +266,11 @@ mod tests {
         {
             assert_eq!(path(pod, good, Lists::Entered), Ok(()), "{good}");
         }
+        assert_eq!(path(pod, "status.conditions[type=Ready].status", Lists::Filtered), Ok(()));
         for (bad, lists, words) in [
+            ("status.conditions[typ=Ready].status", Lists::Filtered, "].type`?"),
+            ("status.conditions[type=Ready].status", Lists::Entered, "has no field"),
+            ("metadata.finalizers[name=a]", Lists::Filtered, "has no fields"),
             (
                 "spec.nodename",
                 Lists::Entered,

@@ -5,9 +5,10 @@
 mod subsets;
 
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write};
-use orlop_sdk::serde_json::{Value, json};
+use orlop_sdk::serde_json::json;
 use orlop_service_pods::{Pod, Service};
 use serde::Deserialize;
+use subsets::Subset;
 
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
@@ -24,7 +25,7 @@ pub struct Endpoints;
 #[serde(default)]
 struct Object {
     metadata: Meta,
-    subsets: Option<Vec<Value>>,
+    subsets: Option<Vec<Subset>>,
 }
 
 impl Controller for Endpoints {
@@ -63,6 +64,14 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     if truncated {
         annotations.insert(OVER_CAPACITY.into(), "truncated".into());
     }
+    if let Some(known) = &known {
+        let same = known.subsets.as_deref().unwrap_or_default() == subsets
+            && known.metadata.labels == labels
+            && known.metadata.annotations == annotations;
+        if same || known.metadata.is_being_deleted() {
+            return Ok(Plan::default());
+        }
+    }
     let mut body = json!({
         "apiVersion": "v1", "kind": "Endpoints",
         "metadata": {"name": name, "namespace": service.metadata.namespace, "labels": labels},
@@ -82,12 +91,6 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
                 .or_else(failed),
         ));
     };
-    let same: bool = without_revisions(known.subsets.unwrap_or_default()) == subsets
-        && known.metadata.labels == labels
-        && known.metadata.annotations == annotations;
-    if same || known.metadata.is_being_deleted() {
-        return Ok(Plan::default());
-    }
     body["metadata"]["resourceVersion"] = json!(known.metadata.resource_version);
     body["metadata"]["uid"] = json!(known.metadata.uid);
     let failed = Event::warning(
@@ -95,21 +98,6 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
         format!("Failed to update endpoint {}/{name}: {{error}}", service.metadata.namespace),
     );
     Ok(Plan::write(Write::update("v1", "endpoints", &known.metadata, body).or_else(failed)))
-}
-
-/// Normalizes stored subsets for comparison with computed ones.
-fn without_revisions(mut subsets: Vec<Value>) -> Vec<Value> {
-    for subset in &mut subsets {
-        for list in ["addresses", "notReadyAddresses"] {
-            let Some(addresses) = subset.get_mut(list).and_then(Value::as_array_mut) else { continue };
-            for target in
-                addresses.iter_mut().filter_map(|a| a.get_mut("targetRef")).filter_map(Value::as_object_mut)
-            {
-                target.remove("resourceVersion");
-            }
-        }
-    }
-    subsets
 }
 
 orlop_sdk::export_controller!(Endpoints);

@@ -1,101 +1,141 @@
 //! The `subsets` of an Endpoints object: addresses that have the same ports.
 
 use orlop_service_pods::{Pod, Service};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// The ready addresses, the unready addresses and the ports that they share.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Subset {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addresses: Option<Vec<Address>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_ready_addresses: Option<Vec<Address>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ports: Option<Vec<Port>>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Address {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hostname: Option<String>,
+    ip: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_name: Option<String>,
+    target_ref: Option<Target>,
+}
+
+/// A stored `resourceVersion` is ignored, so that it alone causes no update.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Target {
+    kind: String,
+    name: String,
+    namespace: String,
+    uid: String,
+}
+
+/// The fields are in the order of their JSON keys, because ports and subsets are sorted by that text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Port {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    app_protocol: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
+    port: i64,
+    protocol: String,
+}
 
 /// One address with its ports and whether it is ready.
 struct Entry {
-    address: Value,
-    ip: String,
+    address: Address,
     ready: bool,
-    ports: Vec<Value>,
+    ports: Vec<Port>,
 }
 
-/// The ready addresses, the unready addresses and the ports that they share.
-type Group = (Vec<Value>, Vec<Value>, Vec<Value>);
-
 /// Subsets in a fixed order, and whether some addresses were left out because there are more than `capacity`.
-pub(crate) fn of(service: &Service, pods: &[Pod], capacity: usize) -> (Vec<Value>, bool) {
+pub(crate) fn of(service: &Service, pods: &[Pod], capacity: usize) -> (Vec<Subset>, bool) {
     let publish = service.spec.publish_not_ready_addresses;
     let family = service
         .spec
         .ip_families
         .first()
         .map_or_else(|| if service.spec.cluster_ip.contains(':') { "IPv6" } else { "IPv4" }, String::as_str);
-    let mut entries: Vec<Entry> = Vec::new();
+    let mut entries: Vec<Entry> = Vec::with_capacity(pods.len());
     for pod in pods.iter().filter(|p| p.is_reachable() && (publish || !p.metadata.is_being_deleted())) {
-        let Some(ip) = pod.addresses_of(family).first().map(|ip| (*ip).to_owned()) else { continue };
+        let Some(ip) = pod.addresses_of(family).first().copied() else { continue };
         let ports = ports(service, pod);
         // Skip a pod that has none of the ports, unless the Service is headless and has no ports at all.
         if ports.is_empty() && !(service.is_headless() && service.spec.ports.is_empty()) {
             continue;
         }
-        entries.push(Entry {
-            address: address(service, pod, &ip),
-            ip,
-            ready: publish || pod.is_ready(),
-            ports,
-        });
+        entries.push(Entry { address: address(service, pod, ip), ready: publish || pod.is_ready(), ports });
     }
     // Ready ones are kept first.
-    entries.sort_by(|a, b| b.ready.cmp(&a.ready).then_with(|| a.ip.cmp(&b.ip)));
+    entries.sort_by(|a, b| b.ready.cmp(&a.ready).then_with(|| a.address.ip.cmp(&b.address.ip)));
     let truncated = entries.len() > capacity;
     entries.truncate(capacity);
 
-    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+    let mut groups: BTreeMap<Vec<Port>, Subset> = BTreeMap::new();
     for entry in entries {
-        let key = Value::Array(entry.ports.clone()).to_string();
-        let (ready, waiting, ports) = groups.entry(key).or_default();
-        *ports = entry.ports;
-        if entry.ready { ready.push(entry.address) } else { waiting.push(entry.address) }
+        let subset = groups.entry(entry.ports).or_default();
+        let list = if entry.ready { &mut subset.addresses } else { &mut subset.not_ready_addresses };
+        list.get_or_insert_default().push(entry.address);
     }
-    let subset = |(ready, waiting, ports): Group| {
-        let mut subset = json!({});
-        for (field, list) in [("addresses", ready), ("notReadyAddresses", waiting), ("ports", ports)] {
-            if !list.is_empty() {
-                subset[field] = Value::Array(list);
-            }
-        }
-        subset
+    let with_ports = |(mut ports, subset): (Vec<Port>, Subset)| {
+        ports.sort_by_cached_key(text);
+        ports.dedup();
+        Subset { ports: Some(ports).filter(|ports| !ports.is_empty()), ..subset }
     };
-    (groups.into_values().map(subset).collect(), truncated)
+    let mut subsets: Vec<Subset> = groups.into_iter().map(with_ports).collect();
+    subsets.sort_by_cached_key(|subset| text(&subset.ports));
+    (subsets, truncated)
 }
 
-fn ports(service: &Service, pod: &Pod) -> Vec<Value> {
+fn text(value: &impl Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+fn ports(service: &Service, pod: &Pod) -> Vec<Port> {
     let port = |p: &orlop_service_pods::ServicePort| {
-        let mut port = json!({"port": pod.target_port(p)?, "protocol": p.protocol()});
-        if !p.name.is_empty() {
-            port["name"] = json!(p.name);
-        }
-        if let Some(protocol) = &p.app_protocol {
-            port["appProtocol"] = json!(protocol);
-        }
-        Some(port)
+        Some(Port {
+            port: pod.target_port(p)?,
+            app_protocol: p.app_protocol.clone(),
+            name: p.name.clone(),
+            protocol: p.protocol().to_owned(),
+        })
     };
-    let mut ports: Vec<Value> = service.spec.ports.iter().filter_map(port).collect();
-    ports.sort_by_key(Value::to_string);
-    ports.dedup();
-    ports
+    service.spec.ports.iter().filter_map(port).collect()
 }
 
-fn address(service: &Service, pod: &Pod, ip: &str) -> Value {
-    let mut address = json!({
-        "ip": ip,
-        "targetRef": {"kind": "Pod", "namespace": pod.metadata.namespace, "name": pod.metadata.name, "uid": pod.metadata.uid},
-    });
-    if !pod.spec.node_name.is_empty() {
-        address["nodeName"] = json!(pod.spec.node_name);
+fn address(service: &Service, pod: &Pod, ip: &str) -> Address {
+    Address {
+        hostname: pod.hostname_in(service).map(str::to_owned),
+        ip: ip.to_owned(),
+        node_name: Some(pod.spec.node_name.clone()).filter(|name| !name.is_empty()),
+        target_ref: Some(Target {
+            kind: "Pod".into(),
+            name: pod.metadata.name.clone(),
+            namespace: pod.metadata.namespace.clone(),
+            uid: pod.metadata.uid.clone(),
+        }),
     }
-    if let Some(hostname) = pod.hostname_in(service) {
-        address["hostname"] = json!(hostname);
-    }
-    address
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
+
+    /// Returns the subsets as they are written, after checking that they compare equal when they are read back.
+    fn of(service: &Service, pods: &[Pod], capacity: usize) -> (Vec<Value>, bool) {
+        let (subsets, truncated) = super::of(service, pods, capacity);
+        assert_eq!(serde_json::from_value::<Vec<Subset>>(json!(subsets)).unwrap(), subsets);
+        (subsets.iter().map(|subset| json!(subset)).collect(), truncated)
+    }
 
     fn service(spec: Value) -> Service {
         serde_json::from_value(json!({"metadata": {"name": "web", "namespace": "d"}, "spec": spec})).unwrap()

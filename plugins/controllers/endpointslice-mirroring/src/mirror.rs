@@ -167,11 +167,13 @@ fn wanted(endpoints: &Endpoints, max_endpoints: usize) -> (BTreeMap<Group, Vec<V
 
 /// The plan for the Endpoints of one Service.
 pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, String> {
-    let mut slices: Vec<Slice> = item.input("slices")?;
-    slices.retain(|s| {
-        s.metadata.labels.get(MANAGED_BY).map(String::as_str) == Some(MANAGER)
-            && !s.metadata.is_being_deleted()
-    });
+    let is_mirror = |meta: &Meta| {
+        meta.labels.get(MANAGED_BY).map(String::as_str) == Some(MANAGER) && !meta.is_being_deleted()
+    };
+    // The slices of a Service with a selector belong to another controller, and their endpoints need not be parsed.
+    let mut slices: Vec<Slice> =
+        if item.metas("slices").iter().any(is_mirror) { item.input("slices")? } else { Vec::new() };
+    slices.retain(|slice| is_mirror(&slice.metadata));
     slices.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
     let without_selector = item.first::<Service>("service")?.is_some_and(|service| {
         service

@@ -16,7 +16,6 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
-const ZONE: &str = "topology.kubernetes.io/zone";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -87,7 +86,21 @@ impl Endpoint {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Node {
-    metadata: Meta,
+    metadata: NodeMeta,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeMeta {
+    name: String,
+    #[serde(deserialize_with = "nullable")]
+    labels: NodeLabels,
+}
+
+#[derive(Default, Deserialize)]
+struct NodeLabels {
+    #[serde(rename = "topology.kubernetes.io/zone")]
+    zone: Option<String>,
 }
 
 /// A group of slices: address family and ports.
@@ -101,8 +114,8 @@ pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, S
         return Ok(Plan::default());
     }
     let pods: Vec<Pod> = item.input("pods")?;
-    let nodes: BTreeMap<String, Node> =
-        item.input::<Node>("nodes")?.into_iter().map(|n| (n.metadata.name.clone(), n)).collect();
+    let nodes: Vec<Node> = item.input("nodes")?;
+    let nodes: BTreeMap<&str, &Node> = nodes.iter().map(|node| (node.metadata.name.as_str(), node)).collect();
     let mut slices: Vec<Slice> = item.input("slices")?;
     slices.retain(|s| {
         s.metadata.labels.get(MANAGED_BY).map(String::as_str) == Some(MANAGER)
@@ -115,7 +128,7 @@ pub(crate) fn reconcile(item: &Item<'_>, max_endpoints: usize) -> Result<Plan, S
     let mut wanted: BTreeMap<Group, Vec<Endpoint>> = BTreeMap::new();
     for family in &families {
         for pod in pods.iter().filter(|p| p.is_reachable()) {
-            let node = nodes.get(&pod.spec.node_name);
+            let node = nodes.get(pod.spec.node_name.as_str()).copied();
             if node.is_none() && !pod.spec.node_name.is_empty() && !service.spec.publish_not_ready_addresses {
                 plan.error = format!(
                     "skipping Pod {} for Service {}/{}: Node {} Not Found",
@@ -245,7 +258,7 @@ fn endpoint(service: &Service, pod: &Pod, node: Option<&Node>, family: &str) -> 
     }
     let serving = pod.is_ready();
     let terminating = pod.metadata.is_being_deleted();
-    let zone = node.and_then(|n| n.metadata.labels.get(ZONE)).cloned();
+    let zone = node.and_then(|n| n.metadata.labels.zone.clone());
     let node_name = Some(pod.spec.node_name.clone()).filter(|n| !n.is_empty());
     let ready = service.spec.publish_not_ready_addresses || (serving && !terminating);
     let modes = ["service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints"];
@@ -294,22 +307,24 @@ fn pack(
     service: &Service,
     group: &Group,
     existing: Vec<Slice>,
-    mut wanted: Vec<Endpoint>,
+    wanted: Vec<Endpoint>,
     max_endpoints: usize,
     changes: &mut Changes,
 ) {
     let labels = labels(service);
     let mut kept: Vec<(Slice, bool)> = Vec::new();
-    for slice in existing {
-        let mut endpoints = Vec::with_capacity(slice.endpoints.len());
-        for old in &slice.endpoints {
-            if let Some(at) = wanted.iter().position(|w| w.identity() == old.identity()) {
-                endpoints.push(wanted.swap_remove(at));
-            }
-        }
+    let mut positions: BTreeMap<_, usize> = wanted.iter().map(Endpoint::identity).zip(0..).collect();
+    let staying: Vec<Vec<usize>> = existing
+        .iter()
+        .map(|slice| slice.endpoints.iter().filter_map(|old| positions.remove(&old.identity())).collect())
+        .collect();
+    let mut wanted: Vec<_> = wanted.into_iter().map(Some).collect();
+    for (slice, staying) in existing.into_iter().zip(staying) {
+        let endpoints: Vec<_> = staying.into_iter().filter_map(|at| wanted.get_mut(at)?.take()).collect();
         let changed = endpoints != slice.endpoints || slice.metadata.labels != labels;
         kept.push((Slice { endpoints, ..slice }, changed));
     }
+    let mut wanted: Vec<_> = wanted.into_iter().flatten().collect();
     wanted.sort_by(|a, b| a.addresses.cmp(&b.addresses));
     let mut rest = wanted.into_iter().peekable();
     // Slices that are written anyway take new endpoints first.

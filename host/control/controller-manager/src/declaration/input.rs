@@ -57,6 +57,11 @@ pub struct OnlyIf {
 pub enum InputRule {
     /// The objects whose controller owner is the key's object.
     Owned {},
+    /// The number of objects whose controller owner is the key's object, for each combination of certain fields.
+    OwnedCounts {
+        /// The paths of the fields.
+        group_by: Vec<String>,
+    },
     /// The other objects with the same controller owner as the key's object.
     Siblings {},
     /// The objects whose controller owner is in another input.
@@ -183,6 +188,11 @@ impl InputRule {
     /// Whether the input has no `resource`, because its objects span several resources or are not watched.
     pub(super) const fn has_no_resource(&self) -> bool {
         self.is_remote() || matches!(self, Self::NamespaceContent {} | Self::Owners {} | Self::Dependents {})
+    }
+
+    /// Whether the input has counts instead of objects.
+    pub(super) const fn is_counted(&self) -> bool {
+        matches!(self, Self::OwnedCounts { .. })
     }
 
     /// Whether the object decides which server is asked. That may be an aggregated API server that does not respond.

@@ -46,6 +46,9 @@ pub enum KeyRule {
         /// kind.
         #[serde(default)]
         then: Option<Then>,
+        /// Applies only if the key's object meets this condition.
+        #[serde(default)]
+        only_if: Option<OnlyIf>,
     },
     /// The primary objects in its namespace whose selector at `path` matches it.
     Selectors {

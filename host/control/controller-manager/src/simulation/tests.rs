@@ -50,6 +50,26 @@ fn owned_by(kind: &str, name: &str) -> Value {
     json!({ "metadata": { "ownerReferences": [owner] } })
 }
 
+#[test]
+fn a_controller_key_can_depend_on_the_owner() {
+    let owner = |name: &str, strategy: &str| {
+        let metadata = json!({ "name": name, "namespace": "shop", "uid": name });
+        ("apps/v1/deployments", json!({ "metadata": metadata, "spec": { "strategy": { "type": strategy } } }))
+    };
+    let only = json!({ "path": "spec.strategy.type", "is": "Recreate" });
+    let rule = json!({ "by": "controller", "group": "apps", "kind": "Deployment", "onlyIf": only });
+    let section = json!({
+        "primary": { "apiVersion": "apps/v1", "resource": "deployments" },
+        "watches": [{ "apiVersion": "v1", "resource": "pods", "keys": [rule] }],
+    });
+    let changes = ["web", "missing", "db"]
+        .map(|name| ("v1/pods", Change::Updated(object(&pod(&owned_by("Deployment", name))))));
+    assert_eq!(
+        woken(section, &[owner("web", "RollingUpdate"), owner("db", "Recreate")], &changes),
+        ["", "", "shop/db"]
+    );
+}
+
 /// An object that stops matching or is deleted enqueues the keys that it matched.
 #[test]
 fn every_rule_enqueues_on_unmatch_and_on_deletion() {

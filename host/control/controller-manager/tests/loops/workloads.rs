@@ -318,3 +318,62 @@ async fn many_pods_are_created_and_deleted() {
     cluster.until("none is left", || cluster.pods().is_empty()).await;
     cluster.stop().await;
 }
+
+/// Starts a ReplicaSet `web` and waits until its pods are ready.
+async fn ready_set(replicas: i64, min_ready_seconds: i64) -> Cluster {
+    let cluster = Cluster::start(workloads());
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": []}});
+    let spec = json!({"replicas": replicas, "minReadySeconds": min_ready_seconds,
+        "selector": {"matchLabels": {"app": "web"}}, "template": template});
+    cluster.set("replicasets/web", json!({"spec": spec}));
+    cluster.becomes("replicasets/web", "/status/readyReplicas", replicas).await;
+    cluster
+}
+
+fn pod_paths(cluster: &Cluster) -> Vec<String> {
+    cluster.api.peek_all(&PODS).iter().map(|pod| format!("pods/{}", pod.name())).collect()
+}
+
+fn readiness(status: &str, since: &str) -> Value {
+    json!({"status": {"conditions": [{"type": "Ready", "status": status, "lastTransitionTime": since}]}})
+}
+
+#[tokio::test]
+async fn a_set_counts_its_pods_and_deletes_the_least_useful_ones() {
+    let cluster = ready_set(30, 0).await;
+    let pods = pod_paths(&cluster);
+    cluster.set(&pods[3], readiness("False", "2026-01-01T00:00:00Z"));
+    cluster.becomes("replicasets/web", "/status/availableReplicas", 29).await;
+    let cheap = json!({"controller.kubernetes.io/pod-deletion-cost": "-1"});
+    cluster.set(&pods[17], json!({"metadata": {"annotations": cheap}}));
+    cluster.set(&pods[9], json!({"status": {"phase": "Failed"}}));
+    cluster.until("the failed pod is replaced", || cluster.pods().len() == 31).await;
+    cluster
+        .until("its replacement runs", || cluster.pods().iter().all(|p| p["status"]["podIP"].is_string()))
+        .await;
+
+    cluster.api.intercept(|call| match call.verb {
+        orlop_testkit::Verb::Delete => {
+            Err(orlop_apimachinery::Status::forbidden(&PODS, "", "protected").into())
+        }
+        _ => Ok(()),
+    });
+    cluster.set("replicasets/web", json!({"spec": {"replicas": 28}}));
+    cluster.becomes("replicasets/web", "/status/conditions/0/reason", "FailedDelete").await;
+    cluster.api.pass();
+    cluster.becomes("replicasets/web", "/status/replicas", 28).await;
+    cluster.until("two pods are gone", || cluster.pods().len() == 29).await;
+    let left = pod_paths(&cluster);
+    assert_eq!(pods.iter().filter(|pod| !left.contains(pod)).collect::<Vec<_>>(), [&pods[3], &pods[17]]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_pod_is_available_only_after_min_ready_seconds() {
+    let cluster = ready_set(3, 60).await;
+    cluster.becomes("replicasets/web", "/status/availableReplicas", 3).await;
+    cluster.set(&pod_paths(&cluster)[0], readiness("True", "2999-01-01T00:00:00Z"));
+    cluster.becomes("replicasets/web", "/status/availableReplicas", 2).await;
+    assert_eq!(cluster.get("replicasets/web", "/status/readyReplicas"), 3);
+    cluster.stop().await;
+}

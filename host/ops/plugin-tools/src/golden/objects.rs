@@ -6,7 +6,7 @@ use super::{InputError, check_names, defaults};
 use crate::workbench::CheckObject;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::{list, text};
-use orlop_controller_manager::simulation::project_input;
+use orlop_controller_manager::simulation::{count_input, project_input};
 use orlop_plugin::{Kind, Manifest, did_you_mean};
 use serde_json::{Value, json};
 
@@ -133,16 +133,23 @@ fn reconciled(
         let at = format!("{at}.inputs.{name}");
         let objects = objects.as_array_mut().ok_or_else(|| InputError::mismatch(&at, "a list"))?;
         each(&at, resource_of(input), objects, check)?;
-        let fields: Vec<String> =
-            list(input, "/fields").iter().filter_map(Value::as_str).map(str::to_owned).collect();
-        if fields.is_empty() || text(input, "/resource").is_empty() {
+        let paths = |at| -> Vec<String> {
+            list(input, at).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+        };
+        let (fields, is_counted) = (paths("/fields"), input["by"] == "ownedCounts");
+        if (fields.is_empty() && !is_counted) || text(input, "/resource").is_empty() {
             continue;
         }
-        for (i, object) in objects.iter_mut().enumerate() {
-            let parsed = Object::from_value(object)
-                .map_err(|source| InputError::Object { at: format!("{at}[{i}]"), source })?;
-            *object = project_input(&fields, &parsed);
-        }
+        let parse = |(i, object)| {
+            Object::from_value(object)
+                .map_err(|source| InputError::Object { at: format!("{at}[{i}]"), source })
+        };
+        let parsed = objects.iter().enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
+        *objects = if is_counted {
+            count_input(&paths("/groupBy"), &parsed)
+        } else {
+            parsed.iter().map(|object| project_input(&fields, object)).collect()
+        };
     }
     Ok(())
 }

@@ -296,9 +296,12 @@ fn objects_get_the_defaults_of_the_api_server() {
     let all = json!({ "name": "all", "apiVersion": "v1", "resource": "pods", "by": "namespace" });
     let mut few = all.clone();
     (few["name"], few["fields"]) = (json!("few"), json!(["spec.restartPolicy"]));
+    let counts = json!({ "name": "counts", "apiVersion": "v1", "resource": "pods", "by": "ownedCounts",
+        "groupBy": ["spec.restartPolicy"] });
     let section = json!({ "name": "m", "primary": { "apiVersion": "v1", "resource": "pods" }, "watches": [],
-        "inputs": [all, few] });
-    let request = json!({ "key": { "name": "p" }, "object": pod, "inputs": { "all": [pod], "few": [pod] } });
+        "inputs": [all, few, counts] });
+    let inputs = json!({ "all": [pod], "few": [pod], "counts": [pod, pod] });
+    let request = json!({ "key": { "name": "p" }, "object": pod, "inputs": inputs });
     let request = &prepared("controller", section, json!({ "requests": [request] })).unwrap()["requests"][0];
     assert_eq!(
         [requests(&request["object"]), requests(&request["inputs"]["all"][0])],
@@ -306,6 +309,8 @@ fn objects_get_the_defaults_of_the_api_server() {
     );
     let projected = json!([{ "metadata": { "name": "p" }, "spec": { "restartPolicy": "Always" } }]);
     assert_eq!(request["inputs"]["few"], projected);
+    let counted = json!([{ "count": 2, "object": { "spec": { "restartPolicy": "Always" } } }]);
+    assert_eq!(request["inputs"]["counts"], counted);
 
     let rule = json!({ "operations": ["UPDATE"], "apiGroups": [""], "resources": ["pods"] });
     let request = json!({ "operation": "UPDATE", "resource": "pods", "object": pod, "oldObject": pod });
