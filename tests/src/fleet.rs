@@ -3,7 +3,7 @@
 use crate::fixture::Guard;
 use crate::profile::{until_logged, with_plugins, write};
 use crate::{Cluster, Options, binary, capture};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Event, Node, Pod, ServiceAccount};
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
@@ -179,6 +179,27 @@ impl Fleet {
     /// If kubectl fails.
     pub fn status(&self, field: &str) -> Result<String> {
         self.cluster.jsonpath(&["plugin", "guard"], &format!("{{.status.{field}}}"))
+    }
+
+    /// Waits until `kubectl describe` shows that `guard`, in shadow, rejects the pod `shadow-0` on all three nodes.
+    ///
+    /// # Errors
+    /// Fails on a timeout.
+    pub fn until_rejection_is_described(&self) -> Result<()> {
+        // An example names only one node, and the scheduler sees the nodes in any order.
+        let names = |described: &str, node: &str| {
+            described.contains(&format!("node {node} fits"))
+                && described.contains(&format!("node {node} does not fit, and 2 more nodes differ"))
+        };
+        let words =
+            ["PluginShadow", "filter {", "choice default/shadow-0", "bound to node fake-", "no node fits"];
+        let mut described = String::new();
+        crate::eventually("examples of the differences", || {
+            described = self.cluster.kubectl(&["describe", "plugin", "guard"])?;
+            let named = ["node-1", "fake-0", "fake-1"].into_iter().any(|node| names(&described, node));
+            Ok((named && words.into_iter().all(|words| described.contains(words))).then_some(()))
+        })
+        .context(described)
     }
 
     /// Waits for a field of the status of `guard`.

@@ -24,20 +24,7 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
     eventually("five differences", || {
         Ok((fleet.status("shadow.differences")?.parse::<u32>().unwrap_or(0) >= 5).then_some(()))
     })?;
-    let examples = fleet.status("shadow.examples")?;
-    for words in [
-        "filter {",
-        "shadow-0",
-        "node node-1 fits",
-        "node node-1 does not fit, and 2 more nodes differ",
-        "choice default/shadow-0",
-        "bound to node fake-",
-        "no node fits",
-    ] {
-        ensure!(examples.contains(words), "{words} is not in {examples}");
-    }
-    let described = c.kubectl(&["describe", "plugin", "guard"])?;
-    ensure!(described.contains("PluginShadow") && described.contains("does not fit"), "{described}");
+    fleet.until_rejection_is_described()?;
     let metrics = c.kubectl(&["get", "--raw", "/metrics"])?;
     let labels = "plugin=\"guard\",kind=\"scheduler\"";
     for line in [

@@ -61,21 +61,7 @@ fn a_new_plugin_starts_in_shadow_and_is_promoted_and_disabled() -> Result<()> {
     .with_context(|| fleet.cluster.log_tail())?;
     ensure!(fleet.status("shadow.comparedWith")? == "nothing");
     ensure!(fleet.status("activeRevision")?.is_empty() && fleet.status("candidateRevision")? == "1");
-    let described = fleet.cluster.kubectl(&["describe", "plugin", "guard"])?;
-    // An example names one node, and the nodes register in any order.
-    let node = ["node-1", "fake-0", "fake-1"]
-        .into_iter()
-        .find(|node| described.contains(&format!("node {node} fits")))
-        .with_context(|| format!("no example names a node in {described}"))?;
-    for words in [
-        "PluginShadow",
-        &format!("node {node} does not fit, and 2 more nodes differ"),
-        "choice default/shadow-0",
-        "bound to node fake-",
-        "no node fits",
-    ] {
-        ensure!(described.contains(words), "{words} is not in {described}");
-    }
+    fleet.until_rejection_is_described()?;
 
     // Promote, disable and enable it. Its first revision has no predecessor.
     until_switched(&fleet, "Guard", &["promote", "guard"])?;
