@@ -53,6 +53,11 @@ impl Backend {
             turn,
         }
     }
+
+    /// Closes the idle connections that have expired, or that their endpoints have closed.
+    pub(crate) fn sweep(&self) {
+        self.endpoints.load().iter().for_each(|endpoint| endpoint.sweep());
+    }
 }
 
 /// The backends that routes point to.
@@ -150,9 +155,7 @@ impl Backends {
     pub(crate) fn sweep(&mut self) {
         self.known.retain(|_, ports| {
             ports.retain(|backend| Arc::strong_count(backend) > 1);
-            ports
-                .iter()
-                .for_each(|backend| backend.endpoints.load().iter().for_each(|endpoint| endpoint.sweep()));
+            ports.iter().for_each(|backend| backend.sweep());
             !ports.is_empty()
         });
     }

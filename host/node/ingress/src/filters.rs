@@ -43,7 +43,7 @@ pub(crate) struct Headers(Vec<HeaderName>, Vec<(HeaderName, HeaderValue)>);
 
 impl Headers {
     fn of(modifier: &Value) -> Option<Self> {
-        // Message framing is left to hyper.
+        // The proxy decides the framing of a message.
         let name = |name: &Value| {
             text(name)
                 .parse::<HeaderName>()

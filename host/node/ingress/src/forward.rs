@@ -3,13 +3,15 @@
 pub(crate) mod body;
 pub(crate) mod headers;
 pub(crate) mod origin;
+pub(crate) mod timer;
 
 use crate::access::Verdict;
 use crate::backends::{Backend, Protocol};
 use crate::balance;
+use crate::http1::Stream;
 use crate::policy::ACME_CHALLENGE;
-use crate::pool::{Connection, Endpoint};
-use crate::request_line::{Original, percent_encoded};
+use crate::pool::{Connection, Endpoint, SendError};
+use crate::request_line::percent_encoded;
 use crate::server::Client;
 use crate::table::{Route, Table, normalize};
 use crate::template::Context;
@@ -24,13 +26,18 @@ use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use origin::Origin;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 /// The maximum number of connection attempts for one request.
 const MAX_ATTEMPTS: usize = 3;
+/// How often the deadline is evaluated during an upload. It can move closer, because the read timeout replaces the send
+/// timeout once the upload is complete.
+const UPLOAD_RECHECK: Duration = Duration::from_secs(1);
 
 type HttpResponse = Response<Either<Download, Full<Bytes>>>;
 
@@ -102,7 +109,7 @@ fn route<'a>(
 }
 
 pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> HttpResponse {
-    let (begun, (request, body)) = (Instant::now(), request.into_parts());
+    let (begun, (mut request, body)) = (Instant::now(), request.into_parts());
     let (body, table) = (Upload::new(&request, body), client.served.table.load_full());
     let forwarded = client.origin.forwarded(&request.headers, &table.settings.trusted_proxies);
     let origin = forwarded.as_ref().unwrap_or(&client.origin);
@@ -118,7 +125,7 @@ pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> H
     let (answer, counts, host) = match found {
         Ok((route, authority, path)) => {
             let routed = Routed { client: &client, route: &route, origin, authority, path, begun };
-            (routed.respond(request, body).await, route.action.counts.clone(), Some(routed.authority))
+            (routed.respond(&mut request, body).await, route.action.counts.clone(), Some(routed.authority))
         }
         Err(refusal) => (refusal.into(), client.served.unrouted.clone(), None),
     };
@@ -136,17 +143,17 @@ impl Routed<'_> {
         Context { request, origin: self.origin, authority: &self.authority }
     }
 
-    async fn respond(&self, request: Parts, body: Upload) -> HttpResponse {
+    async fn respond(&self, request: &mut Parts, body: Upload) -> HttpResponse {
         let (action, policy) = (&self.route.action, &self.route.action.policy);
         let allowed_origin = policy.cors.as_ref().and_then(|cors| cors.allowed_origin(&request.headers));
-        let mut answer = match self.immediate(&request, allowed_origin.is_some()).transpose() {
+        let mut answer = match self.immediate(request, allowed_origin.is_some()).transpose() {
             Some(answer) => answer.unwrap_or_else(Into::into),
             None if policy.access.is_open() => {
                 self.pass(request, body, Vec::new()).await.unwrap_or_else(Into::into)
             }
             None => {
                 let Verdict { refusal, request: granted, response, cookies } =
-                    Box::pin(policy.access.check(action, &self.client.served, &self.context(&request))).await;
+                    Box::pin(policy.access.check(action, &self.client.served, &self.context(request))).await;
                 let mut answer = match refusal {
                     Some(refusal) => refusal.into(),
                     None => Box::pin(self.pass(request, body, granted)).await.unwrap_or_else(Into::into),
@@ -197,12 +204,12 @@ impl Routed<'_> {
     /// Sends the request to a backend, with the `granted` headers of the authentication service.
     async fn pass(
         &self,
-        mut request: Parts,
+        request: &mut Parts,
         mut body: Upload,
         granted: Vec<(http::HeaderName, HeaderValue)>,
     ) -> Result<HttpResponse, Refusal> {
         let (action, policy) = (&self.route.action, &self.route.action.policy);
-        let target = self.route.target(&self.context(&request), &self.path, request.uri.query())?;
+        let target = self.route.target(&self.context(request), &self.path, request.uri.query())?;
         if !target.starts_with('/') {
             return redirect(StatusCode::FOUND, &target);
         }
@@ -211,10 +218,10 @@ impl Routed<'_> {
         }
         let pinned = policy.affinity.as_ref().and_then(|affinity| affinity.endpoint_id(&request.headers));
         let (backend, preferred) =
-            balance::choose(action, &self.context(&request), pinned).ok_or(NO_BACKEND)?;
+            balance::choose(action, &self.context(request), pinned).ok_or(NO_BACKEND)?;
         let upgrade =
             request.extensions.remove::<OnUpgrade>().zip(headers::requested_upgrade(&request.headers));
-        self.address(&mut request, backend, &target, upgrade.as_ref().map(|(_, protocols)| protocols))?;
+        self.address(request, backend, &target, upgrade.as_ref().map(|(_, protocols)| protocols))?;
         request.headers.extend(granted);
 
         let (progress, begun) = (body.progress(), Instant::now());
@@ -222,40 +229,38 @@ impl Routed<'_> {
         let end = || {
             deadline.or_else(|| match progress.as_ref().map(|progress| *progress.lock()) {
                 Some(upload) if !upload.is_complete => {
-                    Some(upload.at.max(begun) + policy.send_timeout.or(action.idle_timeout)?)
+                    let recheck = Instant::now() + UPLOAD_RECHECK;
+                    let timeout = policy.send_timeout.or(action.idle_timeout);
+                    Some(timeout.map_or(recheck, |timeout| recheck.min(upload.at.max(begun) + timeout)))
                 }
                 upload => Some(upload.map_or(begun, |upload| upload.at) + action.idle_timeout?),
             })
         };
         let destination = Destination { backend, preferred, connect_timeout: policy.connect_timeout };
-        let exchanged = tokio::select! {
-            biased;
-            exchanged = exchange(destination, Request::from_parts(request, body)) => exchanged,
-            () = until(end) => Err(GATEWAY_TIMEOUT),
-        };
+        let exchanged = self.client.timer.limit(pin!(exchange(destination, request, body)), end).await;
         if progress.is_some_and(|progress| progress.lock().is_too_large) {
             return Err(TOO_LARGE);
         }
-        let (mut answer, connection) = exchanged?;
+        let mut answer = exchanged.ok_or(GATEWAY_TIMEOUT)??;
 
         let accepted = answer.headers().get(UPGRADE).cloned();
         headers::strip(answer.headers_mut());
         *answer.version_mut() = Version::HTTP_11;
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             let (front, requested) = upgrade.ok_or(BAD_GATEWAY)?;
+            let (back, received) = answer.body_mut().take_upgraded().ok_or(BAD_GATEWAY)?;
             headers::upgrade(answer.headers_mut(), accepted.unwrap_or(requested));
-            tokio::spawn(tunnel(self.client.clone(), front, hyper::upgrade::on(&mut answer)));
+            tokio::spawn(tunnel(self.client.clone(), front, back, received));
         }
         action.filters.response.apply(answer.headers_mut());
-        if let Some(affinity) = policy.affinity.as_ref().filter(|_| pinned != Some(connection.endpoint.id))
-            && let Some(cookie) = affinity.cookie(&connection.endpoint, &action.path, self.origin.is_https)
+        if let Some(affinity) = policy.affinity.as_ref().filter(|_| pinned != Some(answer.body().endpoint.id))
+            && let Some(cookie) = affinity.cookie(&answer.body().endpoint, &action.path, self.origin.is_https)
         {
             answer.headers_mut().append(SET_COOKIE, cookie);
         }
         let deadline = deadline.map(|deadline| Box::pin(tokio::time::sleep_until(deadline)));
-        let (connection, read_timeout) = (Some(connection), policy.read_timeout);
-        Ok(answer
-            .map(|body| Either::Left(Download { body, connection, deadline, read_timeout, pause: None })))
+        let read_timeout = policy.read_timeout;
+        Ok(answer.map(|body| Either::Left(Download { body, deadline, read_timeout, pause: None })))
     }
 
     /// Turns a client's request into one for the backend.
@@ -293,19 +298,6 @@ impl Routed<'_> {
     }
 }
 
-/// Waits for a deadline that may change, or forever if there is none.
-async fn until(end: impl Fn() -> Option<Instant>) {
-    /// The deadline can also move closer: when an upload is complete, the read timeout replaces the send timeout.
-    const RECHECK: Duration = Duration::from_secs(1);
-    loop {
-        let now = Instant::now();
-        match end() {
-            Some(at) if at <= now => return,
-            at => tokio::time::sleep_until(at.map_or(now + RECHECK, |at| at.min(now + RECHECK))).await,
-        }
-    }
-}
-
 /// Where a request is sent.
 pub(crate) struct Destination<'a> {
     pub(crate) backend: &'a Backend,
@@ -324,22 +316,19 @@ fn next_endpoint(backend: &Backend) -> Option<Arc<Endpoint>> {
 /// Sends a request to an endpoint. It is retried only if none of it was sent, or if it has no body and a safe method.
 pub(crate) async fn exchange(
     Destination { backend, mut preferred, connect_timeout }: Destination<'_>,
-    mut request: Request<Upload>,
-) -> Result<(Response<Incoming>, Connection), Refusal> {
-    let is_http2 = request.version() == Version::HTTP_2;
-    let original =
-        request.uri().path_and_query().and_then(|target| Original::of(request.method(), target.as_str()));
+    head: &Parts,
+    mut body: Upload,
+) -> Result<Response<Connection>, Refusal> {
+    let is_http2 = head.version == Version::HTTP_2;
+    let is_repeatable = body.is_end_stream() && head.method.is_safe();
     for attempt in 0..MAX_ATTEMPTS {
         // A pooled connection that the endpoint has just closed is no reason to move a client to another one.
         let endpoint = preferred.clone().or_else(|| next_endpoint(backend)).ok_or(NO_ENDPOINT)?;
-        let mut connection = match (attempt == 0 && original.is_none())
-            .then(|| endpoint.reuse(is_http2))
-            .flatten()
-        {
+        let mut connection = match (attempt == 0).then(|| endpoint.reuse(is_http2)).flatten() {
             Some(kept) => kept,
             None => {
                 preferred = None;
-                match Box::pin(endpoint.connect(is_http2, connect_timeout, original.as_ref())).await {
+                match Box::pin(endpoint.connect(is_http2, connect_timeout)).await {
                     Ok(new) => new,
                     Err(error) => {
                         tracing::debug!(%error, endpoint = %endpoint.address, "failed to connect to an endpoint");
@@ -348,20 +337,28 @@ pub(crate) async fn exchange(
                 }
             }
         };
-        let (head, body) = request.into_parts();
-        let again = (body.is_end_stream() && head.method.is_safe())
-            .then(|| Request::from_parts(head.clone(), Upload::empty()));
-        match connection.send(Request::from_parts(head, body)).await {
-            Ok(answer) => return Ok((answer, connection)),
-            Err(mut error) => request = error.take_message().or(again).ok_or(BAD_GATEWAY)?,
+        match connection.send(head, body).await {
+            Ok(response) => return Ok(response.map(|()| connection)),
+            Err(SendError { cause, unsent }) => {
+                tracing::debug!(error = %cause, endpoint = %endpoint.address, "a request to an endpoint failed");
+                body = unsent.or_else(|| is_repeatable.then(Upload::empty)).ok_or(BAD_GATEWAY)?;
+            }
         }
     }
     Err(BAD_GATEWAY)
 }
 
-/// Relays between two upgraded connections. The client's connection slot is held until they close.
-async fn tunnel(_client: Arc<Client>, front: OnUpgrade, back: OnUpgrade) {
-    if let Ok((front, back)) = tokio::try_join!(front, back) {
-        _ = tokio::io::copy_bidirectional(&mut TokioIo::new(front), &mut TokioIo::new(back)).await;
-    }
+/// Relays between two upgraded connections, starting with what was already `received` from the backend. The client's
+/// connection slot is held until they close.
+async fn tunnel(
+    _client: Arc<Client>,
+    front: OnUpgrade,
+    mut back: Box<dyn Stream>,
+    received: Bytes,
+) -> Option<()> {
+    let mut front = TokioIo::new(front.await.ok()?);
+    front.write_all(&received).await.ok()?;
+    drop(received);
+    front.flush().await.ok()?;
+    tokio::io::copy_bidirectional(&mut front, &mut back).await.ok().map(drop)
 }

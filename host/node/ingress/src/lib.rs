@@ -1,7 +1,7 @@
 //! The ingress controller, which serves Ingresses and HTTPRoutes on the ports of each node.
 //!
-//! Every node builds the same routing table from the API objects (`routes`) and proxies requests with hyper (`server`,
-//! `forward`). The leading master writes the status of each object (`report`).
+//! Every node builds the same routing table from the API objects (`routes`) and proxies requests (`server`, `forward`,
+//! `pool`). The leading master writes the status of each object (`report`).
 //!
 //! An endpoint change updates only its Service. Any other change rebuilds the table, without affecting requests in
 //! progress. A port is opened only when a route needs it.
@@ -15,6 +15,7 @@ mod controller;
 mod cors;
 mod filters;
 mod forward;
+mod http1;
 mod metrics;
 mod pattern;
 mod policy;

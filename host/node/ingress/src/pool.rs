@@ -1,21 +1,24 @@
 //! The connection pool of one endpoint.
 
 use crate::balance::stable_hash;
-use crate::forward::body::Upload;
-use crate::request_line::{Original, restoring};
+use crate::forward::body::{BoxError, Upload};
+use crate::http1::{self, Stream};
 use crate::workers;
+use bytes::Bytes;
+use http::request::Parts;
 use http::{Request, Response};
-use hyper::body::Incoming;
-use hyper::client::conn::{TrySendError, http1, http2};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -30,10 +33,6 @@ const MAX_IDLE: usize = 512;
 /// this many.
 const MAX_STREAMS: usize = 100;
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
     /// Identifies the endpoint in affinity cookies.
@@ -45,22 +44,32 @@ pub(crate) struct Endpoint {
 
 #[derive(Default)]
 struct State {
-    /// By the worker that drives them.
-    idle: BTreeMap<usize, Vec<(http1::SendRequest<Upload>, Instant)>>,
+    /// By the worker whose runtime has their sockets.
+    idle: BTreeMap<usize, Vec<(Box<http1::Connection>, Instant)>>,
     /// Each request holds one reference.
     shared: Vec<Arc<http2::SendRequest<Upload>>>,
     failed: Option<Instant>,
 }
 
-enum Sender {
-    Http1(http1::SendRequest<Upload>),
-    Http2(Arc<http2::SendRequest<Upload>>),
+enum Transport {
+    Http1(Box<http1::Connection>),
+    /// With the body of the response, once there is one.
+    Http2(Arc<http2::SendRequest<Upload>>, Option<Incoming>),
+    Released,
 }
 
-/// A connection for one request. It is closed unless it is returned to the pool.
+/// A connection for one request, and then the body of its response. When it is dropped, it returns to the pool if it can
+/// carry another request.
 pub(crate) struct Connection {
     pub(crate) endpoint: Arc<Endpoint>,
-    sender: Sender,
+    transport: Transport,
+}
+
+/// A request that got no response.
+pub(crate) struct SendError {
+    pub(crate) cause: BoxError,
+    /// The request's body, if none of the request was sent.
+    pub(crate) unsent: Option<Upload>,
 }
 
 impl Endpoint {
@@ -84,21 +93,16 @@ impl Endpoint {
 
     pub(crate) fn reuse(self: &Arc<Self>, is_http2: bool) -> Option<Connection> {
         let mut state = self.state.lock();
-        let sender = if is_http2 {
-            Sender::Http2(
-                state
-                    .shared
-                    .iter()
-                    .find(|one| !one.is_closed() && Arc::strong_count(one) <= MAX_STREAMS)?
-                    .clone(),
-            )
+        let transport = if is_http2 {
+            let has_room =
+                |one: &&Arc<http2::SendRequest<_>>| !one.is_closed() && Arc::strong_count(one) <= MAX_STREAMS;
+            Transport::Http2(state.shared.iter().find(has_room)?.clone(), None)
         } else {
             let idle = state.idle.get_mut(&workers::current())?;
-            while idle.pop_if(|(one, _)| one.is_closed()).is_some() {}
-            let at = idle.iter().rposition(|(one, _)| one.is_ready())?;
-            Sender::Http1(idle.swap_remove(at).0)
+            while idle.pop_if(|(one, _)| !one.is_usable()).is_some() {}
+            Transport::Http1(idle.pop()?.0)
         };
-        Some(Connection { endpoint: self.clone(), sender })
+        Some(Connection { endpoint: self.clone(), transport })
     }
 
     async fn open(&self, is_http2: bool, timeout: Duration) -> io::Result<Box<dyn Stream>> {
@@ -109,65 +113,108 @@ impl Endpoint {
         Ok(Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??))
     }
 
-    /// Opens a connection. Its first request begins with `original`, if there is one.
     pub(crate) async fn connect(
         self: &Arc<Self>,
         is_http2: bool,
         timeout: Option<Duration>,
-        original: Option<&Original>,
     ) -> io::Result<Connection> {
         let stream = self.open(is_http2, timeout.unwrap_or(CONNECT_TIMEOUT)).await;
         self.state.lock().failed = stream.is_err().then(Instant::now);
-        let mut stream = stream?;
-        if let Some(original) = original {
-            stream = Box::new(restoring(stream, original).await?);
-        }
-        let stream = TokioIo::new(stream);
-        // Each connection task ends when its sender and the last response are dropped.
-        let sender = if is_http2 {
+        let transport = if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder.max_header_list_size(orlop_serving::MAX_HEADER_LIST_BYTES);
-            let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
+            let (sender, connection) =
+                builder.handshake(TokioIo::new(stream?)).await.map_err(io::Error::other)?;
+            // The task ends when its sender and the last response are dropped.
             tokio::spawn(connection);
             let sender = Arc::new(sender);
             self.state.lock().shared.push(sender.clone());
-            Sender::Http2(sender)
+            Transport::Http2(sender, None)
         } else {
-            let mut builder = http1::Builder::new();
-            builder.max_headers(orlop_serving::MAX_HEADER_FIELDS);
-            let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
-            tokio::spawn(connection.with_upgrades());
-            Sender::Http1(sender)
+            Transport::Http1(Box::new(http1::Connection::new(stream?)))
         };
-        Ok(Connection { endpoint: self.clone(), sender })
+        Ok(Connection { endpoint: self.clone(), transport })
     }
 
+    /// Closes the connections that have been idle for too long, or that the endpoint has closed.
     pub(crate) fn sweep(&self) {
         let mut state = self.state.lock();
         for idle in state.idle.values_mut() {
-            idle.retain(|(one, since)| !one.is_closed() && since.elapsed() < IDLE);
+            idle.retain_mut(|(one, since)| since.elapsed() < IDLE && one.is_usable());
         }
         state.shared.retain(|one| Arc::strong_count(one) > 1);
     }
 }
 
 impl Connection {
-    pub(crate) async fn send(
-        &mut self,
-        request: Request<Upload>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<Upload>>> {
-        match &mut self.sender {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
-            Sender::Http2(sender) => sender.as_ref().clone().try_send_request(request).await,
+    /// Sends a request, and returns the head of its response.
+    pub(crate) async fn send(&mut self, head: &Parts, body: Upload) -> Result<Response<()>, SendError> {
+        match &mut self.transport {
+            Transport::Http1(connection) => connection
+                .send(head, body)
+                .await
+                .map_err(|error| SendError { cause: error.into(), unsent: None }),
+            Transport::Http2(sender, response_body) => {
+                let request = Request::from_parts(head.clone(), body);
+                match Box::pin(sender.as_ref().clone().try_send_request(request)).await {
+                    Ok(response) => Ok(response.map(|body| *response_body = Some(body))),
+                    Err(mut error) => {
+                        let unsent = error.take_message().map(Request::into_body);
+                        Err(SendError { cause: error.into_error().into(), unsent })
+                    }
+                }
+            }
+            Transport::Released => {
+                Err(SendError { cause: "the connection was released".into(), unsent: Some(body) })
+            }
         }
     }
 
-    /// Returns the connection to the pool. hyper reports when it is ready for reuse, which never happens after an
-    /// incomplete response.
-    pub(crate) fn return_to_pool(self) {
-        let mut state = self.endpoint.state.lock();
-        if let Sender::Http1(sender) = self.sender {
-            keep_idle(&mut state.idle, workers::current(), (sender, Instant::now()));
+    /// Takes the stream after a response with status 101, with the bytes that were read after that response.
+    pub(crate) fn take_upgraded(&mut self) -> Option<(Box<dyn Stream>, Bytes)> {
+        let Transport::Http1(connection) = &mut self.transport else { return None };
+        Some(connection.take_upgraded())
+    }
+}
+
+impl Body for Connection {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        match &mut self.transport {
+            Transport::Http1(body) => Pin::new(&mut **body).poll_frame(cx).map_err(Into::into),
+            Transport::Http2(_, Some(body)) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            _ => Poll::Ready(None),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.transport {
+            Transport::Http1(body) => body.is_end_stream(),
+            Transport::Http2(_, Some(body)) => body.is_end_stream(),
+            _ => true,
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.transport {
+            Transport::Http1(body) => body.size_hint(),
+            Transport::Http2(_, Some(body)) => body.size_hint(),
+            _ => SizeHint::with_exact(0),
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Transport::Http1(mut connection) = std::mem::replace(&mut self.transport, Transport::Released)
+            && connection.finish()
+        {
+            keep_idle(&mut self.endpoint.state.lock().idle, workers::current(), (connection, Instant::now()));
         }
     }
 }

@@ -1,12 +1,14 @@
 //! The listening ports and their connections.
 
 use crate::forward::origin::Origin;
+use crate::forward::timer::Timer;
 use crate::metrics::RouteMetrics;
 use crate::request_line::Escaping;
 use crate::table::Table;
 use crate::workers::{Worker, Workers};
 use crate::{forward, proxy_protocol};
 use arc_swap::ArcSwap;
+use futures::FutureExt;
 use hyper::service::service_fn;
 use nix::sys::resource::{Resource, getrlimit};
 use orlop_serving::{Limits, Peer};
@@ -68,6 +70,7 @@ pub(crate) struct Client {
     pub(crate) served: Arc<Served>,
     /// That of the connection itself, whatever the headers say.
     pub(crate) origin: Origin,
+    pub(crate) timer: Timer,
     peer: Peer,
     _seat: Seat,
 }
@@ -159,6 +162,7 @@ impl Listener {
         let client = Arc::new(Client {
             served: self.served.clone(),
             origin: Origin::direct(from.to_canonical(), is_tls, port),
+            timer: Timer::default(),
             peer: Peer::default(),
             _seat: seat,
         });
@@ -166,7 +170,7 @@ impl Listener {
         let service = service_fn(move |request| {
             let client = asking.clone();
             client.peer.mark_authenticated();
-            async move { Ok::<_, Infallible>(forward::answer(client, request).await) }
+            forward::answer(client, request).map(Ok::<_, Infallible>)
         });
         // Use a child token, or all connections would contend for one lock whenever they wake.
         let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());

@@ -515,3 +515,42 @@ async fn unusual_messages_pass() {
         .unwrap();
     assert_eq!(sender.send_request(request).await.unwrap().status(), 200);
 }
+
+#[tokio::test]
+async fn connections_to_an_endpoint_are_reused_until_it_closes_them() {
+    use http_body_util::BodyExt;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut objects = service("echo", 80, 1).await;
+    objects[1].1["ports"][0]["port"] = listener.local_addr().unwrap().port().into();
+    let site = Site::start(vec![to_service(ingress("a", "a.test/", ""), "echo")], objects).await;
+    // Responds with the number of the connection and the request's body, and closes the connection after `/last`.
+    tokio::spawn(async move {
+        for number in 1.. {
+            let stream = hyper_util::rt::TokioIo::new(listener.accept().await.unwrap().0);
+            let echo =
+                hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| async move {
+                    let connection = if request.uri() == "/last" { "close" } else { "keep-alive" };
+                    let body = request.into_body().collect().await.unwrap().to_bytes();
+                    let text = format!("{number} {}.", String::from_utf8_lossy(&body));
+                    http::Response::builder().header("connection", connection).body(text)
+                });
+            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(stream, echo));
+        }
+    });
+    let mut client = BufReader::new(TcpStream::connect(site.http).await.unwrap());
+    for (line, rest, expected) in [
+        ("GET /", "\r\n", "1 ."),
+        ("POST /", "Content-Length: 2\r\n\r\nab", "1 ab."),
+        ("GET /last", "Transfer-Encoding: chunked\r\n\r\n2\r\ncd\r\n0\r\n\r\n", "1 cd."),
+        ("POST /", "Content-Length: 2\r\n\r\nef", "2 ef."),
+    ] {
+        client.write_all(format!("{line} HTTP/1.1\r\nHost: a.test\r\n{rest}").as_bytes()).await.unwrap();
+        let mut response = String::new();
+        while !response.ends_with("\r\n\r\n") {
+            assert_ne!(client.read_line(&mut response).await.unwrap(), 0);
+        }
+        let mut body = vec![0; header(&response, "content-length").parse().unwrap()];
+        client.read_exact(&mut body).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&body), expected, "{line}");
+    }
+}

@@ -128,16 +128,9 @@ impl External {
         };
         headers::address(&mut request, backend.protocol, host, &percent_encoded(&target))?;
         let destination = Destination { backend, preferred: None, connect_timeout: None };
-        let (response, connection) =
-            exchange(destination, Request::from_parts(request, Upload::empty())).await.ok()?;
-        let (head, body) = response.into_parts();
-        tokio::spawn(async move {
-            if let Ok(Ok(_)) =
-                tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await
-            {
-                connection.return_to_pool();
-            }
-        });
+        let (head, body) = exchange(destination, &request, Upload::empty()).await.ok()?.into_parts();
+        // The connection can be reused once the body has been read.
+        tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()));
         Some((head.status, head.headers))
     }
 

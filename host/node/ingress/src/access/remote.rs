@@ -8,13 +8,14 @@ use crate::pool::Endpoint;
 use arc_swap::ArcSwapOption;
 use rustls::pki_types::ServerName;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// How long successful and failed DNS lookups are cached.
 const TTL: Duration = Duration::from_secs(30);
 const FAILURE_TTL: Duration = Duration::from_secs(2);
 const MAX_ADDRESSES: usize = 16;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether an address is loopback, link-local, not unicast, or a cloud's metadata service.
 pub(crate) fn is_forbidden(address: IpAddr) -> bool {
@@ -54,6 +55,13 @@ fn own_addresses() -> std::io::Result<Vec<IpAddr>> {
         v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
     };
     Ok(nix::ifaddrs::getifaddrs()?.filter_map(|interface| ip(interface.address?)).collect())
+}
+
+/// Closes the idle connections of a backend for as long as it exists. The controller does that only for Services.
+async fn sweep(backend: Weak<Backend>) {
+    while backend.upgrade().inspect(|backend| backend.sweep()).is_some() {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+    }
 }
 
 struct Resolved {
@@ -131,6 +139,7 @@ impl Remote {
         let backend = Arc::new(Backend::detached(Protocol { is_http2: false, is_tls: self.is_tls }));
         let endpoint = |at| Arc::new(Endpoint::new(at, "", self.is_tls.then(|| name(at))));
         backend.endpoints.store(Arc::new(addresses.into_iter().map(endpoint).collect()));
+        tokio::spawn(sweep(Arc::downgrade(&backend)));
         self.resolved.store(Some(Arc::new(Resolved { backend: backend.clone(), expires })));
         backend
     }

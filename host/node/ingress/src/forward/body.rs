@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep};
 /// client might never see the response.
 const LINGER: Duration = Duration::from_secs(30);
 
-type BoxError = Box<dyn Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The progress of an upload.
 #[derive(Clone, Copy)]
@@ -125,10 +125,9 @@ impl Drop for Upload {
     }
 }
 
-/// The body of a response; its connection returns to the pool with it.
+/// The body of a response, with the timeouts of its route.
 pub(crate) struct Download {
-    pub(super) body: Incoming,
-    pub(super) connection: Option<Connection>,
+    pub(super) body: Connection,
     pub(super) deadline: Option<Pin<Box<Sleep>>>,
     /// How long the backend may pause.
     pub(super) read_timeout: Option<Duration>,
@@ -161,7 +160,7 @@ impl Body for Download {
         {
             return expired();
         }
-        frame.map_err(Into::into)
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -170,13 +169,5 @@ impl Body for Download {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-impl Drop for Download {
-    fn drop(&mut self) {
-        if let Some(connection) = self.connection.take() {
-            connection.return_to_pool();
-        }
     }
 }

@@ -21,15 +21,19 @@ static ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-
 /// CGI programs read it as `HTTP_PROXY`.
 static PROXY: HeaderName = HeaderName::from_static("proxy");
 
+/// The elements of the comma-separated lists in all headers of this name.
+pub(crate) fn tokens<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let lists = headers.get_all(name).into_iter();
+    lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+}
+
 /// Removes the hop-by-hop headers (RFC 9110, 7.6.1).
 pub(super) fn strip(headers: &mut HeaderMap) {
-    let named = headers
-        .get_all(CONNECTION)
-        .iter()
-        .filter_map(|list| list.to_str().ok())
-        .flat_map(|list| list.split(','));
-    let named: Vec<HeaderName> = named
-        .map(str::trim)
+    let named: Vec<HeaderName> = tokens(headers, &CONNECTION)
+        .filter_map(|name| str::from_utf8(name).ok())
         .filter(|name| headers.contains_key(*name))
         .filter_map(|name| name.parse().ok())
         .collect();
