@@ -11,6 +11,7 @@ mod cacher;
 mod drafts;
 mod entry;
 mod field_values;
+mod label_summary;
 mod objects;
 mod packer;
 mod queue;

@@ -151,7 +151,7 @@ impl Cacher {
             state.objects.set(key, Some(entry));
         }
         if let Some(observer) = self.observer.get() {
-            for (key, new) in state.objects.all() {
+            for (key, new) in state.objects.iter() {
                 observer(key, before.remove(key).as_ref(), Some(new));
             }
             for (key, old) in &before {
@@ -162,7 +162,7 @@ impl Cacher {
         state.bytes = 0;
         (state.floor, state.loaded) = (revision, revision);
         state.changed =
-            state.objects.all().values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
+            state.objects.iter().map(|(_, e)| e.object().meta().resource_version).max().unwrap_or(0);
         state.watchers.clear();
     }
 
@@ -212,7 +212,7 @@ impl Cacher {
     /// [`LARGE_TYPE`], and for a type whose definition may have changed.
     pub(super) fn missing_history_until(&self, since: u64) -> Option<u64> {
         let state = self.state.read();
-        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < LARGE_TYPE;
+        let is_wanted = self.row.custom.is_none() && state.objects.len() < LARGE_TYPE;
         (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
     }
 
@@ -231,12 +231,7 @@ impl Cacher {
     /// Returns copies of the entries without derived data, for a changed definition.
     pub fn renewed(&self) -> Vec<(Box<str>, Arc<Entry>)> {
         let state = self.state.read();
-        state
-            .objects
-            .all()
-            .iter()
-            .map(|(key, entry)| (key.as_ref().into(), Arc::new(entry.renewed())))
-            .collect()
+        state.objects.iter().map(|(key, entry)| (key.into(), Arc::new(entry.renewed()))).collect()
     }
 
     /// Ends all watches.
@@ -266,7 +261,7 @@ impl Cacher {
             replaced.extend(
                 state.ring.iter().nth_back(UNCOMPRESSED_CHANGES).and_then(|(_, change)| change.old.clone()),
             );
-            let age = UNCOMPRESSED_CHANGES.max(state.objects.all().len() / OBJECTS_PER_UNCOMPRESSED_CHANGE);
+            let age = UNCOMPRESSED_CHANGES.max(state.objects.len() / OBJECTS_PER_UNCOMPRESSED_CHANGE);
             resting
                 .extend(state.ring.iter().nth_back(age).and_then(|(_, change)| state.compressible(change)));
         }
@@ -287,7 +282,7 @@ impl Cacher {
 
     /// Returns one cached object.
     pub fn get(&self, key: &str) -> Option<Arc<Entry>> {
-        self.state.read().objects.all().get(key).cloned()
+        self.state.read().objects.get(key).cloned()
     }
 
     /// Returns at most `limit` matching entries whose keys are greater than `after`. An empty `after` and a `limit` of
@@ -356,12 +351,12 @@ impl Cacher {
 
     /// All entries.
     pub fn all(&self) -> Vec<Arc<Entry>> {
-        self.state.read().objects.all().values().cloned().collect()
+        self.state.read().objects.iter().map(|(_, entry)| entry.clone()).collect()
     }
 
     /// Number of objects.
     pub fn len(&self) -> usize {
-        self.state.read().objects.all().len()
+        self.state.read().objects.len()
     }
 
     /// Whether there are no objects.
@@ -394,14 +389,14 @@ impl State {
 
     /// The maximum number of changes in the ring.
     fn capacity(&self) -> usize {
-        (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MAX_CAPACITY)
+        (self.objects.len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MAX_CAPACITY)
     }
 
     /// Returns the entry that a change wrote, if it is still current and the type has enough objects to compress it.
     fn compressible(&self, change: &Change) -> Option<Arc<Entry>> {
-        let all = self.objects.all();
+        let all = &self.objects;
         let new = change.new.as_ref().filter(|_| all.len() >= self.compression_threshold)?;
-        (!new.object().is_packed() && Arc::ptr_eq(all.get(&*change.key)?, new)).then(|| new.clone())
+        (!new.object().is_packed() && Arc::ptr_eq(all.get(&change.key)?, new)).then(|| new.clone())
     }
 
     /// Removes old changes, and returns the entries to compress.

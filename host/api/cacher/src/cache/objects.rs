@@ -1,6 +1,7 @@
 //! The entries of one cacher in key order, with an index by node name.
 
 use super::entry::Entry;
+use super::label_summary::LabelSummary;
 use super::watcher::{Filter, Scope, namespace_of};
 use bytes::Bytes;
 use orlop_registry::SelectableField;
@@ -15,7 +16,7 @@ pub(super) type Entries<'a> = Box<dyn Iterator<Item = (&'a str, &'a Arc<Entry>)>
 pub(super) type Earlier<'a> = BTreeMap<&'a str, Option<&'a Arc<Entry>>>;
 
 pub(super) struct Objects {
-    all: BTreeMap<Arc<str>, Arc<Entry>>,
+    all: BTreeMap<Arc<str>, (Arc<Entry>, LabelSummary)>,
     /// The number of entries in each namespace.
     counts: HashMap<Box<str>, usize>,
     /// The position of `spec.nodeName` among the selectable fields, if it is one.
@@ -37,24 +38,34 @@ impl Objects {
         Self { all: BTreeMap::new(), counts: HashMap::new(), node_field, by_node: HashMap::new() }
     }
 
-    pub(super) const fn all(&self) -> &BTreeMap<Arc<str>, Arc<Entry>> {
-        &self.all
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Arc<Entry>> {
+        self.all.get(key).map(|(entry, _)| entry)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &Arc<Entry>)> {
+        self.all.iter().map(|(key, (entry, _))| (&**key, entry))
     }
 
     /// Removes and returns all entries.
     pub(super) fn take(&mut self) -> BTreeMap<Arc<str>, Arc<Entry>> {
         self.by_node.clear();
         self.counts.clear();
-        std::mem::take(&mut self.all)
+        std::mem::take(&mut self.all).into_iter().map(|(key, (entry, _))| (key, entry)).collect()
     }
 
     /// Sets or removes an entry, and returns the previous one.
     pub(super) fn set(&mut self, key: &str, new: Option<&Arc<Entry>>) -> Option<Arc<Entry>> {
-        let old = match (new, self.all.get_mut(key)) {
-            (Some(new), Some(slot)) => Some(std::mem::replace(slot, new.clone())),
-            (Some(new), None) => self.all.insert(key.into(), new.clone()),
+        let summarized = new.map(|new| (new.clone(), LabelSummary::of(&new.object().meta().labels)));
+        let old = match (summarized, self.all.get_mut(key)) {
+            (Some(new), Some(slot)) => Some(std::mem::replace(slot, new)),
+            (Some(new), None) => self.all.insert(key.into(), new),
             (None, _) => self.all.remove(key),
         };
+        let old = old.map(|(entry, _)| entry);
         if old.is_some() != new.is_some() {
             let namespace = namespace_of(key);
             match (self.counts.get_mut(namespace), new) {
@@ -97,7 +108,7 @@ impl Objects {
     }
 
     /// Returns the entries after `after` in the filter's scope. If the filter selects a node, only that node's entries
-    /// are returned.
+    /// are returned. Otherwise, most entries that lack a selected label are omitted.
     pub(super) fn candidates(&self, filter: &Filter, after: &str) -> Entries<'_> {
         let (first, end) = match &filter.scope {
             Scope::All => (String::new(), None),
@@ -115,9 +126,14 @@ impl Objects {
         {
             Some(node) => {
                 let keys = self.by_node.get(node.as_bytes()).map(|keys| keys.range::<str, _>(bounds));
-                Box::new(keys.into_iter().flatten().filter_map(|key| Some((&**key, self.all.get(key)?))))
+                Box::new(keys.into_iter().flatten().filter_map(|key| Some((&**key, self.get(key)?))))
             }
-            None => Box::new(self.all.range::<str, _>(bounds).map(|(key, entry)| (&**key, entry))),
+            None => {
+                let required = LabelSummary::required_by(&filter.labels);
+                let in_scope = self.all.range::<str, _>(bounds);
+                let labelled = in_scope.filter(move |(_, (_, labels))| labels.may_contain(required));
+                Box::new(labelled.map(|(key, (entry, _))| (&**key, entry)))
+            }
         }
     }
 }

@@ -11,7 +11,8 @@ fn pods() -> Cacher {
 }
 
 fn entry(name: &str, node: &str, revision: u64) -> Entry {
-    let pod = json!({"apiVersion":"v1","kind":"Pod","metadata":{"name":name,"namespace":"d"},"spec":{"nodeName":node}});
+    let metadata = json!({"name": name, "namespace": "d", "labels": {"node": node}});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"nodeName": node}});
     Entry::decode(&storage::encode(&pod).unwrap(), revision).unwrap()
 }
 
@@ -151,12 +152,17 @@ fn disconnected_watchers_are_swept() {
 fn pages_at_earlier_revisions_match_the_lists_at_that_time() {
     let cacher = pods();
     let in_scope = |scope| Filter { scope, ..everything() };
+    let labelled = |selector| Filter { labels: Selector::parse(selector).unwrap(), ..everything() };
     let filters = [
         everything(),
         on_node("a"),
         on_node(""),
         in_scope(Scope::Namespace("d".into())),
         in_scope(Scope::Key("d/3".into())),
+        labelled("node=a"),
+        labelled("node="),
+        labelled("node in (a,b)"),
+        labelled("node!=a"),
     ];
     let revisions = |entries: &[Arc<Entry>]| {
         entries.iter().map(|e| e.object().meta().resource_version).collect::<Vec<_>>()
@@ -183,7 +189,8 @@ fn pages_at_earlier_revisions_match_the_lists_at_that_time() {
             let page = cacher.list_at(filter, &after, 2, revision).unwrap();
             found.extend(revisions(&page.entries));
             let Some(remaining) = page.remaining else { break };
-            assert!(!filter.fields.is_everything() || found.len() + remaining as usize == expected.len());
+            let is_counted = filter.fields.is_everything() && filter.labels.is_everything();
+            assert!(!is_counted || found.len() + remaining as usize == expected.len());
             after = format!("d/{}", page.entries[1].object().name());
         }
         assert_eq!(found, expected, "{filter:?} at {revision}");
