@@ -25,8 +25,18 @@ pub struct Object {
 #[derive(Debug)]
 enum Text {
     Plain(Bytes),
-    Packed(Box<dyn Packed>),
+    Packed(Box<dyn Packed>, Option<Box<Excerpt>>),
 }
+
+/// The last result of [`Object::excerpt`].
+#[derive(Debug)]
+struct Excerpt {
+    id: u64,
+    text: Bytes,
+}
+
+/// A longer excerpt is not kept, because it would undo much of the compression.
+const MAX_EXCERPT: usize = 1024;
 
 /// An object's JSON in compressed form.
 pub trait Packed: std::fmt::Debug + Send + Sync {
@@ -194,7 +204,7 @@ impl Object {
     pub fn bytes(&self) -> Bytes {
         match &*self.text() {
             Text::Plain(bytes) => bytes.clone(),
-            Text::Packed(packed) => packed.unpack(),
+            Text::Packed(packed, _) => packed.unpack(),
         }
     }
 
@@ -207,19 +217,36 @@ impl Object {
     pub fn size(&self) -> usize {
         match &*self.text() {
             Text::Plain(bytes) => bytes.len(),
-            Text::Packed(packed) => packed.size(),
+            Text::Packed(packed, _) => packed.size(),
         }
     }
 
     /// Replaces the JSON with its compressed form, for all holders of the object.
     pub fn pack(&self, packed: Box<dyn Packed>) {
-        *self.text() = Text::Packed(packed);
+        *self.text() = Text::Packed(packed, None);
     }
 
     /// Returns whether the object is compressed, in which case [`Self::bytes`] allocates.
     #[must_use]
     pub fn is_packed(&self) -> bool {
-        matches!(*self.text(), Text::Packed(_))
+        matches!(*self.text(), Text::Packed(..))
+    }
+
+    /// Returns the result of `extract`, which must depend only on this object and `id`. A compressed object keeps the
+    /// last result if it is short, so that it need not be decompressed again.
+    pub fn excerpt(&self, id: u64, extract: impl FnOnce() -> Vec<u8>) -> Bytes {
+        if let Text::Packed(_, Some(excerpt)) = &*self.text()
+            && excerpt.id == id
+        {
+            return excerpt.text.clone();
+        }
+        let text = extract();
+        if text.len() <= MAX_EXCERPT
+            && let Text::Packed(_, excerpt) = &mut *self.text()
+        {
+            *excerpt = Some(Box::new(Excerpt { id, text: Bytes::copy_from_slice(&text) }));
+        }
+        text.into()
     }
 
     /// Returns the raw JSON of a top-level field, or `None` if it is absent.

@@ -1,6 +1,9 @@
 //! Gathers the declared inputs of a key and serializes them as a JSON request.
 
 mod collectors;
+mod projection;
+
+pub(crate) use projection::passed_paths;
 
 use crate::adapters;
 use crate::cache::{Caches, IndexKind, Shared, object_key};
@@ -8,18 +11,15 @@ use crate::declaration::{Declaration, Input, InputRule};
 use crate::keys::Key;
 use crate::live::{self, Answers};
 use crate::names::{self, Name};
-use crate::paths::{self, Paths};
+use crate::paths;
 use crate::plan::Failure;
 use collectors::{content, dependents, owners};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiError, ResourceRef};
+use projection::Projection;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The fields that identify an object. They are always passed, whichever fields an input declares.
-const IDENTITY: [&str; 4] =
-    ["metadata.name", "metadata.namespace", "metadata.resourceVersion", "metadata.uid"];
 
 /// A key with its stored memo and last failure.
 pub(crate) struct PendingKey {
@@ -133,6 +133,7 @@ pub(crate) async fn gather(
     json.extend_from_slice(&object.as_ref().map_or_else(|| "null".into(), |o| o.bytes()));
     json.extend_from_slice(b",\"inputs\":{");
     let mut lists: Vec<(&str, Vec<Arc<Object>>)> = Vec::new();
+    let mut projections = Vec::new();
     let mut answers = Answers::new();
     let mut input_objects = 0;
     for (i, input) in declaration.inputs.iter().enumerate() {
@@ -167,20 +168,19 @@ pub(crate) async fn gather(
             Vec::new()
         } else if let InputRule::SelectedBy { input: from, path } = &input.by {
             live::selected(&caches.resource(&gvr_of(input)), &key.namespace, live::text(&answers, from, path))
-        } else if let Some(names) = named(input, object.as_slice(), &lists, &asked.memo) {
+        } else if let Some(names) = named(input, object.as_slice(), &lists, &projections, &asked.memo) {
             look_up(caches, &gvr_of(input), &names, input.live).await?
         } else {
             cached(input, caches, key, gvr.as_ref(), object.as_deref(), &lists)
         };
         input_objects += list.len();
-        let picked = (!input.fields.is_empty() && !list.is_empty()).then(|| passed_paths(&input.fields));
-        let texts = list.iter().map(|o| match &picked {
-            Some(fields) => fields.pick(o).into(),
-            None => o.bytes(),
-        });
+        let projection = if list.is_empty() { None } else { Projection::of(input) };
+        let texts =
+            list.iter().map(|o| projection.as_ref().map_or_else(|| o.bytes(), |fields| fields.apply(o)));
         join(&mut json, texts, limit).ok_or_else(too_large)?;
         json.push(b']');
         lists.push((&input.name, list));
+        projections.extend(projection.map(|fields| (input.name.as_str(), fields)));
     }
     let is_idle = declaration.idle.as_ref().is_some_and(|idle| {
         let objects = earlier(&lists, &idle.input);
@@ -198,12 +198,6 @@ pub(crate) async fn gather(
     json.extend_from_slice(asked.memo.to_string().as_bytes());
     json.push(b'}');
     Ok(Item { json, object, input_objects, is_idle })
-}
-
-/// Returns the paths that are passed for an input that declares `fields`.
-pub(crate) fn passed_paths(fields: &[String]) -> Paths {
-    let identity = IDENTITY.iter().map(|path| (*path).to_owned());
-    Paths::new(&fields.iter().cloned().chain(identity).collect::<Vec<_>>())
 }
 
 /// Returns one entry of an input of the rule `ownedCounts`.
@@ -225,12 +219,16 @@ fn named(
     input: &Input,
     object: &[Arc<Object>],
     lists: &[(&str, Vec<Arc<Object>>)],
+    projections: &[(&str, Projection<'_>)],
     memo: &Value,
 ) -> Option<BTreeSet<Name>> {
     match &input.by {
         InputRule::FieldOf { input: from, path } => {
-            let from = if from.is_empty() { object } else { earlier(lists, from) };
-            Some(from.iter().flat_map(|o| names::at(o, path)).collect())
+            let objects = if from.is_empty() { object } else { earlier(lists, from) };
+            Some(match projections.iter().find(|(name, _)| name == from) {
+                Some((_, fields)) => objects.iter().flat_map(|o| fields.names_at(o, path)).collect(),
+                None => objects.iter().flat_map(|o| names::at(o, path)).collect(),
+            })
         }
         InputRule::Memo { path } => {
             let name = path.split('.').try_fold(memo, |value, key| value.get(key)).and_then(Value::as_str);

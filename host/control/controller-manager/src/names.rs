@@ -14,6 +14,11 @@ pub(crate) struct Name {
 }
 
 impl Name {
+    /// A name in the namespace of `object`.
+    fn beside(object: &Object, name: String) -> Self {
+        Self { namespace: object.namespace().to_owned(), name, uid: String::new() }
+    }
+
     /// Returns the index value for this reference.
     pub(crate) fn indexed(self, namespaced: bool) -> String {
         if namespaced { format!("{}/{}", self.namespace, self.name) } else { self.name }
@@ -22,7 +27,7 @@ impl Name {
 
 /// Whether a path refers to at most one field, which is stored rather than computed.
 pub(crate) fn is_plain(path: &str) -> bool {
-    !path.contains('[') && path != REQUESTED_CLAIMS
+    !path.is_empty() && !path.contains('[') && path != REQUESTED_CLAIMS
 }
 
 /// Returns the fields at a path, where `[]` selects the items of a list. `text` is the object's JSON.
@@ -57,21 +62,13 @@ fn text(written: Option<&[u8]>) -> Option<String> {
 
 /// Returns the references at `path`, or a reference to the object itself if `path` is empty.
 pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
-    let here = |name| Name { namespace: object.namespace().to_owned(), name, uid: String::new() };
+    let here = |name| Name::beside(object, name);
     let claim = |volume: &[u8]| match raw::member(volume, "persistentVolumeClaim") {
         Some(source) => text(raw::member(source, "claimName")),
         None => {
             raw::member(volume, "ephemeral")?;
             Some(format!("{}-{}", object.name(), text(raw::member(volume, "name"))?))
         }
-    };
-    let named = |field: &[u8]| {
-        if !field.starts_with(b"{") {
-            return text(Some(field)).map(here);
-        }
-        let part = |key| text(raw::member(field, key));
-        let namespace = part("namespace").unwrap_or_else(|| object.namespace().to_owned());
-        Some(Name { namespace, name: part("name")?, uid: part("uid").unwrap_or_default() })
     };
     let bytes = object.bytes();
     match path {
@@ -82,8 +79,23 @@ pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
         REQUESTED_CLAIMS => {
             fields(object, &bytes, "spec.volumes[]").into_iter().filter_map(claim).map(here).collect()
         }
-        _ => fields(object, &bytes, path).into_iter().filter_map(named).collect(),
+        _ => fields(object, &bytes, path).into_iter().filter_map(|field| named(object, field)).collect(),
     }
+}
+
+/// Returns the reference at a [plain](is_plain) path of `excerpt`, which has some of the object's fields.
+pub(crate) fn in_excerpt(object: &Object, excerpt: &[u8], path: &str) -> Option<Name> {
+    named(object, path.split('.').try_fold(excerpt, raw::member)?)
+}
+
+/// Reads a field of `object` as a name or an object reference.
+fn named(object: &Object, field: &[u8]) -> Option<Name> {
+    if !field.starts_with(b"{") {
+        return text(Some(field)).map(|name| Name::beside(object, name));
+    }
+    let part = |key| text(raw::member(field, key));
+    let namespace = part("namespace").unwrap_or_else(|| object.namespace().to_owned());
+    Some(Name { namespace, name: part("name")?, uid: part("uid").unwrap_or_default() })
 }
 
 #[cfg(test)]
