@@ -149,6 +149,14 @@ impl Selector {
         Self { requirements: Vec::new(), nothing: true }
     }
 
+    /// Returns the keys and values of the labels that every matching object has.
+    pub fn required_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.requirements.iter().filter_map(|wanted| match (wanted.operator, &*wanted.values) {
+            (Operator::Equals | Operator::In, [value]) => Some((&*wanted.key, &**value)),
+            _ => None,
+        })
+    }
+
     /// Parses the query parameter: `a=b,c!=d,e in (f,g),!h`.
     ///
     /// # Errors

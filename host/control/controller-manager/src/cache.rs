@@ -8,7 +8,6 @@ use crate::names::{self, Name};
 use crate::paths;
 use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::selector::Operator;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
 use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
@@ -231,14 +230,9 @@ impl Shared {
         if selector.is_nothing() {
             return Vec::new();
         }
-        let exact =
-            selector.requirements().iter().filter_map(|wanted| match (wanted.operator, &*wanted.values) {
-                (Operator::Equals | Operator::In, [value]) => {
-                    Some((IndexKind::Label(wanted.key.to_string()), format!("{namespace}/{value}")))
-                }
-                _ => None,
-            });
-        let narrowest = exact
+        let narrowest = selector
+            .required_labels()
+            .map(|(key, value)| (IndexKind::Label(key.to_owned()), format!("{namespace}/{value}")))
             .filter(|(kind, _)| self.indexes_label(kind))
             .min_by_key(|(kind, value)| self.count(kind, value))
             .unwrap_or_else(|| (IndexKind::Namespace, namespace.to_owned()));

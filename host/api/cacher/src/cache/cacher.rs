@@ -394,9 +394,8 @@ impl State {
 
     /// Returns the entry that a change wrote, if it is still current and the type has enough objects to compress it.
     fn compressible(&self, change: &Change) -> Option<Arc<Entry>> {
-        let all = &self.objects;
-        let new = change.new.as_ref().filter(|_| all.len() >= self.compression_threshold)?;
-        (!new.object().is_packed() && Arc::ptr_eq(all.get(&change.key)?, new)).then(|| new.clone())
+        let new = change.new.as_ref().filter(|_| self.objects.len() >= self.compression_threshold)?;
+        (!new.object().is_packed() && Arc::ptr_eq(self.objects.get(&change.key)?, new)).then(|| new.clone())
     }
 
     /// Removes old changes, and returns the entries to compress.

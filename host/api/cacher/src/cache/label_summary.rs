@@ -1,6 +1,6 @@
 //! A Bloom filter of an object's labels, with which a list skips most objects without reading them.
 
-use orlop_apimachinery::selector::{Operator, Selector};
+use orlop_apimachinery::selector::Selector;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// Two bits for each pair of key and value.
@@ -14,11 +14,7 @@ impl LabelSummary {
 
     /// Summarizes the labels that every object matching the selector has.
     pub(super) fn required_by(selector: &Selector) -> Self {
-        let exact = selector.requirements().iter().map(|wanted| match (wanted.operator, &*wanted.values) {
-            (Operator::Equals | Operator::In, [value]) => bits_of(&wanted.key, value),
-            _ => 0,
-        });
-        Self(exact.fold(0, |all, bits| all | bits))
+        Self(selector.required_labels().fold(0, |bits, (key, value)| bits | bits_of(key, value)))
     }
 
     /// Returns `false` only if one of the `required` labels is missing.
