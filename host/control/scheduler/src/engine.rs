@@ -312,6 +312,20 @@ impl Engine {
                 self.node_changed(EventSet::NODE_DELETE);
             }
         }
+        self.compact_table();
+    }
+
+    /// Frees the names, labels and images of past nodes and pods, once enough have accumulated.
+    fn compact_table(&mut self) {
+        if !self.table.needs_compaction() {
+            return;
+        }
+        // The cached footprints of deleted pods would keep their entries.
+        self.siblings.forget();
+        if self.table.compact() {
+            // Classes cache results by entry number, and so may plugins.
+            self.profiles.iter_mut().for_each(Profile::close_classes);
+        }
     }
 
     /// Records that a PodDisruptionBudget was added, updated or deleted.

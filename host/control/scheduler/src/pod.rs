@@ -1,6 +1,5 @@
 //! The parts of a pod that the scheduler uses.
 
-use crate::columns::dictionary;
 use crate::projection::{HostPort, add_claims, computed, host_ports};
 use crate::resources::{Requests, pod_requests};
 use crate::table::{Footprint, NodeTable};
@@ -123,14 +122,12 @@ impl PodFacts {
                 "memory" => footprint.memory = *units,
                 "ephemeral-storage" => footprint.ephemeral_storage = *units,
                 "pods" => {}
-                _ => extended.push((table.intern(dictionary::EXTENDED, name), *units)),
+                _ => extended.push((table.pin_resource(name), *units)),
             }
         }
         footprint.extended = extended.into();
-        let mut ports: Vec<u64> =
-            self.ports.iter().map(|p| p.pack(table.intern(dictionary::HOST_IPS, &p.ip))).collect();
-        ports.sort_unstable();
-        footprint.host_ports = ports.into();
+        footprint.host_ports =
+            self.ports.iter().map(|port| (table.pin_host_ip(&port.ip), port.packed())).collect();
         footprint.placed = table.placed_mut().intern(&self.value);
         footprint
     }

@@ -209,6 +209,14 @@ impl Profile {
         self.classes.get(&id)
     }
 
+    /// Closes all classes, so that the plugins prepare them again when they are next opened.
+    pub fn close_classes(&mut self) {
+        self.by_key.clear();
+        for (_, class) in self.classes.drain() {
+            self.plugins.iter_mut().zip(&class.answers).for_each(|(loaded, answers)| loaded.release(answers));
+        }
+    }
+
     /// If no further class may be opened, closes the least recently used one and turns it into class `id`.
     ///
     /// Pods that differ usually do so in few fields. A plugin that reads none of them keeps its results.

@@ -217,15 +217,15 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// As in column `node.host-ports`, given the entry of the IP.
+    /// Returns the protocol and the port as in column `node.host-ports`.
     #[must_use]
-    pub fn pack(&self, ip: u32) -> u64 {
+    pub fn packed(&self) -> u32 {
         let protocol = match self.protocol.as_str() {
             "UDP" => 1,
             "SCTP" => 2,
             _ => 0,
         };
-        u64::from(ip) << 32 | protocol << 16 | u64::from(self.port)
+        protocol << 16 | u32::from(self.port)
     }
 }
 

@@ -12,6 +12,8 @@
 mod cells;
 mod changes;
 mod delta;
+mod dictionaries;
+mod extended;
 mod footprint;
 mod node;
 mod overlay;
@@ -30,41 +32,12 @@ use crate::objects::WatchedObjects;
 use crate::placed_pods::PlacedPods;
 use cells::events_of;
 use changes::Changes;
+use dictionaries::{Dictionary, MIN_COMPACTED_SIZE};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Number of a node's row.
 pub type Slot = u32;
-
-/// Interned strings, numbered from 0 in order of appearance. Entries are never removed.
-#[derive(Debug, Default)]
-pub(crate) struct Dictionary {
-    entries: Vec<Arc<str>>,
-    numbers: HashMap<Arc<str>, u32>,
-}
-
-impl Dictionary {
-    fn with_first(first: &str) -> Self {
-        let mut this = Self::default();
-        this.intern(first);
-        this
-    }
-
-    pub(crate) fn intern(&mut self, entry: &str) -> u32 {
-        if let Some(number) = self.numbers.get(entry) {
-            return *number;
-        }
-        let entry: Arc<str> = entry.into();
-        let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-        self.entries.push(entry.clone());
-        self.numbers.insert(entry, number);
-        number
-    }
-
-    fn get(&self, number: u32) -> Option<&Arc<str>> {
-        self.entries.get(number as usize)
-    }
-}
 
 /// The table.
 #[derive(Debug)]
@@ -83,8 +56,12 @@ pub struct NodeTable {
     objects: WatchedObjects,
     /// Allocatable and requested, by entry of the dictionary.
     extended: Vec<(Vec<i64>, Vec<i64>)>,
+    /// The requested units of the extended resources that have no columns. Zeros are omitted.
+    without_columns: HashMap<Arc<str>, HashMap<Slot, i64>>,
     sums: [u64; COLUMNS],
     dictionaries: [Dictionary; dictionary::COUNT],
+    /// The size of the dictionaries at which unused entries are removed.
+    compaction_size: usize,
     changes: Changes,
 }
 
@@ -111,6 +88,7 @@ impl NodeTable {
             placed: PlacedPods::default(),
             objects: WatchedObjects::default(),
             extended: Vec::new(),
+            without_columns: HashMap::new(),
             sums: [0; COLUMNS],
             dictionaries: std::array::from_fn(|i| match i {
                 dictionary::TAINT_SETS => Dictionary::with_first("[]"),
@@ -118,6 +96,7 @@ impl NodeTable {
                 dictionary::HOST_IPS => Dictionary::with_first("0.0.0.0"),
                 _ => Dictionary::default(),
             }),
+            compaction_size: MIN_COMPACTED_SIZE,
             changes: Changes::default(),
         }
     }
@@ -168,9 +147,9 @@ impl NodeTable {
             "ephemeral-storage" => fixed(columns::ALLOCATABLE_EPHEMERAL),
             "pods" => fixed(columns::ALLOCATABLE_PODS),
             _ => {
-                let number = self.dictionaries.get(dictionary::EXTENDED)?.numbers.get(name)?;
+                let number = self.number(dictionary::EXTENDED, name)?;
                 self.extended
-                    .get(*number as usize)
+                    .get(number as usize)
                     .map(|(allocatable, requested)| (&**allocatable, &**requested))
             }
         }
@@ -192,24 +171,6 @@ impl NodeTable {
     #[must_use]
     pub fn s64(&self, index: usize, slot: Slot) -> i64 {
         self.s64.get(index).and_then(|c| c.get(slot as usize)).copied().unwrap_or(0)
-    }
-
-    /// Interns a dictionary entry and returns its number.
-    pub fn intern(&mut self, dict: usize, entry: &str) -> u32 {
-        let Some(dictionary) = self.dictionaries.get_mut(dict) else { return 0 };
-        let number = dictionary.intern(entry);
-        if dict == dictionary::EXTENDED && number as usize >= self.extended.len() {
-            self.extended
-                .resize_with(number as usize + 1, || (vec![0; self.names.len()], vec![0; self.names.len()]));
-            self.changes.structure();
-        }
-        number
-    }
-
-    /// The text of a dictionary's entry.
-    #[must_use]
-    pub fn entry(&self, dict: usize, number: u32) -> Option<&Arc<str>> {
-        self.dictionaries.get(dict)?.get(number)
     }
 
     /// Adds or updates a node. Returns the resulting events, which are empty if no column changed.

@@ -48,7 +48,8 @@ pub mod exports {
                 /// | 257 + 2k | `extended` | s64 | requested units of the same |
                 ///
                 /// `extended` in the manifest selects all columns from 256 on. Such a column appears when a node first offers the
-                /// resource or a pod first requests it, and is 0 for nodes without it.
+                /// resource or a pod first requests it, and is 0 for nodes without it. Once 64 resources have columns, only nodes add
+                /// more. A full sync may remove the columns of a resource that no node offers and no pod requests.
                 ///
                 /// The host reads `metrics.k8s.io` only while an enabled plugin declares a `usage` column. A pod is *unmeasured* from
                 /// its placement until the first measurement that is taken at least 60 s after it started. While the host evaluates

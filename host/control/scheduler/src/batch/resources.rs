@@ -1,6 +1,5 @@
 //! Numbers the resources that queues and queued pods name, and converts their amounts.
 
-use crate::columns::dictionary;
 use crate::resources::amount;
 use crate::table::{Footprint, NodeTable, Slot};
 use orlop_apimachinery::quantity::{Format, Quantity};
@@ -41,8 +40,7 @@ impl Resources {
     /// Returns the requests of a pod.
     pub(crate) fn of_pod(&mut self, pod: &Footprint, table: &NodeTable) -> Amounts {
         let mut amounts = Amounts(vec![pod.cpu, pod.memory, pod.ephemeral_storage, 1]);
-        for (id, units) in &pod.extended {
-            let Some(name) = table.entry(dictionary::EXTENDED, *id) else { continue };
+        for (name, units) in &pod.extended {
             let is_offered =
                 || table.resource(name).is_some_and(|(all, _)| all.iter().any(|units| *units > 0));
             if self.names.len() < MAX_RESOURCES_OF_PODS || self.position(name).is_some() || is_offered() {

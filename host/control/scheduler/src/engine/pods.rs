@@ -58,6 +58,7 @@ impl Engine {
             self.track_member(&uid, now);
         }
         self.settle(now);
+        self.compact_table();
     }
 
     /// Returns the form of a pod that waits for another scheduler, without parsing it. It is parsed once it changes.

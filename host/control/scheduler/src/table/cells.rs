@@ -1,9 +1,8 @@
 //! Cell writes, which keep the column sums up to date.
 
 use super::{NodeTable, Slot};
-use crate::columns::{self, COLUMNS, ColumnSet, EXTENDED, EXTENDED_BASE, S64, TABLE, U32, dictionary};
+use crate::columns::{self, COLUMNS, ColumnSet, EXTENDED, EXTENDED_BASE, S64, TABLE, U32};
 use crate::framework::EventSet;
-use std::collections::HashMap;
 
 impl NodeTable {
     /// Makes a slot live or not; its cells enter or leave the sums.
@@ -109,39 +108,6 @@ impl NodeTable {
         *cell = value;
         *changed = changed.or(ColumnSet::one(index));
     }
-
-    pub(super) fn set_extended_allocatable(
-        &mut self,
-        slot: Slot,
-        wanted: &[(String, i64)],
-        changed: &mut ColumnSet,
-    ) {
-        let ids: HashMap<u32, i64> =
-            wanted.iter().map(|(name, units)| (self.intern(dictionary::EXTENDED, name), *units)).collect();
-        let live = self.is_live(slot);
-        let Some(sum) = self.sums.get_mut(EXTENDED) else { return };
-        for ((allocatable, _), id) in self.extended.iter_mut().zip(0_u32..) {
-            let value = ids.get(&id).copied().unwrap_or(0);
-            let Some(cell) = allocatable.get_mut(slot as usize) else { continue };
-            if *cell != value {
-                replace_cell(cell, value, slot, EXTENDED_BASE + 2 * id, live, sum);
-                *changed = changed.or(ColumnSet::one(EXTENDED));
-            }
-        }
-    }
-}
-
-/// Writes a cell of an extended resource; a 0 is not part of the sum.
-pub(super) fn replace_cell(cell: &mut i64, value: i64, slot: Slot, number: u32, live: bool, sum: &mut u64) {
-    if live {
-        if *cell != 0 {
-            *sum = sum.wrapping_sub(columns::mix(slot, number, cell.cast_unsigned()));
-        }
-        if value != 0 {
-            *sum = sum.wrapping_add(columns::mix(slot, number, value.cast_unsigned()));
-        }
-    }
-    *cell = value;
 }
 
 pub(super) fn events_of(changed: ColumnSet) -> EventSet {

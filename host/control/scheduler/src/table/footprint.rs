@@ -1,7 +1,7 @@
 //! The resources that pods occupy on nodes.
 
-use super::{NodeTable, Slot, cells::replace_cell};
-use crate::columns::{self, ColumnSet, EXTENDED, EXTENDED_BASE, S64, U32};
+use super::{NodeTable, Slot};
+use crate::columns::{self, ColumnSet, S64, U32, dictionary};
 use crate::placed_pods::PlacedPod;
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ pub struct Footprint {
     pub nonzero_cpu: i64,
     /// Bytes, as scored.
     pub nonzero_memory: i64,
-    /// Entry of the dictionary of extended resources, and units.
-    pub extended: Box<[(u32, i64)]>,
-    /// Packed as in column `node.host-ports`.
-    pub host_ports: Box<[u64]>,
+    /// The names of extended resources, with their units.
+    pub extended: Box<[(Arc<str>, i64)]>,
+    /// Host IPs, each with a protocol and port that are packed as in column `node.host-ports`.
+    pub host_ports: Box<[(Arc<str>, u32)]>,
     /// The fields that plugins read once the pod is placed, or `None` if they read none.
     pub placed: Option<Arc<PlacedPod>>,
 }
@@ -45,9 +45,12 @@ impl Footprint {
         other.cpu < self.cpu
             || other.memory < self.memory
             || other.ephemeral_storage < self.ephemeral_storage
-            || self.extended.iter().any(|(id, units)| {
-                other.extended.iter().find(|(o, _)| o == id).map_or(0, |(_, u)| *u) < *units
-            })
+            || self.extended.iter().any(|(name, units)| other.units_of(name) < *units)
+    }
+
+    /// Returns the requested units of an extended resource.
+    pub(crate) fn units_of(&self, resource: &str) -> i64 {
+        self.extended.iter().find(|(name, _)| **name == *resource).map_or(0, |(_, units)| *units)
     }
 }
 
@@ -78,31 +81,31 @@ impl NodeTable {
         }
     }
 
+    /// Returns a pod's items of the column `node.host-ports`.
+    pub(super) fn packed_host_ports(&self, pod: &Footprint) -> impl Iterator<Item = u64> {
+        pod.host_ports.iter().filter_map(|(ip, port)| {
+            Some(u64::from(self.number(dictionary::HOST_IPS, ip)?) << u32::BITS | u64::from(*port))
+        })
+    }
+
     fn account(&mut self, slot: Slot, pod: &Footprint, sign: i64) {
         let mut changed = ColumnSet::NONE;
         for (index, units) in pod.amounts() {
             let value = self.s64(index, slot).wrapping_add(sign * units);
             self.put_s64(index, slot, value, &mut changed);
         }
-        for (id, units) in &pod.extended {
-            let number = EXTENDED_BASE + 2 * id + 1;
-            let live = self.is_live(slot);
-            let cell = self.extended.get_mut(*id as usize).and_then(|c| c.1.get_mut(slot as usize));
-            if let (Some(cell), Some(sum)) = (cell, self.sums.get_mut(EXTENDED)) {
-                let value = cell.wrapping_add(sign * units);
-                replace_cell(cell, value, slot, number, live, sum);
-                changed = changed.or(ColumnSet::one(EXTENDED));
-            }
+        for (name, units) in &pod.extended {
+            self.request(name, slot, sign * units, &mut changed);
         }
         if !pod.host_ports.is_empty() {
             let at = columns::HOST_PORTS - S64 - U32;
             let mut ports =
                 self.lists.get(at).and_then(|c| c.get(slot as usize)).map_or_else(Vec::new, |p| p.to_vec());
-            for port in &pod.host_ports {
-                match ports.binary_search(port) {
+            for port in self.packed_host_ports(pod) {
+                match ports.binary_search(&port) {
                     Ok(at) if sign < 0 => _ = ports.remove(at),
                     Err(_) if sign < 0 => {}
-                    Ok(at) | Err(at) => ports.insert(at, *port),
+                    Ok(at) | Err(at) => ports.insert(at, port),
                 }
             }
             self.put_list(columns::HOST_PORTS, slot, ports.into(), &mut changed);

@@ -2,7 +2,7 @@
 
 use super::delta::{list_column, number_of};
 use super::{Footprint, MirrorState, NodeTable, Slot};
-use crate::columns::{self, ColumnSet, EXTENDED_BASE, HOST_PORTS, PODS};
+use crate::columns::{self, ColumnSet, EXTENDED_BASE, HOST_PORTS, PODS, dictionary};
 use crate::framework::Delta;
 
 /// A pod that is hypothetically added to or removed from a row.
@@ -39,7 +39,7 @@ impl NodeTable {
             for (cell, (_, changes)) in column.values.iter_mut().zip(rows) {
                 for change in *changes {
                     let (pod, sign) = change.split();
-                    *cell = cell.wrapping_add(sign * taken(pod, column.column));
+                    *cell = cell.wrapping_add(sign * self.taken(pod, column.column));
                 }
             }
         }
@@ -50,7 +50,7 @@ impl NodeTable {
                 let mut cell = self.host_ports(*slot).to_vec();
                 for change in *changes {
                     let (pod, sign) = change.split();
-                    apply(&mut cell, sign, pod.host_ports.iter().copied());
+                    apply(&mut cell, sign, self.packed_host_ports(pod));
                 }
                 cell.sort_unstable();
                 column.values.append(&mut cell);
@@ -78,6 +78,16 @@ impl NodeTable {
         delta
     }
 
+    /// Returns a pod's contribution to the column with this number.
+    fn taken(&self, pod: &Footprint, column: u32) -> i64 {
+        if let Some(at) = column.checked_sub(EXTENDED_BASE) {
+            let requested = self.entry(dictionary::EXTENDED, at / 2).filter(|_| at % 2 == 1);
+            return requested.map_or(0, |name| pod.units_of(name));
+        }
+        let fixed = pod.amounts().into_iter().find(|(index, _)| number_of(*index) == column);
+        fixed.map_or(0, |(_, units)| units)
+    }
+
     fn host_ports(&self, slot: Slot) -> &[u64] {
         let column = self.lists.get(HOST_PORTS - columns::LABELS);
         column.and_then(|c| c.get(slot as usize)).map_or(&[], |cell| cell)
@@ -93,14 +103,4 @@ fn apply(cell: &mut Vec<u64>, sign: i64, items: impl Iterator<Item = u64>) {
             cell.swap_remove(at);
         }
     }
-}
-
-/// Returns a pod's contribution to the column with this number.
-fn taken(pod: &Footprint, column: u32) -> i64 {
-    if let Some(at) = column.checked_sub(EXTENDED_BASE) {
-        let requested = pod.extended.iter().find(|(id, _)| at == 2 * id + 1);
-        return requested.map_or(0, |(_, units)| *units);
-    }
-    let fixed = pod.amounts().into_iter().find(|(index, _)| number_of(*index) == column);
-    fixed.map_or(0, |(_, units)| units)
 }

@@ -39,6 +39,8 @@ enum Step {
     Terminate(usize),
     /// Class.
     PendingCall(usize),
+    /// Unused dictionary entries are removed.
+    Compact,
 }
 
 fn steps() -> impl Strategy<Value = (Vec<Value>, Vec<Step>)> {
@@ -48,6 +50,7 @@ fn steps() -> impl Strategy<Value = (Vec<Value>, Vec<Step>)> {
         4 => (0..3_usize, 0..9_u8).prop_map(|(c, n)| Step::Place(c, n)),
         2 => any::<usize>().prop_map(Step::Remove),
         1 => any::<usize>().prop_map(Step::Terminate),
+        1 => Just(Step::Compact),
         6 => (0..3_usize).prop_map(Step::PendingCall),
     ];
     (prop::collection::vec(pod(), 3), prop::collection::vec(step, 1..60))
@@ -129,6 +132,7 @@ impl World {
                 self.table.remove_pod(slot, &before);
                 self.placed.insert(name, (slot, footprint));
             }
+            Step::Compact => _ = self.table.compact(),
             Step::PendingCall(_) => {}
         }
     }
@@ -146,6 +150,9 @@ proptest! {
         let now = Instant::now();
         for step in &steps {
             world.step(step, &pods);
+            if matches!(step, Step::Compact) {
+                profile.close_classes();
+            }
             let Step::PendingCall(class) = step else { continue };
             let pod = &pods[*class];
             let def = profile.define(&world.facts(pod).value);

@@ -7,6 +7,7 @@ mod batched;
 mod choices;
 mod cluster;
 mod columns;
+mod dictionaries;
 mod engine;
 mod exchange;
 mod explaining;

@@ -5,7 +5,7 @@
 use super::super::Engine;
 use super::super::reasons::{reasons_under, reserved};
 use crate::class::bit;
-use crate::columns::{self, ColumnSet, dictionary};
+use crate::columns;
 use crate::decisions::{Diagnosis, ReasonCount, RejectedNode, Rejection, Shortage, truncated};
 use crate::framework::Reason;
 use crate::pod::Uid;
@@ -100,16 +100,10 @@ impl Amounts<'_> {
         let row = self.nominees.binary_search_by_key(&slot, |(slot, _)| *slot).ok();
         let nominees = row.and_then(|at| self.nominees.get(at)).into_iter().flat_map(|(_, pods)| pods);
         let held = nominees.map(|(PodChange::Add(pod) | PodChange::Remove(pod))| self.request(pod, name));
-        let (allocatable, placed) = self.of_node(slot, name)?;
+        let (allocatable, placed) = self.of_node(slot, name);
         let free = held.fold(allocatable.saturating_sub(placed), i64::saturating_sub).max(0);
         let requested = self.request(self.pod, name);
         (requested > free).then(|| Shortage { name: name.to_owned(), requested, free, allocatable })
-    }
-
-    /// Returns a pod's request for an extended resource, with the resource's number.
-    fn extended(&self, pod: &Footprint, name: &str) -> Option<(u32, i64)> {
-        let is_named = |id: u32| self.table.entry(dictionary::EXTENDED, id).is_some_and(|it| **it == *name);
-        pod.extended.iter().copied().find(|(id, _)| is_named(*id))
     }
 
     fn request(&self, pod: &Footprint, name: &str) -> i64 {
@@ -117,20 +111,20 @@ impl Amounts<'_> {
             Some((.., column)) => {
                 pod.amounts().into_iter().find(|(of, _)| of == column).map(|(_, units)| units)
             }
-            None => self.extended(pod, name).map(|(_, units)| units),
+            None => Some(pod.units_of(name)),
         };
         units.unwrap_or(0)
     }
 
     /// Returns a node's allocatable amount, and what its pods request.
-    fn of_node(&self, slot: Slot, name: &str) -> Option<(i64, i64)> {
+    fn of_node(&self, slot: Slot, name: &str) -> (i64, i64) {
         if let Some((_, allocatable, requested)) = FIXED.iter().find(|(fixed, ..)| *fixed == name) {
-            return Some((self.table.s64(*allocatable, slot), self.table.s64(*requested, slot)));
+            return (self.table.s64(*allocatable, slot), self.table.s64(*requested, slot));
         }
-        let at = 2 * self.extended(self.pod, name)?.0 as usize;
-        let mut pairs = Vec::new();
-        self.table.numbers(ColumnSet::one(columns::EXTENDED), slot, &mut pairs);
-        Some((*pairs.get(at)?, *pairs.get(at + 1)?))
+        let cell = |column: &[i64]| column.get(slot as usize).copied().unwrap_or(0);
+        self.table
+            .resource(name)
+            .map_or((0, 0), |(allocatable, requested)| (cell(allocatable), cell(requested)))
     }
 }
 
