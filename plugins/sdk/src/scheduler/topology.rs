@@ -31,12 +31,17 @@ pub const NO_DOMAIN: u32 = u32::MAX;
 pub struct Topology {
     keys: Vec<Key>,
     by_name: HashMap<String, usize>,
+    /// The keys that have a domain. Users can invent others, which need neither arrays nor updates.
+    present: Vec<usize>,
+    /// [`NO_DOMAIN`] for every slot.
+    absent: Vec<u32>,
+    /// The number of labels that [`Topology::update`] has seen.
+    labels: usize,
 }
 
 #[derive(Debug, Default)]
 struct Key {
-    name: String,
-    /// The domain of each label, indexed by label number.
+    /// The domain of each label, indexed by label number, up to the last one with this key.
     of_label: Vec<u32>,
     /// The domain of each slot.
     of_slot: Vec<u32>,
@@ -47,17 +52,13 @@ struct Key {
 }
 
 impl Key {
-    fn learn(&mut self, labels: &[String]) {
-        for label in labels.iter().skip(self.of_label.len()) {
-            let same = label.strip_prefix(self.name.as_str()).is_some_and(|rest| rest.starts_with('='));
-            let domain = if same { self.new_domain() } else { NO_DOMAIN };
-            self.of_label.push(domain);
+    /// Adds a domain for a label with this key, unless it has one. Labels must be passed in ascending order.
+    fn learn(&mut self, label: usize) {
+        if label >= self.of_label.len() {
+            self.of_label.resize(label, NO_DOMAIN);
+            self.of_label.push(u32::try_from(self.nodes.len()).unwrap_or(NO_DOMAIN));
+            self.nodes.push(0);
         }
-    }
-
-    fn new_domain(&mut self) -> u32 {
-        self.nodes.push(0);
-        u32::try_from(self.nodes.len() - 1).unwrap_or(NO_DOMAIN)
     }
 
     fn place(&mut self, mirror: &Mirror, slot: usize) {
@@ -80,16 +81,25 @@ impl Key {
     }
 }
 
+fn key_of(label: &str) -> &str {
+    label.split_once('=').map_or(label, |(key, _)| key)
+}
+
 impl Topology {
     /// Starts tracking a topology key and returns its index.
     pub fn track(&mut self, mirror: &Mirror, name: &str) -> usize {
         if let Some(key) = self.by_name.get(name) {
             return *key;
         }
-        let mut key = Key { name: name.to_owned(), ..Key::default() };
-        key.learn(mirror.entries(dictionary::LABELS));
-        key.of_slot.resize(mirror.slots(), NO_DOMAIN);
-        (0..mirror.slots()).for_each(|slot| key.place(mirror, slot));
+        let mut key = Key::default();
+        let labels = mirror.entries(dictionary::LABELS).iter().enumerate();
+        labels.filter(|(_, label)| key_of(label) == name).for_each(|(label, _)| key.learn(label));
+        if !key.nodes.is_empty() {
+            key.of_slot.resize(mirror.slots(), NO_DOMAIN);
+            (0..mirror.slots()).for_each(|slot| key.place(mirror, slot));
+            self.present.push(self.keys.len());
+        }
+        self.absent.resize(mirror.slots(), NO_DOMAIN);
         self.keys.push(key);
         self.by_name.insert(name.to_owned(), self.keys.len() - 1);
         self.keys.len() - 1
@@ -98,15 +108,26 @@ impl Topology {
     /// Drops all domains but keeps the tracked keys.
     pub fn clear(&mut self) {
         for key in &mut self.keys {
-            let moves = key.moves + 1;
-            *key = Key { name: std::mem::take(&mut key.name), moves, ..Key::default() };
+            *key = Key { moves: key.moves + 1, ..Key::default() };
         }
+        (self.present, self.absent, self.labels) = Default::default();
     }
 
     /// Indexes new labels, and rereads the labels of `slots` from the mirror.
     pub fn update(&mut self, mirror: &Mirror, slots: &[u32]) {
-        for key in &mut self.keys {
-            key.learn(mirror.entries(dictionary::LABELS));
+        let labels = mirror.entries(dictionary::LABELS);
+        for (number, label) in labels.iter().enumerate().skip(self.labels) {
+            let Some(&at) = self.by_name.get(key_of(label)) else { continue };
+            let Some(key) = self.keys.get_mut(at) else { continue };
+            if key.nodes.is_empty() {
+                self.present.push(at);
+            }
+            key.learn(number);
+        }
+        self.labels = labels.len();
+        self.absent.resize(mirror.slots(), NO_DOMAIN);
+        for at in &self.present {
+            let Some(key) = self.keys.get_mut(*at) else { continue };
             key.of_slot.resize(mirror.slots(), NO_DOMAIN);
             slots.iter().for_each(|slot| key.place(mirror, *slot as usize));
         }
@@ -121,7 +142,7 @@ impl Topology {
     /// Returns the domain of every slot, or [`NO_DOMAIN`] for slots that have none.
     #[must_use]
     pub fn by_slot(&self, key: usize) -> &[u32] {
-        self.keys.get(key).map_or(&[], |k| &k.of_slot)
+        self.keys.get(key).map_or(&[], |k| if k.nodes.is_empty() { &self.absent } else { &k.of_slot })
     }
 
     /// Returns a counter that increases whenever a node moves to another domain of the key. While it is unchanged, so
@@ -199,5 +220,30 @@ mod tests {
         assert_eq!(in_zone(&topology), [None, Some(1)]);
         assert_eq!(topology.domain(zone, c as usize), Some(1));
         assert_eq!((topology.nodes(zone, 0), topology.nodes(zone, 1)), (0, 2));
+    }
+
+    #[test]
+    fn a_key_has_no_arrays_until_a_node_has_its_label() {
+        let mut cluster = Cluster::default();
+        let a = cluster.node("a", &[("zone", "1")]);
+        let (mut mirror, mut topology) = (Mirror::default(), Topology::default());
+        mirror.apply(cluster.delta());
+        let rack = topology.track(&mirror, "rack");
+        cluster.node("b", &[("racks", "1")]);
+        let rows = mirror.apply(cluster.delta());
+        topology.update(&mirror, &rows);
+        assert_eq!(topology.by_slot(rack), [NO_DOMAIN; 2]);
+        assert_eq!((topology.keys[rack].of_label.capacity(), topology.keys[rack].of_slot.capacity()), (0, 0));
+
+        cluster.label(a, &[("rack", "7")]);
+        let rows = mirror.apply(cluster.delta());
+        // A key can also be tracked between a delta and its update.
+        let racks = topology.track(&mirror, "racks");
+        topology.update(&mirror, &rows);
+        assert_eq!(
+            (topology.by_slot(rack), topology.by_slot(racks)),
+            (&[0, NO_DOMAIN][..], &[NO_DOMAIN, 0][..])
+        );
+        assert_eq!([rack, racks].map(|key| (topology.domains(key), topology.nodes(key, 0))), [(1, 1); 2]);
     }
 }
