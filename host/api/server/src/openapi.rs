@@ -28,9 +28,28 @@ pub(crate) struct Document {
     pub(crate) etag: String,
 }
 
-/// The cached documents, each with the [`Resources::digest`] that it was rendered from.
+/// The cached documents, each with what it was rendered from.
 #[derive(Default)]
-pub(crate) struct Documents(Mutex<HashMap<String, (String, Document)>>);
+pub(crate) struct Documents(Mutex<HashMap<String, (Inputs, Document)>>);
+
+/// Identifies the types that a document describes.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Inputs {
+    /// [`Resources::digest`]
+    types: String,
+    /// The tags of the aggregated documents that it includes.
+    remotes: String,
+}
+
+impl Inputs {
+    fn of_v2(catalog: &Catalog) -> Self {
+        let mut remotes = String::new();
+        for remote in catalog.aggregation.remotes().iter() {
+            remotes.extend(remote.discovered().openapi_v2.map(|(tag, _)| format!(" {} {tag}", remote.name)));
+        }
+        Self { types: catalog.cache.resources.digest(), remotes }
+    }
+}
 
 /// Changes when any input of the documents changes.
 static HASH: LazyLock<String> = LazyLock::new(|| {
@@ -90,7 +109,8 @@ impl Documents {
                 "components": {"schemas": definitions(&served, Dialect::V3)},
             })
         };
-        self.kept(&resources.digest(), path, || as_json(&value())).map(Some)
+        self.kept(&Inputs { types: resources.digest(), remotes: String::new() }, path, || as_json(&value()))
+            .map(Some)
     }
 
     /// Returns `/openapi/v2`.
@@ -98,7 +118,7 @@ impl Documents {
     /// # Errors
     /// 500 if rendering fails.
     pub(crate) fn v2(&self, catalog: &Catalog) -> Result<Document, Status> {
-        self.kept(&digest(catalog), "v2", || as_json(&v2_value(catalog)))
+        self.kept(&Inputs::of_v2(catalog), "v2", || as_json(&v2_value(catalog)))
     }
 
     /// Returns `/openapi/v2` as [`protobuf::MEDIA`].
@@ -106,17 +126,17 @@ impl Documents {
     /// # Errors
     /// 500 if rendering fails.
     pub(crate) fn v2_protobuf(&self, catalog: &Catalog) -> Result<Document, Status> {
-        self.kept(&digest(catalog), "v2-protobuf", || Ok(protobuf::encode(&v2_value(catalog))))
+        self.kept(&Inputs::of_v2(catalog), "v2-protobuf", || Ok(protobuf::encode(&v2_value(catalog))))
     }
 
     fn kept(
         &self,
-        digest: &str,
+        inputs: &Inputs,
         name: &str,
         render: impl FnOnce() -> Result<Vec<u8>, Status>,
     ) -> Result<Document, Status> {
         if let Some((made, known)) = self.0.lock().get(name)
-            && made == digest
+            && made == inputs
         {
             return Ok(known.clone());
         }
@@ -127,22 +147,16 @@ impl Documents {
         let compressed = Bytes::from(gzip.finish().map_err(fail)?);
         let etag = format!("\"{}\"", hex::encode_upper(Sha256::digest(&bytes)));
         let made = Document { compressed, etag };
-        self.0.lock().insert(name.to_owned(), (digest.to_owned(), made.clone()));
+        let mut documents = self.0.lock();
+        // The document of a deleted group is never requested again, so nothing else would replace it.
+        documents.retain(|_, (other, _)| other.types == inputs.types);
+        documents.insert(name.to_owned(), (inputs.clone(), made.clone()));
         Ok(made)
     }
 }
 
 fn as_json(value: &Value) -> Result<Vec<u8>, Status> {
     serde_json::to_vec(value).map_err(|e| Status::internal(e.to_string()))
-}
-
-/// Returns a digest that changes with the local and aggregated types.
-fn digest(catalog: &Catalog) -> String {
-    let mut digest = catalog.cache.resources.digest();
-    for remote in catalog.aggregation.remotes().iter() {
-        digest.extend(remote.discovered().openapi_v2.map(|(tag, _)| format!(" {} {tag}", remote.name)));
-    }
-    digest
 }
 
 fn v2_value(catalog: &Catalog) -> Value {
@@ -380,4 +394,21 @@ fn operation(row: &Resource, gvk: &Gvk, action: &str, suffix: &str, dialect: Dia
 fn capital(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |c| c.to_uppercase().chain(chars).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documents_are_cached_until_the_types_change() {
+        let documents = Documents::default();
+        let get = |types: &str, name: &str, text: &str| {
+            let inputs = Inputs { types: types.to_owned(), ..Inputs::default() };
+            plain(&documents.kept(&inputs, name, || Ok(text.into())).unwrap()).unwrap()
+        };
+        assert_eq!([get("1", "a", "first"), get("1", "b", "first"), get("1", "a", "second")], ["first"; 3]);
+        assert_eq!(get("2", "a", "second"), "second");
+        assert_eq!(documents.0.lock().keys().collect::<Vec<_>>(), ["a"]);
+    }
 }
