@@ -30,6 +30,8 @@ const QUEUED_ROUNDS: usize = 64;
 const MAX_IN_FLIGHT: usize = 1024;
 /// The number of pods to schedule between two reads of the inbox.
 const CYCLES_PER_ROUND: usize = 64;
+/// A round also ends after this time. Otherwise, a pod on which a plugin is slow could be retried while new pods wait.
+const MAX_ROUND: Duration = Duration::from_millis(100);
 /// How long the host may answer a planner's questions in one pass, during which no other pod is scheduled.
 const PASS_BUDGET: Duration = Duration::from_secs(1);
 /// The shortest pause between two passes. It is at least as long as the last pass.
@@ -437,9 +439,12 @@ fn drive(
         if *reads_usage.borrow() != engine.reads_usage() {
             reads_usage.send_replace(engine.reads_usage());
         }
-        let mut idle = false;
+        let (mut idle, end) = (false, Instant::now() + MAX_ROUND);
         for _ in 0..CYCLES_PER_ROUND {
             let (now, passes) = (Instant::now(), engine.passes());
+            if now >= end {
+                break;
+            }
             if engine.in_flight() >= MAX_IN_FLIGHT || !engine.cycle(now) {
                 idle = true;
                 break;
