@@ -12,6 +12,9 @@ use orlop_sdk::scheduler::{
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
+/// The number of insufficient resources that are reported for one node. A pod can name thousands.
+const MAX_REPORTED_RESOURCES: usize = 32;
+
 /// The requests of a pod class.
 #[derive(Clone, Debug, Default)]
 struct Request {
@@ -285,7 +288,7 @@ impl BatchPlugin for NodeResourcesFit {
         };
         for c in std::iter::once(&one_pod).chain(&compared) {
             for block in self.headroom.scarce(c.column, c.wanted) {
-                if let Some(word) = mask.get_mut(block) {
+                if let Some(word) = mask.get_mut(block).filter(|word| **word != 0) {
                     *word &= !c.full(block);
                 }
             }
@@ -345,7 +348,7 @@ impl BatchPlugin for NodeResourcesFit {
             if !has_pod_capacity(most, taken, slot) {
                 explanation.because(Reason::new("Too many pods"));
             }
-            for c in compared.iter().filter(|c| !c.fits(slot)) {
+            for c in compared.iter().filter(|c| !c.fits(slot)).take(MAX_REPORTED_RESOURCES) {
                 // If the request exceeds the node's allocatable, preemption cannot help.
                 let unresolvable = c.wanted > c.at(slot).0;
                 explanation.because(Reason { text: format!("Insufficient {}", c.name), unresolvable });

@@ -83,6 +83,17 @@ fn extended_resources() {
 }
 
 #[test]
+fn only_the_first_of_many_insufficient_resources_are_reported() {
+    let names: Vec<String> = (1_000..2_000).map(|number| format!("example.com/r{number}")).collect();
+    let requests: Vec<(&str, i64)> = names.iter().map(|name| (name.as_str(), 1)).collect();
+    let mut bench = bench(&pod(5000, 0, &requests));
+    assert_eq!(bench.fits(3), [false; 3]);
+    let reasons = bench.reasons(0);
+    assert_eq!(reasons.len(), MAX_REPORTED_RESOURCES);
+    assert_eq!(reasons[..2], ["Insufficient cpu", "Insufficient example.com/r1000"]);
+}
+
+#[test]
 fn a_pod_without_requests_counts_toward_the_pod_limit() {
     assert_eq!(bench(&pod(0, 0, &[])).fits(3), [true, false, true]);
 }
