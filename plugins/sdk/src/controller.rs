@@ -34,11 +34,12 @@ pub use meta::{Condition, Meta, Object, OwnerReference};
 pub use plan::{Event, Plan, Reference, Write};
 pub use time::{now_text, parse_time};
 
+use orlop_apimachinery::raw::{JsonText, Reader};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 /// A controller plugin. Each instance has one value of this type, and calls never overlap.
 pub trait Controller: 'static {
@@ -92,15 +93,14 @@ pub struct Failure {
 }
 
 /// One key with its object and inputs, which are parsed on demand.
-#[derive(Debug, Deserialize)]
-#[serde(bound = "'de: 'a")]
+#[derive(Debug, Default, Deserialize)]
 pub struct Item<'a> {
     /// The key.
     pub key: Key,
-    #[serde(borrow, default)]
-    object: Option<&'a RawValue>,
-    #[serde(borrow, default)]
-    inputs: BTreeMap<String, Vec<&'a RawValue>>,
+    #[serde(default)]
+    object: Option<JsonText<'a>>,
+    #[serde(default)]
+    inputs: BTreeMap<String, Vec<JsonText<'a>>>,
     /// The number of consecutive failures of this key.
     #[serde(default)]
     pub attempt: u32,
@@ -110,9 +110,42 @@ pub struct Item<'a> {
     /// The `memo` of the previous plan.
     #[serde(default)]
     pub memo: Value,
+    /// The first error of a method that cannot return one. It replaces the plan, which was based on wrong input.
+    #[serde(skip)]
+    unreadable: OnceLock<String>,
 }
 
-impl Item<'_> {
+impl<'a> Item<'a> {
+    /// Reads an item without parsing or copying its objects.
+    fn read(reader: &mut Reader<'a>) -> serde_json::Result<Self> {
+        let text = |reader: &mut Reader<'a>| reader.text().map(|text| JsonText(text.into()));
+
+        let mut item = Self::default();
+        reader.object(|key, reader| {
+            match key {
+                "key" => item.key = reader.parse()?,
+                "object" => item.object = Some(text(reader)?).filter(|object| object.get() != "null"),
+                "inputs" => reader.object(|name, reader| {
+                    item.inputs.insert(name.to_owned(), reader.array(text)?);
+                    Ok(())
+                })?,
+                "attempt" => item.attempt = reader.parse()?,
+                "failure" => item.failure = reader.parse()?,
+                "memo" => item.memo = reader.parse()?,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(item)
+    }
+
+    fn or_discard_plan<T: Default>(&self, parsed: Result<T, String>) -> T {
+        parsed.unwrap_or_else(|error| {
+            self.unreadable.get_or_init(|| error);
+            T::default()
+        })
+    }
+
     /// Whether the key's object does not exist.
     #[must_use]
     pub fn is_absent(&self) -> bool {
@@ -124,14 +157,15 @@ impl Item<'_> {
     /// # Errors
     /// Fails if the object does not deserialize as `T`. Use the message as the plan's `error`.
     pub fn object<T: DeserializeOwned>(&self) -> Result<Option<T>, String> {
-        let Some(raw) = self.object else { return Ok(None) };
+        let Some(raw) = &self.object else { return Ok(None) };
         serde_json::from_str(raw.get()).map(Some).map_err(|e| format!("object of {}: {e}", self.key.name))
     }
 
-    /// Returns the key's object as untyped JSON, or null if it does not exist.
+    /// Returns the key's object as untyped JSON, or null if it does not exist. If it cannot be parsed, the plan is
+    /// replaced by the error.
     #[must_use]
     pub fn raw_object(&self) -> Value {
-        self.object.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
+        self.or_discard_plan(self.object::<Value>()).unwrap_or_default()
     }
 
     /// Parses the objects of an input. An undeclared input is empty.
@@ -151,10 +185,10 @@ impl Item<'_> {
         Ok(self.input(name)?.into_iter().next())
     }
 
-    /// Parses only the metadata of an input's objects.
+    /// Parses only the metadata of an input's objects. If that fails, the plan is replaced by the error.
     #[must_use]
     pub fn metas(&self, name: &str) -> Vec<Meta> {
-        self.input::<MetaOnly>(name).unwrap_or_default().into_iter().map(|o| o.metadata).collect()
+        self.or_discard_plan(self.input::<MetaOnly>(name)).into_iter().map(|o| o.metadata).collect()
     }
 }
 
@@ -162,14 +196,6 @@ impl Item<'_> {
 struct MetaOnly {
     #[serde(default)]
     metadata: Meta,
-}
-
-#[derive(Deserialize)]
-#[serde(bound = "'de: 'a")]
-struct Request<'a> {
-    now: i64,
-    #[serde(borrow)]
-    items: Vec<Item<'a>>,
 }
 
 #[derive(serde::Serialize)]
@@ -182,8 +208,25 @@ struct Response {
 /// # Errors
 /// Fails if the request does not have the format that the WIT describes.
 pub fn serve(controller: &dyn Controller, request: &[u8]) -> Result<Vec<u8>, String> {
-    let request: Request<'_> = serde_json::from_slice(request).map_err(|e| format!("request: {e}"))?;
-    let plans = request.items.iter().map(|item| controller.reconcile(item, request.now)).collect();
+    let mut now = None;
+    let mut items = None;
+    let read = Reader::document(request, |key, reader| {
+        match key {
+            "now" => now = Some(reader.parse()?),
+            "items" => items = Some(reader.array(Item::read)?),
+            _ => {}
+        }
+        Ok(())
+    });
+    read.map_err(|e| format!("request: {e}"))?;
+    let now = now.ok_or("request: missing field `now`")?;
+    let items = items.ok_or("request: missing field `items`")?;
+
+    let reconcile = |item: Item<'_>| {
+        let plan = controller.reconcile(&item, now);
+        item.unreadable.into_inner().map_or(plan, Plan::error)
+    };
+    let plans = items.into_iter().map(reconcile).collect();
     serde_json::to_vec(&Response { plans }).map_err(|e| format!("response: {e}"))
 }
 
@@ -220,4 +263,40 @@ macro_rules! export_controller {
             $crate::lifecycle::bindings::export!(Exported with_types_in $crate::lifecycle::bindings);
         }
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Deletes its object if nothing uses it.
+    struct Janitor;
+
+    impl Controller for Janitor {
+        fn new(_: &[u8]) -> Result<Self, String> {
+            Ok(Self)
+        }
+
+        fn reconcile(&self, item: &Item, _: i64) -> Plan {
+            if item.metas("users").is_empty() {
+                return Plan::write(Write::delete("v1", "secrets", &Meta::default()));
+            }
+            Plan::default()
+        }
+    }
+
+    #[test]
+    fn an_unreadable_input_fails_only_its_own_key() {
+        let item =
+            |users: Value| json!({ "key": { "name": "a" }, "object": null, "inputs": { "users": users } });
+        let request =
+            json!({ "now": 1, "items": [item(json!([{ "metadata": { "name": 7 } }])), item(json!([]))] });
+        let response = serve(&Janitor, format!("{request:#}").as_bytes()).unwrap();
+        let plans = &serde_json::from_slice::<Value>(&response).unwrap()["plans"];
+
+        assert!(plans[0]["error"].as_str().unwrap().starts_with("input users: "));
+        assert!(plans[0]["writes"][0].is_null());
+        assert_eq!(plans[1]["writes"][0]["op"], "delete");
+    }
 }

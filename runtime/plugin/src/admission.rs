@@ -4,6 +4,8 @@ use crate::error::PluginError;
 use crate::instance::{Slot, Store, World};
 use crate::manifest::{Kind, Manifest};
 use crate::observer::ObservedCall;
+use crate::reserved_key;
+use std::borrow::Cow;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -49,7 +51,9 @@ impl Slot<AdmissionWorld> {
     /// See [`Slot::call`].
     pub fn mutate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
         let answer = self.call(
-            |world, store| world.0.orlop_admission_plugin().call_mutate(store, requests),
+            |world, store| {
+                world.0.orlop_admission_plugin().call_mutate(store, &without_reserved_key(requests))
+            },
             |verdicts| checked(verdicts, requests.len()),
         );
         self.notify_observer(|| ObservedCall::Mutate(requests, answer.as_deref()));
@@ -62,7 +66,9 @@ impl Slot<AdmissionWorld> {
     /// See [`Slot::call`].
     pub fn validate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
         let answer = self.call(
-            |world, store| world.0.orlop_admission_plugin().call_validate(store, requests),
+            |world, store| {
+                world.0.orlop_admission_plugin().call_validate(store, &without_reserved_key(requests))
+            },
             |verdicts| {
                 let verdicts = checked(verdicts, requests.len())?;
                 if verdicts.iter().any(|v| v.allowed && !v.patch.is_empty()) {
@@ -74,6 +80,22 @@ impl Slot<AdmissionWorld> {
         self.notify_observer(|| ObservedCall::Validate(requests, answer.as_deref()));
         answer
     }
+}
+
+fn without_reserved_key(requests: &[Request]) -> Cow<'_, [Request]> {
+    let mut texts =
+        requests.iter().flat_map(|r| r.context.iter().chain([&r.object, &r.old_object, &r.attributes]));
+    if !texts.any(|text| reserved_key::is_in(text)) {
+        return requests.into();
+    }
+
+    let mut requests = requests.to_vec();
+    for r in &mut requests {
+        for text in r.context.iter_mut().chain([&mut r.object, &mut r.old_object, &mut r.attributes]) {
+            *text = reserved_key::rename(text).into_owned();
+        }
+    }
+    requests.into()
 }
 
 /// A warning with this prefix goes to the audit log instead of the client; `KEY=VALUE` follows it.

@@ -3,6 +3,7 @@
 use crate::error::PluginError;
 use crate::instance::{HostState, Instance, Store, World};
 use crate::manifest::{Kind, Manifest};
+use crate::reserved_key;
 use std::time::Instant;
 use wasmtime::StoreContextMut;
 use wasmtime::component::Linker;
@@ -63,7 +64,8 @@ impl Instance<CloudWorld> {
     pub fn perform(&mut self, request: &[u8], https: Box<dyn Https>) -> Result<Vec<u8>, PluginError> {
         let call = |world: &CloudWorld, store: &mut Store| {
             store.data_mut().https = Some(https);
-            let answer = world.0.orlop_cloud_provider().call_perform(&mut *store, request);
+            let answer =
+                world.0.orlop_cloud_provider().call_perform(&mut *store, &reserved_key::rename(request));
             store.data_mut().https = None;
             answer
         };

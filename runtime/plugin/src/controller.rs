@@ -4,6 +4,7 @@ use crate::error::PluginError;
 use crate::instance::{Slot, Store, World};
 use crate::manifest::{Kind, Manifest};
 use crate::observer::ObservedCall;
+use crate::reserved_key;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -32,7 +33,9 @@ impl Slot<ControllerWorld> {
     /// See [`Slot::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn reconcile(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let answer = self.call(
-            |world, store| world.0.orlop_controller_reconciler().call_reconcile(store, request),
+            |world, store| {
+                world.0.orlop_controller_reconciler().call_reconcile(store, &reserved_key::rename(request))
+            },
             |answer| answer.map_err(PluginError::bad_output),
         );
         self.notify_observer(|| ObservedCall::Reconcile(request, answer.as_deref()));

@@ -26,6 +26,7 @@ mod memory;
 mod nearest;
 mod observer;
 pub mod planner;
+mod reserved_key;
 mod runtime;
 pub mod scheduler;
 mod ticker;

@@ -3,6 +3,7 @@
 use crate::error::PluginError;
 use crate::instance::{Instance, Store, World};
 use crate::manifest::{Kind, Manifest};
+use crate::reserved_key;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -31,7 +32,9 @@ impl Instance<PlannerWorld> {
     /// See [`Instance::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         self.call_checked(
-            |world, store| world.0.orlop_planner_passes().call_exchange(store, request),
+            |world, store| {
+                world.0.orlop_planner_passes().call_exchange(store, &reserved_key::rename(request))
+            },
             |_, response| response.map_err(PluginError::bad_output),
         )
     }

@@ -1,5 +1,6 @@
 //! Measures of a JSON document that determine the cost of processing it.
 
+use crate::raw::RESERVED_KEY;
 use serde_json::Value;
 
 /// Limit on [`Extent::path_bytes`]. Validation builds the path of every value, so one long key above many values costs
@@ -27,6 +28,8 @@ pub struct Extent {
     pub path_bytes: usize,
     /// Items of the longest array.
     pub longest_array: usize,
+    /// Occurrences of [`RESERVED_KEY`].
+    pub reserved_keys: usize,
 }
 
 impl Extent {
@@ -62,6 +65,7 @@ impl Extent {
                 self.depth = self.depth.max(depth + 1);
                 for (key, field) in fields {
                     self.bytes += key.len() + 3;
+                    self.reserved_keys += usize::from(key == RESERVED_KEY);
                     self.visit(field, excluded, depth + 1, path + key.len());
                 }
             }

@@ -74,6 +74,27 @@ fn find_parts(text: &[u8]) -> Parts {
     parts
 }
 
+/// The nesting that the API server accepts.
+const MAX_LEVELS: usize = 100;
+
+/// Parses the outer levels of JSON that serde_json rejects as a whole. Whatever cannot be parsed becomes a string.
+fn parse_levels(text: &[u8], levels: usize) -> Value {
+    let as_string = || String::from_utf8_lossy(text).into();
+    match text.first() {
+        Some(b'{' | b'[') if levels == 0 => as_string(),
+        Some(b'[') => raw::items(text).map(|item| parse_levels(item, levels - 1)).collect(),
+        Some(b'{') => {
+            let mut members = serde_json::Map::new();
+            let read = raw::Reader::document(text, |key, reader| {
+                members.insert(key.to_owned(), parse_levels(reader.text()?.as_bytes(), levels - 1));
+                Ok(())
+            });
+            if read.is_ok() { members.into() } else { as_string() }
+        }
+        _ => serde_json::from_slice(text).unwrap_or_else(|_| as_string()),
+    }
+}
+
 /// The parsed part of `metadata`. Read other fields through [`Object::to_value`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectMeta {
@@ -333,10 +354,15 @@ impl Object {
     /// Parses the whole object. The result is not cached.
     ///
     /// Version 0.1.0 could store `managedFields` nested deeper than the parser allows. Such objects lose that field.
+    /// Any other value that is nested too deeply becomes a string of its JSON, so the rest of the object is intact.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let unmanaged = || serde_json::from_slice(&self.without_managed_fields()?).ok();
-        serde_json::from_slice(&self.bytes()).ok().or_else(unmanaged).unwrap_or(Value::Null)
+        let text = self.bytes();
+        serde_json::from_slice(&text)
+            .ok()
+            .or_else(unmanaged)
+            .unwrap_or_else(|| parse_levels(&text, MAX_LEVELS))
     }
 
     /// Parses the object without `metadata.managedFields`, which is often more than half of it and rarely needed. The
@@ -344,7 +370,7 @@ impl Object {
     #[must_use]
     pub fn to_unmanaged_value(&self) -> Value {
         let text = self.without_managed_fields();
-        text.map_or_else(|| self.to_value(), |text| serde_json::from_slice(&text).unwrap_or(Value::Null))
+        text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_else(|| self.to_value())
     }
 
     /// Returns `None` if the object has no `managedFields`, or if no field precedes them.
@@ -391,5 +417,16 @@ mod tests {
         let alone = json!({ "metadata": { "managedFields": [] } });
         assert_eq!(Object::from_value(&alone).unwrap().to_unmanaged_value(), alone);
         assert_eq!(Object::from_value(&json!({})).unwrap().to_unmanaged_value(), json!({}));
+    }
+
+    #[test]
+    fn a_value_that_is_too_deep_does_not_hide_the_object() {
+        let nested = |levels| format!("{}7{}", "[".repeat(levels), "]".repeat(levels));
+        let text = format!(r#"{{"deep":{},"metadata":{{"name":"a"}},"spec":{{"on":true}}}}"#, nested(599));
+        let value = Object::from_json(text.into()).unwrap().to_unmanaged_value();
+
+        assert_eq!(value["metadata"]["name"], "a");
+        assert_eq!(value["spec"]["on"], true);
+        assert_eq!(value["deep"].pointer(&"/0".repeat(99)), Some(&json!(nested(500))));
     }
 }

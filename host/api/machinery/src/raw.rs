@@ -3,7 +3,18 @@
 //! Canonical JSON is compact and has sorted keys, as the API server writes objects. Any other JSON without whitespace
 //! is also read correctly. For all other input, iteration ends early.
 
+mod reader;
+mod text;
+
+pub use reader::{Reader, split_array};
+pub use text::JsonText;
+
 use std::cmp::Ordering;
+
+/// With the feature `raw_value`, serde_json replaces an object that starts with this key by the JSON in the key's string
+/// value, with no limit on the total depth. Orlop is built without the feature, but older releases, their plugins and
+/// many Rust clients have it.
+pub const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
 /// Iterates over the members of an object in order, yielding each raw key without quotes and its raw value. Yields
 /// nothing if the text is not an object.
@@ -327,5 +338,14 @@ mod tests {
         assert!(same_but(a.as_bytes(), b.as_bytes(), &["b"]));
         assert!(!same_but(a.as_bytes(), b.as_bytes(), &["a"]));
         assert!(!same_but(a.as_bytes(), b"{}", &["b"]));
+    }
+
+    /// Cargo unifies features, so any new dependency could change this.
+    #[test]
+    fn serde_json_reserves_no_keys() {
+        for key in [RESERVED_KEY, "$serde_json::private::Number"] {
+            let value = json!({ key: "1" });
+            assert_eq!(value.to_string().parse::<Value>().unwrap(), value);
+        }
     }
 }

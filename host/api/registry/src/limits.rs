@@ -6,6 +6,7 @@ use crate::row::Resource;
 use crate::{apiextensions, at};
 use orlop_apimachinery::extent::Extent;
 use orlop_apimachinery::field::{Path, forbidden, too_many};
+use orlop_apimachinery::raw::RESERVED_KEY;
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -83,6 +84,11 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
             let reason = format!("the object has {amount} {unit}; the limit is {limit}");
             found.insert(unit, Excess { amount, error: forbidden(&Path::new("<root>"), &reason) });
         }
+    }
+    let amount = extent.reserved_keys + of_managed.reserved_keys;
+    if amount > 0 {
+        let reason = format!("the key {RESERVED_KEY:?} crashes some Rust clients and plugins; rename it");
+        found.insert(RESERVED_KEY, Excess { amount, error: forbidden(&Path::new("<root>"), &reason) });
     }
     for (list, limit) in METADATA_LISTS {
         let amount = at(object, &["metadata", list]).and_then(Value::as_array).map_or(0, Vec::len);

@@ -85,11 +85,8 @@ impl Auditor {
     }
 
     fn write(&self, event: &Event) {
-        match serde_json::to_vec(event) {
-            Ok(mut line) => {
-                line.push(b'\n');
-                self.log.push(&line);
-            }
+        match event.to_line() {
+            Ok(line) => self.log.push(line.as_bytes()),
             Err(error) => tracing::error!(%error, "failed to encode an audit event"),
         }
     }

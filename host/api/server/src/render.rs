@@ -12,8 +12,6 @@ use orlop_apimachinery::schema::TypeId;
 use orlop_apimachinery::{Gvk, Object, Status};
 use orlop_registry::{Column, Context, Resource};
 use orlop_rest::read::Page;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -267,19 +265,11 @@ fn joined(head: String, items: Vec<Bytes>) -> Chain {
     chain
 }
 
-#[derive(Deserialize)]
-struct OnlyMetadata<'a> {
-    #[serde(borrow)]
-    metadata: Option<&'a RawValue>,
-}
-
 fn partial(object: &Object, version: &str) -> Result<Vec<u8>, Status> {
-    let text = object.bytes();
-    let only: OnlyMetadata<'_> =
-        serde_json::from_slice(&text).map_err(|e| Status::internal(e.to_string()))?;
+    let metadata = object.part("metadata").unwrap_or(Bytes::from_static(b"{}"));
     Ok(format!(
         "{{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"{version}\",\"metadata\":{}}}",
-        only.metadata.map_or("{}", RawValue::get)
+        str::from_utf8(&metadata).map_err(|e| Status::internal(e.to_string()))?
     )
     .into_bytes())
 }

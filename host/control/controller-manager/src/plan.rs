@@ -1,11 +1,11 @@
 //! A plugin's response: plans, as documented in `wit/controller/controller.wit`.
 
 use crate::framework::PluginFailure;
+use orlop_apimachinery::raw;
 pub use orlop_client::write::{Event, Op, Reference, Write};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::fmt;
 use std::io;
 use std::marker::PhantomData;
@@ -26,13 +26,6 @@ pub struct Response {
     pub plans: Vec<Plan>,
 }
 
-/// The plans as raw JSON.
-#[derive(Deserialize)]
-struct RawResponse<'a> {
-    #[serde(borrow, deserialize_with = "at_most::<MAX_PLANS, _, _>")]
-    plans: Vec<&'a RawValue>,
-}
-
 impl Response {
     /// Parses the response to a request with `items` items.
     ///
@@ -40,16 +33,16 @@ impl Response {
     /// [`PluginFailure::Invalid`] if it is not a list with one plan per item, or exceeds a limit.
     pub fn parse(answer: &[u8], items: usize) -> Result<Self, PluginFailure> {
         let invalid = |message: String| Err(PluginFailure::Invalid(message));
-        let unread: RawResponse<'_> =
-            serde_json::from_slice(answer).map_err(|e| PluginFailure::Invalid(e.to_string()))?;
-        if unread.plans.len() != items {
-            return invalid(format!("{} plans for {items} keys", unread.plans.len()));
+        let unread = raw::split_array(answer, "plans", MAX_PLANS)
+            .map_err(|e| PluginFailure::Invalid(e.to_string()))?;
+        if unread.len() != items {
+            return invalid(format!("{} plans for {items} keys", unread.len()));
         }
         let mut plans = Vec::with_capacity(items);
         let mut writes = 0_usize;
-        for (i, unread) in unread.plans.into_iter().enumerate() {
-            let plan: Plan = serde_json::from_str(unread.get())
-                .map_err(|e| PluginFailure::Invalid(format!("plan {i}: {e}")))?;
+        for (i, unread) in unread.into_iter().enumerate() {
+            let plan: Plan =
+                serde_json::from_str(unread).map_err(|e| PluginFailure::Invalid(format!("plan {i}: {e}")))?;
             if measure(&plan.memo, MAX_MEMO).is_none() {
                 return invalid(format!("plan {i}: a memo of more than {MAX_MEMO} bytes"));
             }

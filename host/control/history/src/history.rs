@@ -3,9 +3,9 @@
 use crate::reduce;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
+use orlop_apimachinery::raw::JsonText;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
 use std::collections::HashMap;
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
@@ -52,7 +52,7 @@ pub struct NodeRecord {
     /// When it was created. Its first known state stands for the time before.
     pub created: Millis,
     /// The recorded fields, or `None` if the node was deleted.
-    pub state: Option<Box<RawValue>>,
+    pub state: Option<JsonText<'static>>,
 }
 
 /// What happened in a cluster during some time. This is the format of a segment.
@@ -64,7 +64,7 @@ pub struct History {
     /// The times at which recording started. Changes shortly before them are missing.
     pub starts: Vec<Millis>,
     /// The recorded fields of pods, each distinct set once.
-    pub templates: Vec<Box<RawValue>>,
+    pub templates: Vec<JsonText<'static>>,
     /// In the order in which they were first seen.
     pub pods: Vec<PodRecord>,
     /// Oldest first.
@@ -104,7 +104,7 @@ impl History {
         merged
     }
 
-    fn intern(&mut self, template: Box<RawValue>) -> usize {
+    fn intern(&mut self, template: JsonText<'static>) -> usize {
         if let Some(known) = self.index.templates.get(template.get()) {
             return *known;
         }
@@ -181,7 +181,7 @@ impl History {
     pub fn add_node(&mut self, node: &Object, is_deleted: bool, at: Millis) {
         let value = node.to_unmanaged_value();
         let created = time(&value["metadata"]["creationTimestamp"]).unwrap_or(at);
-        let state = (!is_deleted).then(|| to_raw_value(&reduce::node(&value)).ok()).flatten();
+        let state = (!is_deleted).then(|| JsonText::from(&reduce::node(&value)));
         self.index.bytes += RECORD_BYTES + state.as_ref().map_or(0, |state| state.get().len());
         self.nodes.push(NodeRecord { name: node.name().to_owned(), at, created, state });
     }

@@ -1,10 +1,9 @@
 //! The fields of pods and nodes that are recorded. Everything else is left out.
 
+use orlop_apimachinery::raw::{self, JsonText};
 use orlop_batch::SUBMISSION_ANNOTATION;
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 
 /// The paths of a pod that are recorded in full, in the form that plugin manifests use.
 pub const POD_FIELDS: [&str; 27] = [
@@ -37,54 +36,60 @@ pub const POD_FIELDS: [&str; 27] = [
     "spec.topologySpreadConstraints",
 ];
 
-/// Declares a struct that keeps the listed fields of a JSON object, without parsing their values.
-macro_rules! kept {
-    ($name:ident { $($field:ident),* $(; $($list:ident),*)? }) => {
-        #[derive(Default, Deserialize, Serialize)]
-        #[serde(rename_all = "camelCase", default)]
-        struct $name<'a> {
-            $(#[serde(borrow, skip_serializing_if = "Option::is_none")] $field: Option<&'a RawValue>,)*
-            $($(#[serde(borrow, skip_serializing_if = "Vec::is_empty")] $list: Vec<Container<'a>>,)*)?
-        }
-    };
-}
-
-kept!(Container { name, image, ports, resources, restart_policy });
-kept!(Spec {
-    affinity, host_network, node_selector, overhead, preemption_policy, priority, priority_class_name, resources,
-    runtime_class_name, scheduler_name, tolerations, topology_spread_constraints;
-    containers, init_containers
-});
-
-#[derive(Default, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Metadata<'a> {
-    #[serde(borrow)]
-    namespace: Option<&'a RawValue>,
-    #[serde(borrow, skip_serializing_if = "Option::is_none")]
-    labels: Option<&'a RawValue>,
-    #[serde(borrow, skip_serializing_if = "BTreeMap::is_empty")]
-    annotations: BTreeMap<String, &'a RawValue>,
-    #[serde(borrow, skip_serializing_if = "Option::is_none")]
-    owner_references: Option<&'a RawValue>,
-}
-
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default)]
-struct Template<'a> {
-    #[serde(borrow)]
-    metadata: Metadata<'a>,
-    #[serde(borrow)]
-    spec: Spec<'a>,
-}
-
-/// Returns the recorded fields that a pod has in common with its siblings.
-pub(crate) fn pod_template(pod: &[u8]) -> Option<Box<RawValue>> {
-    let mut template: Template<'_> = serde_json::from_slice(pod).ok()?;
-    template.metadata.annotations.retain(|key, value| {
-        key == SUBMISSION_ANNOTATION || is_switch_or_count(value.get().trim_matches('"'))
+/// Returns the recorded fields that a pod, in canonical JSON, has in common with its siblings.
+pub(crate) fn pod_template(pod: &[u8]) -> Option<JsonText<'static>> {
+    let template = reduce(pod, |key, value| match key {
+        "metadata" => Some(reduce(value, metadata_field)),
+        "spec" => Some(reduce(value, spec_field)),
+        _ => None,
     });
-    serde_json::value::to_raw_value(&template).ok()
+    Some(JsonText(String::from_utf8(template.into_owned()).ok()?.into()))
+}
+
+/// The recorded JSON of a field, or `None` if it is omitted.
+type Recorded<'t> = Option<Cow<'t, [u8]>>;
+
+/// Copies the recorded fields of an object without parsing their values.
+fn reduce<'t>(object: &'t [u8], field: impl Fn(&str, &'t [u8]) -> Recorded<'t>) -> Cow<'t, [u8]> {
+    let mut reduced = vec![b'{'];
+    for (key, value) in raw::members(object).filter(|(_, value)| *value != b"null") {
+        let Some(value) = str::from_utf8(key).ok().and_then(|key| field(key, value)) else { continue };
+        let separator: &[u8] = if reduced.len() == 1 { b"\"" } else { b",\"" };
+        for part in [separator, key, b"\":", &value] {
+            reduced.extend_from_slice(part);
+        }
+    }
+    reduced.push(b'}');
+    reduced.into()
+}
+
+fn metadata_field<'t>(key: &str, value: &'t [u8]) -> Recorded<'t> {
+    match key {
+        "labels" | "namespace" | "ownerReferences" => Some(value.into()),
+        "annotations" => Some(reduce(value, annotation)).filter(|recorded| **recorded != *b"{}"),
+        _ => None,
+    }
+}
+
+fn annotation<'t>(key: &str, value: &'t [u8]) -> Recorded<'t> {
+    (key == SUBMISSION_ANNOTATION || is_switch_or_count(raw::string(value)?)).then_some(value.into())
+}
+
+fn spec_field<'t>(key: &str, value: &'t [u8]) -> Recorded<'t> {
+    match key {
+        "containers" | "initContainers" => {
+            let container_field = |key: &str, value| listed_field("spec.initContainers[].", key, value);
+            let containers: Vec<_> = raw::items(value).map(|item| reduce(item, container_field)).collect();
+            (!containers.is_empty()).then(|| [b"[", containers.join(&b',').as_slice(), b"]"].concat().into())
+        }
+        // The pod's own record has its node.
+        "nodeName" => None,
+        _ => listed_field("spec.", key, value),
+    }
+}
+
+fn listed_field<'t>(parent: &str, key: &str, value: &'t [u8]) -> Recorded<'t> {
+    POD_FIELDS.iter().any(|path| path.strip_suffix(key) == Some(parent)).then_some(value.into())
 }
 
 /// Annotations can hold anything, including a copy of the whole pod. These values are what plugins read from them most,

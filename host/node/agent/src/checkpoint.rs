@@ -10,13 +10,11 @@
 //! Compare `pkg/kubelet/checkpointmanager`, which saves other data.
 
 use crate::config::NodeConfig;
-use bytes::Bytes;
 use k8s_openapi::api::core::v1::ConfigMap;
 use orlop_apimachinery::Object;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
@@ -74,11 +72,7 @@ impl Checkpoint {
 
     /// Saves a pod from the API.
     pub(crate) fn put_pod(&self, object: &Object) {
-        let text = object.bytes();
-        match serde_json::from_slice::<&RawValue>(&text) {
-            Ok(raw) => self.put(object.uid(), POD.to_owned(), &raw),
-            Err(error) => tracing::debug!(name = object.name(), %error, "cannot checkpoint a pod"),
-        }
+        self.put(object.uid(), POD.to_owned(), &object.to_value());
     }
 
     /// Saves the sources of a container's environment.
@@ -145,9 +139,7 @@ impl Checkpoint {
     pub(crate) fn pods(&self) -> Vec<Arc<Object>> {
         let Ok(directories) = fs::read_dir(&self.dir) else { return Vec::new() };
         let records = directories.flatten().take(MAX_PODS).filter_map(|directory| {
-            let raw: Box<RawValue> = read(&directory.path().join(POD))?;
-            let bytes = Bytes::from(Box::<str>::from(raw).into_string());
-            let pod = Object::from_json(bytes).ok()?;
+            let pod = Object::from_value(&read(&directory.path().join(POD))?).ok()?;
             (directory.file_name() == pod.uid()).then(|| Arc::new(pod))
         });
         records.collect()

@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::raw::JsonText;
 use orlop_client::{Cache, Delta};
 use orlop_durable::StagedFile;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
@@ -23,11 +23,11 @@ const MAX_BYTES: u64 = 128 << 20;
 struct Record {
     version: u32,
     #[serde(default)]
-    services: Vec<Box<RawValue>>,
+    services: Vec<JsonText<'static>>,
     #[serde(default)]
-    slices: Vec<Box<RawValue>>,
+    slices: Vec<JsonText<'static>>,
     #[serde(default)]
-    settings: Vec<Box<RawValue>>,
+    settings: Vec<JsonText<'static>>,
 }
 
 /// The caches that are saved.
@@ -94,11 +94,11 @@ pub(crate) fn load(path: &Path) -> Option<Restored> {
             return None;
         }
     };
-    let delta = |raw: Box<RawValue>| {
-        let object = Object::from_json(Bytes::from(Box::<str>::from(raw).into_string())).ok()?;
+    let delta = |raw: JsonText<'static>| {
+        let object = Object::from_json(Bytes::from(raw.0.into_owned())).ok()?;
         Some(Delta { old: None, new: Some(Arc::new(object)) })
     };
-    let all = |objects: Vec<Box<RawValue>>| objects.into_iter().filter_map(delta).collect();
+    let all = |objects: Vec<JsonText<'static>>| objects.into_iter().filter_map(delta).collect();
     Some(Restored {
         services: all(record.services),
         slices: all(record.slices),

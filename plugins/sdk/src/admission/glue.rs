@@ -3,6 +3,8 @@
 use super::bindings::exports::orlop::admission::plugin as wit;
 use super::{AdmissionPlugin, Operation, Outcome, Request, Response};
 use crate::lifecycle::bindings::exports::orlop::types::lifecycle;
+use orlop_apimachinery::Status;
+use serde_json::Value;
 use std::cell::RefCell;
 use std::marker::PhantomData;
 
@@ -28,11 +30,11 @@ impl<P: AdmissionPlugin> lifecycle::Guest for Glue<P> {
 
 impl<P: AdmissionPlugin> wit::Guest for Glue<P> {
     fn mutate(requests: Vec<wit::Request>) -> Vec<wit::Verdict> {
-        with(|plugin| requests.into_iter().map(|r| answer(plugin.mutate(&request(r)))).collect())
+        with(|plugin| requests.into_iter().map(|r| decide(r, |r| plugin.mutate(r))).collect())
     }
 
     fn validate(requests: Vec<wit::Request>) -> Vec<wit::Verdict> {
-        with(|plugin| requests.into_iter().map(|r| answer(plugin.validate(&request(r)))).collect())
+        with(|plugin| requests.into_iter().map(|r| decide(r, |r| plugin.validate(r))).collect())
     }
 }
 
@@ -44,9 +46,20 @@ fn with<R>(f: impl FnOnce(&dyn AdmissionPlugin) -> R) -> R {
     })
 }
 
-fn request(r: wit::Request) -> Request {
-    let parse = |bytes: &[u8]| serde_json::from_slice(bytes).unwrap_or_default();
-    Request {
+/// Denies a request that cannot be parsed, because the plugin cannot check it.
+fn decide(r: wit::Request, check: impl FnOnce(&Request) -> Response) -> wit::Verdict {
+    answer(request(r).map_or_else(|error| Response::deny(Status::internal(error)), |r| check(&r)))
+}
+
+fn parse(what: &str, json: &[u8]) -> Result<Value, String> {
+    if json.is_empty() {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(json).map_err(|error| format!("an admission plugin cannot parse {what}: {error}"))
+}
+
+fn request(r: wit::Request) -> Result<Request, String> {
+    Ok(Request {
         operation: Operation::from_code(r.operation),
         group: r.group,
         version: r.version,
@@ -56,12 +69,12 @@ fn request(r: wit::Request) -> Request {
         namespace: r.namespace,
         name: r.name,
         dry_run: r.dry_run,
-        object: parse(&r.object),
-        old_object: parse(&r.old_object),
-        context: r.context.iter().map(|bytes| parse(bytes)).collect(),
+        object: parse("the object", &r.object)?,
+        old_object: parse("the stored object", &r.old_object)?,
+        context: r.context.iter().map(|bytes| parse("its context", bytes)).collect::<Result<_, _>>()?,
         attributes: r.attributes,
         seed: r.seed,
-    }
+    })
 }
 
 fn answer(response: Response) -> wit::Verdict {

@@ -112,7 +112,7 @@ impl<P: BatchPlugin> devices::Guest for Glue<P> {
     }
 
     fn score(pod: Vec<u8>, slot: u32, devices: Vec<u8>) -> Vec<u8> {
-        let devices: Vec<_> = serde_json::from_slice(&devices).unwrap_or_default();
+        let devices: Vec<_> = parse(&devices);
         with(|plugin| plugin.score_devices(&json(&pod), slot, &devices))
     }
 
@@ -209,8 +209,12 @@ fn convert(delta: wit::Delta) -> Delta {
     }
 }
 
-#[expect(clippy::panic, reason = "traps if the host sends invalid JSON")]
 fn json(bytes: &[u8]) -> Value {
+    parse(bytes)
+}
+
+#[expect(clippy::panic, reason = "traps if the host sends invalid JSON")]
+fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
     match serde_json::from_slice(bytes) {
         Ok(value) => value,
         Err(e) => panic!("not JSON: {e}"),

@@ -5,6 +5,7 @@ use super::world::{PluginExports, SchedulerWorld, v1};
 use super::{Change, Delta, Explanation, Prepared, Reason, Synced};
 use crate::error::PluginError;
 use crate::instance::{Instance, Store};
+use crate::reserved_key;
 
 /// Bits of [`Prepared::flags`].
 pub mod prepared {
@@ -33,6 +34,26 @@ pub(super) fn missing(interface: &str) -> wasmtime::Error {
 }
 
 type Answer<T> = wasmtime::Result<T>;
+
+/// Renames the reserved key in the dictionaries, whose entries include the JSON of placed pods.
+fn without_reserved_key<R>(delta: &Delta<'_>, call: impl FnOnce(&Delta<'_>) -> R) -> R {
+    let mut entries = delta.dictionaries.iter().flat_map(|dictionary| dictionary.entries);
+    if !entries.any(|entry| reserved_key::is_in(entry.as_bytes())) {
+        return call(delta);
+    }
+
+    let rename = |entry: &&str| String::from_utf8_lossy(&reserved_key::rename(entry.as_bytes())).into_owned();
+    let owned: Vec<Vec<String>> =
+        delta.dictionaries.iter().map(|d| d.entries.iter().map(rename).collect()).collect();
+    let borrowed: Vec<Vec<&str>> =
+        owned.iter().map(|entries| entries.iter().map(String::as_str).collect()).collect();
+
+    let mut dictionaries = delta.dictionaries.to_vec();
+    for (dictionary, entries) in dictionaries.iter_mut().zip(&borrowed) {
+        dictionary.entries = entries;
+    }
+    call(&Delta { dictionaries: &dictionaries, ..*delta })
+}
 
 impl SchedulerWorld {
     fn call_sync(&self, store: &mut Store, delta: &Delta<'_>) -> Answer<Synced> {
@@ -119,7 +140,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn sync(&mut self, delta: &Delta<'_>) -> Result<Synced, PluginError> {
         let synced = self.call_checked(
-            |world, store| world.call_sync(store, delta),
+            |world, store| without_reserved_key(delta, |delta| world.call_sync(store, delta)),
             |world, Synced { checksum, stale }| {
                 Ok(Synced { checksum, stale: check::stale(stale, &world.classes)? })
             },
@@ -133,6 +154,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Result<Prepared, String>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let answer = self.call_checked(
             |world, store| world.call_prepare(store, class, pod),
             |world, answer| {
@@ -221,11 +243,8 @@ impl Instance<SchedulerWorld> {
     pub fn overlay(&mut self, class: u32, delta: &Delta<'_>) -> Result<Vec<u64>, PluginError> {
         self.call_checked(
             |world, store| {
-                world.overlay.as_ref().ok_or_else(|| missing("overlay"))?.call_filter(
-                    store,
-                    class,
-                    delta.clone(),
-                )
+                let guest = world.overlay.as_ref().ok_or_else(|| missing("overlay"))?;
+                without_reserved_key(delta, |delta| guest.call_filter(store, class, delta.clone()))
             },
             |_, answer| check::bits(answer, delta.rows.len()),
         )
@@ -236,9 +255,13 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn update_objects(&mut self, full: bool, changes: &[Change<'_>]) -> Result<Vec<u32>, PluginError> {
+        let objects: Vec<_> = changes.iter().map(|change| reserved_key::rename(change.object)).collect();
+        let changes: Vec<_> =
+            changes.iter().zip(&objects).map(|(change, object)| Change { object, ..*change }).collect();
+
         self.call_checked(
             |world, store| {
-                world.objects.as_ref().ok_or_else(|| missing("objects"))?.call_update(store, full, changes)
+                world.objects.as_ref().ok_or_else(|| missing("objects"))?.call_update(store, full, &changes)
             },
             |world, answer| check::stale(answer, &world.classes),
         )
@@ -249,6 +272,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let answer = self.call(|world, store| {
             world.queue.as_ref().ok_or_else(|| missing("queue"))?.call_pre_enqueue(store, pod)
         })?;
@@ -260,6 +284,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         self.call_checked(
             |world, store| world.queue.as_ref().ok_or_else(|| missing("queue"))?.call_sort_key(store, pod),
             |_, key| match key.len() {

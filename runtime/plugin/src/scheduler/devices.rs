@@ -4,6 +4,7 @@ use super::calls::missing;
 use super::world::{SchedulerWorld, v2::exports::orlop::scheduler};
 use crate::error::PluginError;
 use crate::instance::Instance;
+use crate::reserved_key;
 
 fn devices(world: &SchedulerWorld) -> wasmtime::Result<&scheduler::devices::Guest> {
     world.devices.as_ref().ok_or_else(|| missing("devices"))
@@ -16,6 +17,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         self.call(|world, store| devices(world)?.call_offer(store, pod, slot))
     }
 
@@ -24,6 +26,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         self.call(|world, store| devices(world)?.call_score(store, pod, slot, offer))
     }
 
@@ -32,6 +35,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
+        let pod = &reserved_key::rename(pod);
         let order: Vec<&str> = order.iter().map(String::as_str).collect();
         self.call(|world, store| devices(world)?.call_prefer(store, pod, &order))
     }

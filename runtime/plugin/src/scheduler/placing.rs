@@ -6,6 +6,7 @@ use super::world::{SchedulerWorld, v2::exports::orlop::scheduler};
 use super::{Decision, Placement, Pods, Verdict};
 use crate::error::PluginError;
 use crate::instance::Instance;
+use crate::reserved_key;
 
 /// The result codes of [`Instance::bind`].
 pub mod bind {
@@ -33,7 +34,9 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn reserve(&mut self, placement: &Placement<'_>) -> Result<Result<(), String>, PluginError> {
-        let answer = self.call(|world, store| placing(world)?.call_reserve(store, placement.clone()))?;
+        let fields = &reserved_key::rename(placement.fields);
+        let answer = self
+            .call(|world, store| placing(world)?.call_reserve(store, Placement { fields, ..*placement }))?;
         Ok(answer.map_err(check::truncate_message))
     }
 
@@ -42,8 +45,9 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn unreserve(&mut self, placement: &Placement<'_>) -> Result<Vec<Decision>, PluginError> {
+        let fields = &reserved_key::rename(placement.fields);
         self.call_checked(
-            |world, store| placing(world)?.call_unreserve(store, placement.clone()),
+            |world, store| placing(world)?.call_unreserve(store, Placement { fields, ..*placement }),
             |_, answer| check::decisions(answer),
         )
     }
@@ -53,8 +57,9 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn permit(&mut self, placement: &Placement<'_>) -> Result<(Verdict, Vec<Decision>), PluginError> {
+        let fields = &reserved_key::rename(placement.fields);
         self.call_checked(
-            |world, store| placing(world)?.call_permit(store, placement.clone()),
+            |world, store| placing(world)?.call_permit(store, Placement { fields, ..*placement }),
             |_, (verdict, decisions)| Ok((check::verdict(verdict)?, check::decisions(decisions)?)),
         )
     }
@@ -64,8 +69,9 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn pre_bind(&mut self, placement: &Placement<'_>) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
+        let fields = &reserved_key::rename(placement.fields);
         self.call_checked(
-            |world, store| placing(world)?.call_pre_bind(store, placement.clone()),
+            |world, store| placing(world)?.call_pre_bind(store, Placement { fields, ..*placement }),
             |_, (verdict, writes)| Ok((check::verdict(verdict)?, check::writes(writes)?)),
         )
     }
@@ -75,8 +81,9 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn bind(&mut self, placement: &Placement<'_>) -> Result<(u32, Vec<Vec<u8>>), PluginError> {
+        let fields = &reserved_key::rename(placement.fields);
         self.call_checked(
-            |world, store| placing(world)?.call_bind(store, placement.clone()),
+            |world, store| placing(world)?.call_bind(store, Placement { fields, ..*placement }),
             |_, (code, writes)| match code {
                 bind::HOST | bind::NEXT if writes.is_empty() => Ok((code, writes)),
                 bind::WRITES if !writes.is_empty() => Ok((code, check::writes(writes)?)),
@@ -93,7 +100,8 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn post_bind(&mut self, placement: &Placement<'_>) -> Result<(), PluginError> {
-        self.call(|world, store| placing(world)?.call_post_bind(store, placement.clone()))
+        let fields = &reserved_key::rename(placement.fields);
+        self.call(|world, store| placing(world)?.call_post_bind(store, Placement { fields, ..*placement }))
     }
 
     /// Returns how many of `nodes` nodes to try for preemption. The inner error is the plugin's reason for trying none.
@@ -106,6 +114,7 @@ impl Instance<SchedulerWorld> {
         nodes: u32,
         terminating: bool,
     ) -> Result<Result<u32, String>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let answer =
             self.call(|world, store| preemption(world)?.call_eligible(store, pod, nodes, terminating))?;
         Ok(answer.map(|limit| limit.min(nodes)).map_err(check::truncate_message))
@@ -116,6 +125,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn victims(&mut self, pod: &[u8], pods: &Pods<'_>) -> Result<Vec<u32>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         self.call_checked(
             |world, store| preemption(world)?.call_victims(store, pod, pods.clone()),
             |_, answer| check::victims(answer, pods),
@@ -127,6 +137,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn choose(&mut self, pod: &[u8], victims: &Pods<'_>) -> Result<u32, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let candidates = victims.offsets.len().saturating_sub(1);
         self.call_checked(
             |world, store| preemption(world)?.call_choose(store, pod, victims.clone()),

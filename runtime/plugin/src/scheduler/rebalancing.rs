@@ -5,6 +5,7 @@ use super::world::{SchedulerWorld, v2::exports::orlop::scheduler};
 use super::{Proposal, RebalanceLimits, check};
 use crate::error::PluginError;
 use crate::instance::Instance;
+use crate::reserved_key;
 
 fn rebalancing(world: &SchedulerWorld) -> wasmtime::Result<&scheduler::rebalancing::Guest> {
     world.rebalancing.as_ref().ok_or_else(|| missing("rebalancing"))
@@ -25,6 +26,7 @@ impl Instance<SchedulerWorld> {
     /// # Errors
     /// See above.
     pub fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let answer = self.call(|world, store| rebalancing(world)?.call_movable(store, pod))?;
         Ok(answer.map_err(check::truncate_message))
     }
@@ -38,6 +40,7 @@ impl Instance<SchedulerWorld> {
         pod: &[u8],
         proposal: &Proposal<'_>,
     ) -> Result<Result<(), String>, PluginError> {
+        let pod = &reserved_key::rename(pod);
         let answer =
             self.call(|world, store| rebalancing(world)?.call_approve_move(store, pod, proposal.clone()))?;
         Ok(answer.map_err(check::truncate_message))

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use orlop_apimachinery::{ErrorChain, Object, ObjectError, Reason, Status, raw};
 use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::sync::Arc;
 
 /// Maximum length kept of an error body that is not a `Status`, such as a proxy's error page.
@@ -63,19 +62,32 @@ fn is_canonical(text: &[u8]) -> bool {
     sorted(text) && raw::member(text, "metadata").is_none_or(sorted)
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default)]
 struct List<'a> {
-    #[serde(default)]
     api_version: String,
-    #[serde(default)]
     kind: String,
     metadata: ListMeta,
-    #[serde(borrow, default)]
-    items: Option<Vec<&'a RawValue>>,
+    items: Vec<&'a str>,
 }
 
-#[derive(Deserialize)]
+impl<'a> List<'a> {
+    fn read(text: &'a [u8]) -> serde_json::Result<Self> {
+        let mut list = Self::default();
+        raw::Reader::document(text, |key, reader| {
+            match key {
+                "apiVersion" => list.api_version = reader.parse()?,
+                "kind" => list.kind = reader.parse()?,
+                "metadata" => list.metadata = reader.parse()?,
+                "items" => list.items = reader.array(raw::Reader::text)?,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(list)
+    }
+}
+
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ListMeta {
     resource_version: String,
@@ -83,7 +95,7 @@ struct ListMeta {
 
 /// Reads a list.
 pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
-    let list: List<'_> = serde_json::from_slice(text).map_err(|e| invalid_response("a list", &e))?;
+    let list = List::read(text).map_err(|e| invalid_response("a list", &e))?;
     let quoted = |text: &str| Value::from(text).to_string();
     let kind = list
         .kind
@@ -92,8 +104,7 @@ pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
         .map(|kind| Kind { api_version: quoted(&list.api_version), kind: quoted(kind) });
     let version = list.metadata.resource_version.parse();
     let resource_version = version.map_err(|e| invalid_response("a list with a resourceVersion", &e))?;
-    let items = list.items.unwrap_or_default();
-    let items = items.into_iter().map(|item| read(item.get().as_bytes(), kind.as_ref()).map(Arc::new));
+    let items = list.items.into_iter().map(|item| read(item.as_bytes(), kind.as_ref()).map(Arc::new));
     let items =
         items.collect::<Result<Vec<_>, _>>().map_err(|e| invalid_response("a list of objects", &e))?;
     Ok(ObjectList { items, resource_version })

@@ -9,10 +9,8 @@ use crate::delta::ObjectDelta;
 use futures::StreamExt;
 use futures::stream;
 use http_body_util::BodyExt;
-use orlop_apimachinery::{ErrorChain, Object};
+use orlop_apimachinery::{ErrorChain, Object, raw};
 use serde::Deserialize;
-use serde_json::value::RawValue;
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,12 +32,30 @@ pub struct WatchDecoder {
 
 type Bases = HashMap<Box<str>, Arc<Object>>;
 
-#[derive(Deserialize)]
 struct Line<'a> {
-    #[serde(borrow, rename = "type")]
-    kind: Cow<'a, str>,
-    #[serde(borrow)]
-    object: &'a RawValue,
+    kind: String,
+    object: &'a str,
+}
+
+impl<'a> Line<'a> {
+    fn read(text: &'a [u8]) -> serde_json::Result<Self> {
+        let mut kind = None;
+        let mut object = None;
+        raw::Reader::document(text, |key, reader| {
+            match key {
+                "type" => kind = Some(reader.parse()?),
+                "object" => object = Some(reader.text()?),
+                _ => {}
+            }
+            Ok(())
+        })?;
+
+        let missing = <serde_json::Error as serde::de::Error>::missing_field;
+        Ok(Self {
+            kind: kind.ok_or_else(|| missing("type"))?,
+            object: object.ok_or_else(|| missing("object"))?,
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -116,10 +132,10 @@ fn event(line: &[u8], bases: Option<&mut Bases>) -> Result<Option<WatchEvent>, A
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
-    let line: Line<'_> = serde_json::from_slice(line).map_err(|e| broken(ErrorChain(&e)))?;
-    let text = line.object.get().as_bytes();
+    let line = Line::read(line).map_err(|e| broken(ErrorChain(&e)))?;
+    let text = line.object.as_bytes();
     let object = || object(text).map(Arc::new).map_err(|e| broken(ErrorChain(&e)));
-    let event = match line.kind.as_ref() {
+    let event = match line.kind.as_str() {
         "ADDED" => WatchEvent::Added(object()?),
         "MODIFIED" => WatchEvent::Modified(object()?),
         "DELTA" => WatchEvent::Modified(apply_delta(text, bases.as_deref())?),

@@ -5,7 +5,6 @@ use jiff::Timestamp;
 use orlop_auth::authz::Attributes;
 use serde::Serialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 #[derive(Serialize)]
@@ -31,10 +30,12 @@ pub(crate) struct Event {
     pub(crate) object_ref: Option<ObjectReference>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) response_status: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) request_object: Option<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) response_object: Option<Box<RawValue>>,
+    /// Valid JSON on one line, which [`Self::to_line`] inserts unchanged.
+    #[serde(skip)]
+    pub(crate) request_object: Option<String>,
+    /// Like `request_object`.
+    #[serde(skip)]
+    pub(crate) response_object: Option<String>,
     pub(crate) request_received_timestamp: String,
     pub(crate) stage_timestamp: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -63,6 +64,22 @@ pub(crate) struct ObjectReference {
 }
 
 impl Event {
+    /// Returns the event's line in the log.
+    pub(crate) fn to_line(&self) -> serde_json::Result<String> {
+        let mut line = serde_json::to_string(self)?;
+        line.pop(); // the closing brace
+
+        for (name, object) in
+            [("requestObject", &self.request_object), ("responseObject", &self.response_object)]
+        {
+            if let Some(object) = object {
+                line.extend([",\"", name, "\":", object.as_str()]);
+            }
+        }
+        line.push_str("}\n");
+        Ok(line)
+    }
+
     /// Creates the event of a request that has not been authenticated yet.
     pub(crate) fn new(audit_id: &str, request_uri: String) -> Self {
         let now = micro_time();

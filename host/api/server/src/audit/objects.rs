@@ -6,7 +6,7 @@ use orlop_admission::schema;
 use orlop_apimachinery::schema::protobuf;
 use orlop_rest::decode::Format;
 use serde::Deserialize;
-use serde_json::value::{RawValue, to_raw_value};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 /// The fields that identify an object.
@@ -50,21 +50,22 @@ pub(super) fn json(format: Format, body: &Bytes) -> Option<Bytes> {
 
 /// Converts a patch to JSON. An apply patch may be YAML.
 pub(super) fn patch(body: &Bytes) -> Option<Bytes> {
-    let is_json = serde_json::from_slice::<&RawValue>(body).is_ok();
+    let is_json = serde_json::from_slice::<IgnoredAny>(body).is_ok();
     json(if is_json { Format::Json } else { Format::Yaml }, body)
 }
 
 /// Formats JSON on one line, without `managedFields` if `omits` is set.
-pub(super) fn line(json: &[u8], omits: bool) -> Option<Box<RawValue>> {
+pub(super) fn line(json: &[u8], omits: bool) -> Option<String> {
     offload_in_place(json.len(), || {
         if !omits && !json.contains(&b'\n') {
-            return RawValue::from_string(String::from_utf8(json.to_vec()).ok()?).ok();
+            serde_json::from_slice::<IgnoredAny>(json).ok()?;
+            return String::from_utf8(json.trim_ascii().to_vec()).ok();
         }
         let mut value: Value = serde_json::from_slice(json).ok()?;
         if omits {
             without_managed_fields(&mut value);
         }
-        to_raw_value(&value).ok()
+        serde_json::to_string(&value).ok()
     })
 }
 
@@ -75,7 +76,7 @@ const TOKEN_FREE: [(&str, &[&str]); 2] = [
 ];
 
 /// Formats a TokenReview or a TokenRequest on one line, without its token.
-pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
+pub(super) fn without_token(json: &[u8]) -> Option<String> {
     offload_in_place(json.len(), || {
         let Value::Object(mut object) = serde_json::from_slice(json).ok()? else { return None };
         object.retain(|key, part| match (TOKEN_FREE.iter().find(|(name, _)| name == key), part) {
@@ -85,7 +86,7 @@ pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
             }
             _ => matches!(key.as_str(), "apiVersion" | "kind"),
         });
-        to_raw_value(&object).ok()
+        serde_json::to_string(&object).ok()
     })
 }
 

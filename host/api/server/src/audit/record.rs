@@ -13,7 +13,6 @@ use orlop_auth::authn::user_value;
 use orlop_auth::authz::Attributes;
 use orlop_rest::dispatch::Write;
 use parking_lot::Mutex;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -44,7 +43,7 @@ enum Form {
 }
 
 impl Form {
-    fn line(self, json: &[u8]) -> Option<Box<RawValue>> {
+    fn line(self, json: &[u8]) -> Option<String> {
         match self {
             Self::Whole => objects::line(json, false),
             Self::WithoutManagedFields => objects::line(json, true),

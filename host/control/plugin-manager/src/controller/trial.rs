@@ -3,9 +3,9 @@
 use super::Linked;
 use crate::backlog::{Backlog, BacklogPermit};
 use crate::comparison::{Candidate, Example, Mode};
+use orlop_apimachinery::raw;
 use orlop_plugin::PluginError;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -93,11 +93,25 @@ fn serve(candidate: &Candidate, linked: &Linked, inbox: &Receiver<Decided>) {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Default)]
 struct Request<'a> {
     now: i64,
-    #[serde(borrow)]
-    items: Vec<&'a RawValue>,
+    items: Vec<&'a str>,
+}
+
+impl<'a> Request<'a> {
+    fn read(text: &'a [u8]) -> serde_json::Result<Self> {
+        let mut request = Self::default();
+        raw::Reader::document(text, |key, reader| {
+            match key {
+                "now" => request.now = reader.parse()?,
+                "items" => request.items = reader.array(raw::Reader::text)?,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(request)
+    }
 }
 
 #[derive(Deserialize)]
@@ -113,8 +127,8 @@ struct Key {
     name: String,
 }
 
-fn key_of(item: &RawValue) -> String {
-    match serde_json::from_str::<Item>(item.get()) {
+fn key_of(item: &str) -> String {
+    match serde_json::from_str::<Item>(item) {
         Ok(Item { key }) if key.namespace.is_empty() => key.name,
         Ok(Item { key }) => format!("{}/{}", key.namespace, key.name),
         Err(_) => String::new(),
@@ -122,7 +136,7 @@ fn key_of(item: &RawValue) -> String {
 }
 
 fn keys(request: &[u8]) -> Vec<String> {
-    let items = serde_json::from_slice::<Request<'_>>(request).map(|r| r.items).unwrap_or_default();
+    let items = Request::read(request).map(|r| r.items).unwrap_or_default();
     items.into_iter().map(key_of).collect()
 }
 
@@ -140,26 +154,19 @@ pub(super) fn describe_keys(request: &[u8]) -> Option<String> {
     })
 }
 
-#[derive(Deserialize)]
-struct Answer<'a> {
-    #[serde(borrow)]
-    plans: Vec<&'a RawValue>,
-}
-
 /// Returns the raw JSON of each plan in a response.
 pub(super) fn plans(answer: &[u8], count: usize) -> Result<Vec<String>, PluginError> {
-    let answer: Answer<'_> =
-        serde_json::from_slice(answer).map_err(|e| PluginError::bad_output(e.to_string()))?;
-    if answer.plans.len() != count {
-        return Err(PluginError::bad_output(format!("{} plans for {count} keys", answer.plans.len())));
+    let plans =
+        raw::split_array(answer, "plans", count).map_err(|e| PluginError::bad_output(e.to_string()))?;
+    if plans.len() != count {
+        return Err(PluginError::bad_output(format!("{} plans for {count} keys", plans.len())));
     }
-    Ok(answer.plans.into_iter().map(|p| p.get().to_owned()).collect())
+    Ok(plans.into_iter().map(str::to_owned).collect())
 }
 
 /// Plans that do nothing.
 pub(super) fn idle(request: &[u8]) -> Result<Vec<u8>, PluginError> {
-    let request: Request<'_> =
-        serde_json::from_slice(request).map_err(|e| PluginError::bad_output(e.to_string()))?;
+    let request = Request::read(request).map_err(|e| PluginError::bad_output(e.to_string()))?;
     Ok(json!({ "plans": vec![json!({}); request.items.len()] }).to_string().into_bytes())
 }
 
@@ -205,7 +212,7 @@ pub(super) struct Split {
 
 /// Splits a request by the keys of its items. Returns `None` if no item is chosen.
 pub(super) fn split(request: &[u8], chosen: impl Fn(&str) -> bool) -> Option<Split> {
-    let parsed: Request<'_> = serde_json::from_slice(request).ok()?;
+    let parsed = Request::read(request).ok()?;
     let chosen: Vec<bool> = parsed.items.iter().map(|item| chosen(&key_of(item))).collect();
     let count = chosen.iter().filter(|c| **c).count();
     if count == 0 {
@@ -213,7 +220,7 @@ pub(super) fn split(request: &[u8], chosen: impl Fn(&str) -> bool) -> Option<Spl
     }
     let part = |wanted: bool| {
         let items = parsed.items.iter().zip(&chosen).filter(|(_, c)| **c == wanted);
-        let items: Vec<&str> = items.map(|(item, _)| item.get()).collect();
+        let items: Vec<&str> = items.map(|(item, _)| *item).collect();
         format!("{{\"now\":{},\"items\":[{}]}}", parsed.now, items.join(",")).into_bytes()
     };
     let others_count = chosen.len() - count;
