@@ -150,6 +150,8 @@ pub(crate) struct Node {
 /// All nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Ast {
+    /// The estimated memory of the compiled patterns in its calls.
+    pub(crate) pattern_bytes: usize,
     nodes: Vec<Node>,
     /// Whether the nesting limit was exceeded.
     pub(crate) is_too_deep: bool,

@@ -166,6 +166,12 @@ impl Selector {
         self.0.estimate()
     }
 
+    /// Returns the estimated memory of its compiled regular expressions.
+    #[must_use]
+    pub const fn pattern_bytes(&self) -> usize {
+        self.0.pattern_bytes()
+    }
+
     /// Returns whether the device matches, and the cost of the evaluation.
     ///
     /// # Errors

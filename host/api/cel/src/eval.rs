@@ -10,6 +10,8 @@ use crate::ast::{Assignment, Binding, Call, Expr, Form, NodeId, Pair};
 use crate::cost::{self, NEW_LIST, NEW_MAP, NEW_OBJECT};
 use crate::functions::{Args, Outcome};
 use crate::names::unescape;
+use crate::pattern::{MATCHERS, Pattern, PatternError};
+use crate::pattern_size;
 use crate::program::Program;
 use crate::value::{Built, Key, Value};
 use std::cell::Cell;
@@ -57,6 +59,8 @@ pub struct Activation<'a> {
     base: usize,
     levels: u16,
     left: u64,
+    /// The patterns that this run has compiled.
+    patterns: BTreeMap<String, Result<Pattern, PatternError>>,
 }
 
 impl<'a> Activation<'a> {
@@ -71,6 +75,7 @@ impl<'a> Activation<'a> {
             base: 0,
             levels: 0,
             left: 0,
+            patterns: BTreeMap::new(),
         }
     }
 
@@ -86,6 +91,7 @@ impl<'a> Activation<'a> {
     pub fn run(&mut self, program: &'a Program, budget: u64) -> (Result<Value<'a>, Failure>, u64) {
         self.left = budget;
         self.locals.clear();
+        self.patterns.clear();
         (self.base, self.levels) = (0, 0);
         let value = self.eval(program, program.root);
         if matches!(value, Err(Failure::TooExpensive)) {
@@ -205,10 +211,28 @@ impl<'a> Activation<'a> {
             };
         }
         let values = call.args.iter().map(|arg| self.eval(program, *arg)).collect::<Result<Vec<_>, _>>()?;
-        let args = Args { values: &values, pattern: call.pattern.as_ref(), left: Cell::new(self.left) };
+        let pattern = match (&call.pattern, values.get(1)) {
+            (None, Some(Value::String(text))) if MATCHERS.contains(&function.name) => {
+                self.compile_pattern(text)?;
+                self.patterns.get(&**text).map(Result::as_ref)
+            }
+            (literal, _) => literal.as_ref().map(Ok),
+        };
+        let args = Args { values: &values, pattern, left: Cell::new(self.left) };
         let value = args.charge(cost::call(function.cost_model, &args)).and_then(|()| (function.run)(&args));
         self.left = args.left.get();
         value
+    }
+
+    /// Compiles a pattern once in a run. Unlike upstream, this has a cost, because it can take milliseconds.
+    fn compile_pattern(&mut self, text: &str) -> Result<(), Failure> {
+        const BYTES_PER_COST: usize = 32;
+
+        if !self.patterns.contains_key(text) {
+            self.charge((pattern_size::estimate(text) / BYTES_PER_COST) as u64)?;
+            self.patterns.insert(text.to_owned(), Pattern::new(text));
+        }
+        Ok(())
     }
 
     /// Evaluates `||` or `&&`. The first decisive term determines the result, even if earlier terms failed.

@@ -21,7 +21,7 @@ pub(crate) mod url;
 use crate::authorizer::{AUTHORIZER, RESOURCE_CHECK};
 use crate::cost::{CostModel, tenths};
 use crate::eval::Failure;
-use crate::pattern::Pattern;
+use crate::pattern::{Pattern, PatternError};
 use crate::types::Type;
 use crate::value::{List, Opaque, Value};
 use std::cell::Cell;
@@ -33,7 +33,8 @@ pub(crate) type Outcome<'a> = Result<Value<'a>, Failure>;
 /// The arguments of a call.
 pub(crate) struct Args<'c, 'a> {
     pub(crate) values: &'c [Value<'a>],
-    pub(crate) pattern: Option<&'c Pattern>,
+    /// The compiled second argument of a function that takes a pattern.
+    pub(crate) pattern: Option<Result<&'c Pattern, &'c PatternError>>,
     /// The remaining cost budget.
     pub(crate) left: Cell<u64>,
 }

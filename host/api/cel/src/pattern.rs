@@ -5,7 +5,9 @@
 use regex::{Regex, RegexBuilder};
 
 /// Maximum size of a compiled pattern in bytes.
-const MAX_COMPILED_SIZE: usize = 1 << 20;
+pub(crate) const MAX_COMPILED_SIZE: usize = 1 << 20;
+/// Functions that take a pattern as their second argument.
+pub(crate) const MATCHERS: [&str; 3] = ["matches", "find", "findAll"];
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]
@@ -65,7 +67,7 @@ pub fn pattern_weight(text: &str) -> usize {
     text.len() * 4 + if ignores_case { wide * (128 << 10) } else { classes * 1024 }
 }
 
-fn translate(pattern: &str) -> String {
+pub(crate) fn translate(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len() + 16);
     let mut characters = pattern.chars().peekable();
     let mut in_class = false;

@@ -91,6 +91,12 @@ impl Program {
         self.types.get(self.root).unwrap_or(&Type::Error)
     }
 
+    /// Returns the estimated memory of its compiled regular expressions.
+    #[must_use]
+    pub const fn pattern_bytes(&self) -> usize {
+        self.ast.pattern_bytes
+    }
+
     /// Whether it depends on this variable.
     #[must_use]
     pub fn uses(&self, name: &str) -> bool {

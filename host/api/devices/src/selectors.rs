@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The number of compiled selectors at which all are dropped.
 const MAX_COMPILED: usize = 256;
+/// The memory of their regular expressions at which all are dropped.
+const MAX_PATTERN_BYTES: usize = 8 << 20;
 /// The number of selectors whose result a device remembers.
 const MAX_VERDICTS: usize = 64;
 
@@ -67,13 +69,14 @@ impl Selector {
 
 /// Compiles each expression once.
 pub struct Selectors {
-    compile: fn(&str) -> Result<Predicate, SelectorError>,
+    compile: fn(&str) -> Result<(Predicate, usize), SelectorError>,
     compiled: HashMap<String, Arc<Selector>>,
+    pattern_bytes: usize,
 }
 
 impl Default for Selectors {
     fn default() -> Self {
-        Self { compile, compiled: HashMap::new() }
+        Self { compile, compiled: HashMap::new(), pattern_bytes: 0 }
     }
 }
 
@@ -81,7 +84,11 @@ impl Selectors {
     /// Lets every selector match every device. A plugin that only needs estimates then contains no CEL interpreter.
     #[must_use]
     pub fn ignored() -> Self {
-        Self { compile: |_| Ok(Box::new(|_, _, _| (Ok(true), 0))), compiled: HashMap::new() }
+        Self {
+            compile: |_| Ok((Box::new(|_, _, _| (Ok(true), 0)), 0)),
+            compiled: HashMap::new(),
+            pattern_bytes: 0,
+        }
     }
 
     /// Returns the compiled form of an expression.
@@ -93,22 +100,27 @@ impl Selectors {
         if let Some(known) = self.compiled.get(expression) {
             return Ok(known.clone());
         }
-        if self.compiled.len() >= MAX_COMPILED {
+        if self.compiled.len() >= MAX_COMPILED || self.pattern_bytes >= MAX_PATTERN_BYTES {
+            self.pattern_bytes = 0;
             self.compiled.clear();
         }
-        let predicate = (self.compile)(expression)?;
+        let (predicate, pattern_bytes) = (self.compile)(expression)?;
+        self.pattern_bytes += pattern_bytes;
         let selector = Arc::new(Selector { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), predicate });
         self.compiled.insert(expression.to_owned(), selector.clone());
         Ok(selector)
     }
 }
 
-fn compile(expression: &str) -> Result<Predicate, SelectorError> {
+/// Also returns the memory of the regular expressions.
+fn compile(expression: &str) -> Result<(Predicate, usize), SelectorError> {
     let selector =
         device::Selector::compile(expression).map_err(|error| SelectorError::Compile(error.to_string()))?;
-    Ok(Box::new(move |driver, device, budget| {
+    let pattern_bytes = selector.pattern_bytes();
+    let predicate: Predicate = Box::new(move |driver, device, budget| {
         let attributes = device.attributes.iter().map(|(name, value)| (name.as_str(), value));
         let capacity = device.capacity.iter().map(|(name, capacity)| (name.as_str(), capacity.value));
         selector.matches(&Input::new(driver, device.allow_multiple_allocations, attributes, capacity), budget)
-    }))
+    });
+    Ok((predicate, pattern_bytes))
 }

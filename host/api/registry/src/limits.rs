@@ -90,6 +90,7 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
         let reason = format!("the key {RESERVED_KEY:?} crashes some Rust clients and plugins; rename it");
         found.insert(RESERVED_KEY, Excess { amount, error: forbidden(&Path::new("<root>"), &reason) });
     }
+    found.extend(excess_patterns(row, object).map(|excess| ("patterns", excess)));
     for (list, limit) in METADATA_LISTS {
         let amount = at(object, &["metadata", list]).and_then(Value::as_array).map_or(0, Vec::len);
         if amount > limit {
@@ -105,6 +106,41 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
         long_lists(object, &mut Vec::new(), &mut found);
     }
     (extent.bytes + of_managed.bytes, found)
+}
+
+/// Limits the regular expressions in all CEL expressions of an object together. CRDs have their own limits.
+fn excess_patterns(row: &Resource, object: &Value) -> Option<Excess> {
+    let mebibytes = match &*row.gvr.group {
+        "resource.k8s.io" => 4,
+        "admissionregistration.k8s.io" => 64,
+        _ => return None,
+    };
+
+    let mut sources = Vec::new();
+    expressions(&object["spec"], &mut sources);
+    expressions(&object["webhooks"], &mut sources);
+    if sources.iter().copied().try_fold(mebibytes << 20, orlop_cel::charge_patterns).is_some() {
+        return None;
+    }
+
+    let reason = format!(
+        "the regular expressions in its CEL expressions need more than {mebibytes} MiB; use fewer of them, or smaller \
+         repetition counts"
+    );
+    let amount = sources.iter().map(|source| source.len()).sum();
+    Some(Excess { amount, error: forbidden(&Path::new("<root>"), &reason) })
+}
+
+fn expressions<'o>(value: &'o Value, found: &mut Vec<&'o str>) {
+    for item in value.as_array().into_iter().flatten() {
+        expressions(item, found);
+    }
+    for (name, field) in value.as_object().into_iter().flatten() {
+        match name.as_str() {
+            "expression" | "messageExpression" | "valueExpression" => found.extend(field.as_str()),
+            _ => expressions(field, found),
+        }
+    }
 }
 
 enum Step<'o> {
@@ -179,5 +215,18 @@ mod tests {
         assert!(errors(&with("containers", 1500), Some(&stored)).is_empty());
         assert_eq!(errors(&with("containers", 2001), Some(&stored)).len(), 1);
         assert_eq!(errors(&with("initContainers", 1500), Some(&stored)).len(), 1);
+    }
+
+    #[test]
+    fn the_patterns_of_all_selectors_count_together() {
+        let check = |pattern: &str, count| {
+            let selector =
+                json!({"cel": {"expression": format!("cel.bind(d, device.driver, d.matches('{pattern}'))")}});
+            let claim = json!({"spec": {"devices": {"requests": [{"exactly": {"selectors": vec![selector; count]}}]}}});
+            check(crate::find("resource.k8s.io", "v1", "resourceclaims").unwrap(), &claim, None)
+        };
+        assert!(check("^.*a100.*$", 256).is_ok());
+        assert!(check("(a{50}){50}", 2).is_ok());
+        assert!(check("(a{50}){50}", 32).unwrap_err()[0].message.contains("more than 4 MiB"));
     }
 }

@@ -1,10 +1,12 @@
 //! Regular expressions in paths, and `rewrite-target`.
 
+mod cache;
+
+pub(crate) use cache::Patterns;
+
 use crate::template::{COMPONENT, Context, Template};
 use fancy_regex::{BytesMode, Regex, RegexBuilder};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
-use std::collections::HashMap;
-use std::sync::Arc;
 
 const MAX_PATTERN_BYTES: usize = 1024;
 const MAX_COMPILED_BYTES: usize = 256 << 10;
@@ -51,30 +53,6 @@ impl Pattern {
     /// `None` if deciding would take too long.
     pub(crate) fn matches(&self, input: &[u8]) -> Option<bool> {
         (input.len() <= MAX_INPUT_BYTES).then(|| self.0.is_match(input).ok())?
-    }
-}
-
-/// Compiled expressions, kept from one routing table to the next.
-#[derive(Default)]
-pub(crate) struct Patterns(HashMap<String, Arc<Pattern>>);
-
-impl Patterns {
-    /// `None` if the expression is invalid or too large.
-    pub(crate) fn get(&mut self, text: &str) -> Option<Arc<Pattern>> {
-        if !self.0.contains_key(text) {
-            self.0.insert(text.to_owned(), Arc::new(Pattern::compile(text)?));
-        }
-        self.0.get(text).cloned()
-    }
-
-    /// Returns the expression that ingress-nginx derives from a path.
-    pub(crate) fn path(&mut self, path: &str) -> Option<Arc<Pattern>> {
-        self.get(&format!("(?i)^{path}"))
-    }
-
-    /// Drops the expressions that no route uses.
-    pub(crate) fn sweep(&mut self) {
-        self.0.retain(|_, pattern| Arc::strong_count(pattern) > 1);
     }
 }
 
@@ -142,7 +120,7 @@ mod tests {
         let (origin, authority) =
             (Origin::direct([192, 0, 2, 1].into(), false, 80), "a.test".parse().unwrap());
         let context = Context { request: &request, origin: &origin, authority: &authority };
-        let pattern = Patterns::default().path(path)?;
+        let pattern = Patterns::default().path("a", path).ok()?;
         Rewrite::parse(target)?.apply(&pattern, &context, request.uri.path(), request.uri.query())
     }
 
@@ -167,8 +145,8 @@ mod tests {
     #[test]
     fn expensive_expressions_are_bounded() {
         let mut patterns = Patterns::default();
-        assert!(patterns.path("/(a{1000}){1000}").is_none() && patterns.path("/(").is_none());
-        let slow = patterns.path("/((?=a)a|(?!b)a)*(?=b)").unwrap();
+        assert!(patterns.path("a", "/(a{1000}){1000}").is_err() && patterns.path("a", "/(").is_err());
+        let slow = patterns.path("a", "/((?=a)a|(?!b)a)*(?=b)").unwrap();
         assert_eq!(slow.matches(format!("/{}", "a".repeat(99)).as_bytes()), None);
     }
 

@@ -5,12 +5,13 @@ use super::Checker;
 use crate::ast::{Expr, NodeId, children};
 use crate::functions::template;
 use crate::functions::time::{parse_duration, parse_timestamp};
-use crate::pattern::Pattern;
+use crate::pattern::{MATCHERS, Pattern};
+use crate::pattern_size::estimate;
 use crate::types::Type;
 use crate::value::Value;
 
-/// Functions that take a pattern as their second argument.
-const MATCHERS: [&str; 3] = ["matches", "find", "findAll"];
+/// The memory for the literal patterns of one expression. Further ones are compiled, and charged, at each evaluation.
+const MAX_PATTERN_BYTES: usize = 4 << 20;
 
 impl Checker<'_> {
     fn literal_text(&self, id: Option<&NodeId>) -> Option<(NodeId, String)> {
@@ -21,6 +22,7 @@ impl Checker<'_> {
     }
 
     pub(super) fn check_literals(&mut self) {
+        let mut budget = Some(MAX_PATTERN_BYTES);
         for id in 0..self.ast.len() {
             let Expr::Call(call) = self.ast.expr(id) else { continue };
             let first = self.literal_text(call.args.first());
@@ -33,7 +35,11 @@ impl Checker<'_> {
                 }
                 name if MATCHERS.contains(&name) => {
                     let Some((place, text)) = self.literal_text(call.args.get(1)) else { continue };
+                    budget = budget.and_then(|budget| budget.checked_sub(estimate(&text)));
+                    let Some(left) = budget else { continue };
+
                     let (pattern, is_reported) = (Pattern::new(&text), name == "matches");
+                    self.ast.pattern_bytes = MAX_PATTERN_BYTES - left;
                     let Expr::Call(mut call) = self.ast.take(id) else { continue };
                     let is_broken = pattern.is_err();
                     call.pattern = pattern.ok();

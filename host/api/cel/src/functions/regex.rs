@@ -5,7 +5,6 @@ use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::pattern::Pattern;
 use crate::value::Value;
-use std::borrow::Cow;
 
 pub(super) const ALL: &[Function] = &[
     Function::new(
@@ -35,11 +34,8 @@ pub(super) const ALL: &[Function] = &[
     ),
 ];
 
-fn pattern<'c>(args: &'c Args<'_, '_>, prefix: &str) -> Result<Cow<'c, Pattern>, Failure> {
-    if let Some(pattern) = args.pattern {
-        return Ok(Cow::Borrowed(pattern));
-    }
+fn pattern<'c>(args: &'c Args<'_, '_>, prefix: &str) -> Result<&'c Pattern, Failure> {
     let text = args.text(1)?;
     let failed = |reason| Failure::new(format!("{prefix}error parsing regexp: {reason}: `{text}`"));
-    Pattern::new(text).map(Cow::Owned).map_err(failed)
+    args.pattern.ok_or_else(Failure::no_overload)?.map_err(failed)
 }

@@ -184,3 +184,34 @@ fn a_schema_cannot_multiply_the_work_for_an_object_without_limit() {
         f.post(THINGS, &thing(json!({"defaulted": [{}], "checked": "x"}))).await.ok();
     });
 }
+
+#[test]
+fn the_reserved_key_of_serde_json_is_never_parsed_again() {
+    use base64::prelude::*;
+    use orlop_apimachinery::raw::RESERVED_KEY;
+
+    let mut nested = "1".to_owned();
+    for _ in 0..20 {
+        let inner = format!("{}{nested}{}", "[".repeat(120), "]".repeat(120));
+        nested =
+            format!(r#"{{"{RESERVED_KEY}":"{}"}}"#, inner.replace('\\', r"\u005c").replace('"', r"\u0022"));
+    }
+    run(async {
+        let f = with_crd(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})).await;
+        let token = BASE64_URL_SAFE_NO_PAD.encode(&nested);
+        f.get(&format!("{THINGS}?limit=1&continue={token}")).await.refused(400);
+
+        let spec: Value = nested.parse().unwrap();
+        says(f.post(THINGS, &thing(spec.clone())).await, 422, RESERVED_KEY);
+
+        let mut stored = f.post(THINGS, &thing(json!({}))).await.ok();
+        stored["spec"] = spec.clone();
+        store_unchecked(&f, ("example.com", "things"), stored).await;
+
+        let path = format!("{THINGS}/t");
+        let mut stored = f.get(&path).await.ok();
+        stored["metadata"]["finalizers"] = json!([]);
+        assert_eq!(f.put(&path, &stored).await.ok()["spec"], spec);
+        f.delete(&path, None).await.ok();
+    });
+}

@@ -20,6 +20,8 @@ const MAX_PAIRS_FOR_ALL_ERRORS: usize = 1_000_000;
 const MAX_ERRORS: usize = 5;
 /// The maximum size of a compiled pattern in bytes.
 const MAX_PATTERN: usize = 256 << 10;
+/// The size that all patterns of a schema share equally.
+const MAX_PATTERNS: usize = 32 << 20;
 
 const REFUSED: [&str; 5] =
     ["$ref", "$dynamicRef", "$recursiveRef", "unevaluatedProperties", "unevaluatedItems"];
@@ -96,7 +98,8 @@ pub fn check(schema: Option<&Value>, config: &Value) -> Result<(), ConfigError> 
             "the configuration is too large to validate against the plugin's configSchema".to_owned(),
         ));
     }
-    let patterns = jsonschema::PatternOptions::regex().size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN);
+    let limit = MAX_PATTERN.min(MAX_PATTERNS / count_patterns(schema).max(1));
+    let patterns = jsonschema::PatternOptions::regex().size_limit(limit).dfa_size_limit(limit);
     let validator = jsonschema::options().with_pattern_options(patterns).build(schema);
     let validator = validator.map_err(|e| SchemaError::Invalid(e.to_string()))?;
     if validator.is_valid(config) {
@@ -112,6 +115,16 @@ pub fn check(schema: Option<&Value>, config: &Value) -> Result<(), ConfigError> 
         validator.iter_errors(config).take(MAX_ERRORS).map(|e| named(&e)).collect()
     };
     Err(wrong(errors.join("; ")))
+}
+
+fn count_patterns(schema: &Value) -> usize {
+    let own = usize::from(schema["pattern"].is_string())
+        + schema["patternProperties"].as_object().map_or(0, |map| map.len());
+    match schema {
+        Value::Array(items) => items.iter().map(count_patterns).sum(),
+        Value::Object(fields) => own + fields.values().map(count_patterns).sum::<usize>(),
+        _ => 0,
+    }
 }
 
 fn count(value: &Value) -> usize {
@@ -209,5 +222,12 @@ mod tests {
         assert!(check(Some(&schema), &config).is_err());
         let behind = json!({ "properties": { "a": { "pattern": "(?=a)b" } } });
         assert!(matches!(check(Some(&behind), &json!({})), Err(ConfigError::Schema(_))));
+    }
+
+    #[test]
+    fn patterns_share_one_limit() {
+        let schema = |count| json!({ "allOf": vec![json!({ "pattern": "(a{50}){50}" }); count] });
+        assert!(check(Some(&schema(2)), &json!({})).is_ok());
+        assert!(check(Some(&schema(1500)), &json!({})).is_err());
     }
 }

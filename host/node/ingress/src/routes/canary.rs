@@ -14,7 +14,7 @@ impl Builder<'_> {
         let annotations = &ingress["metadata"]["annotations"];
         let mut reader = Reader::new(annotations);
         reader.flag("canary");
-        let canary = reader.canary(self.patterns);
+        let canary = reader.canary(object.namespace(), self.patterns);
         for rule in rules(&ingress["spec"]) {
             let routes = self.table.ports.get_mut(&HTTP).map(|port| &*port.routes.at(rule.host));
             let main = routes.into_iter().flatten().find(|route| {

@@ -285,9 +285,10 @@ impl Builder<'_> {
         let Rule { host, path, is_default, .. } = *rule;
         let (object, policy) = (common.object, &common.policy);
         let is_regex = !is_default && modes.regex.contains(&(object.namespace(), host));
-        let pattern = if is_regex { self.patterns.path(path) } else { None };
-        let is_invalid = is_regex && pattern.is_none() && reader.uses_regex(path);
-        let is_closed = common.is_closed || is_invalid;
+        let compiled = is_regex.then(|| self.patterns.path(object.namespace(), path)).transpose();
+        let error = compiled.as_ref().err().copied().filter(|_| reader.uses_regex(path));
+        let pattern = compiled.ok().flatten();
+        let is_closed = common.is_closed || error.is_some();
         let literal = Match { is_default, ..Match::path(path, rule.path_type == "Exact") };
         let when = match &pattern {
             // As an expression, `/` matches everything; so it conflicts with the prefix `/` of other namespaces.
@@ -304,11 +305,8 @@ impl Builder<'_> {
             }
             None => literal,
         };
-        if is_invalid {
-            let message = format!(
-                "the path {path} is an invalid or too large regular expression; its requests get status 403"
-            );
-            self.findings.warn(object, "InvalidPath", message);
+        if let Some(error) = error {
+            self.findings.warn(object, "InvalidPath", error.describe(path));
         } else if !is_closed && pattern.is_none() && pattern_start(path).is_some() {
             let message = format!(
                 "the path {path} is matched literally; for a regular expression, set {PREFIX}use-regex: \"true\""

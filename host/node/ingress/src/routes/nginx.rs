@@ -120,12 +120,15 @@ impl<'a> Reader<'a> {
         self.peek("rewrite-target").is_some_and(|target| target != path)
     }
 
-    pub(super) fn canary(&mut self, patterns: &mut Patterns) -> Canary {
+    pub(super) fn canary(&mut self, namespace: &str, patterns: &mut Patterns) -> Canary {
         Canary {
             header: self.optional("canary-by-header", "a header name", |name| name.parse().ok()),
             header_value: self.text("canary-by-header-value").map(str::to_owned),
-            header_pattern: self
-                .critical("canary-by-header-pattern", "a regular expression", |text| patterns.get(text)),
+            header_pattern: self.critical(
+                "canary-by-header-pattern",
+                "a regular expression within the size limits",
+                |text| patterns.get(namespace, text).ok(),
+            ),
             cookie: self.text("canary-by-cookie").map(str::to_owned),
             weight: self.number("canary-weight").unwrap_or(0),
             total: self.number("canary-weight-total").unwrap_or(100).max(100),
