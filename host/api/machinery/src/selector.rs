@@ -247,7 +247,16 @@ impl Selector {
     /// Whether labels in [canonical JSON](raw) are selected. Valid labels have no characters that need escaping.
     #[must_use]
     pub fn matches_json(&self, labels: &[u8]) -> bool {
-        self.matches_with(|key| raw::string(raw::member(labels, key)?))
+        // Requirements and labels are both sorted by key, so one pass over the labels is enough.
+        let mut labels = raw::members(labels).peekable();
+        !self.nothing
+            && self.requirements.iter().all(|requirement| {
+                let wanted = requirement.key.as_bytes();
+                while labels.next_if(|(key, _)| *key < wanted).is_some() {}
+
+                let label = labels.peek().filter(|(key, _)| *key == wanted);
+                requirement.matches(label.and_then(|(_, value)| raw::string(value)))
+            })
     }
 
     /// Whether labels that `get` looks up are selected.

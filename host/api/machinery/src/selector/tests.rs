@@ -163,3 +163,16 @@ fn labels_match_as_text_like_as_a_tree() {
     }
     assert!(Selector::parse("!a").unwrap().matches_json(b"") && !Selector::nothing().matches_json(b"{}"));
 }
+
+#[test]
+fn many_requirements_match_many_labels_in_one_pass() {
+    let keys = || (0..50_000).map(|number| format!("key-{number}"));
+    let labels: Value = keys().map(|key| (key, "x")).collect();
+    let expressions: Value = keys().map(|key| json!({"key": key, "operator": "Exists"})).collect();
+    let selector = json!({"matchLabels": labels, "matchExpressions": expressions});
+    let selector = Selector::from_label_selector(&selector).unwrap();
+
+    let text = labels.to_string();
+    assert!(selector.matches_json(text.as_bytes()));
+    assert!(!selector.matches_json(text.replace("key-9999", "other").as_bytes()));
+}
