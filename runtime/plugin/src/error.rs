@@ -45,6 +45,12 @@ pub enum PluginError {
         /// What was wrong.
         message: String,
     },
+    /// A controller's plan reported an error, or one of its writes failed. The key is retried.
+    #[error("{message}")]
+    PlanFailed {
+        /// What failed, and why.
+        message: String,
+    },
     /// The plugin targets another world or version, or has an import that its world does not offer. Not retryable.
     #[error("incompatible: {message}")]
     Incompatible {
@@ -83,6 +89,7 @@ impl PluginError {
             Self::MemoryLimit { .. } | Self::InputTooLarge { .. } => "MemoryLimit",
             Self::Denied { .. } => "Denied",
             Self::BadOutput { .. } => "BadOutput",
+            Self::PlanFailed { .. } => "PlanFailed",
             Self::Incompatible { .. } => "Incompatible",
             Self::Malformed { .. } => "Malformed",
             Self::Manifest(_) => "BadManifest",

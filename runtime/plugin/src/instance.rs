@@ -7,10 +7,14 @@ use crate::error::PluginError;
 use crate::limits::{LimitExceeded, Limiter, Limits};
 use crate::manifest::{Kind, Manifest};
 use crate::observer::{Exchange, ObservedCall, Observer};
+use crate::random::{Random, Seed};
 use crate::runtime::Runtime;
 use crate::ticker::Ticker;
 use crate::wasi::{self, Stop, Wasi};
+use parking_lot::Mutex;
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use wasmtime::component::{InstancePre, Linker, TypedFunc};
 use wasmtime::{Trap, UpdateDeadline};
@@ -22,6 +26,8 @@ const LIFECYCLE: &str = "orlop:types/lifecycle@1.0.0";
 const LOG: &str = "orlop:types/log@1.0.0";
 const MAX_LOG_LINES: u32 = 64;
 const MAX_LOG_BYTES: usize = 4096;
+/// The number of messages that [`Plugin::report_ignored`] remembers.
+const MAX_IGNORED: usize = 64;
 
 /// One kind of plugin: the generated bindings of its world.
 pub trait World: Sized + Send + 'static {
@@ -91,6 +97,8 @@ pub struct HostState {
     pub(crate) crash: CrashReport,
     observer: Option<Arc<dyn Observer>>,
     pub(crate) wasi: Option<Box<Wasi>>,
+    /// See [`Slot::repeat_seed`].
+    next_seed: Option<Seed>,
     /// Set for a cloud plugin during an operation.
     pub(crate) https: Option<Box<dyn crate::cloud::Https>>,
     /// The deadline of the current call, or `None` if fuel is metered instead.
@@ -124,6 +132,9 @@ impl HostState {
     }
 
     fn begin_call(&mut self) {
+        if let Some(wasi) = &mut self.wasi {
+            wasi.random.begin_call(self.next_seed.take());
+        }
         if self.lines > MAX_LOG_LINES {
             tracing::warn!(plugin = %self.plugin, dropped = self.lines - MAX_LOG_LINES, "plugin logged too much");
         }
@@ -166,6 +177,9 @@ pub struct Plugin<W> {
     observer: Option<Arc<dyn Observer>>,
     /// `None` if the plugin does not import WASI; otherwise, whether it has a real clock.
     wasi: Option<bool>,
+    predictable_random: bool,
+    has_used_random: AtomicBool,
+    ignored: Mutex<HashSet<String>>,
     world: std::marker::PhantomData<fn() -> W>,
 }
 
@@ -202,6 +216,9 @@ impl Runtime {
             fuel_per_millisecond: self.fuel_per_millisecond,
             observer: self.observer.clone(),
             wasi: wasi.then(|| compiled.manifest.wasi.time),
+            predictable_random: self.predictable_random,
+            has_used_random: AtomicBool::new(false),
+            ignored: Mutex::default(),
             world: std::marker::PhantomData,
         })
     }
@@ -239,19 +256,49 @@ impl<W: World> Plugin<W> {
         &self.options
     }
 
+    /// Whether a [`Slot::call`] has used random numbers. Equal calls may then have different results.
+    #[must_use]
+    pub fn has_used_random(&self) -> bool {
+        self.has_used_random.load(Ordering::Acquire)
+    }
+
+    /// Adds an error that the host observed to the plugin's log.
+    pub fn log_error(&self, message: &str) {
+        if let Some(observer) = &self.observer {
+            observer.log(&self.name, 0, cut(message, MAX_LOG_BYTES));
+        }
+    }
+
+    /// Reports that the host ignores a part of a result. A recent message is not repeated.
+    pub fn report_ignored(&self, message: &str) {
+        let message = cut(message, MAX_LOG_BYTES);
+        let mut reported = self.ignored.lock();
+        if reported.len() == MAX_IGNORED {
+            reported.clear();
+        }
+        let is_new = reported.insert(message.to_owned());
+        drop(reported);
+
+        if let Some(observer) = self.observer.as_ref().filter(|_| is_new) {
+            observer.ignored(&self.name, message);
+        }
+    }
+
     /// Creates an instance and calls its `init`.
     ///
     /// # Errors
     /// Returns [`PluginError::Incompatible`] if exports are missing, [`PluginError::Refused`] if `init` returns an
     /// error, or any error of a call.
     pub fn instantiate(&self) -> Result<Instance<W>, PluginError> {
+        let random = Random::new(self.predictable_random.then_some(self.digest));
         let state = HostState {
             limiter: Limiter::new(self.options.limits),
             plugin: self.name.clone(),
             lines: 0,
             crash: CrashReport::default(),
             observer: self.observer.clone(),
-            wasi: self.wasi.map(|time| Box::new(Wasi::new(self.digest, time))),
+            wasi: self.wasi.map(|time| Box::new(Wasi::new(random, time))),
+            next_seed: None,
             https: None,
             deadline: None,
         };
@@ -470,13 +517,27 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
 pub struct Slot<W> {
     plugin: Arc<Plugin<W>>,
     instance: Option<Instance<W>>,
+    next_seed: Option<Seed>,
+    last_seed: Option<Seed>,
 }
 
 impl<W: World> Slot<W> {
     /// An empty slot.
     #[must_use]
     pub const fn new(plugin: Arc<Plugin<W>>) -> Self {
-        Self { plugin, instance: None }
+        Self { plugin, instance: None, next_seed: None, last_seed: None }
+    }
+
+    /// The seed of the latest [`Slot::call`], if it used random numbers.
+    #[must_use]
+    pub const fn last_seed(&self) -> Option<Seed> {
+        self.last_seed
+    }
+
+    /// Gives the next [`Slot::call`] the random numbers of an earlier call. Only for results that are compared and then
+    /// discarded.
+    pub const fn repeat_seed(&mut self, seed: Option<Seed>) {
+        self.next_seed = seed;
     }
 
     /// The plugin.
@@ -510,8 +571,16 @@ impl<W: World> Slot<W> {
         f: impl FnOnce(&W, &mut Store) -> wasmtime::Result<R>,
         check: impl FnOnce(R) -> Result<T, PluginError>,
     ) -> Result<T, PluginError> {
+        let next_seed = self.next_seed.take();
+        self.last_seed = None;
         let (instance, _) = self.instance()?;
+        instance.store.data_mut().next_seed = next_seed;
         let result = instance.call(f).and_then(check);
+
+        self.last_seed = instance.store.data().wasi.as_ref().and_then(|wasi| wasi.random.seed());
+        if self.last_seed.is_some() {
+            self.plugin.has_used_random.store(true, Ordering::Release);
+        }
         if result.is_err() {
             self.instance = None;
         }
@@ -523,7 +592,13 @@ impl<W: World> Slot<W> {
         let plugin = &self.plugin;
         if let Some(observer) = plugin.observer.as_ref().filter(|o| o.listens(&plugin.name)) {
             let (name, config) = (&*plugin.name, &*plugin.options.config);
-            observer.exchanged(&Exchange { plugin: name, digest: plugin.digest, config, call: asked() });
+            observer.exchanged(&Exchange {
+                plugin: name,
+                digest: plugin.digest,
+                config,
+                seed: self.last_seed,
+                call: asked(),
+            });
         }
     }
 

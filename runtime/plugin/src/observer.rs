@@ -3,6 +3,7 @@
 use crate::admission::{Request, Verdict};
 use crate::compile::Digest;
 use crate::error::PluginError;
+use crate::random::Seed;
 use std::fmt::Debug;
 
 /// Receives events from all instances of a runtime, on the calling thread. Implementations must be fast and must not
@@ -11,6 +12,11 @@ pub trait Observer: Debug + Send + Sync {
     /// A line of a plugin's log. `plugin` is the name in its options, `level` as in `orlop:types/log`.
     fn log(&self, plugin: &str, level: u32, message: &str) {
         let _ = (plugin, level, message);
+    }
+
+    /// The host ignored a part of a plugin's result. By default this is a warning in the plugin's log.
+    fn ignored(&self, plugin: &str, message: &str) {
+        self.log(plugin, 1, message);
     }
 
     /// Called when a call ends, successfully or not. `fuel` is the fuel consumed, or 0 without metering. `memory_bytes`
@@ -40,6 +46,8 @@ pub struct Exchange<'a> {
     pub digest: Digest,
     /// The configuration passed to `init`.
     pub config: &'a [u8],
+    /// The seed of the call, if it used random numbers.
+    pub seed: Option<Seed>,
     /// The call.
     pub call: ObservedCall<'a>,
 }

@@ -46,6 +46,9 @@ pub struct RuntimeOptions {
     /// If set, deadlines are measured in fuel at this rate instead of in time, so a call has the same outcome on every
     /// host. This slows code down and is meant for tests and replay.
     pub fuel_per_millisecond: Option<u64>,
+    /// Gives every instance the same random numbers, which anyone who has the module can compute. Only for tests and
+    /// simulations.
+    pub predictable_random: bool,
     /// Receives logs and calls.
     pub observer: Option<Arc<dyn Observer>>,
 }
@@ -58,6 +61,7 @@ pub struct Runtime {
     compiler: Option<Compiler>,
     pub(crate) ticker: Arc<Ticker>,
     pub(crate) fuel_per_millisecond: Option<u64>,
+    pub(crate) predictable_random: bool,
     pub(crate) observer: Option<Arc<dyn Observer>>,
 }
 
@@ -90,6 +94,7 @@ impl Runtime {
                 .map(Compiler::new),
             ticker: Arc::new(ticker),
             fuel_per_millisecond: options.fuel_per_millisecond,
+            predictable_random: options.predictable_random,
             observer: options.observer.clone(),
         })
     }

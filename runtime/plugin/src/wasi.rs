@@ -1,15 +1,15 @@
 //! A stub WASI for toolchains that require it. All imports exist, but almost none does anything.
 //!
-//! There are no files, network, environment or arguments. stdout and stderr go to the plugin's log. Random numbers are
-//! derived from the plugin's digest. Clocks are frozen unless the manifest declares `"wasi": {"time": true}`. Exiting
+//! There are no files, network, environment or arguments. stdout and stderr go to the plugin's log. Random numbers
+//! come from [`Random`]. Clocks are frozen unless the manifest declares `"wasi": {"time": true}`. Exiting
 //! traps. No function ever blocks.
 //!
 //! A few functions are implemented by name. All others are stubbed by their result type: an error if they can return
 //! one, otherwise nothing, 0 or an empty list. This covers every interface of every 0.2.x without a copy of its
 //! definition; see `docs/internals/rationale/wasi.md`.
 
-use crate::compile::Digest;
 use crate::instance::HostState;
+use crate::random::Random;
 use std::fmt;
 use std::time::{Instant, SystemTime};
 use wasmtime::StoreContextMut;
@@ -54,25 +54,22 @@ impl std::error::Error for Stop {}
 
 /// The WASI state of an instance.
 pub(crate) struct Wasi {
-    seed: Digest,
-    drawn: u64,
+    pub(crate) random: Random,
     begun: Option<Instant>,
     lines: [Vec<u8>; 2],
 }
 
 impl Wasi {
-    pub(crate) fn new(seed: Digest, time: bool) -> Self {
-        Self { seed, drawn: 0, begun: time.then(Instant::now), lines: [Vec::new(), Vec::new()] }
+    pub(crate) fn new(random: Random, time: bool) -> Self {
+        Self { random, begun: time.then(Instant::now), lines: [Vec::new(), Vec::new()] }
     }
 
-    /// The next numbers of the sequence: SHA-256 over the digest and a counter.
-    fn draw(&mut self) -> [u8; 32] {
-        self.drawn += 1;
-        Digest::of(&[self.seed.hex().as_bytes(), &self.drawn.to_le_bytes()].concat()).bytes()
+    fn draw(&mut self) -> Result<[u8; 32], Stop> {
+        self.random.draw().map_err(|_| Stop::Denied("the operating system provides no random numbers".into()))
     }
 
-    fn draw_u64(&mut self) -> u64 {
-        self.draw().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    fn draw_u64(&mut self) -> Result<Val, Stop> {
+        Ok(Val::U64(self.draw()?.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))))
     }
 
     fn draw_bytes(&mut self, count: u64) -> Result<Val, Stop> {
@@ -81,7 +78,7 @@ impl Wasi {
         }
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < count {
-            bytes.extend(self.draw().map(Val::U8));
+            bytes.extend(self.draw()?.map(Val::U8));
         }
         bytes.truncate(usize::try_from(count).unwrap_or_default());
         Ok(Val::List(bytes))
@@ -272,10 +269,8 @@ fn known(
             Some(Val::U64(count)) => wasi.draw_bytes(*count)?,
             _ => return Ok(Answer::Unknown),
         },
-        ("wasi:random/random", _) | ("wasi:random/insecure", _) => Val::U64(wasi.draw_u64()),
-        ("wasi:random/insecure-seed", _) => {
-            Val::Tuple(vec![Val::U64(wasi.draw_u64()), Val::U64(wasi.draw_u64())])
-        }
+        ("wasi:random/random", _) | ("wasi:random/insecure", _) => wasi.draw_u64()?,
+        ("wasi:random/insecure-seed", _) => Val::Tuple(vec![wasi.draw_u64()?, wasi.draw_u64()?]),
         ("wasi:io/poll", "poll") => Val::List((0_u32..).take(handles.len()).map(Val::U32).collect()),
         ("wasi:io/poll", "[method]pollable.ready") => Val::Bool(true),
         ("wasi:io/poll", "[method]pollable.block") => return Ok(Answer::Nothing),

@@ -4,10 +4,21 @@
 use crate::api::{ApiClient, ApiError, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions};
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Status};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The fields of a JSON object that its format does not define. They are kept so that they can be reported.
+pub type UnknownFields = BTreeMap<String, Value>;
+
+/// Reads `null` as an absent field. Go, for example, encodes an empty slice as `null`.
+///
+/// # Errors
+/// Fails if the value has another type.
+pub fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Option::<T>::deserialize(from).map(Option::unwrap_or_default)
+}
 
 /// One write.
 #[derive(Clone, Debug, Deserialize)]
@@ -16,19 +27,19 @@ pub struct Write {
     /// The operation.
     pub op: Op,
     /// `v1` or `apps/v1`; not needed for events.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub api_version: String,
     /// Plural name; not needed for events.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub resource: String,
     /// Empty for cluster-scoped objects.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub namespace: String,
     /// Empty for a create, whose body names the object.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub name: String,
     /// `status`, `finalize` …; empty for the object.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub subresource: String,
     /// Object or patch.
     #[serde(default)]
@@ -36,29 +47,29 @@ pub struct Write {
     /// For a create: the number of objects to create from the body, which must use `generateName`.
     #[serde(default)]
     pub count: Option<usize>,
-    /// For a patch or delete: a precondition on the object's uid.
-    #[serde(default)]
+    /// For an update, patch or delete: a precondition on the object's uid.
+    #[serde(default, deserialize_with = "nullable")]
     pub uid: String,
-    /// For a patch or delete: a precondition on the object's resourceVersion.
-    #[serde(default)]
+    /// For an update, patch or delete: a precondition on the object's resourceVersion.
+    #[serde(default, deserialize_with = "nullable")]
     pub resource_version: String,
     /// For a patch: whether the body is a JSON patch rather than a merge patch.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub json_patch: bool,
     /// For a patch: whether the body is a strategic merge patch.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub strategic_merge: bool,
     /// For a delete: the grace period.
     #[serde(default)]
     pub grace_period_seconds: Option<i64>,
     /// For a delete: `Background`, `Foreground` or `Orphan`.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub propagation: String,
     /// Adjacent parallel writes form a batch, which is executed with a slow start.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub parallel: bool,
     /// Error reasons that do not abort the plan, such as `NotFound`.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub ignore: Vec<String>,
     /// Recorded after success; for `op: event`, the event.
     #[serde(default)]
@@ -66,6 +77,9 @@ pub struct Write {
     /// Recorded after a failure that is not ignored.
     #[serde(default)]
     pub failure_event: Option<Event>,
+    /// All other fields.
+    #[serde(flatten)]
+    pub unknown: UnknownFields,
 }
 
 /// What a [`Write`] does.
@@ -131,9 +145,17 @@ impl Write {
         }
     }
 
-    /// A merge patch with the preconditions that the server checks.
+    /// The body with the preconditions that the server checks.
     fn conditional(&self) -> String {
         let conditions = [("uid", &self.uid), ("resourceVersion", &self.resource_version)];
+        if let Some(operations) = self.body.as_array() {
+            let conditions = conditions.into_iter().filter(|(_, value)| !value.is_empty());
+            let added = conditions.map(
+                |(field, value)| json!({ "op": "add", "path": format!("/metadata/{field}"), "value": value }),
+            );
+            return operations.iter().cloned().chain(added).collect::<Value>().to_string();
+        }
+
         let Some(patch) =
             self.body.as_object().filter(|_| conditions.iter().any(|(_, value)| !value.is_empty()))
         else {
@@ -173,9 +195,9 @@ impl Write {
         let body = || Bytes::from(self.body.to_string());
         match self.op {
             Op::Create => client.create(at, body(), &options).await.map(Some),
-            Op::Update => client.update(at, body(), &options).await.map(Some),
+            Op::Update => client.update(at, self.conditional().into(), &options).await.map(Some),
             Op::Patch if self.json_patch => {
-                client.patch(at, PatchType::Json, body(), &options).await.map(Some)
+                client.patch(at, PatchType::Json, self.conditional().into(), &options).await.map(Some)
             }
             Op::Patch => {
                 let patch = Bytes::from(self.conditional());
@@ -197,15 +219,31 @@ impl Write {
 #[serde(rename_all = "camelCase", default)]
 pub struct Event {
     /// `Normal` or `Warning`.
-    #[serde(rename = "type")]
+    #[serde(rename = "type", deserialize_with = "nullable")]
     pub kind: String,
     /// Such as `SuccessfulCreate`.
+    #[serde(deserialize_with = "nullable")]
     pub reason: String,
     /// A human-readable message. `{name}` is replaced with the name of the written object, and `{error}` with the
     /// error.
+    #[serde(deserialize_with = "nullable")]
     pub message: String,
     /// The involved object. Defaults to the object of the key being reconciled.
-    pub about: Option<Reference>,
+    pub about: Option<About>,
+    /// All other fields.
+    #[serde(flatten)]
+    pub unknown: UnknownFields,
+}
+
+/// The object that an [`Event`] is about.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct About {
+    /// The object.
+    #[serde(flatten)]
+    pub reference: Reference,
+    /// All other fields.
+    #[serde(flatten)]
+    pub unknown: UnknownFields,
 }
 
 /// `v1.ObjectReference`
@@ -213,18 +251,21 @@ pub struct Event {
 #[serde(rename_all = "camelCase", default)]
 pub struct Reference {
     /// `v1` or `apps/v1`.
+    #[serde(deserialize_with = "nullable")]
     pub api_version: String,
     /// Kind.
+    #[serde(deserialize_with = "nullable")]
     pub kind: String,
     /// Empty for cluster-scoped objects.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub namespace: String,
     /// Name.
+    #[serde(deserialize_with = "nullable")]
     pub name: String,
     /// Uid.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub uid: String,
     /// resourceVersion.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub resource_version: String,
 }

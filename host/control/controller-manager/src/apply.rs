@@ -242,7 +242,7 @@ impl Applier {
     fn record(&self, about: Option<&Object>, event: Option<&Event>, name: &str, error: &str) {
         let Some(event) = event else { return };
         let about = match (&event.about, about) {
-            (Some(reference), _) => reference.clone(),
+            (Some(about), _) => about.reference.clone(),
             (None, Some(object)) => reference_to(object),
             (None, None) => return,
         };

@@ -181,6 +181,7 @@ impl Workbench {
         let options = RuntimeOptions {
             cache,
             fuel_per_millisecond,
+            predictable_random: true,
             observer: Some(meter.clone()),
             ..RuntimeOptions::default()
         };

@@ -57,8 +57,9 @@ impl Modules {
         builtins: impl IntoIterator<Item = EmbeddedModule>,
         cache: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let cached = Runtime::new(&RuntimeOptions { cache, ..RuntimeOptions::default() });
-        let runtime = Arc::new(cached.or_else(|_| Runtime::new(&RuntimeOptions::default()))?);
+        let options = RuntimeOptions { predictable_random: true, ..RuntimeOptions::default() };
+        let cached = Runtime::new(&RuntimeOptions { cache, ..options.clone() });
+        let runtime = Arc::new(cached.or_else(|_| Runtime::new(&options))?);
         let mut this = Self {
             runtime,
             modules: BTreeMap::new(),

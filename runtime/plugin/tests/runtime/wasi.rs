@@ -35,17 +35,22 @@ fn request() -> Request {
     }
 }
 
-/// The log of one call on each of two instances, and how the second ended.
-fn run(manifest: &str, body: &str) -> (Vec<(u32, String)>, Result<(), PluginError>) {
+fn open(manifest: &str, body: &str, predictable_random: bool) -> (Slot<AdmissionWorld>, Arc<Log>) {
     let log = Arc::new(Log::default());
-    let options = RuntimeOptions { observer: Some(log.clone()), ..RuntimeOptions::default() };
+    let options =
+        RuntimeOptions { observer: Some(log.clone()), predictable_random, ..RuntimeOptions::default() };
     let runtime = Runtime::new(&options).unwrap();
     let compiled = runtime.compile(&command(manifest, body)).unwrap();
     let options = PluginOptions {
         deadline: Duration::from_secs(10),
         ..PluginOptions::from_manifest(compiled.manifest())
     };
-    let mut slot = Slot::new(Arc::new(runtime.link::<AdmissionWorld>(&compiled, options).unwrap()));
+    (Slot::new(Arc::new(runtime.link(&compiled, options).unwrap())), log)
+}
+
+/// The log of one call on each of two instances, and how the second ended.
+fn run(manifest: &str, body: &str) -> (Vec<(u32, String)>, Result<(), PluginError>) {
+    let (mut slot, log) = open(manifest, body, false);
     let _ = slot.mutate(&[request()]);
     slot.clear();
     let end = slot.mutate(&[request()]).map(|verdicts| assert!(verdicts[0].allowed));
@@ -68,17 +73,41 @@ fn output_goes_to_the_log_line_by_line() {
     assert_eq!(reported, [once.clone(), once].concat());
 }
 
+const LOG_RANDOM: &str = "(if (call $random_get (i32.const 4096) (i32.const 16)) (then unreachable))
+    (call $hex (i32.const 4096) (i32.const 16))";
+
+fn draw(slot: &mut Slot<AdmissionWorld>, log: &Log) -> String {
+    slot.mutate(&[request()]).unwrap();
+    log.0.lock().unwrap().pop().unwrap().1
+}
+
 #[test]
-fn randomness_is_a_sequence_that_the_digest_determines() {
-    let body = "(if (call $random_get (i32.const 4096) (i32.const 16)) (then unreachable))
-        (call $hex (i32.const 4096) (i32.const 16))";
-    let (reported, end) = run(&manifest(), body);
-    end.unwrap();
-    assert_eq!(reported.len(), 2);
-    assert_eq!(reported[0], reported[1], "each instance restarts the sequence");
-    let (other, _) = run(&manifest().replace("Program", "Other"), body);
-    assert_ne!(reported[0], other[0], "another plugin draws other numbers");
-    assert!(reported[0].1.len() == 32 && reported[0].1 != "0".repeat(32), "{reported:?}");
+fn random_numbers_differ_between_calls_and_instances_unless_a_seed_is_repeated() {
+    let (mut slot, log) = open(&manifest(), LOG_RANDOM, RuntimeOptions::default().predictable_random);
+    assert!(!slot.plugin().has_used_random());
+    let first = draw(&mut slot, &log);
+    let seed = slot.last_seed();
+    assert!(slot.plugin().has_used_random());
+
+    slot.clear();
+    assert_ne!(draw(&mut slot, &log), first);
+
+    slot.repeat_seed(seed);
+    assert_eq!(draw(&mut slot, &log), first);
+    assert_ne!(draw(&mut slot, &log), first);
+    assert_ne!(slot.last_seed(), seed);
+}
+
+#[test]
+fn predictable_random_numbers_are_those_that_existing_golden_files_contain() {
+    let (mut slot, log) = open(&manifest(), LOG_RANDOM, true);
+    let digest = slot.plugin().digest().hex();
+    let block = |n: u64| orlop_plugin::Digest::of(&[digest.as_bytes(), &n.to_le_bytes()].concat()).hex();
+
+    assert_eq!(draw(&mut slot, &log), block(1)[..32]);
+    assert_eq!(draw(&mut slot, &log), block(2)[..32]);
+    slot.clear();
+    assert_eq!(draw(&mut slot, &log), block(1)[..32]);
 }
 
 #[test]
