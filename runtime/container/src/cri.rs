@@ -145,7 +145,12 @@ pub trait Runtime: ImageService {
         Ok(())
     }
 
-    /// Returns the usage of all processes under such a parent cgroup.
+    /// Returns the path in the cgroup hierarchy that corresponds to the node's name for a cgroup.
+    fn cgroup_path(&self, name: &str) -> String {
+        name.to_owned()
+    }
+
+    /// Returns the usage of all processes under a parent cgroup of pods.
     fn cgroup_stats(&self, _path: &str) -> Option<CgroupStats> {
         None
     }

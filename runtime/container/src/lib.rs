@@ -20,6 +20,7 @@ pub mod runc;
 mod signals;
 pub mod spec;
 pub mod tree;
+pub mod unmount;
 pub mod usage;
 
 pub use cri::{ImageService, NetworkError, PodKey, PodNetwork, Runtime};

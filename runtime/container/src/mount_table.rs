@@ -10,7 +10,7 @@ fn read() -> io::Result<Vec<(PathBuf, bool)>> {
         let mut fields = line.split(|byte| *byte == b' ').take_while(|field| field != b"-");
         Some((unescape(fields.nth(4)?), fields.any(|field| field.starts_with(b"shared:"))))
     };
-    Ok(fs::read("/proc/self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(mount).collect())
+    Ok(fs::read("/proc/thread-self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(mount).collect())
 }
 
 /// Returns the mount points at or below a directory, in mount order.
@@ -19,6 +19,40 @@ fn read() -> io::Result<Vec<(PathBuf, bool)>> {
 /// Fails if `/proc` is not mounted.
 pub fn below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(read()?.into_iter().map(|(point, _)| point).filter(|point| point.starts_with(directory)).collect())
+}
+
+/// Returns `path` as the mount table would list it, without accessing it, or `None` if its parent does not exist.
+pub(crate) fn resolve(path: &Path) -> io::Result<Option<PathBuf>> {
+    let (parent, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    match parent.canonicalize() {
+        Ok(parent) => Ok(Some(parent.join(name))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns whether something is mounted at `path`.
+///
+/// # Errors
+/// Fails if `/proc` is not mounted, or the parent directory cannot be resolved.
+pub fn is_mount(path: &Path) -> io::Result<bool> {
+    if path.parent().is_none() {
+        return Ok(true);
+    }
+    let Some(path) = resolve(path)? else { return Ok(false) };
+    Ok(below(&path)?.contains(&path))
+}
+
+/// Checks that nothing is mounted at or below `path`.
+///
+/// # Errors
+/// `ResourceBusy`, with the first mount point.
+pub fn ensure_none_below(path: &Path) -> io::Result<()> {
+    let Some(path) = resolve(path)? else { return Ok(()) };
+    below(&path)?.first().map_or(Ok(()), |point| {
+        let message = format!("a file system is mounted at {}; unmount it first", point.display());
+        Err(io::Error::new(io::ErrorKind::ResourceBusy, message))
+    })
 }
 
 /// Whether mounts below a directory propagate to other namespaces.

@@ -1,6 +1,7 @@
 //! Removes directory trees that an image or a container has created.
 //!
 //! `std::fs::remove_dir_all` recurses once per level, so a deep enough tree overflows the stack and aborts the process.
+//! It also deletes the files of any file system that is mounted in the tree.
 
 use std::ffi::{CStr, CString, OsStr};
 use std::io;
@@ -22,7 +23,7 @@ const DIRECTORY: OFlag =
 /// Removes a file, or a directory with its contents, in bounded memory. Follows no link below `path`. Idempotent.
 ///
 /// # Errors
-/// The first entry that cannot be removed.
+/// The first entry that cannot be removed. A mount point is such an entry, and is not entered.
 pub fn remove(path: &Path) -> io::Result<()> {
     Ok(remove_at(AT_FDCWD, path.as_os_str())?)
 }
@@ -30,8 +31,8 @@ pub fn remove(path: &Path) -> io::Result<()> {
 /// As [`remove`], relative to a directory.
 pub(crate) fn remove_at(parent: BorrowedFd<'_>, name: &OsStr) -> nix::Result<()> {
     let name = CString::new(name.as_bytes()).map_err(|_| Errno::EINVAL)?;
-    match unlinkat(parent, name.as_c_str(), UnlinkatFlags::NoRemoveDir) {
-        Err(Errno::EISDIR) => {}
+    match remove_entry(parent, &name) {
+        Err(Errno::ENOTEMPTY | Errno::EEXIST) => {}
         other => return ignore_not_found(other),
     }
     let emptied = openat(parent, name.as_c_str(), DIRECTORY, Mode::empty()).and_then(|top| {
@@ -45,6 +46,14 @@ pub(crate) fn remove_at(parent: BorrowedFd<'_>, name: &OsStr) -> nix::Result<()>
         }
     });
     ignore_not_found(emptied.and_then(|()| unlinkat(parent, name.as_c_str(), UnlinkatFlags::RemoveDir)))
+}
+
+/// Removes a file or an empty directory. A mount point fails with `EBUSY`, whether or not it is empty.
+fn remove_entry(parent: BorrowedFd<'_>, name: &CStr) -> nix::Result<()> {
+    match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
+        Err(Errno::EISDIR) => unlinkat(parent, name, UnlinkatFlags::RemoveDir),
+        other => other,
+    }
 }
 
 fn ignore_not_found(result: nix::Result<()>) -> nix::Result<()> {
@@ -69,8 +78,8 @@ impl Removal<'_> {
     }
 
     fn remove(&mut self, parent: BorrowedFd<'_>, name: &CStr, depth: usize) -> nix::Result<()> {
-        match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
-            Err(Errno::EISDIR) => {}
+        match remove_entry(parent, name) {
+            Err(Errno::ENOTEMPTY | Errno::EEXIST) => {}
             other => return other,
         }
         if depth < MAX_DEPTH {

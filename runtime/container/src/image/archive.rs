@@ -32,7 +32,7 @@ pub fn import(store: &ImageStore, archive: &Path) -> Result<Vec<String>, Runtime
         .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
         .and_then(|()| Extracted::read(file, &directory))
         .and_then(|extracted| extracted.import(store, archive));
-    let _ = fs::remove_dir_all(&directory);
+    let _ = crate::tree::remove(&directory);
     result
 }
 

@@ -311,6 +311,10 @@ impl Runtime for RemoteRuntime {
         self.cgroups.limit(path, resources).await
     }
 
+    fn cgroup_path(&self, name: &str) -> String {
+        self.cgroups.path(name)
+    }
+
     fn cgroup_stats(&self, path: &str) -> Option<CgroupStats> {
         self.cgroups.files.stats(&self.cgroups.path(path), now())
     }

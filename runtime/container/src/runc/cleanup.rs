@@ -14,7 +14,12 @@ use crate::error::RuntimeError;
 /// # Errors
 /// The first failure, after trying everything else.
 pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
-    cleanup_pods(root, run).and(mounts::remove_directory(root))
+    cleanup_pods(root, run).and(clear(root))
+}
+
+fn clear(directory: &Path) -> Result<(), RuntimeError> {
+    crate::unmount::clear(directory)
+        .map_err(|e| RuntimeError::io(format!("remove {}", directory.display()), e))
 }
 
 /// Like [`cleanup_all`], but keeps images.
@@ -53,18 +58,11 @@ pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     if let Ok(parent) = std::fs::read_to_string(root.join(CGROUP_ROOT)) {
         cgroups.prune(&parent);
     }
-    for id in directories_in(&directories.mapped()).unwrap_or_default() {
-        note(super::users::unmount(&directories.mapped().join(id)));
-    }
-    note(super::users::unmount(&directories.mapped()));
-    for directory in [root, run] {
-        match mounts::below(directory) {
-            Ok(points) => points.iter().for_each(|point| note(mounts::unmount(point))),
-            Err(error) => note(Err(error)),
+    for directory in [&directories.mapped(), &root.join("containers"), &root.join("sandboxes"), run] {
+        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+            note(mounts::unmount_all(&entry.path()));
         }
-    }
-    for directory in [&root.join("containers"), &root.join("sandboxes"), run] {
-        note(mounts::remove_directory(directory));
+        note(clear(directory));
     }
     first
 }

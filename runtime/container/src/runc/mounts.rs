@@ -3,7 +3,7 @@
 //! All calls block.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
@@ -97,26 +97,25 @@ pub(crate) fn shm(target: &Path) -> Result<(), RuntimeError> {
         .map_err(|e| RuntimeError::io(format!("mount {}", target.display()), e))
 }
 
-/// Unmounts. Idempotent.
+/// Unmounts `target`, and may remove it. Idempotent.
 ///
 /// # Errors
 /// `Io`.
 pub(crate) fn unmount(target: &Path) -> Result<(), RuntimeError> {
-    match umount2(target, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+    // The usual case needs no mount table. This fails if the mount is in use or has others below it.
+    match umount2(target, MntFlags::UMOUNT_NOFOLLOW) {
         Ok(()) | Err(nix::Error::EINVAL | nix::Error::ENOENT) => Ok(()),
-        Err(e) => Err(RuntimeError::io(format!("unmount {}", target.display()), e)),
+        Err(_) => unmount_all(target),
     }
 }
 
-/// Returns the mount points at or below a directory, deepest first.
+/// Unmounts everything at or below a directory that is about to be removed.
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn below(directory: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
-    let mut found =
-        crate::mount_table::below(directory).map_err(|e| RuntimeError::io("read the mount table", e))?;
-    found.reverse();
-    Ok(found)
+pub(crate) fn unmount_all(directory: &Path) -> Result<(), RuntimeError> {
+    crate::unmount::detach_all(directory)
+        .map_err(|e| RuntimeError::io(format!("unmount {}", directory.display()), e))
 }
 
 /// Removes a directory recursively. Everything in it must already be unmounted. Idempotent.

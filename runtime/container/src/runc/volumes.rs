@@ -58,7 +58,7 @@ pub(crate) fn unmount(directory: &Path) -> Result<(), RuntimeError> {
     if !directory.exists() {
         return Ok(());
     }
-    mounts::below(&directory)?.iter().try_for_each(|target| mounts::unmount(target))
+    mounts::unmount_all(&directory)
 }
 
 fn made(path: PathBuf, is_directory: bool) -> Result<PathBuf, RuntimeError> {
