@@ -123,8 +123,12 @@ impl Dns {
     }
 
     fn settings(&self, delta: &Delta) {
-        let data = match &delta.new {
-            Some(object) => object.parse::<RawConfigMap>().map(|map| map.data).unwrap_or_default(),
+        let data = match delta.new.as_ref().map(|object| object.parse::<RawConfigMap>()) {
+            Some(Ok(map)) => map.data,
+            Some(Err(error)) => {
+                tracing::warn!(%error, "cannot parse the ConfigMap kube-dns; keeping the previous settings");
+                return;
+            }
             None => HashMap::new(),
         };
         match Settings::parse(&data) {

@@ -205,7 +205,8 @@ impl RawPeer {
     fn read(self) -> Result<Option<Peer>, SelectorError> {
         if let Some(block) = self.ip_block {
             let except = block.except.unwrap_or_default();
-            let except = except.iter().filter_map(|text| parse_cidr(text)).collect();
+            // Without one of its exceptions, the block would allow more than intended.
+            let Some(except) = except.iter().map(|text| parse_cidr(text)).collect() else { return Ok(None) };
             return Ok(parse_cidr(&block.cidr).map(|network| Peer::Block { network, except }));
         }
         let selector = |selector: Option<Value>| {
@@ -369,5 +370,12 @@ mod tests {
 
     fn pod_of(value: &Value) -> Option<Pod> {
         pod(&Object::from_value(value).unwrap())
+    }
+
+    #[test]
+    fn a_block_with_an_unreadable_exception_allows_nothing() {
+        let block = json!({"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.01.0.0/16"]}});
+        let policy = read(json!({"podSelector": {}, "ingress": [{"from": [block]}]}));
+        assert_eq!(policy.ingress.unwrap()[0].peers, Some(vec![]));
     }
 }

@@ -186,7 +186,8 @@ impl HostPaths for MastersApi {
                 Ok(json!({"id": id}))
             }
             ("PUT", None) if path == LEADER_PATH => {
-                let wanted: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let wanted: Value = serde_json::from_slice(&body)
+                    .map_err(|error| Status::failure(Reason::BadRequest, format!("invalid JSON: {error}")))?;
                 let id = self.member(wanted["name"].as_str().unwrap_or_default()).await?;
                 self.store()?.move_leadership(id).await.map_err(refusal)?;
                 Ok(json!({"id": id}))

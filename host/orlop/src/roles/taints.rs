@@ -6,7 +6,7 @@ use super::master::Master;
 use super::settings::NodeSettings;
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Taint;
-use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_apimachinery::{Gvr, Status, UserInfo};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use serde_json::json;
 use std::sync::Arc;
@@ -53,7 +53,10 @@ async fn reconcile(
 ) -> Result<(), ApiError> {
     let at = ResourceRef::new(&NODES, "", name);
     let mut node = client.get(at).await?.to_value();
-    let mut taints: Vec<Taint> = serde_json::from_value(node["spec"]["taints"].take()).unwrap_or_default();
+    let unreadable = |error| Status::internal(format!("cannot parse the taints of the node {name}: {error}"));
+    let taints: Option<Vec<Taint>> =
+        serde_json::from_value(node["spec"]["taints"].take()).map_err(unreadable)?;
+    let mut taints = taints.unwrap_or_default();
     let is_same = |a: &Taint, b: &Taint| (&a.key, &a.effect) == (&b.key, &b.effect);
     let is_set = |one: &Taint| taints.iter().any(|taint| is_same(taint, one) && taint.value == one.value);
     let missing: Vec<&Taint> = wanted.iter().filter(|one| !is_set(one)).collect();

@@ -36,7 +36,9 @@ impl Api<'_> {
         // An action may have failed immediately.
         let error = if response.is_success() { &answer["action"]["error"] } else { &answer["error"] };
         match error["code"].as_str() {
-            None if response.is_success() => Ok(Some(answer)),
+            None if response.is_success() && (answer.is_object() || response.body.is_empty()) => {
+                Ok(Some(answer))
+            }
             None => Err(format!(
                 "{method} {path}: status {}, but the response is not from the Hetzner API",
                 response.status
