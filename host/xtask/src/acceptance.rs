@@ -1,16 +1,18 @@
-//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests` and the long simulation.
+//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, fuzzing and the long
+//! simulation.
 
 use crate::shell::{self, root, step};
-use crate::{prerequisites, suite};
+use crate::{fuzz, prerequisites, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
+const FUZZ: &str = "fuzz";
 const SIMULATION: &str = "simulation";
 /// Parts whose tests are light enough to run side by side.
 const PARALLEL: [&str; 2] = ["fleet", "languages"];
 
 fn parts() -> Result<Vec<String>> {
-    let mut parts = vec![SIMULATION.to_owned()];
+    let mut parts = vec![FUZZ.to_owned(), SIMULATION.to_owned()];
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -41,18 +43,23 @@ pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
         if part == "arm64" {
             shell::run(shell::cargo().args(["xtask", "package", "--arch=arm64"]))?;
         }
-        let threads = if PARALLEL.contains(&part.as_str()) { suite::processors() } else { 1 };
-        let mut runner = suite::runner("acceptance", threads);
-        if part == SIMULATION {
-            runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
-        } else {
-            runner.args(["--test", &part]);
-        }
-        if let Err(error) = shell::run(runner.args(filter)) {
+        let result = if part == FUZZ { fuzz::run_targets(filter) } else { run_tests(&part, filter) };
+        if let Err(error) = result {
             eprintln!("{error:#}");
             failed.push(part);
         }
     }
     ensure!(failed.is_empty(), "these parts failed: {}", failed.join(", "));
     Ok(())
+}
+
+fn run_tests(part: &str, filter: &[String]) -> Result<()> {
+    let threads = if PARALLEL.contains(&part) { suite::processors() } else { 1 };
+    let mut runner = suite::runner("acceptance", threads);
+    if part == SIMULATION {
+        runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
+    } else {
+        runner.args(["--test", part]);
+    }
+    shell::run(runner.args(filter))
 }

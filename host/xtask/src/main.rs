@@ -11,6 +11,7 @@ mod bindings;
 mod cluster;
 mod dashboard;
 mod dependencies;
+mod fuzz;
 mod image;
 mod layers;
 mod lints;

@@ -5,16 +5,20 @@
 //! ([`mutate`]). One random seed determines all inputs, so failures are reproducible.
 //!
 //! The tests run a bounded number of cases of each target, and every file below `corpus/`, which holds inputs that once
-//! failed. For a long run: `cargo run --release -p orlop-fuzz -- TARGET --seconds 3600`.
+//! failed. For a long run: `cargo run --release -p orlop-fuzz -- TARGET --seconds 3600`. The acceptance tier runs
+//! the same targets with coverage guidance ([`guided`]).
 
 pub mod cdi;
 pub mod devices;
 pub mod dns;
 pub mod expressions;
+pub mod guided;
+mod images;
 pub mod members;
 pub mod mutate;
 pub mod plans;
 pub mod random;
+mod requests;
 pub mod seeds;
 pub mod targets;
 pub mod traces;
@@ -46,6 +50,15 @@ pub fn corpus(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target)
 }
 
+/// Returns a target's seeds and its corpus.
+fn inputs(target: &Target) -> Result<Vec<Vec<u8>>> {
+    let mut inputs = (target.seeds)().with_context(|| format!("seeds of {}", target.name))?;
+    for file in fs::read_dir(corpus(target.name)).into_iter().flatten() {
+        inputs.push(fs::read(file?.path())?);
+    }
+    Ok(inputs)
+}
+
 /// Runs a target on its seeds, its corpus, and then on mutations of them. Returns the number of cases.
 /// `journal` is a file that holds the current input, for failures that abort the process.
 ///
@@ -53,10 +66,7 @@ pub fn corpus(target: &str) -> PathBuf {
 /// At the first failure. The failing input is added to the corpus.
 pub fn run(target: &Target, seed: u64, until: Until, journal: Option<&Path>) -> Result<u64> {
     let begun = Instant::now();
-    let mut inputs = (target.seeds)().with_context(|| format!("seeds of {}", target.name))?;
-    for file in fs::read_dir(corpus(target.name)).into_iter().flatten() {
-        inputs.push(fs::read(file?.path())?);
-    }
+    let inputs = inputs(target)?;
     for input in &inputs {
         case(target, input)?;
     }

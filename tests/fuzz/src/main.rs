@@ -3,13 +3,17 @@
 use anyhow::{Context, Result};
 use clap::Parser;
 use orlop_fuzz::{Until, run, targets};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Fuzzes a parser or the plugin loader until it fails or the time limit is reached.
 #[derive(Parser)]
 struct Options {
-    /// manifest, schema, inspect, load, answer, document, yaml, patch, text, configuration, watch, members or dns
-    target: String,
+    /// The target. Without it, the valid names are printed.
+    target: Option<String>,
+    /// Only write the seeds and dictionaries of all targets to this directory, for libFuzzer.
+    #[arg(long, exclusive = true)]
+    export: Option<PathBuf>,
     /// How long to run, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -20,10 +24,13 @@ struct Options {
 
 fn main() -> Result<()> {
     let options = Options::parse();
+    if let Some(directory) = &options.export {
+        return orlop_fuzz::guided::export(directory);
+    }
+
     let names = targets::ALL.map(|t| t.name).join(", ");
-    let target = targets::ALL.iter().find(|t| t.name == options.target);
-    let target =
-        target.with_context(|| format!("unknown target {}; valid targets: {names}", options.target))?;
+    let target = targets::ALL.iter().find(|t| Some(t.name) == options.target.as_deref());
+    let target = target.with_context(|| format!("choose one of these targets: {names}"))?;
     let journal = std::env::temp_dir().join(format!("orlop-fuzz-{}-{}", target.name, std::process::id()));
     println!("if the process aborts, the current input is in {}", journal.display());
     let until = Until::Elapsed(Duration::from_secs(options.seconds));

@@ -1,6 +1,6 @@
 //! The fuzz targets and their invariants.
 
-use crate::{cdi, devices, dns, expressions, members, plans, seeds, traces, watch};
+use crate::{cdi, devices, dns, expressions, images, members, plans, requests, seeds, traces, watch};
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
 use orlop_apimachinery::{FieldSelector, Quantity, Selector};
@@ -28,7 +28,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 19] = [
+pub const ALL: [Target; 23] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -52,6 +52,10 @@ pub const ALL: [Target; 19] = [
     Target { name: "cdi", seeds: cdi::seeds, run: cdi::run },
     Target { name: "dns", seeds: dns::seeds, run: dns::run },
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
+    Target { name: "layer", seeds: images::layers, run: images::layer },
+    Target { name: "image", seeds: images::manifests, run: images::manifest },
+    Target { name: "token", seeds: requests::tokens, run: requests::token },
+    Target { name: "list", seeds: requests::queries, run: requests::list_options },
 ];
 
 /// An accepted manifest survives a round trip, and each consumer of a section accepts it or reports a reason.

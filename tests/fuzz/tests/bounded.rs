@@ -103,3 +103,23 @@ fn cdi_specifications() -> Result<()> {
 fn simulator_inputs() -> Result<()> {
     bounded("trace", 2_000)
 }
+
+#[test]
+fn image_layers() -> Result<()> {
+    bounded("layer", 500)
+}
+
+#[test]
+fn image_manifests() -> Result<()> {
+    bounded("image", 2_000)
+}
+
+#[test]
+fn tokens() -> Result<()> {
+    bounded("token", 500)
+}
+
+#[test]
+fn list_options() -> Result<()> {
+    bounded("list", 4_000)
+}
