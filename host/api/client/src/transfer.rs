@@ -34,6 +34,14 @@ pub enum Operation {
         /// The name of the PersistentVolume.
         name: String,
     },
+    /// Like `ExportVolume`, but an imperfect copy is not an error, and a [`VolumeReport`] follows the archive.
+    #[serde(rename_all = "camelCase")]
+    BackUpVolume {
+        /// The name of the PersistentVolume.
+        name: String,
+        /// For how long the containers that write to the volume may be frozen.
+        freeze_seconds: u32,
+    },
     /// The input is an exported archive. The output is the path of the volume's previous files, if it had any.
     RestoreVolume {
         /// The name of the PersistentVolume.
@@ -41,6 +49,26 @@ pub enum Operation {
         /// Whether the volume may contain files.
         replace: bool,
     },
+}
+
+/// For how many seconds a backup may freeze containers, unless the PVC specifies otherwise.
+pub const DEFAULT_FREEZE_SECONDS: u32 = 10;
+/// The longest freeze that a PVC can allow, in seconds.
+pub const MAX_FREEZE_SECONDS: u32 = 300;
+
+/// Whether an archive holds the state of its whole volume at one instant.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeReport {
+    /// Which files are missing from the archive, or changed while they were copied.
+    pub warning: Option<String>,
+    /// Whether another attempt is likely to do better.
+    pub retry: bool,
+}
+
+impl VolumeReport {
+    /// A report is sent as JSON, padded with spaces to this size.
+    pub const BYTES: usize = 16 << 10;
 }
 
 /// A running transfer. The node abandons it if no request arrives for twice the [`RETRY_TIMEOUT`].

@@ -5,6 +5,9 @@
 
 mod btrfs;
 mod project;
+mod reflink;
+
+pub use reflink::reflink;
 
 use std::fs::{self, File};
 use std::io;

@@ -117,7 +117,9 @@ fn perform(
             let references = runtime.block_on(server.runtime.import_image(file.path().to_owned()))?;
             write!(output, "{}", references.join(" "))?;
         }
-        Operation::ExportVolume { name } => archive::export(&server.config, &*volume(&name)?, output)?,
+        Operation::ExportVolume { name } | Operation::BackUpVolume { name, .. } => {
+            archive::export(&server.config, &*volume(&name)?, output)?
+        }
         Operation::RestoreVolume { name, replace } => {
             let aside = archive::restore(&server.config, &server.registry, &*volume(&name)?, replace, input)?;
             write!(output, "{}", aside.unwrap_or_default().display())?;
