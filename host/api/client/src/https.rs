@@ -53,8 +53,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use connection::Tasks;
 use exchange::{JSON, Request};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use http::{HeaderMap, HeaderValue, Method};
-use orlop_apimachinery::{Gvr, Object};
+use http_body_util::BodyExt;
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use paths::Target;
 use pool::Pool;
 use rustls::ClientConfig;
@@ -203,6 +206,20 @@ impl HttpsClient {
     /// [`ApiError`]
     pub async fn raw(&self, method: Method, target: &str, body: Bytes) -> Result<Bytes, ApiError> {
         self.0.whole(&Request { method, target, accept: JSON, content_type: JSON, body }).await
+    }
+
+    /// Gets a path and streams the response body. The client must outlive the stream.
+    ///
+    /// # Errors
+    /// [`ApiError`]
+    pub async fn stream(
+        &self,
+        target: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
+        let body = self.0.open(&Request::get(target)).await?.response.into_body();
+        let interrupted =
+            |error: hyper::Error| ApiError::Transport { message: ErrorChain(&error).to_string() };
+        Ok(StreamExt::boxed(body.into_data_stream().map(move |chunk| chunk.map_err(interrupted))))
     }
 
     async fn write(

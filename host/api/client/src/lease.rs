@@ -25,6 +25,18 @@ use tokio_util::sync::CancellationToken;
 /// The Lease resource.
 pub static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
+/// The Lease in `kube-system` with which each master announces its API server.
+pub mod apiserver {
+    /// The label of these Leases.
+    pub const LABEL: &str = "apiserver.kubernetes.io/identity";
+    /// The annotation with the master's IP address.
+    pub const ADDRESS: &str = "orlop.dev/address";
+    /// The annotation with the master's node name. Releases up to 0.2.0 do not set it.
+    pub const NODE_NAME: &str = "orlop.dev/node-name";
+    /// The annotation that a master sets when it stops.
+    pub const LEAVING: &str = "orlop.dev/leaving";
+}
+
 /// The duration that the only master announces, and how often it renews the Lease.
 const SOLE_DURATION: Duration = Duration::from_secs(120);
 const SOLE_RENEWAL: Duration = Duration::from_secs(100);

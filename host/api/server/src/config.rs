@@ -27,6 +27,8 @@ pub struct Origin {
 pub struct Config {
     /// The address that clients reach this server at. It is the endpoint of `default/kubernetes`.
     pub advertise_address: IpAddr,
+    /// The node name of this master, which is published in its Lease.
+    pub node_name: String,
     /// The port of the HTTPS listener, which is published in the same endpoint.
     pub secure_port: u16,
     /// The CIDR for the cluster IPs of Services.
@@ -85,6 +87,7 @@ impl Default for Config {
         let issuer = "https://kubernetes.default.svc.cluster.local".to_owned();
         Self {
             advertise_address: IpAddr::from([127, 0, 0, 1]),
+            node_name: String::new(),
             secure_port: 6443,
             service_network: ServiceNetwork::DEFAULT,
             service_network_ipv6: None,

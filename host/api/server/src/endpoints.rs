@@ -10,6 +10,7 @@
 use crate::Config;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Status};
+use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -25,10 +26,7 @@ static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 const NAMESPACE: &str = "kube-system";
-const LABEL: &str = "apiserver.kubernetes.io/identity";
-const ADDRESS: &str = "orlop.dev/address";
 const ALIASES: &str = "orlop.dev/aliases";
-const LEAVING: &str = "orlop.dev/leaving";
 /// How often a master renews its Lease and checks the others.
 const PERIOD: Duration = Duration::from_secs(5);
 /// A master is considered dead if its Lease has not changed for this long.
@@ -48,6 +46,7 @@ struct MasterLease {
 pub(crate) struct Masters {
     client: Arc<dyn ApiClient>,
     own: IpAddr,
+    node_name: String,
     port: u16,
     /// Comma-separated.
     aliases: String,
@@ -60,7 +59,8 @@ pub(crate) struct Masters {
 impl Masters {
     pub(crate) fn new(client: Arc<dyn ApiClient>, config: &Config) -> Self {
         let (own, port, aliases) = (config.advertise_address, config.secure_port, config.aliases.join(","));
-        Self { client, own, port, aliases, seen: HashMap::new(), has_arrived: false }
+        let node_name = config.node_name.clone();
+        Self { client, own, node_name, port, aliases, seen: HashMap::new(), has_arrived: false }
     }
 
     fn lease(&self) -> String {
@@ -122,7 +122,8 @@ impl Masters {
                 "apiVersion": LEASES.api_version(), "kind": "Lease",
                 "metadata": {
                     "name": name, "namespace": NAMESPACE,
-                    "labels": {LABEL: "kube-apiserver"}, "annotations": {ADDRESS: self.own.to_string(), ALIASES: self.aliases},
+                    "labels": {LABEL: "kube-apiserver"},
+                    "annotations": {ADDRESS: self.own.to_string(), ALIASES: self.aliases, NODE_NAME: self.node_name},
                 },
                 "spec": {"holderIdentity": name, "leaseDurationSeconds": DEAD_AFTER.as_secs(), "renewTime": now},
             });

@@ -252,6 +252,7 @@ async fn start(
     let url = format!("https://{}", SocketAddr::new(virtual_ip.unwrap_or(reached_at), listen.port()));
     let config = Config {
         advertise_address: reached_at,
+        node_name: settings.node.name.clone(),
         secure_port: listen.port(),
         service_network: settings.cluster.service_cidr.range(),
         service_network_ipv6: settings.cluster.service_cidr.range_ipv6(),
