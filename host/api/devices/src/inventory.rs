@@ -1,7 +1,12 @@
 //! The published devices, by pool, and the claims that hold them.
 
+mod publishers;
+
+pub use publishers::{is_self_contained, pinned_node};
+
 use crate::api::{AllocationResult, CounterSet, Device, DeviceNodeSelector, Quantities, ResourceSliceSpec};
 use orlop_apimachinery::Quantity;
+use publishers::Publishers;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
@@ -43,7 +48,7 @@ pub enum PoolProblem {
 }
 
 /// A claim's use of a device.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Hold {
     /// `namespace/name`
     pub claim: Arc<str>,
@@ -51,6 +56,8 @@ pub struct Hold {
     pub share: Option<Quantities>,
     /// Whether the claim is expected to be deallocated, because its pods are gone.
     pub is_leaving: bool,
+    /// The only node on which the claim can be used.
+    node: Option<Arc<str>>,
 }
 
 /// A device with its slice and pool.
@@ -140,6 +147,14 @@ impl Pool {
         self.current().flat_map(|slice| &slice.shared_counters)
     }
 
+    /// Must be called after its slices have changed.
+    fn refresh(&mut self) {
+        self.generation = self.slices.values().map(|slice| slice.pool.generation).max().unwrap_or(0);
+        self.problem = self.check().err();
+        let nodes: BTreeSet<&str> = self.devices().map(|it| it.node_name().unwrap_or_default()).collect();
+        self.nodes = nodes.into_iter().map(str::to_owned).collect();
+    }
+
     fn check(&self) -> Result<(), PoolProblem> {
         let present = self.current().count();
         let mut counts = self.current().map(|slice| slice.pool.resource_slice_count);
@@ -189,7 +204,7 @@ pub enum Changed {
 /// See the module.
 #[derive(Default)]
 pub struct Inventory {
-    pools: BTreeMap<PoolId, Pool>,
+    pools: BTreeMap<PoolId, Publishers>,
     pool_of_slice: HashMap<String, PoolId>,
     /// The pools by each of their [`Pool::nodes`].
     by_node: HashMap<String, BTreeSet<PoolId>>,
@@ -211,41 +226,34 @@ impl Inventory {
 
     fn change_slices(&mut self, id: &PoolId, change: impl FnOnce(&mut BTreeMap<String, ResourceSliceSpec>)) {
         let mut pool = self.pools.remove(id).unwrap_or_default();
-        for node in std::mem::take(&mut pool.nodes) {
+        for node in pool.nodes().cloned() {
             if self.by_node.get_mut(&node).is_some_and(|pools| pools.remove(id) && pools.is_empty()) {
                 self.by_node.remove(&node);
             }
             self.changed.insert(node);
         }
-        change(&mut pool.slices);
-        pool.generation = pool.slices.values().map(|slice| slice.pool.generation).max().unwrap_or(0);
-        pool.problem = pool.check().err();
-        let nodes: BTreeSet<&str> = pool.devices().map(|it| it.node_name().unwrap_or_default()).collect();
-        pool.nodes = nodes.into_iter().map(str::to_owned).collect();
-        for node in &pool.nodes {
+        pool.change_slices(change);
+        for node in pool.nodes() {
             self.by_node.entry(node.clone()).or_default().insert(id.clone());
         }
         self.put_back(id.clone(), pool);
     }
 
-    fn put_back(&mut self, id: PoolId, pool: Pool) {
-        self.changed.extend(pool.nodes.iter().cloned());
-        if !pool.slices.is_empty() || !pool.holds.is_empty() {
+    fn put_back(&mut self, id: PoolId, pool: Publishers) {
+        self.changed.extend(pool.nodes().cloned());
+        if !pool.is_empty() {
             self.pools.insert(id, pool);
         }
     }
 
     /// Records that a claim holds the devices of an allocation.
     pub fn hold(&mut self, claim: &Arc<str>, allocation: &AllocationResult, is_leaving: bool) {
+        let node = allocation.node_selector.as_ref().and_then(|it| pinned_node(&it.json)).map(Arc::from);
         for result in allocation.devices.results.iter().filter(|it| it.admin_access != Some(true)) {
             let id = PoolId { driver: result.driver.clone(), pool: result.pool.clone() };
             let share = result.share_id.as_ref().map(|_| result.consumed_capacity.clone());
             let mut pool = self.pools.remove(&id).unwrap_or_default();
-            pool.holds.entry(result.device.clone()).or_default().push(Hold {
-                claim: claim.clone(),
-                share,
-                is_leaving,
-            });
+            pool.hold(&result.device, Hold { claim: claim.clone(), share, is_leaving, node: node.clone() });
             self.put_back(id, pool);
         }
     }
@@ -255,10 +263,7 @@ impl Inventory {
         for result in &allocation.devices.results {
             let id = PoolId { driver: result.driver.clone(), pool: result.pool.clone() };
             let Some(mut pool) = self.pools.remove(&id) else { continue };
-            if let Some((device, mut holds)) = pool.holds.remove_entry(&result.device) {
-                holds.retain(|hold| *hold.claim != *claim);
-                pool.holds.extend((!holds.is_empty()).then_some((device, holds)));
-            }
+            pool.release(&result.device, claim);
             self.put_back(id, pool);
         }
     }
@@ -269,15 +274,16 @@ impl Inventory {
         if nodes.contains("") { Changed::All } else { Changed::Nodes(nodes) }
     }
 
-    /// Returns all pools.
+    /// Returns all pools. Those of different nodes can have the same ID.
     pub fn pools(&self) -> impl Iterator<Item = (&PoolId, &Pool)> {
-        self.pools.iter()
+        self.pools.iter().flat_map(|(id, publishers)| publishers.pools().map(move |pool| (id, pool)))
     }
 
     /// Returns the pools that may have devices for a node, sorted.
     pub(crate) fn pools_for(&self, node: &str) -> impl Iterator<Item = (&PoolId, &Pool)> {
         let ids: BTreeSet<&PoolId> =
             [node, ""].into_iter().filter_map(|it| self.by_node.get(it)).flatten().collect();
-        ids.into_iter().filter_map(|id| self.pools.get_key_value(id))
+        let named = ids.into_iter().filter_map(|id| self.pools.get_key_value(id));
+        named.flat_map(move |(id, publishers)| publishers.pools_for(node).map(move |pool| (id, pool)))
     }
 }

@@ -191,3 +191,28 @@ fn init_containers_reuse_the_devices_of_later_containers() {
     assert_eq!(json!(claim.resources), json!({"x.io/gpu": expected}));
     assert_eq!(claim.spec(|_| false), None);
 }
+
+#[test]
+fn another_node_cannot_replace_break_or_use_up_a_pool() {
+    for (generation, count) in [(0, 1), (0, 2), (99, 1), (99, 5)] {
+        let mut cluster = Cluster::new([json!({}), json!({})]);
+        assert_eq!(cluster.take(&one(&json!({}))), "d0");
+
+        let pool = json!({"generation": generation, "resourceSliceCount": count});
+        cluster.publish("a", &json!({"nodeName": "other", "pool": pool, "devices": [{"name": "d1"}]}));
+        let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["other"]}]});
+        let elsewhere = json!({"nodeSelector": {"nodeSelectorTerms": [term]},
+            "devices": {"results": [{"driver": "x.io", "pool": "p", "device": "d1"}]}});
+        cluster.inventory.hold(&"elsewhere".into(), &from_value(elsewhere).unwrap(), false);
+
+        assert_eq!(cluster.take(&one(&json!({}))), "d1");
+        assert!(cluster.allocate(&one(&json!({}))).is_err());
+    }
+}
+
+#[test]
+fn a_pool_can_span_nodes() {
+    let mut cluster = Cluster::new([json!({})]);
+    cluster.publish("counters", &json!({"nodeName": "other", "devices": [{"name": "d1"}]}));
+    assert_eq!(cluster.take(&one(&json!({}))), "d0");
+}

@@ -95,6 +95,24 @@ impl Device {
         Self { driver: driver.to_owned(), pool: pool.to_owned(), name: name.to_owned(), ..Self::default() }
     }
 
+    /// Removes and returns what belongs to another node's device with the same ID.
+    fn split_off_namesake(&mut self, located: Located<'_>) -> Option<Self> {
+        let is_elsewhere = |holder: &mut Holder| {
+            let claim = format!("{}/{}", holder.namespace, holder.claim);
+            !holder.admin_access && located.holds().iter().all(|hold| *hold.claim != claim)
+        };
+        let holders: Vec<_> = self.holders.extract_if(.., is_elsewhere).collect();
+        if holders.is_empty() {
+            return None;
+        }
+
+        let blank = Self::new(&self.driver, &self.pool, &self.name);
+        if self.holders.is_empty() {
+            return Some(Self { holders, ..std::mem::replace(self, blank) });
+        }
+        Some(Self { holders, state: self.state, ..blank })
+    }
+
     /// Adds what its ResourceSlice says, after the holders.
     fn describe(&mut self, cluster: &Cluster<'_>, located: Located<'_>, is_overlapped: bool) {
         let (snapshot, device) = (cluster.snapshot, located.device);
@@ -136,6 +154,9 @@ pub(crate) fn list(cluster: &Cluster<'_>, classes: &mut Classes) -> Vec<Device> 
         let (id, Located { slice, device, .. }) = (located.id(), located);
         let mut row =
             held.remove(&id).unwrap_or_else(|| Device::new(&slice.driver, &slice.pool.name, &device.name));
+        if let Some(namesake) = row.split_off_namesake(located) {
+            held.insert(id.clone(), namesake);
+        }
         row.classes = classes.of_device(&slice.driver, device);
         row.describe(cluster, located, overlapped.contains(&id));
         all.push(row);

@@ -1,13 +1,15 @@
 //! Warns the pods whose allocated device is no longer in its pool. They are not evicted, because the device may still work.
 
+use orlop_devices::pinned_node;
 use orlop_sdk::apimachinery::json::{items, text};
 use orlop_sdk::controller::{Event, Meta, Object, Write};
 use orlop_sdk::serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the names of a pool's devices, unless its newest generation is incomplete.
-fn published<'a>(slices: &'a [Object<Value>], result: &Value) -> Option<BTreeSet<&'a str>> {
-    let newest = crate::newest_slices(slices, result);
+fn published<'a>(slices: &'a [Object<Value>], result: &Value, node: &str) -> Option<BTreeSet<&'a str>> {
+    let publishers = BTreeSet::from(["", node]).into_iter();
+    let newest: Vec<_> = publishers.flat_map(|it| crate::newest_slices(slices, result, it)).collect();
     let is_complete = newest.first()?["pool"]["resourceSliceCount"] == newest.len();
     let devices = newest.into_iter().flat_map(|spec| items(&spec["devices"]));
     is_complete.then(|| devices.map(|device| text(&device["name"])).collect())
@@ -17,9 +19,10 @@ fn published<'a>(slices: &'a [Object<Value>], result: &Value) -> Option<BTreeSet
 pub(crate) fn warnings(slices: &[Object<Value>], claims: &[Object<Value>]) -> Vec<Write> {
     let (mut pools, mut writes) = (BTreeMap::new(), Vec::new());
     for claim in claims {
+        let node = pinned_node(&claim.status["allocation"]["nodeSelector"]).unwrap_or_default();
         for result in items(&claim.status["allocation"]["devices"]["results"]) {
             let [driver, pool, device] = ["driver", "pool", "device"].map(|key| text(&result[key]));
-            let devices = pools.entry((driver, pool)).or_insert_with(|| published(slices, result));
+            let devices = pools.entry((driver, pool, node)).or_insert_with(|| published(slices, result, node));
             if devices.as_ref().is_none_or(|devices| devices.contains(device)) {
                 continue;
             }

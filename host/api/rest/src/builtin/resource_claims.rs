@@ -19,7 +19,7 @@ use orlop_cacher::cache::{Scope, WatchCache};
 use orlop_cacher::status;
 use orlop_store::{Compare, Op, Operand, Relation, Span};
 use parking_lot::{Mutex, RwLock};
-use pools::{Allocated, Pools};
+use pools::{Allocated, Allocation, Pools};
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -90,11 +90,10 @@ impl ResourceClaimHooks {
     async fn reserve_devices(
         &self,
         target: &Target<'_>,
-        results: &Value,
+        allocation: &Value,
     ) -> Result<Box<dyn Reserved>, Status> {
-        let mut results =
-            Vec::<Allocated>::deserialize(results).map_err(|e| Status::bad_request(e.to_string()))?;
-        results.retain(|result| !result.admin_access);
+        let allocation = Allocation::deserialize(allocation).map_err(|e| Status::bad_request(e.to_string()))?;
+        let results: Vec<_> = allocation.into_held().collect();
         let (guards, has_waited) = self.lock(self.fences(&results)).await;
         let mut catches_up = has_waited || !self.pools.read().publishes(&results);
         loop {
@@ -127,11 +126,11 @@ impl TypeHooks for ResourceClaimHooks {
         old: &Value,
     ) -> Option<HookFuture<'a, Box<dyn Reserved>>> {
         // Validation keeps an existing allocation from changing.
-        let results = &new["status"]["allocation"]["devices"]["results"];
-        if results.is_null() || !old["status"]["allocation"].is_null() {
+        let allocation = &new["status"]["allocation"];
+        if allocation["devices"]["results"].is_null() || !old["status"]["allocation"].is_null() {
             return None;
         }
-        Some(Box::pin(self.reserve_devices(update.target, results)))
+        Some(Box::pin(self.reserve_devices(update.target, allocation)))
     }
 }
 

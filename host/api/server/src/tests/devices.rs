@@ -119,6 +119,29 @@ fn a_device_is_held_until_its_claim_is_deallocated_or_deleted() {
     });
 }
 
+#[test]
+fn a_slice_of_another_node_neither_takes_nor_redefines_a_device() {
+    run(async {
+        let f = start().await;
+        let admin = UserInfo::master("admin");
+        for (node, generation) in [("n2", 99), ("n1", 1)] {
+            let spec = json!({"driver": "d.io", "nodeName": node,
+                "pool": {"name": "p", "generation": generation, "resourceSliceCount": 1},
+                "devices": [{"name": "gpu", "allowMultipleAllocations": node == "n2"}]});
+            let slice = json!({"metadata": {"name": node}, "spec": spec});
+            f.post("/apis/resource.k8s.io/v1/resourceslices", &slice).await.ok();
+        }
+
+        for (name, node, fits) in [("a", "n2", true), ("b", "n1", true), ("c", "n1", false)] {
+            f.post(CLAIMS, &claim(name)).await.ok();
+            let share = format!("00000000-0000-0000-0000-{name:0>12}");
+            let mut status = allocation(json!({"device": "gpu", "shareID": share}));
+            status["allocation"]["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"] = json!([node]);
+            assert_eq!(write(&f.server, &admin, name, status).await.is_ok(), fits, "{name}");
+        }
+    });
+}
+
 async fn grant(f: &Fixture, user: &UserInfo, subresource: &str, verb: &str, names: &[&str]) {
     const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
     let name = format!("{}:{subresource}:{verb}", user.name);

@@ -2,7 +2,10 @@
 
 use orlop_apimachinery::Quantity;
 use orlop_cacher::cache::Entry;
+use orlop_devices::api::ResourcePool;
+use orlop_devices::{is_self_contained, pinned_node};
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -15,26 +18,46 @@ pub(super) struct Allocated {
     pub(super) driver: Name,
     pub(super) pool: Name,
     pub(super) device: Name,
-    pub(super) admin_access: bool,
+    admin_access: bool,
     #[serde(rename = "shareID")]
     share_id: Option<Name>,
     consumed_capacity: BTreeMap<Name, Quantity>,
+    /// The only node on which the allocation can be used.
+    #[serde(skip)]
+    node: Option<Name>,
+}
+
+/// The `status.allocation` of a claim.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Allocation {
+    devices: AllocatedDevices,
+    node_selector: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AllocatedDevices {
+    results: Vec<Allocated>,
+}
+
+impl Allocation {
+    /// Returns the results that hold a device. Admin access holds none.
+    pub(super) fn into_held(self) -> impl Iterator<Item = Allocated> {
+        let node = pinned_node(&self.node_selector).map(Name::from);
+        let held = self.devices.results.into_iter().filter(|result| !result.admin_access);
+        held.map(move |result| Allocated { node: node.clone(), ..result })
+    }
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Slice {
     driver: Name,
-    pool: PoolVersion,
+    node_name: Name,
+    pool: ResourcePool,
     devices: Vec<Device>,
     shared_counters: Vec<CounterSet>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PoolVersion {
-    name: Name,
-    generation: i64,
 }
 
 #[derive(Default, Deserialize)]
@@ -92,17 +115,44 @@ fn sum(amounts: impl Iterator<Item = Quantity>) -> Quantity {
 }
 
 impl Pool {
+    /// Returns the part that a result refers to. Any node can publish slices under this pool's name.
+    fn view<'a>(&'a self, result: &'a Allocated) -> View<'a> {
+        let publishers = [""].into_iter().chain(result.node.as_deref());
+        let mut views = publishers.map(|publisher| View { pool: self, publisher: Some(publisher) });
+        let separate = views.find(|view| {
+            view.device(&result.device).is_some() && is_self_contained(view.slices().map(|slice| &slice.pool))
+        });
+        separate.unwrap_or(View { pool: self, publisher: None })
+    }
+}
+
+/// The slices with one `spec.nodeName` and the holders of their devices, or the whole pool.
+#[derive(Clone, Copy)]
+struct View<'a> {
+    pool: &'a Pool,
+    publisher: Option<&'a str>,
+}
+
+impl<'a> View<'a> {
+    /// Returns the slices, newest first.
+    fn slices(self) -> impl Iterator<Item = &'a Slice> + Clone {
+        let slices = self.pool.slices.values().rev();
+        slices.filter(move |slice| self.publisher.is_none_or(|node| *slice.node_name == *node))
+    }
+
     /// Returns the newest definition of a device. Older generations count while the driver is replacing its slices.
-    fn device(&self, name: &str) -> Option<&Device> {
-        self.slices.values().rev().find_map(|slice| {
+    fn device(self, name: &str) -> Option<&'a Device> {
+        self.slices().find_map(|slice| {
             slice.devices.get(slice.devices.binary_search_by(|device| (*device.name).cmp(name)).ok()?)
         })
     }
 
     /// Returns what claims other than `claim` hold of a device.
     fn held(&self, device: &str, claim: &str) -> impl Iterator<Item = &Allocated> + Clone {
-        let holders = self.holders.get(device).into_iter().flatten();
-        holders.filter(move |(holder, _)| **holder != *claim).map(|(_, held)| held)
+        let holders = self.pool.holders.get(device).into_iter().flatten();
+        let others = holders.filter(move |(holder, _)| **holder != *claim).map(|(_, held)| held);
+        let node = self.publisher.filter(|node| !node.is_empty());
+        others.filter(move |held| node.zip(held.node.as_deref()).is_none_or(|(ours, theirs)| ours == theirs))
     }
 
     /// Checks one device. `own` has all of the claim's results in this pool.
@@ -135,7 +185,7 @@ impl Pool {
     }
 
     fn check_counters(&self, device: &Device, claim: &str, own: &[&Allocated]) -> Result<(), Shortage> {
-        let held = self.holders.keys().filter(|name| self.held(name, claim).next().is_some());
+        let held = self.pool.holders.keys().filter(|name| self.held(name, claim).next().is_some());
         let in_use: BTreeSet<_> = held.chain(own.iter().map(|result| &result.device)).collect();
         let consumed: Vec<_> = in_use
             .into_iter()
@@ -148,7 +198,7 @@ impl Pool {
                     it.counters.get(counter).filter(|_| it.name == set.name).map(|it| it.value)
                 };
                 let total =
-                    self.slices.values().rev().flat_map(|slice| &slice.shared_counters).find_map(amount);
+                    self.slices().flat_map(|slice| &slice.shared_counters).find_map(amount);
                 if sum(consumed.iter().copied().filter_map(amount)) > total.unwrap_or_default() {
                     return Err(Shortage::Counter { set: set.name.clone(), counter: counter.clone() });
                 }
@@ -167,8 +217,8 @@ impl Pools {
         self.0.get(&format!("{}/{}", result.driver, result.pool))
     }
 
-    fn device(&self, result: &Allocated) -> Option<&Device> {
-        self.of(result)?.device(&result.device)
+    fn device<'a>(&'a self, result: &'a Allocated) -> Option<&'a Device> {
+        self.of(result)?.view(result).device(&result.device)
     }
 
     fn entry(&mut self, driver: &str, pool: &str) -> &mut Pool {
@@ -184,15 +234,15 @@ impl Pools {
     }
 
     pub(super) fn claim_changed(&mut self, claim: &str, old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
-        let (old, new) = changed::<Vec<Allocated>>("status.allocation.devices.results", old, new);
-        for result in old.into_iter().flatten() {
+        let (old, new) = changed::<Allocation>("status.allocation", old, new);
+        for result in old.into_iter().flat_map(Allocation::into_held) {
             self.remove_from(&result.driver, &result.pool, |pool| {
                 let mut holders = pool.holders.remove(&result.device).unwrap_or_default();
                 holders.retain(|(holder, _)| **holder != *claim);
                 pool.holders.extend((!holders.is_empty()).then_some((result.device, holders)));
             });
         }
-        for result in new.into_iter().flatten().filter(|result| !result.admin_access) {
+        for result in new.into_iter().flat_map(Allocation::into_held) {
             let holders = self.entry(&result.driver, &result.pool).holders.entry(result.device.clone());
             holders.or_insert_with(|| Vec::with_capacity(1)).push((claim.into(), result));
         }
@@ -222,7 +272,7 @@ impl Pools {
     }
 
     /// Returns the names of the counter sets that a device consumes from.
-    pub(super) fn counter_sets<'a>(&'a self, result: &Allocated) -> impl Iterator<Item = &'a str> + use<'a> {
+    pub(super) fn counter_sets<'a>(&'a self, result: &'a Allocated) -> impl Iterator<Item = &'a str> {
         self.device(result).into_iter().flat_map(|device| &device.consumes_counters).map(|set| &*set.name)
     }
 
@@ -231,7 +281,7 @@ impl Pools {
         let unknown = Pool::default();
         results.iter().try_for_each(|result @ Allocated { driver, pool, device, .. }| {
             let own: Vec<_> = results.iter().filter(|it| it.driver == *driver && it.pool == *pool).collect();
-            let checked = self.of(result).unwrap_or(&unknown).check(device, claim, &own);
+            let checked = self.of(result).unwrap_or(&unknown).view(result).check(device, claim, &own);
             checked.map_err(|shortage| Unavailable { device: format!("{driver}/{pool}/{device}"), shortage })
         })
     }
