@@ -4,6 +4,7 @@ use orlop_devices::extended::ExtendedClaim;
 use orlop_sdk::apimachinery::json::{flag, items, text};
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// See the module. Claims are named `namespace/name`.
@@ -37,12 +38,12 @@ impl PodClaims {
             extended: extended.map(|claim| (qualified(&claim.name).into(), claim)),
             ..Self::default()
         };
+        let mut names = BTreeSet::new();
         for item in items(&computed["resourceClaims"]) {
             this.is_incomplete |= item.get("name").is_none();
             let key = item["name"]
                 .as_str()
-                .map(qualified)
-                .filter(|key| this.claims.iter().all(|it| *it.0 != **key));
+                .filter(|name| names.insert(*name)).map(qualified);
             this.claims.extend(key.map(|key| (key.into(), item.get("pod").is_some())));
         }
         Some(this)

@@ -2,6 +2,7 @@
 
 use crate::args::Args;
 use crate::group::Group;
+use crate::node_keys::NodeKeys;
 use crate::terms::Pod;
 use orlop_sdk::scheduler::{
     Asked, BatchPlugin, Delta, DictionaryDelta, Explanation, Mirror, Prepared, Replaced, Stale, Synced,
@@ -16,6 +17,7 @@ pub struct InterPodAffinity {
     args: Args,
     mirror: Mirror,
     topology: Topology,
+    node_keys: NodeKeys,
     /// The distinct placed pods, indexed by dictionary entry.
     entries: Vec<Pod>,
     /// The entries that have affinity terms. No other entry affects a pod without terms.
@@ -53,7 +55,7 @@ impl InterPodAffinity {
                 let mut matters = Vec::new();
                 for (at, group) in self.groups.iter_mut().enumerate() {
                     let Some(group) = group else { continue };
-                    if group.match_entry(number, &entry, &self.args, &self.mirror, &mut self.topology) {
+                    if group.match_entry(number, &entry, &self.args, &self.node_keys, &self.mirror, &mut self.topology) {
                         matters.push(at);
                     }
                 }
@@ -163,6 +165,22 @@ impl InterPodAffinity {
         (touched, nodes_changed)
     }
 
+    /// Rebuilds the groups whose skipped terms may have a topology key that nodes now have. Returns their classes.
+    fn apply_skipped_terms(&mut self) -> Vec<u32> {
+        let groups = self.groups.iter().flatten().filter(|group| group.has_skipped_terms);
+        let classes: Vec<u32> = groups.flat_map(|group| &group.classes).copied().collect();
+        let with_pod = |class: &u32| Some((*class, self.classes.get(class)?.1.clone()));
+        let pods: Vec<_> = classes.iter().filter_map(with_pod).collect();
+
+        for class in &classes {
+            self.release(*class);
+        }
+        for (class, pod) in pods {
+            self.assign(class, pod, Self::new_group);
+        }
+        classes
+    }
+
     /// Creates a group for pods like this one, initialized from the placed pods.
     fn new_group(&mut self, pod: Pod) -> Group {
         let mut group = Group::new(pod, &self.mirror, &mut self.topology);
@@ -171,7 +189,7 @@ impl InterPodAffinity {
         let entries_with_terms = self.entries_with_terms.iter().copied().filter(|_| !has_terms);
         for number in all.chain(entries_with_terms) {
             let Some(entry) = self.entries.get(number as usize) else { continue };
-            if !group.match_entry(number, entry, &self.args, &self.mirror, &mut self.topology) {
+            if !group.match_entry(number, entry, &self.args, &self.node_keys, &self.mirror, &mut self.topology) {
                 continue;
             }
             for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
@@ -189,6 +207,7 @@ impl BatchPlugin for InterPodAffinity {
             args: Args::parse(args)?,
             mirror: Mirror::default(),
             topology: Topology::default(),
+node_keys: NodeKeys::default(),
             entries: Vec::new(),
             entries_with_terms: Vec::new(),
             placed: BTreeMap::new(),
@@ -205,6 +224,7 @@ impl BatchPlugin for InterPodAffinity {
         let pods = delta.take_dictionary(dictionary::PODS);
         if full {
             self.topology.clear();
+self.node_keys = NodeKeys::default();
             self.entries.clear();
             self.selected_keys.clear();
             self.entries_with_terms.clear();
@@ -213,9 +233,10 @@ impl BatchPlugin for InterPodAffinity {
             self.groups.iter_mut().flatten().for_each(Group::clear);
         }
         let replaced = self.mirror.exchange(delta);
+        let has_new_keys = self.node_keys.update(&self.mirror);
         self.add_entries(pods);
         let (touched, nodes_changed) = self.follow(&replaced);
-        let mut stale = Vec::new();
+        let mut stale = if has_new_keys { self.apply_skipped_terms() } else { Vec::new() };
         for at in if full { (0..self.groups.len()).collect() } else { touched } {
             if let Some(Some(group)) = self.groups.get_mut(at)
                 && group.settle(&self.topology, nodes_changed)

@@ -3,9 +3,10 @@
 use crate::args::Args;
 use crate::channel::{Channel, Purpose};
 use crate::last_scores::{LastScores, Span};
+use crate::node_keys::NodeKeys;
 use crate::terms::{Pod, Term};
 use orlop_sdk::scheduler::{Mirror, NO_DOMAIN, Prepared, Reason, Topology, each_bit, narrow};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// Pods with the same terms and namespace, and the same values of the labels that any term selects.
 #[derive(Clone, Debug)]
@@ -14,6 +15,8 @@ pub(crate) struct Group {
     pub(crate) classes: Vec<u32>,
     /// The last result of `prepare` for its classes.
     pub(crate) last_prepared: Prepared,
+    /// Whether a matching term was skipped because no node has its topology key.
+    pub(crate) has_skipped_terms: bool,
     channels: Vec<Channel>,
     /// For each entry of the dictionary of placed pods: the channels that such a pod changes, and by how much. Entries
     /// that change none are omitted.
@@ -31,6 +34,7 @@ impl Group {
             pod,
             classes: Vec::new(),
             last_prepared: Prepared::default(),
+            has_skipped_terms: false,
             channels: Vec::new(),
             interest: HashMap::new(),
             may_be_first,
@@ -38,9 +42,9 @@ impl Group {
             last_scores: LastScores::default(),
         };
         // A node needs the topology labels of all affinity terms, whether or not any pod matches them.
-        let keys: Vec<usize> =
+        let keys: BTreeSet<usize> =
             group.pod.terms.affinity.iter().map(|term| topology.track(mirror, &term.topology_key)).collect();
-        keys.into_iter().for_each(|key| _ = group.channel(Purpose::Affinity, key));
+        group.channels.extend(keys.into_iter().map(|key| Channel::new(Purpose::Affinity, key)));
         group
     }
 
@@ -64,6 +68,7 @@ impl Group {
         entry: u32,
         placed: &Pod,
         args: &Args,
+        node_keys: &NodeKeys,
         mirror: &Mirror,
         topology: &mut Topology,
     ) -> bool {
@@ -72,8 +77,11 @@ impl Group {
             return false;
         }
         let mut moves: Vec<(Purpose, usize, i64)> = Vec::new();
+        let mut has_skipped_terms = false;
         let mut note = |purpose: Purpose, term: &Term, weight: i64| {
-            moves.push((purpose, topology.track(mirror, &term.topology_key), weight));
+            if node_keys.contains(&term.topology_key) {
+moves.push((purpose, topology.track(mirror, &term.topology_key), weight));
+} else { has_skipped_terms = true; }
         };
         if ours.attract(&placed.subject) {
             ours.affinity.iter().for_each(|term| note(Purpose::Affinity, term, 1));
@@ -97,6 +105,8 @@ impl Group {
                 note(Purpose::Score, term, *weight);
             }
         }
+        self.has_skipped_terms |= has_skipped_terms;
+
         let mut interest: Vec<(usize, i64)> = Vec::new();
         for (purpose, key, weight) in moves {
             let channel = self.channel(purpose, key);

@@ -8,6 +8,7 @@ mod args;
 mod channel;
 mod group;
 mod last_scores;
+mod node_keys;
 mod terms;
 
 pub use affinity::InterPodAffinity;

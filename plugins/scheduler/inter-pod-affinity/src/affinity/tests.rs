@@ -294,3 +294,16 @@ fn classes_share_a_group_until_a_term_selects_the_label_that_differs() {
     bench.sync(&mut cluster);
     assert_eq!([1, 2].map(|class| bench.plugin.filter(class, &[])[0]), [0b111, 0b100]);
 }
+
+#[test]
+fn a_term_is_skipped_until_a_node_has_its_topology_key() {
+    let terms: Vec<_> = (0..2_000).map(|number| term(&format!("k{number}"), "web")).collect();
+    let mut cluster = with(&[(0, pod("db", &required("podAntiAffinity", &terms)))]);
+    let mut bench: Bench<InterPodAffinity> = Bench::in_cluster(&json!({}), &mut cluster, &plain("web")).unwrap();
+    assert!(bench.plugin.group_of(1).unwrap().prepared().skip_filter);
+
+    cluster.label(0, &[("k7", "x")]);
+    cluster.label(2, &[("k7", "x")]);
+    assert_eq!(bench.plugin.sync(cluster.delta()).stale, Stale::Classes(vec![1]));
+    assert_eq!(bench.plugin.filter(1, &[]), [0b1010]);
+}
