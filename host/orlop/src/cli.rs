@@ -301,7 +301,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) policies: Option<PathBuf>,
     /// Directory of manifests that are applied to the cluster, updated when they change, and pruned when they are
-    /// removed [default: DATA_DIR/cluster-manifests]
+    /// removed, except data and policies [default: DATA_DIR/cluster-manifests]
     #[arg(long, value_name = "DIR")]
     pub(crate) cluster_manifests: Option<PathBuf>,
     /// Cache directory for compiled plugins, readable only by root [default: DATA_DIR/plugin-cache]

@@ -75,5 +75,22 @@ fn manifests_are_applied_updated_and_pruned() -> Result<()> {
     fs::remove_file(second.join("shared.yaml"))?;
     maps(&m, "existing")?;
     ensure!(!m.orlop(0, &["doctor"])?.stdout.contains("manifest-failing"));
-    Ok(())
+
+    // What may hold data is kept and reported, even if the Namespace around it opts in.
+    let is_reported =
+        |text: &str| eventually(text, || Ok(m.orlop(0, &["doctor"])?.stdout.contains(text).then_some(())));
+    m.kubectl(0, &["annotate", "namespace", "app", "orlop.dev/prune=true"])?;
+    fs::write(first.join("app.yaml"), map("last"))?;
+    is_reported("Namespace app is kept: it would be deleted together with Widget app/w")?;
+    m.wait_for(0, &["-n", "app", "configmaps"], "{.items[*].metadata.name}", "kube-root-ca.crt")?;
+    listed(&m, "master-1", "Widget", false)?;
+
+    m.kubectl(0, &["annotate", "-n", "app", "widgets.example.com", "w", "orlop.dev/prune=true"])?;
+    m.wait_for(0, &["namespaces", "--field-selector=metadata.name=app"], "{.items}", "[]")?;
+
+    // An empty directory in place of the old one, as after an unmount or a restore, prunes nothing.
+    fs::rename(&first, first.with_extension("away"))?;
+    fs::create_dir(&first)?;
+    is_reported("ConfigMap default/last is kept")?;
+    maps(&m, "existing last")
 }

@@ -1,39 +1,62 @@
 //! Reads the directory of manifests.
 
 use crate::manifest::{self, Manifest};
-use std::fs::{self, File};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 const MAX_FILE_SIZE: u64 = 32 << 20;
 const MAX_DEPTH: usize = 8;
 
+/// The largest file that counts as empty. A generator that fails often still prints a line end or `---`.
+const MAX_EMPTY_SIZE: u64 = 5;
+
 /// The inode, size and change time of a file.
 type Stamp = (u64, u64, i64, i64);
 
+/// The inode of a directory and its birth time, or its device if the file system has no birth times. It differs between
+/// a mount point and what is mounted there, and for a directory that is created again.
+type DirectoryId = (u64, u64);
+
+/// The file in which an object was last seen. The default is an unknown one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Source {
+    /// The path below the directory.
+    pub(crate) file: String,
+    /// The directories that contained the file, from the root down.
+    directories: Vec<DirectoryId>,
+}
+
 /// The files of the directory at one time.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(crate) struct Contents {
-    /// Sorted by path.
-    files: Vec<(PathBuf, Stamp)>,
+    files: BTreeMap<PathBuf, Stamp>,
+    directories: BTreeMap<PathBuf, DirectoryId>,
     /// What could not be listed.
     errors: Vec<String>,
     root: PathBuf,
 }
 
-/// Lists the files. Returns `last` itself if nothing has changed, and `None` if the directory does not exist.
-pub(crate) fn read(root: &Path, last: Option<Arc<Contents>>) -> Option<Arc<Contents>> {
-    if fs::metadata(root).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-        return None;
-    }
+/// Lists the files. Blocks.
+pub(crate) fn read(root: &Path) -> Contents {
     let mut now = Contents { root: root.to_owned(), ..Contents::default() };
-    now.visit(root, 0);
-    now.files.sort();
+    if !fs::metadata(root).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        now.visit(root, 0);
+    }
     now.errors.sort();
-    let is_same = |last: &Arc<Contents>| (&last.files, &last.errors) == (&now.files, &now.errors);
-    Some(last.filter(is_same).unwrap_or_else(|| Arc::new(now)))
+    now
+}
+
+fn identify(directory: &Metadata) -> DirectoryId {
+    let birth = directory.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let nanoseconds = birth.and_then(|birth| u64::try_from(birth.as_nanos()).ok());
+    (directory.ino(), nanoseconds.unwrap_or(directory.dev()))
 }
 
 fn is_manifest(path: &Path) -> bool {
@@ -50,6 +73,34 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl Contents {
+    pub(crate) fn exists(&self) -> bool {
+        !self.directories.is_empty()
+    }
+
+    /// Whether the directory still has these contents.
+    pub(crate) async fn is_current(self: &Arc<Self>) -> bool {
+        let this = self.clone();
+        tokio::task::spawn_blocking(move || read(&this.root) == *this).await.unwrap_or(false)
+    }
+
+    /// Locates a file, as far as its directories exist.
+    pub(crate) fn source(&self, file: &str) -> Source {
+        let path = self.root.join(file);
+        let mut directories: Vec<_> =
+            path.ancestors().filter_map(|it| self.directories.get(it)).copied().collect();
+        directories.reverse();
+        Source { file: file.to_owned(), directories }
+    }
+
+    /// Whether an object that is no longer at `source` was removed on purpose: its file was edited, or was deleted from
+    /// the very directory that had it.
+    pub(crate) fn is_available(&self, source: &Source) -> bool {
+        match self.files.get(&self.root.join(&source.file)) {
+            Some((_, size, ..)) => *size > MAX_EMPTY_SIZE,
+            None => self.exists() && source.directories.starts_with(&self.source(&source.file).directories),
+        }
+    }
+
     fn visit(&mut self, path: &Path, depth: usize) {
         if let Err(error) = self.try_visit(path, depth) {
             self.errors.push(format!("{}: {error}", path.display()));
@@ -59,10 +110,11 @@ impl Contents {
     fn try_visit(&mut self, path: &Path, depth: usize) -> io::Result<()> {
         let about = fs::metadata(path)?;
         if about.is_file() && is_manifest(path) && depth > 0 {
-            self.files.push((path.to_owned(), (about.ino(), about.len(), about.ctime(), about.ctime_nsec())));
+            self.files.insert(path.to_owned(), (about.ino(), about.len(), about.ctime(), about.ctime_nsec()));
         } else if about.is_dir() && depth > MAX_DEPTH {
             return Err(io::Error::other("the directories are nested too deeply, or a link forms a loop"));
         } else if about.is_dir() || depth == 0 {
+            self.directories.insert(path.to_owned(), identify(&about));
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
                 if !entry.file_name().as_encoded_bytes().starts_with(b".") {
@@ -76,7 +128,7 @@ impl Contents {
     /// Returns the manifests of all valid files, and an error for each other file. Blocks.
     pub(crate) fn parse(&self) -> (Vec<Manifest>, Vec<String>) {
         let (mut manifests, mut errors) = (Vec::new(), self.errors.clone());
-        for (path, _) in &self.files {
+        for path in self.files.keys() {
             let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy();
             match read_file(path).map(|bytes| manifest::parse(&name, &bytes)) {
                 Ok(Ok(found)) => manifests.extend(found),
@@ -99,14 +151,14 @@ mod tests {
     #[test]
     fn manifests_are_found_in_order_and_one_bad_file_spares_the_others() {
         let root = tempfile::tempdir().unwrap();
-        assert!(read(&root.path().join("missing"), None).is_none());
+        assert!(!read(&root.path().join("missing")).exists());
         fs::create_dir_all(root.path().join("b/.git")).unwrap();
         for name in ["c.yml", "b/z.yaml", "a.yaml", "a.yaml.skip", ".a.yaml", "b/.git/x.yaml", "README.md"] {
             fs::write(root.path().join(name), map("x")).unwrap();
         }
         fs::write(root.path().join("bad.json"), "{").unwrap();
         std::os::unix::fs::symlink("gone", root.path().join("link.yaml")).unwrap();
-        let (manifests, errors) = read(root.path(), None).unwrap().parse();
+        let (manifests, errors) = read(root.path()).parse();
         assert_eq!(manifests.iter().map(|it| &*it.file).collect::<Vec<_>>(), ["a.yaml", "b/z.yaml", "c.yml"]);
         assert!(
             errors.len() == 2 && errors[0].contains("link.yaml") && errors[1].starts_with("bad.json: "),
@@ -118,9 +170,40 @@ mod tests {
     fn only_a_change_gives_new_contents() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("a.yaml"), map("a")).unwrap();
-        let first = read(root.path(), None).unwrap();
-        assert!(Arc::ptr_eq(&first, &read(root.path(), Some(first.clone())).unwrap()));
+        let first = read(root.path());
+        assert!(first == read(root.path()));
         fs::write(root.path().join("a.yaml"), map("ab")).unwrap();
-        assert!(!Arc::ptr_eq(&first, &read(root.path(), Some(first.clone())).unwrap()));
+        assert!(first != read(root.path()));
+    }
+
+    #[test]
+    fn only_an_edit_or_a_deletion_in_the_same_directory_removes_objects() {
+        let scratch = tempfile::tempdir().unwrap();
+        let root = scratch.path().join("manifests");
+        let file = root.join("disk/shop/a.yaml");
+        fs::create_dir_all(root.join("disk/shop")).unwrap();
+        fs::write(&file, map("a")).unwrap();
+        let source = read(&root).source("disk/shop/a.yaml");
+        let is_available = || read(&root).is_available(&source);
+        assert!(is_available() && !read(&root).is_available(&Source::default()));
+
+        // What an unmounted disk and a restore on a new disk leave behind.
+        for directory in [root.clone(), root.join("disk")] {
+            fs::rename(&directory, scratch.path().join("away")).unwrap();
+            fs::create_dir(&directory).unwrap();
+            fs::write(directory.join("other.yaml"), map("b")).unwrap();
+            assert!(!is_available());
+            fs::remove_dir_all(&directory).unwrap();
+            fs::rename(scratch.path().join("away"), &directory).unwrap();
+        }
+
+        fs::write(&file, "\n").unwrap();
+        assert!(!is_available());
+        fs::remove_file(&file).unwrap();
+        assert!(is_available());
+        fs::remove_dir_all(root.join("disk")).unwrap();
+        assert!(is_available());
+        fs::remove_dir(&root).unwrap();
+        assert!(!is_available());
     }
 }

@@ -1,28 +1,64 @@
-//! The ConfigMap in which each master lists the objects of its directory, and its errors.
+//! The ConfigMap in which each master records the objects of its directory.
 //!
-//! The key `objects.MASTER` holds a JSON array of [`ObjectId`], and `errors.MASTER` holds one error on each line.
+//! | Key | Value |
+//! |---|---|
+//! | `objects.MASTER` | The [`ObjectId`]s in the directory. Release 0.2 prunes whatever else it finds here, so kept objects are left out |
+//! | `sources.MASTER` | These and the kept objects, grouped by [`Source`] |
+//! | `errors.MASTER`, `kept.MASTER` | One message on each line |
 
+use crate::directory::Source;
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "orlop-manifests";
 const OBJECTS: &str = "objects.";
-const MAX_ERRORS: usize = 20;
-const MAX_ERROR_LENGTH: usize = 1000;
+const SOURCES: &str = "sources.";
+const MAX_MESSAGES: usize = 20;
+const MAX_MESSAGE_LENGTH: usize = 1000;
 
 /// The API group, kind, namespace and name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ObjectId(pub(crate) String, pub(crate) String, pub(crate) String, pub(crate) String);
 
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(_, kind, namespace, name) = self;
+        if namespace.is_empty() { write!(f, "{kind} {name}") } else { write!(f, "{kind} {namespace}/{name}") }
+    }
+}
+
+/// Objects, and where each was last seen.
+pub(crate) type Sources = BTreeMap<ObjectId, Source>;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SourceRecord {
+    source: Source,
+    objects: Vec<ObjectId>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InventoryError {
+    /// Retried.
+    #[error("cannot update the ConfigMap {NAMESPACE}/{NAME}")]
+    Api(#[source] ApiError),
+    /// The operator must act.
+    #[error("the key {key} of the ConfigMap {NAMESPACE}/{NAME} is damaged; delete the key")]
+    Damaged { key: String, source: serde_json::Error },
+}
+
 /// The ConfigMap as one master has last read or written it.
 pub(crate) struct Inventory<'a> {
     client: &'a dyn ApiClient,
     master: &'a str,
+    /// Null until there is something to record.
     map: Value,
 }
 
@@ -30,64 +66,146 @@ fn at() -> ResourceRef<'static> {
     ResourceRef::new(&CONFIG_MAPS, NAMESPACE, NAME)
 }
 
-/// A damaged list counts as empty, so its objects are kept.
-fn ids(list: &Value) -> BTreeSet<ObjectId> {
-    list.as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+fn decode<T: DeserializeOwned>(map: &Value, key: &str) -> Result<Vec<T>, InventoryError> {
+    let Some(text) = map["data"][key].as_str() else { return Ok(Vec::new()) };
+    serde_json::from_str(text).map_err(|source| InventoryError::Damaged { key: key.to_owned(), source })
+}
+
+fn encode<T: Serialize>(items: impl IntoIterator<Item = T>) -> Option<String> {
+    let items = Vec::from_iter(items);
+    (!items.is_empty()).then(|| json!(items).to_string())
+}
+
+fn decode_sources(map: &Value, master: &str) -> Result<Sources, InventoryError> {
+    // Release 0.2 recorded no sources.
+    let listed = decode(map, &format!("{OBJECTS}{master}"))?;
+    let mut all: Sources = listed.into_iter().map(|id| (id, Source::default())).collect();
+
+    for SourceRecord { source, objects } in decode(map, &format!("{SOURCES}{master}"))? {
+        all.extend(objects.into_iter().map(|id| (id, source.clone())));
+    }
+    Ok(all)
+}
+
+fn encode_sources(sources: Sources) -> Option<String> {
+    let mut grouped: BTreeMap<Source, Vec<ObjectId>> = BTreeMap::new();
+    for (id, source) in sources {
+        grouped.entry(source).or_default().push(id);
+    }
+    encode(grouped.into_iter().map(|(source, objects)| SourceRecord { source, objects }))
+}
+
+fn encode_messages(messages: &[String]) -> Option<String> {
+    let line = |text: &String| text.chars().take(MAX_MESSAGE_LENGTH).collect::<String>().replace('\n', " ");
+    let mut lines: Vec<String> = messages.iter().take(MAX_MESSAGES).map(line).collect();
+    if messages.len() > MAX_MESSAGES {
+        lines.push(format!("{} more are in the master's log", messages.len() - MAX_MESSAGES));
+    }
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 impl<'a> Inventory<'a> {
-    pub(crate) async fn open(client: &'a dyn ApiClient, master: &'a str) -> Result<Self, ApiError> {
+    pub(crate) async fn open(client: &'a dyn ApiClient, master: &'a str) -> Result<Self, InventoryError> {
         let map = match client.get(at()).await {
-            Err(error) if error.is_not_found() => {
-                let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}});
-                client.create(at(), map.to_string().into(), &WriteOptions::default()).await?
-            }
-            map => map?,
+            Err(error) if error.is_not_found() => Value::Null,
+            map => map.map_err(InventoryError::Api)?.to_value(),
         };
-        Ok(Self { client, master, map: map.to_value() })
+        Ok(Self { client, master, map })
     }
 
-    pub(crate) fn own(&self) -> BTreeSet<ObjectId> {
-        ids(&self.map["data"][format!("{OBJECTS}{}", self.master)])
+    /// Returns the objects that this master lists or has kept.
+    pub(crate) fn own(&self) -> Result<Sources, InventoryError> {
+        decode_sources(&self.map, self.master)
     }
 
-    pub(crate) fn of_other_masters(&self) -> BTreeSet<ObjectId> {
-        let is_other = |key: &str| key.strip_prefix(OBJECTS).is_some_and(|master| master != self.master);
-        let all = self.map["data"].as_object().into_iter().flatten();
-        all.filter(|(key, _)| is_other(key)).flat_map(|(_, list)| ids(list)).collect()
+    pub(crate) fn of_other_masters(&self) -> Result<BTreeSet<ObjectId>, InventoryError> {
+        let mut all = BTreeSet::new();
+        for (key, _) in self.map["data"].as_object().into_iter().flatten() {
+            if key.strip_prefix(OBJECTS).is_some_and(|master| master != self.master) {
+                all.extend(decode::<ObjectId>(&self.map, key)?);
+            }
+        }
+        Ok(all)
     }
 
     /// Adds to this master's objects.
-    pub(crate) async fn add(&mut self, objects: &BTreeSet<ObjectId>) -> Result<(), ApiError> {
-        self.write(OBJECTS, json!(&self.own() | objects).to_string().into(), Value::Null).await
+    pub(crate) async fn add(&mut self, wanted: &Sources) -> Result<(), InventoryError> {
+        let listed: Vec<ObjectId> = decode(&self.map, &format!("{OBJECTS}{}", self.master))?;
+        let listed: BTreeSet<&ObjectId> = listed.iter().chain(wanted.keys()).collect();
+
+        let mut all = self.own()?;
+        all.extend(wanted.clone());
+        self.write([(OBJECTS, encode(listed)), (SOURCES, encode_sources(all))], Value::Null).await
     }
 
     /// Replaces this master's objects. Fails if another master has written meanwhile: two masters that drop an object
     /// at the same time would each leave its deletion to the other.
-    pub(crate) async fn replace(&mut self, objects: &BTreeSet<ObjectId>) -> Result<(), ApiError> {
+    pub(crate) async fn replace(
+        &mut self,
+        wanted: &Sources,
+        mut kept: Sources,
+    ) -> Result<(), InventoryError> {
         let version = self.map["metadata"]["resourceVersion"].clone();
-        self.write(OBJECTS, json!(objects).to_string().into(), version).await
+        kept.extend(wanted.clone());
+        self.write([(OBJECTS, encode(wanted.keys())), (SOURCES, encode_sources(kept))], version).await
     }
 
-    pub(crate) async fn set_errors(&mut self, errors: &[String]) -> Result<(), ApiError> {
-        let line =
-            |error: &String| error.chars().take(MAX_ERROR_LENGTH).collect::<String>().replace('\n', " ");
-        let lines: Vec<String> = errors.iter().take(MAX_ERRORS).map(line).collect();
-        self.write("errors.", (!lines.is_empty()).then(|| lines.join("\n")).into(), Value::Null).await
+    /// Publishes the messages for `orlop doctor`.
+    pub(crate) async fn report(&mut self, errors: &[String], kept: &[String]) -> Result<(), InventoryError> {
+        self.write([("errors.", encode_messages(errors)), ("kept.", encode_messages(kept))], Value::Null)
+            .await
     }
 
-    async fn write(&mut self, prefix: &str, value: Value, version: Value) -> Result<(), ApiError> {
-        let key = format!("{prefix}{}", self.master);
-        if self.map["data"][&key] == value {
+    async fn write(
+        &mut self,
+        values: [(&str, Option<String>); 2],
+        version: Value,
+    ) -> Result<(), InventoryError> {
+        let data: Map<String, Value> = values
+            .into_iter()
+            .map(|(prefix, value)| (format!("{prefix}{}", self.master), Value::from(value)))
+            .filter(|(key, value)| self.map["data"][key] != *value)
+            .collect();
+        if data.is_empty() {
             return Ok(());
         }
-        let mut patch = json!({"data": {key: value}});
-        if !version.is_null() {
-            patch["metadata"] = json!({"resourceVersion": version});
-        }
+
         let options = WriteOptions::default();
-        self.map =
-            self.client.patch(at(), PatchType::Merge, patch.to_string().into(), &options).await?.to_value();
+        let written = if self.map.is_null() {
+            let map =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}, "data": data});
+            self.client.create(at(), map.to_string().into(), &options).await
+        } else {
+            let mut patch = json!({"data": data});
+            if !version.is_null() {
+                patch["metadata"] = json!({"resourceVersion": version});
+            }
+            self.client.patch(at(), PatchType::Merge, patch.to_string().into(), &options).await
+        };
+
+        self.map = written.map_err(InventoryError::Api)?.to_value();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_formats_are_read_and_damage_is_an_error() {
+        let first: Value = serde_json::from_str(include_str!("../testdata/format-1/inventory.json")).unwrap();
+        let (id, source) = decode_sources(&first, "m1").unwrap().pop_first().unwrap();
+        assert_eq!(id.to_string(), "Namespace shop");
+        assert_eq!(source, Source::default());
+
+        let second: Value =
+            serde_json::from_str(include_str!("../testdata/format-2/inventory.json")).unwrap();
+        let sources = decode_sources(&second, "m1").unwrap();
+        assert_eq!(sources[&id].file, "shop.yaml");
+        let written = json!({"data": {"sources.m1": encode_sources(sources.clone())}});
+        assert_eq!(decode_sources(&written, "m1").unwrap(), sources);
+
+        assert!(decode_sources(&json!({"data": {"objects.m1": "[["}}), "m1").is_err());
     }
 }

@@ -3,12 +3,15 @@
 //! Invariants:
 //! - An object is in the inventory before it is created, so none is forgotten after a power failure.
 //! - An object is deleted only if it was created from a manifest and no master lists it any more.
-//! - Nothing is deleted while the directory is missing, or any of its manifests cannot be read or applied.
+//! - Nothing is deleted because a directory is missing or was replaced, or while any manifest cannot be read or applied.
+//! - What may hold data or enforce a policy is deleted only if it opts in, whether directly or by a cascade.
 #![forbid(unsafe_code)]
 
 mod directory;
 mod inventory;
 mod manifest;
+mod prune;
+mod retention;
 mod sync;
 
 use directory::Contents;
@@ -25,27 +28,37 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Follows `directory` for the master called `master`, until the future is dropped.
 pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf) {
-    let mut seen: Option<Arc<Contents>> = None;
-    let (mut due, mut backoff, mut reported) = (Some(Instant::now()), POLL_INTERVAL, Vec::new());
+    let mut seen = Arc::new(Contents::default());
+    let mut last = sync::Outcome::default();
+    let mut due = None;
+    let mut backoff = POLL_INTERVAL;
+
     loop {
-        let (path, last) = (directory.clone(), seen.clone());
-        let read = tokio::task::spawn_blocking(move || directory::read(&path, last)).await;
-        let Some(contents) = read.ok().flatten() else {
-            seen = None;
-            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
-            continue;
-        };
-        if seen.replace(contents.clone()).is_none_or(|last| !Arc::ptr_eq(&last, &contents)) {
+        let path = directory.clone();
+        let Ok(contents) = tokio::task::spawn_blocking(move || directory::read(&path)).await else { return };
+
+        if contents != *seen {
             // Wait until the next poll finds the same files, because a half-written file would prune objects.
-            (due, backoff) = (Some(Instant::now()), POLL_INTERVAL);
+            seen = Arc::new(contents);
+            last.applied = None;
+            due = Some(Instant::now());
+            backoff = POLL_INTERVAL;
         } else if due.is_some_and(|due| due <= Instant::now()) {
-            let errors = sync::sync(&*client, &master, &contents).await;
-            for error in errors.iter().filter(|error| !reported.contains(*error)) {
+            let outcome = sync::sync(&*client, &master, &seen, last.applied.take()).await;
+            for error in outcome.errors.iter().filter(|error| !last.errors.contains(error)) {
                 tracing::warn!(directory = %directory.display(), error, "cannot apply the cluster manifests, retrying");
             }
-            due = (!errors.is_empty()).then(|| Instant::now() + backoff);
-            (backoff, reported) = ((backoff * 2).min(MAX_RETRY_INTERVAL), errors);
+            for reason in outcome.kept.iter().filter(|reason| !last.kept.contains(reason)) {
+                tracing::warn!(directory = %directory.display(), reason, "an object has no manifest any more");
+            }
+
+            // Kept objects are checked again, because the user may annotate or delete them.
+            let is_done = outcome.errors.is_empty() && outcome.kept.is_empty();
+            due = (!is_done).then(|| Instant::now() + backoff);
+            backoff = (backoff * 2).min(MAX_RETRY_INTERVAL);
+            last = outcome;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+
+        tokio::time::sleep(if seen.exists() { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }).await;
     }
 }

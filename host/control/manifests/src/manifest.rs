@@ -4,6 +4,12 @@ use orlop_apimachinery::Gvk;
 use orlop_apimachinery::json::pointer::text;
 use serde_json::Value;
 
+pub(crate) const FIELD_MANAGER: &str = "orlop-manifests";
+/// Names the file from which an object was created. Only objects with this annotation are pruned.
+pub(crate) const SOURCE: &str = "orlop.dev/manifest";
+/// With `true`, an object may be pruned even if it holds data. With `false`, it is never pruned.
+pub(crate) const PRUNE: &str = "orlop.dev/prune";
+
 /// One object of a file.
 pub(crate) struct Manifest {
     /// The path below the directory.
@@ -24,6 +30,8 @@ pub(crate) enum ParseError {
     Duplicate { line: u64, key: String },
     #[error("line {line}: metadata.annotations must be a map")]
     Annotations { line: u64 },
+    #[error("line {line}: the annotation {PRUNE} must be \"true\" or \"false\", in quotes")]
+    Prune { line: u64 },
 }
 
 /// Returns the objects of all documents, with lists expanded.
@@ -48,6 +56,9 @@ pub(crate) fn parse(file: &str, bytes: &[u8]) -> Result<Vec<Manifest>, ParseErro
             }
             if !matches!(object["metadata"]["annotations"], Value::Null | Value::Object(_)) {
                 return Err(ParseError::Annotations { line });
+            }
+            if object["metadata"]["annotations"].get(PRUNE).is_some_and(|it| it != "true" && it != "false") {
+                return Err(ParseError::Prune { line });
             }
             let gvk = Gvk::from_api_version(text(&object, "/apiVersion"), text(&object, "/kind"));
             all.push(Manifest { file: file.to_owned(), line, gvk, object });
@@ -76,6 +87,10 @@ mod tests {
             ("- a", "the object has no apiVersion"),
             ("kind: Pod\nkind: Pod", "line 4: the key `kind` appears twice"),
             ("{apiVersion: v1, kind: Pod, metadata: {name: a, annotations: [b]}}", "must be a map"),
+            (
+                "{apiVersion: v1, kind: Pod, metadata: {name: a, annotations: {orlop.dev/prune: never}}}",
+                "in quotes",
+            ),
         ] {
             let error = parse("a", format!("{MAP}\n---\n{text}").as_bytes()).err().unwrap().to_string();
             assert!(error.starts_with("line ") && error.contains(wanted), "{error}");

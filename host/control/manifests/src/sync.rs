@@ -1,53 +1,112 @@
 //! One pass over the directory: applies all manifests, then prunes.
 
 use crate::directory::Contents;
-use crate::inventory::{Inventory, ObjectId};
-use crate::manifest::Manifest;
+use crate::inventory::{Inventory, InventoryError, ObjectId, Sources};
+use crate::manifest::{FIELD_MANAGER, Manifest, SOURCE};
+use crate::prune::{PruneError, Pruner, Remaining};
 use orlop_apimachinery::json::pointer::text;
-use orlop_client::{
-    ApiClient, ApiError, ApiResource, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions,
-};
-use std::collections::{BTreeMap, BTreeSet};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{ApiClient, ApiError, ApiResource, PatchType, ResourceRef, WriteOptions};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const FIELD_MANAGER: &str = "orlop-manifests";
-/// Names the file from which an object was created. Only objects with this annotation are pruned.
-const SOURCE: &str = "orlop.dev/manifest";
+#[derive(Debug, thiserror::Error)]
+enum SyncError {
+    #[error("cannot list the cluster's API resources")]
+    Discovery(#[source] ApiError),
+    #[error(transparent)]
+    Inventory(#[from] InventoryError),
+    #[error(transparent)]
+    Prune(#[from] PruneError),
+}
 
-/// Returns the errors, which are also published in the inventory.
-pub(crate) async fn sync(client: &dyn ApiClient, master: &str, contents: &Arc<Contents>) -> Vec<String> {
-    let contents = contents.clone();
-    let parsed = tokio::task::spawn_blocking(move || contents.parse()).await;
-    let (manifests, mut errors) = parsed.unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
-    let pass = async {
+/// The result of a pass. The messages are also published in the inventory.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// The objects of the directory, if all were applied.
+    pub(crate) applied: Option<Sources>,
+    pub(crate) errors: Vec<String>,
+    pub(crate) kept: Vec<String>,
+}
+
+/// Only prunes if `applied` is set, by an earlier pass over the same contents.
+pub(crate) async fn sync(
+    client: &dyn ApiClient,
+    master: &str,
+    contents: &Arc<Contents>,
+    applied: Option<Sources>,
+) -> Outcome {
+    let mut outcome = Outcome { applied, ..Outcome::default() };
+    let published = async {
         let mut inventory = Inventory::open(client, master).await?;
-        let resources = client.resources().await?;
-        let targets = resolve(manifests, &resources, &mut errors);
-        let wanted: BTreeSet<ObjectId> = targets.iter().map(|target| target.id.clone()).collect();
-        inventory.add(&wanted).await?;
-        for mut target in targets {
-            if let Err(error) = apply(client, &mut target).await {
-                let (Manifest { file, line, .. }, ObjectId(_, kind, _, name)) =
-                    (&target.manifest, &target.id);
-                errors.push(format!("{file}: line {line}: {kind} {name}: {}", describe(&target.id, &error)));
-            }
+        let mut pass = Pass { client, contents, inventory: &mut inventory, outcome: &mut outcome };
+        if let Err(error) = pass.run().await {
+            outcome.errors.push(ErrorChain(&error).to_string());
         }
-        if errors.is_empty() {
-            let mut listed = wanted.clone();
-            for id in &(&inventory.own() - &wanted) - &inventory.of_other_masters() {
-                if let Err(error) = prune(client, &resources, &id).await {
-                    errors.push(format!("cannot delete {} {}: {error}", id.1, id.3));
-                    listed.insert(id);
-                }
-            }
-            inventory.replace(&listed).await?;
-        }
-        inventory.set_errors(&errors).await
+        inventory.report(&outcome.errors, &outcome.kept).await
     };
-    if let Err(error) = pass.await {
-        errors.push(format!("cannot update the ConfigMap kube-system/orlop-manifests: {error}"));
+
+    if let Err(error) = published.await {
+        outcome.errors.push(ErrorChain(&error).to_string());
     }
-    errors
+    outcome
+}
+
+struct Pass<'a, 'i> {
+    client: &'a dyn ApiClient,
+    contents: &'a Arc<Contents>,
+    inventory: &'a mut Inventory<'i>,
+    outcome: &'a mut Outcome,
+}
+
+impl Pass<'_, '_> {
+    async fn run(&mut self) -> Result<(), SyncError> {
+        let resources = self.client.resources().await.map_err(SyncError::Discovery)?;
+        if self.outcome.applied.is_none() {
+            self.apply_all(&resources).await?;
+        }
+        let Some(wanted) = &self.outcome.applied else { return Ok(()) };
+
+        let mut listed = self.inventory.of_other_masters()?;
+        listed.extend(wanted.keys().cloned());
+        let mut removed = self.inventory.own()?;
+        removed.retain(|id, _| !listed.contains(id));
+
+        let pruner = Pruner { client: self.client, resources: &resources, contents: self.contents };
+        let Remaining { kept, failed } = pruner.prune(&removed, listed).await?;
+        self.outcome.kept.extend(kept.iter().map(|(id, reason)| format!("{id} is kept: it {reason}")));
+        self.outcome.errors.extend(failed.iter().map(|(id, error)| format!("cannot delete {id}: {error}")));
+
+        removed.retain(|id, _| kept.contains_key(id) || failed.contains_key(id));
+        Ok(self.inventory.replace(wanted, removed).await?)
+    }
+
+    async fn apply_all(&mut self, resources: &[ApiResource]) -> Result<(), InventoryError> {
+        let contents = self.contents.clone();
+        let parsed = tokio::task::spawn_blocking(move || contents.parse()).await;
+        let (manifests, mut errors) = parsed.unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
+
+        let targets = resolve(manifests, resources, &mut errors);
+        let wanted =
+            targets.iter().map(|it| (it.id.clone(), self.contents.source(&it.manifest.file))).collect();
+        self.inventory.add(&wanted).await?;
+
+        for mut target in targets {
+            let problem = match apply(self.client, &mut target).await {
+                Ok(object) if object.is_being_deleted() => {
+                    "it is being deleted, and will then be created again; save its data now".to_owned()
+                }
+                Ok(_) => continue,
+                Err(error) => describe(&target.id, &error),
+            };
+            let Manifest { file, line, .. } = &target.manifest;
+            errors.push(format!("{file}: line {line}: {}: {problem}", target.id));
+        }
+
+        self.outcome.applied = errors.is_empty().then_some(wanted);
+        self.outcome.errors = errors;
+        Ok(())
+    }
 }
 
 /// The API server's message about a Secret can quote its data.
@@ -104,34 +163,16 @@ fn resolve<'a>(
     targets
 }
 
-async fn apply(client: &dyn ApiClient, target: &mut Target<'_>) -> Result<(), ApiError> {
+async fn apply(client: &dyn ApiClient, target: &mut Target<'_>) -> Result<Arc<Object>, ApiError> {
     let Target { manifest, resource, id: ObjectId(_, _, namespace, name) } = target;
     let at = ResourceRef::new(&resource.gvr, namespace, name);
     let is_own = match client.get(at).await {
         Err(error) if error.is_not_found() => true,
-        existing => existing?.to_value()["metadata"]["annotations"][SOURCE].is_string(),
+        existing => existing?.annotation(SOURCE).is_some(),
     };
     if is_own {
         manifest.object["metadata"]["annotations"][SOURCE] = manifest.file.as_str().into();
     }
     let options = WriteOptions { field_manager: FIELD_MANAGER.to_owned(), force: true, dry_run: false };
-    client.patch(at, PatchType::Apply, manifest.object.to_string().into(), &options).await.map(drop)
-}
-
-async fn prune(client: &dyn ApiClient, resources: &[ApiResource], id: &ObjectId) -> Result<(), ApiError> {
-    let ObjectId(group, kind, namespace, name) = id;
-    let is_it = |it: &&ApiResource| it.preferred && it.gvk.group == **group && it.gvk.kind == **kind;
-    // The objects of a type are deleted with its CRD.
-    let Some(resource) = resources.iter().find(is_it) else { return Ok(()) };
-    let at = ResourceRef::new(&resource.gvr, namespace, name);
-    let deleted = async {
-        let object = client.get(at).await?;
-        if object.to_value()["metadata"]["annotations"][SOURCE].is_string() {
-            let (uid, propagation) = (object.meta().uid.to_string(), Some(Propagation::Background));
-            client.delete(at, &DeleteOptions { uid, propagation, ..DeleteOptions::default() }).await?;
-            tracing::info!(kind, namespace, name, "deleted an object whose manifest is gone");
-        }
-        Ok(())
-    };
-    deleted.await.or_else(|error: ApiError| if error.is_not_found() { Ok(()) } else { Err(error) })
+    client.patch(at, PatchType::Apply, manifest.object.to_string().into(), &options).await
 }

@@ -130,13 +130,27 @@ pub(crate) fn leaders(all: &[Value], now: Timestamp, report: &mut Report) {
     }
 }
 
-/// Reports the errors that masters have published about their `--cluster-manifests`.
+/// Reports what masters have published about their `--cluster-manifests`.
 pub(crate) fn manifests(map: &Value, report: &mut Report) {
-    for (key, errors) in map["data"].as_object().into_iter().flatten() {
-        let Some(master) = key.strip_prefix("errors.") else { continue };
-        for error in errors.as_str().unwrap_or_default().lines() {
-            let remedy = "correct or remove the file; until then, that master prunes no objects";
-            report.error("manifest-failing", &format!("the cluster manifests of {master}"), error, remedy);
+    for (key, messages) in map["data"].as_object().into_iter().flatten() {
+        let Some((topic, master)) = key.split_once('.') else { continue };
+        let (severity, code, remedy) = match topic {
+            "errors" => (
+                Error,
+                "manifest-failing",
+                "correct or remove the file; until then, that master prunes no objects",
+            ),
+            "kept" => (
+                Warning,
+                "manifest-object-kept",
+                "restore its manifest, delete it with `kubectl delete`, or keep it with `kubectl annotate --overwrite \
+                 KIND NAME orlop.dev/prune=false`",
+            ),
+            _ => continue,
+        };
+
+        for message in messages.as_str().unwrap_or_default().lines() {
+            report.add(severity, code, &format!("the cluster manifests of {master}"), message, remedy);
         }
     }
 }

@@ -1,0 +1,216 @@
+//! Decides whether deleting an object would lose data or relax a policy. Pure.
+
+#[cfg(test)]
+mod tests;
+
+use crate::inventory::ObjectId;
+use crate::manifest::{FIELD_MANAGER, PRUNE, SOURCE};
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::pointer::{items, text};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The kinds that hold no data and restrict nothing, by API group. All others need an opt-in, so a new kind is safe.
+const DISPOSABLE: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "ConfigMap",
+            "Endpoints",
+            "Event",
+            "Pod",
+            "PodTemplate",
+            "ReplicationController",
+            "Service",
+            "ServiceAccount",
+        ],
+    ),
+    ("apiregistration.k8s.io", &["APIService"]),
+    ("apps", &["ControllerRevision", "DaemonSet", "Deployment", "ReplicaSet"]),
+    ("autoscaling", &["HorizontalPodAutoscaler"]),
+    ("batch", &["CronJob", "Job"]),
+    ("coordination.k8s.io", &["Lease"]),
+    ("discovery.k8s.io", &["EndpointSlice"]),
+    ("events.k8s.io", &["Event"]),
+    ("networking.k8s.io", &["Ingress"]),
+    ("orlop.dev", &["PluginRevision", "QueuedJob"]),
+    ("rbac.authorization.k8s.io", &["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"]),
+    ("resource.k8s.io", &["ResourceClaim", "ResourceClaimTemplate"]),
+    ("scheduling.k8s.io", &["PodGroup", "Workload"]),
+];
+
+/// Why an object is kept.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Retention {
+    #[error(
+        "is not known to be removed, because its file is empty, or its directory is missing or was replaced"
+    )]
+    SourceUnavailable,
+    #[error("may hold data or enforce a policy")]
+    Kind,
+    #[error("has data that no manifest wrote")]
+    ForeignData,
+    #[error("has the annotation {PRUNE} with a value other than \"true\"")]
+    OptedOut,
+    #[error("is still in a manifest")]
+    Listed,
+    #[error("may be needed by {0}")]
+    NeededBy(ObjectId),
+    #[error("would be deleted together with {0}, which {1}")]
+    Dependent(ObjectId, Box<Self>),
+    #[error("cannot be checked, because {0} is unreadable: {1}")]
+    Unreadable(ObjectId, serde_json::Error),
+}
+
+/// An object in the cluster.
+pub(crate) struct Live {
+    pub(crate) id: ObjectId,
+    pub(crate) object: Arc<Object>,
+}
+
+impl Live {
+    fn is(&self, group: &str, kind: &str) -> bool {
+        self.id.0 == group && self.id.1 == kind
+    }
+
+    fn is_crd(&self) -> bool {
+        self.is("apiextensions.k8s.io", "CustomResourceDefinition")
+    }
+
+    fn parse(&self) -> Result<Value, Box<Retention>> {
+        self.object.parse().map_err(|error| Retention::Unreadable(self.id.clone(), error).into())
+    }
+
+    /// Checks the object alone.
+    pub(crate) fn check(&self) -> Result<(), Box<Retention>> {
+        match self.object.annotation(PRUNE).as_deref() {
+            Some("true") => return Ok(()),
+            Some(_) => return Err(Retention::OptedOut.into()),
+            None => {}
+        }
+
+        if !DISPOSABLE.iter().any(|(group, kinds)| kinds.iter().any(|kind| self.is(group, kind))) {
+            return Err(Retention::Kind.into());
+        }
+        if self.is("", "ConfigMap")
+            && self.object.name() != "kube-root-ca.crt"
+            && has_foreign_data(&self.parse()?)
+        {
+            return Err(Retention::ForeignData.into());
+        }
+        Ok(())
+    }
+}
+
+fn has_foreign_data(map: &Value) -> bool {
+    let own = items(map, "/metadata/managedFields").find(|entry| entry["manager"] == FIELD_MANAGER);
+    ["data", "binaryData"].into_iter().any(|field| {
+        let applied = own.map_or(&Value::Null, |entry| &entry["fieldsV1"][format!("f:{field}")]);
+        map[field].as_object().into_iter().flatten().any(|(key, _)| applied.get(format!("f:{key}")).is_none())
+    })
+}
+
+/// The relations between all objects of the cluster.
+pub(crate) struct Graph<'a> {
+    all: &'a [Live],
+    /// By the UID of their owner.
+    owned: BTreeMap<&'a str, Vec<&'a Live>>,
+    /// The objects that a directory lists, or may list when it is available again.
+    listed: &'a BTreeSet<ObjectId>,
+    /// The removed objects on which a webhook or an admission policy depends.
+    needed_by: BTreeMap<&'a ObjectId, &'a ObjectId>,
+}
+
+impl<'a> Graph<'a> {
+    /// `removed` are the candidates for pruning.
+    pub(crate) fn new(
+        all: &'a [Live],
+        listed: &'a BTreeSet<ObjectId>,
+        removed: &'a [Live],
+    ) -> Result<Self, Box<Retention>> {
+        let mut graph = Self { all, listed, owned: BTreeMap::new(), needed_by: BTreeMap::new() };
+        for live in all {
+            for owner in &live.object.meta().owner_references {
+                graph.owned.entry(&owner.uid).or_default().push(live);
+            }
+
+            if live.id.0 == "admissionregistration.k8s.io" || live.is_crd() {
+                let needed = dependencies(&live.parse()?, removed);
+                graph.needed_by.extend(needed.into_iter().map(|id| (id, &live.id)));
+            }
+        }
+        Ok(graph)
+    }
+
+    /// Checks the object, and everything that its deletion cascades to.
+    pub(crate) fn check(&self, root: &Live) -> Result<(), Box<Retention>> {
+        self.check_one(root)?;
+
+        let mut seen = BTreeSet::from([&root.id]);
+        let mut pending = self.dependents(root)?;
+        while let Some(live) = pending.pop() {
+            if seen.insert(&live.id) {
+                self.check_one(live).map_err(|reason| Retention::Dependent(live.id.clone(), reason))?;
+                pending.extend(self.dependents(live)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_one(&self, live: &Live) -> Result<(), Box<Retention>> {
+        if self.listed.contains(&live.id) {
+            return Err(Retention::Listed.into());
+        }
+        match self.needed_by.get(&live.id) {
+            Some(&user) => Err(Retention::NeededBy(user.clone()).into()),
+            None => live.check(),
+        }
+    }
+
+    fn dependents(&self, of: &Live) -> Result<Vec<&'a Live>, Box<Retention>> {
+        let mut found = self.owned.get(of.object.uid()).cloned().unwrap_or_default();
+        if of.is("", "Namespace") {
+            found.extend(self.all.iter().filter(|live| live.object.namespace() == of.object.name()));
+        } else if of.is_crd() {
+            let crd = of.parse()?;
+            let group = text(&crd, "/spec/group");
+            found.extend(self.all.iter().filter(|live| live.is(group, text(&crd, "/spec/names/kind"))));
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the objects without which a webhook or a policy binding would admit everything, or nothing. An object with
+/// the prune annotation is decided by that alone.
+fn dependencies<'a>(policy: &Value, removed: &'a [Live]) -> Vec<&'a ObjectId> {
+    let webhooks = items(policy, "/webhooks").chain(policy.pointer("/spec/conversion/webhook"));
+    let services: Vec<&Live> = webhooks
+        .map(|webhook| &webhook["clientConfig"]["service"])
+        .filter_map(|to| {
+            removed.iter().find(|it| {
+                it.is("", "Service")
+                    && to["namespace"] == it.object.namespace()
+                    && to["name"] == it.object.name()
+            })
+        })
+        .collect();
+
+    // Nothing records which workloads, settings and roles stand behind a Service, so its neighbors stay with it.
+    let serves = |live: &Live| {
+        services.iter().any(|service| {
+            service.object.namespace() == live.object.namespace()
+                || service.object.annotation(SOURCE) == live.object.annotation(SOURCE)
+        })
+    };
+    let is_parameter = |live: &Live| {
+        let matches = |field, actual| ["", actual].contains(&text(policy, field));
+        policy["spec"]["paramRef"].is_object()
+            && live.is("", "ConfigMap")
+            && matches("/spec/paramRef/namespace", live.object.namespace())
+            && matches("/spec/paramRef/name", live.object.name())
+    };
+
+    let needed = removed.iter().filter(|live| serves(live) || is_parameter(live));
+    needed.filter(|live| live.object.annotation(PRUNE).is_none()).map(|live| &live.id).collect()
+}
