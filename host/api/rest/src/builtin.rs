@@ -9,6 +9,7 @@ pub(crate) mod certificates;
 pub(crate) mod components;
 pub mod definitions;
 pub(crate) mod escalation;
+pub mod kubelet_version;
 pub(crate) mod namespaces;
 mod pod_cidrs;
 pub mod pods;

@@ -247,6 +247,9 @@ impl Rest {
                 self.reviews.review(cx, target, *review, body).await.map(Outcome::Answered)
             }
             (None, Backing::PodBinding) => {
+                // Admission sees the request as `bindings` here, and then as `pods/binding`.
+                let name = metadata::text(&body, "name").to_owned();
+                let body = self.admit_body(cx, &Target { name: &name, ..*target }, body, query).await?;
                 self.bindings.create(cx, target, &body, query).await.map(Outcome::Done)
             }
             (Some(SubresourceKind::Binding), _) => {

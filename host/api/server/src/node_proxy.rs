@@ -27,6 +27,7 @@ use orlop_auth::authz::{Attributes, UnionAuthorizer};
 use orlop_cacher::status;
 use orlop_pki::NodeTls;
 use orlop_registry::{NodeStream, at, find};
+use orlop_rest::builtin::kubelet_version;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::ServerName;
 use serde_json::{Map, Value};
@@ -35,9 +36,6 @@ use tokio_tungstenite::tungstenite::Message;
 
 /// The size limit of an error message from a node.
 const MAX_ERROR: usize = 64 * 1024;
-
-/// In the `kubeletVersion` of Orlop's own nodes, whose serving certificates the cluster's CA signs.
-const ORLOP_VERSION_MARK: &str = "+orlop";
 
 /// Forwards a streaming request to the node.
 pub(crate) async fn stream(
@@ -127,17 +125,23 @@ pub(crate) fn agent(
         tunnels.get(name).ok_or_else(|| Status::failure(Reason::ServiceUnavailable, why))
     });
     let tunnel = tunnel.transpose()?;
-    let version = at(node, &["status", "nodeInfo", "kubeletVersion"]).and_then(Value::as_str);
-    if !version.is_some_and(|version| version.contains(ORLOP_VERSION_MARK)) {
-        return Ok(Backend { ip, port, tls: Some(tls.of(name).clone()), name: None, tunnel });
+
+    let kubelet = Backend {
+        ip,
+        port,
+        tls: Some(tls.of(name).clone()),
+        name: None,
+        node: Some(name.to_owned()),
+        tunnel,
+    };
+    if !kubelet_version::is_orlop(node) {
+        return Ok(kubelet);
     }
     // Verify by name, because a node chooses the address that it reports, and the address may change.
     Ok(Backend {
-        ip,
-        port,
         tls: Some(tls.verified().clone()),
         name: ServerName::try_from(name.to_owned()).ok(),
-        tunnel,
+        ..kubelet
     })
 }
 

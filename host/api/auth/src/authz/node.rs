@@ -14,6 +14,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 const GROUP: &str = "system:nodes";
+const MIRROR: &str = "kubernetes.io/config.mirror";
 const PREFIX: &str = "system:node:";
 
 /// Returns the node's name if the user is a node.
@@ -120,11 +121,14 @@ impl NodeAuthorizer {
             ("", "persistentvolumes", "") => read,
             ("", "persistentvolumes", "status") => {
                 write
-                    && self.get(a.resource, a.name).is_some_and(|volume| {
+                    && self.get("", a.resource, a.name).is_some_and(|volume| {
                         [CREATE_ON, REMOVE_ON].iter().any(|label| volume["metadata"]["labels"][label] == node)
                     })
             }
-            ("storage.k8s.io", "volumeattachments", "") => a.verb == "get",
+            ("storage.k8s.io", "volumeattachments", "") => {
+                a.verb == "get"
+                    && self.get(a.group, a.resource, a.name).is_some_and(|it| it["spec"]["nodeName"] == node)
+            }
             ("storage.k8s.io", "csidrivers", "") | ("node.k8s.io", "runtimeclasses", "") => read,
             ("storage.k8s.io", "csinodes", "") => own && (a.verb == "get" || write || a.verb == "delete"),
             ("resource.k8s.io", "resourceclaims", "") => {
@@ -139,8 +143,8 @@ impl NodeAuthorizer {
         }
     }
 
-    fn get(&self, resource: &str, key: &str) -> Option<Value> {
-        Some(self.cache.cacher(find("", "v1", resource)?)?.get(key)?.object().to_value())
+    fn get(&self, group: &str, resource: &str, key: &str) -> Option<Value> {
+        Some(self.cache.cacher(find(group, "v1", resource)?)?.get(key)?.object().to_value())
     }
 
     /// Whether a pod is bound to the node.
@@ -157,11 +161,12 @@ impl NodeAuthorizer {
     fn mounts_with(&self, node: &str, namespace: &str, secret: &str) -> bool {
         let volume = |pod: &Value, claim: &str| {
             let claim = self.get(
+                "",
                 "persistentvolumeclaims",
                 &format!("{}/{claim}", pod["metadata"]["namespace"].as_str()?),
             )?;
             // Anyone can refer to a volume in a PVC.
-            self.get("persistentvolumes", claim["spec"]["volumeName"].as_str()?)
+            self.get("", "persistentvolumes", claim["spec"]["volumeName"].as_str()?)
                 .filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"])
         };
         let needs = |volume: Value| {
@@ -174,8 +179,10 @@ impl NodeAuthorizer {
         self.pods(Scope::All, node, |pod| claims(pod).filter_map(|claim| volume(pod, &claim)).any(needs))
     }
 
+    /// Mirror pods do not count, because a node creates them itself.
     fn pods(&self, scope: Scope, node: &str, holds: impl Fn(&Value) -> bool) -> bool {
-        self.bound(scope, node).iter().any(|entry| holds(&entry.object().to_unmanaged_value()))
+        let mut pods = self.bound(scope, node).into_iter().map(|entry| entry.object().to_unmanaged_value());
+        pods.any(|pod| pod["metadata"]["annotations"].get(MIRROR).is_none() && holds(&pod))
     }
 
     /// The pods of the node.

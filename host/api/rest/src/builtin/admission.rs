@@ -1,6 +1,7 @@
 //! The admission steps of built-in types that run natively instead of as plugins.
 
 use super::escalation::Guards;
+use super::kubelet_version;
 use super::pod_cidrs;
 use super::pods::topology::label_with_topology;
 use super::queues::QueueAdmission;
@@ -63,6 +64,9 @@ impl BuiltinAdmission for NativeAdmission {
                 new,
                 old,
             )));
+        }
+        if let Err(refusal) = kubelet_version::check(&cx.user, target, new, write.change.old()) {
+            return Some(Box::pin(std::future::ready(Err(refusal))));
         }
         if let Err(refusal) = pod_cidrs::check(&self.cache, &cx.user, target, new, write.change.old()) {
             return Some(Box::pin(std::future::ready(Err(refusal))));

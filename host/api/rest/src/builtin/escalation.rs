@@ -87,12 +87,13 @@ impl Guards {
         if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
             return Ok(());
         }
-        let keys: &[&str] = match guard {
-            Guard::Role => &["rules", "aggregationRule"],
-            Guard::Grants => &["spec"],
-            _ => &["roleRef", "subjects"],
+        // A label can aggregate a role into another. Garbage collection changes only owner references and finalizers.
+        let guarded: &[&str] = match guard {
+            Guard::Role => &["/rules", "/aggregationRule", "/metadata/labels", "/metadata/annotations"],
+            Guard::Grants => &["/spec"],
+            _ => &["/roleRef", "/subjects", "/metadata/labels", "/metadata/annotations"],
         };
-        if old.is_some_and(|old| keys.iter().all(|key| old.get(key) == new.get(key))) {
+        if old.is_some_and(|old| guarded.iter().all(|field| old.pointer(field) == new.pointer(field))) {
             return Ok(());
         }
         let name = orlop_admission::metadata::text(new, "name");
@@ -111,7 +112,9 @@ impl Guards {
                         "must have cluster-admin privileges to use the aggregationRule: ",
                     )?;
                 }
-                Vec::deserialize(new.get("rules").unwrap_or(&Value::Null)).unwrap_or_default()
+                Option::deserialize(&new["rules"])
+                    .map_err(|error| Status::bad_request(format!("invalid rules in {name}: {error}")))?
+                    .unwrap_or_default()
             }
             Guard::Grants => {
                 if records_source_module(new) {

@@ -141,6 +141,7 @@ impl Remote {
             port: place.port(),
             tls: Some(tls.clone()),
             name: Some(server.clone()),
+            node: None,
             tunnel: None,
         };
         let mut backends: Vec<Backend> = found.iter().map(backend).collect();

@@ -32,6 +32,8 @@ pub(crate) struct Backend {
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     /// The name to verify in its certificate. `None` verifies its IP address.
     pub(crate) name: Option<ServerName<'static>>,
+    /// The node whose agent this is meant to be.
+    pub(crate) node: Option<String>,
     /// The tunnel to the backend's host. `None` connects directly.
     pub(crate) tunnel: Option<Tunnel>,
 }
@@ -86,10 +88,32 @@ impl Backend {
         match &self.tls {
             Some(tls) => {
                 let name = self.name.clone().unwrap_or_else(|| ServerName::from(self.ip));
-                handshake(tasks, TlsConnector::from(tls.clone()).connect(name, stream).await?).await
+                let stream = TlsConnector::from(tls.clone()).connect(name, stream).await?;
+                if let (Some(node), Some([certificate, ..])) =
+                    (&self.node, stream.get_ref().1.peer_certificates())
+                {
+                    reject_other_member(node, certificate)?;
+                }
+                handshake(tasks, stream).await
             }
             None => handshake(tasks, stream).await,
         }
+    }
+}
+
+/// Fails if the certificate is that of an API server or of another node. A node that is not verified could otherwise
+/// report their address as its own, and have them serve its requests with this server's credentials.
+fn reject_other_member(node: &str, certificate: &[u8]) -> std::io::Result<()> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(std::io::Error::other)?;
+    let is_other = |name: &&str| {
+        *name == "kube-apiserver" || name.strip_prefix("system:node:").is_some_and(|it| it != node)
+    };
+
+    match certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok()).find(is_other) {
+        Some(other) => {
+            Err(std::io::Error::other(format!("the certificate belongs to {other}, not to the node {node}")))
+        }
+        None => Ok(()),
     }
 }
 

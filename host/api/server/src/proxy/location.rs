@@ -41,7 +41,7 @@ impl<'a> Name<'a> {
     /// Pods have self-signed certificates, and upstream does not verify them.
     fn backend(&self, ip: IpAddr, port: u16) -> Result<Backend, Status> {
         let tls = self.tls.then(trust_anyone).transpose().map_err(|e| Status::internal(e.to_string()))?;
-        Ok(Backend { ip, port, tls, name: None, tunnel: None })
+        Ok(Backend { ip, port, tls, name: None, node: None, tunnel: None })
     }
 }
 

@@ -151,7 +151,12 @@ fn an_orlop_node_must_present_its_own_serving_certificate() {
         let status = f.get(&format!("{NODES}/n1")).await.ok()["status"].clone();
         f.post(NODES, &json!({"metadata": {"name": "n2"}, "status": status})).await.ok();
         let reaches = async |node: &str| f.get(&format!("{NODES}/{node}/proxy/healthz")).await;
-        assert_eq!(reaches("n2").await.code, 200, "a kubelet is not verified by default");
+        let kubelet = reaches("n2").await;
+        assert!(
+            kubelet.code >= 500 && kubelet.text.contains("belongs to system:node:n1"),
+            "{}",
+            kubelet.text
+        );
         let version = json!({"status": {"nodeInfo": {"kubeletVersion": "v1.36.0+orlop-0.1.0"}}});
         for node in ["n1", "n2"] {
             f.patch(&format!("{NODES}/{node}/status"), "merge-patch+json", &version).await.ok();
@@ -159,6 +164,47 @@ fn an_orlop_node_must_present_its_own_serving_certificate() {
         assert_eq!(reaches("n1").await.code, 200);
         let refused = reaches("n2").await;
         assert!(refused.code >= 500 && refused.text.contains("certificate"), "{}", refused.text);
+
+        for (version, code) in
+            [(json!("v1.36.0"), 403), (Value::Null, 403), (json!("v1.36.0+orlop-0.2.0"), 200)]
+        {
+            let patch = json!({"status": {"nodeInfo": {"kubeletVersion": version}}}).to_string();
+            let headers = [("content-type", "application/merge-patch+json")];
+            assert_eq!(
+                f.call(Caller::Node, "PATCH", &format!("{NODES}/n1/status"), &headers, patch).await.code,
+                code
+            );
+        }
+    });
+}
+
+#[test]
+fn a_node_reads_only_its_own_volume_attachments_and_gains_nothing_from_mirror_pods() {
+    run(async {
+        let f = start().await;
+        let read = async |path: &str| {
+            f.settled().await;
+            f.call(Caller::Node, "GET", path, &[], "").await.code
+        };
+
+        let attachments = "/apis/storage.k8s.io/v1/volumeattachments";
+        for (node, code) in [("n1", 200), ("n2", 403)] {
+            let spec =
+                json!({"attacher": "a.test", "nodeName": node, "source": {"persistentVolumeName": "v"}});
+            f.post(attachments, &json!({"metadata": {"name": node}, "spec": spec})).await.ok();
+            assert_eq!(read(&format!("{attachments}/{node}")).await, code);
+        }
+
+        for (name, annotation) in [("mirror", "kubernetes.io/config.mirror"), ("plain", "other")] {
+            let mut pod = pod(name);
+            pod["metadata"]["annotations"] = json!({annotation: "x"});
+            pod["spec"]["nodeName"] = "n1".into();
+            f.post(PODS, &pod).await.ok();
+            assert_eq!(
+                read("/api/v1/namespaces/default/serviceaccounts/default").await == 403,
+                name == "mirror"
+            );
+        }
     });
 }
 

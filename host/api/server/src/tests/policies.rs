@@ -35,6 +35,24 @@ fn with_replicas(name: &str, replicas: i64) -> Value {
 }
 
 #[test]
+fn a_policy_for_either_resource_applies_to_a_binding() {
+    run(async {
+        let f = start().await;
+        for (name, resource) in [("a", "bindings"), ("b", "pods/binding")] {
+            let validation = json!({"expression": format!("request.name != '{name}'")});
+            let spec = json!({"matchConstraints": rules("", resource), "validations": [validation]});
+            check(&f, name, spec, json!({"validationActions": ["Deny"]})).await;
+        }
+
+        for (name, code) in [("a", 422), ("b", 422), ("c", 201)] {
+            f.post(PODS, &pod(name)).await.ok();
+            let binding = json!({"metadata": {"name": name}, "target": {"name": "n1"}});
+            assert_eq!(f.post("/api/v1/namespaces/default/bindings", &binding).await.code, code, "{name}");
+        }
+    });
+}
+
+#[test]
 fn a_policy_checks_what_it_is_bound_to() {
     run(async {
         let f = start().await;

@@ -127,7 +127,8 @@ async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
                     let path = request.path.strip_prefix(BASE).unwrap().to_owned();
                     // Nothing listens on port 1.
                     let port = if path == "/nobody" { 1 } else { to.port() };
-                    let backend = Backend { ip: local, port, tls: None, name: None, tunnel: None };
+                    let backend =
+                        Backend { ip: local, port, tls: None, name: None, node: None, tunnel: None };
                     let to = Destination { backend, base: BASE.to_owned(), path };
                     let answer = relay(&tasks, request, &to).await;
                     Ok::<_, Infallible>(answer.unwrap_or_else(|status| status_response(&status)))

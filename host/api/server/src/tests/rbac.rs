@@ -82,12 +82,25 @@ fn users_cannot_grant_permissions_they_do_not_hold() {
         f.r#as("jane", "POST", &bindings, &binding("c", "cluster-admin")).await.refused(403);
         let absent = f.r#as("jane", "POST", &bindings, &binding("d", "nothing")).await.refused(404);
         assert_eq!(absent, "clusterroles.rbac.authorization.k8s.io \"nothing\" not found");
-        // Changing a label does not change any permission.
-        let label = json!({"metadata": {"labels": {"a": "b"}}});
+
+        // A label can aggregate a role, so only what garbage collection changes is exempt.
+        f.post(&roles, &role("strong", "nodes")).await.ok();
         f.bind("default", "cluster-admin", "root").await;
         let headers = [("impersonate-user", "jane"), ("content-type", "application/merge-patch+json")];
-        let path = format!("{bindings}/root-cluster-admin");
-        f.call(Caller::Admin, "PATCH", &path, &headers, label.to_string()).await.ok();
+        for path in [format!("{roles}/strong"), format!("{bindings}/root-cluster-admin")] {
+            for (metadata, code) in [
+                (json!({"labels": {"rbac.authorization.k8s.io/aggregate-to-view": "true"}}), 403),
+                (json!({"annotations": {"a": "b"}}), 403),
+                (json!({"finalizers": ["example.com/a"]}), 200),
+            ] {
+                let patch = json!({"metadata": metadata}).to_string();
+                assert_eq!(
+                    f.call(Caller::Admin, "PATCH", &path, &headers, patch).await.code,
+                    code,
+                    "{metadata}"
+                );
+            }
+        }
 
         // A user who may bind or escalate does not need to hold the permissions.
         let special = json!({"metadata": {"name": "special"}, "rules": [
