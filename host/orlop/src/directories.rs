@@ -109,6 +109,11 @@ impl Layout {
         self.data.join("plugin-modules")
     }
 
+    /// The last valid versions of policy files, which apply while those are missing.
+    pub(crate) fn policy_copies(&self) -> PathBuf {
+        self.data.join("last-policies")
+    }
+
     pub(crate) fn programs(&self) -> PathBuf {
         self.data.join("bin")
     }

@@ -18,6 +18,7 @@ mod node;
 pub(crate) mod notes;
 mod paths;
 mod pod_network;
+mod policy_files;
 mod role_label;
 mod runtime;
 mod runtime_class;

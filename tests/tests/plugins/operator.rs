@@ -103,7 +103,21 @@ fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
         "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nuserPlugins: false\n",
     )?;
     c.wait_for(&["pluginpolicy", "default"], REASON, "Overridden")?;
-    c.wait_for(&["plugin", "door"], "{.status.state}", "Refused")
+    c.wait_for(&["plugin", "door"], "{.status.state}", "Refused")?;
+
+    // A missing file relaxes nothing, even across a restart. It is reported, like an invalid one.
+    c.stop()?;
+    fs::remove_file(c.dir().join("policies/plugins.yaml"))?;
+    c.restart()?;
+    fs::write(c.dir().join("policies/authorization.yaml"), "typo: [")?;
+    eventually("both files to be reported", || {
+        let problems =
+            c.jsonpath(&["node", "node-1"], r"{.metadata.annotations.orlop\.dev/policy-file-problems}")?;
+        Ok((problems.contains("plugins.yaml is missing")
+            && problems.contains("authorization.yaml is rejected"))
+        .then_some(()))
+    })?;
+    c.plugin("apply door.wasm", 1, "built-in plugins only").map(drop)
 }
 
 #[test]

@@ -5,6 +5,7 @@ pub use orlop_auth::authn::RequestHeader;
 use crate::audit::AuditConfig;
 use orlop_auth::authn::AuthenticationConfig;
 use orlop_auth::authz::AuthorizationWebhookConfig;
+use orlop_policy_file::PolicyFile;
 use orlop_rest::builtin::services::allocator::ServiceNetwork;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -42,8 +43,8 @@ pub struct Config {
     pub service_account_issuer: String,
     /// The audiences that this server accepts, and the default `aud` claim of tokens.
     pub api_audiences: Vec<String>,
-    /// ABAC policies in YAML, reloaded when the file changes. `None` uses the built-in ones.
-    pub policy_file: Option<PathBuf>,
+    /// ABAC policies in YAML, reloaded when the file changes.
+    pub policy_file: PolicyFile,
     /// Static tokens, with one `token,user,uid,"group1,group2"` per line.
     pub token_file: Option<PathBuf>,
     /// The external authenticators.
@@ -94,7 +95,7 @@ impl Default for Config {
             cluster_dns: None,
             api_audiences: vec![issuer.clone()],
             service_account_issuer: issuer,
-            policy_file: None,
+            policy_file: PolicyFile::default(),
             token_file: None,
             authentication: AuthenticationConfig::default(),
             authorization_webhook: None,

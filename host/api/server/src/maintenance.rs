@@ -2,8 +2,10 @@
 
 use crate::config::Config;
 use crate::expiry::expire;
+use orlop_apimachinery::ErrorChain;
 use orlop_auth::authz::Policies;
 use orlop_cacher::cache::WatchCache;
+use orlop_policy_file::{POLL_INTERVAL, PolicyFile};
 use orlop_store::{Store, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,21 +47,19 @@ pub(crate) async fn run(
     }
 }
 
-/// Reloads changed policies until the server is cancelled.
-pub(crate) async fn policies(policies: Arc<Policies>, cancel: CancellationToken) {
-    let mut ticks = interval(Duration::from_secs(2));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// Reloads the policies whenever their file changes.
+pub(crate) async fn policies(policies: Arc<Policies>, file: PolicyFile) {
     loop {
-        tokio::select! {
-            () = cancel.cancelled() => return,
-            _ = ticks.tick() => match policies.reload() {
-                Ok(true) => tracing::info!("reloaded the authorization policies"),
-                Ok(false) => {}
-                Err(error) => {
-                    let why = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
-                    tracing::error!(%error, why, "failed to reload the authorization policies, keeping the previous ones");
-                }
-            },
+        orlop_polling::tick(POLL_INTERVAL).await;
+        if !file.has_changed() {
+            continue;
+        }
+
+        match policies.reload() {
+            Ok(()) => tracing::info!("reloaded the authorization policies"),
+            Err(error) => {
+                tracing::error!(error = %ErrorChain(&error), "failed to reload the authorization policies, keeping the previous ones");
+            }
         }
     }
 }

@@ -169,8 +169,7 @@ impl ApiServer {
             remote,
         ));
         let rbac = Rbac::follow(&cache);
-        let policies = Arc::new(Policies::load(config.policy_file.as_deref())?);
-        let reloads_policies = config.policy_file.is_some() && parts.authorizer.is_none();
+        let policies = Arc::new(Policies::load(config.policy_file.clone())?);
         let authorizer = Arc::new(UnionAuthorizer::new(parts.authorizer.unwrap_or_else(|| {
             Arc::new(ChainAuthorizer::new(policies.clone(), rbac.clone(), cache.clone()))
         })));
@@ -276,9 +275,8 @@ impl ApiServer {
         let server = Self { config, cache, admission, pipeline, loopback, tasks };
         server.load(&*store).await?;
         server.start_controllers(store).await?;
-        if reloads_policies {
-            server.tasks.tracker.spawn(maintenance::policies(policies, server.tasks.cancel.clone()));
-        }
+        let reload = maintenance::policies(policies, server.config.policy_file.clone());
+        server.tasks.tracker.spawn(server.tasks.cancel.clone().run_until_cancelled_owned(reload));
         Ok(server)
     }
 

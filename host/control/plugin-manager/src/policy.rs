@@ -12,7 +12,6 @@ use orlop_plugin::{Limits, Manifest, PluginOptions, hinted};
 use serde::{Deserialize, Serialize};
 use signature::SignaturePolicy;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// The default policy, embedded in the binary.
@@ -27,14 +26,8 @@ const BUILT_IN_DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     /// The file exists but cannot be read.
-    #[error("cannot read {}", path.display())]
-    File {
-        /// Its path.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] orlop_policy_file::ReadError),
     /// The YAML is invalid or has the wrong shape.
     #[error("plugins.yaml cannot be read: {message}")]
     Syntax {

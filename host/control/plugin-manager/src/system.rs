@@ -23,6 +23,7 @@ use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
 use orlop_plugin::{Runtime, RuntimeError, RuntimeOptions};
+use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Decisions};
 use scheduling::Scheduling;
 use serde_json::{Value, json};
@@ -43,10 +44,10 @@ pub struct Options {
     pub cache: PathBuf,
     /// The directory of fetched modules.
     pub modules: PathBuf,
-    /// `plugins.yaml`; `None` or a missing file means the built-in one.
-    pub policy_file: Option<PathBuf>,
-    /// `scheduler.yaml`; `None` or a missing file means the built-in one.
-    pub scheduler_file: Option<PathBuf>,
+    /// `plugins.yaml`
+    pub policy_file: PolicyFile,
+    /// `scheduler.yaml`
+    pub scheduler_file: PolicyFile,
     /// The maximum size of the scheduling history.
     pub history_bytes: u64,
     /// Published to every namespace.

@@ -12,14 +12,14 @@ use crate::informers::Informers;
 use crate::objects::WatchKey;
 use crate::plan::{InstalledPlugins, UnusablePlugins, prepare};
 use crate::planner::Role;
-use crate::sources::{EffectiveConfig, Sources, read};
+use crate::sources::{EffectiveConfig, Sources};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
+use orlop_policy_file::{POLL_INTERVAL, PolicyFile};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,8 +38,6 @@ const PASS_BUDGET: Duration = Duration::from_secs(1);
 const PASS_PAUSE: Duration = Duration::from_millis(10);
 /// How long the last usage may take to be written when the scheduler stops.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the configuration file is checked for changes.
-const FILE_CHECK: Duration = Duration::from_secs(1);
 
 /// An error that prevents the scheduler from starting or from applying a new configuration.
 #[derive(Debug, thiserror::Error)]
@@ -48,14 +46,8 @@ pub enum SchedulerError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The file cannot be read.
-    #[error("the scheduler configuration {path:?} cannot be read")]
-    Unreadable {
-        /// Its path.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    Unreadable(#[from] orlop_policy_file::ReadError),
     /// A plugin failed to start.
     #[error("scheduler plugin {plugin:?} of profile {profile:?} cannot be used")]
     Plugin {
@@ -84,9 +76,8 @@ pub struct SchedulerOptions {
     pub clients: Clients,
     /// The factory for plugins.
     pub plugins: Arc<dyn PluginFactory>,
-    /// A `KubeSchedulerConfiguration` file, checked for changes every second. If it is `None` or does not exist, the
-    /// default is used.
-    pub config_file: Option<PathBuf>,
+    /// A `KubeSchedulerConfiguration` file; see [`Scheduler::watch_file`].
+    pub config_file: PolicyFile,
     /// Breaks ties between equally good nodes.
     pub seed: u64,
 }
@@ -119,12 +110,15 @@ impl Scheduler {
     /// # Errors
     /// Fails if the configuration is invalid for another reason. The call can be retried once it is fixed.
     pub fn new(options: SchedulerOptions) -> Result<Self, SchedulerError> {
-        let sources = Sources { file: read(options.config_file.as_deref())?, overlays: Overlays::default() };
-        let (config, effective_config) = sources.resolve(
-            options.plugins.as_ref(),
-            UnusablePlugins::Tolerate,
-            UnusablePlugins::Tolerate,
-        )?;
+        let (sources, (config, effective_config)) = options.config_file.load(|text| {
+            let sources = Sources { file: text.map(str::to_owned), overlays: Overlays::default() };
+            let resolved = sources.resolve(
+                options.plugins.as_ref(),
+                UnusablePlugins::Tolerate,
+                UnusablePlugins::Tolerate,
+            );
+            resolved.map(|resolved| (sources, resolved))
+        })?;
         let (sources, effective_config) =
             (Arc::new(Mutex::new(sources)), watch::Sender::new(effective_config));
         let config = Arc::new(Mutex::new(config));
@@ -172,8 +166,8 @@ impl Scheduler {
     /// Applies the current file, or its last valid version. `failing` selects how to handle plugins that do not start.
     fn reload_sources(&self, failing: UnusablePlugins) -> Result<(), SchedulerError> {
         let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
-        let taken = read(self.options.config_file.as_deref()).and_then(|file| {
-            let new = Sources { file, ..sources.clone() };
+        let taken: Result<_, SchedulerError> = self.options.config_file.load(|text| {
+            let new = Sources { file: text.map(str::to_owned), ..sources.clone() };
             let (config, effective_config) =
                 new.resolve(plugins, UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
             self.install(config, failing)?;
@@ -336,9 +330,6 @@ impl Scheduler {
             tracker: tracker.clone(),
         };
         tracker.spawn(executor.run(actions, inner.clone()));
-        if self.options.config_file.is_some() {
-            tracker.spawn(self.clone().watch_file(inner.clone()));
-        }
         let (reads_usage, wanted) = watch::channel(false);
         tracker.spawn(crate::node_metrics::follow(self.options.client.clone(), inbox.clone(), wanted));
         let (ended, end) = oneshot::channel();
@@ -366,21 +357,13 @@ impl Scheduler {
     }
 
     /// Applies changes to the file. An invalid file is logged once, and the previous configuration keeps running.
-    async fn watch_file(self, cancel: CancellationToken) {
-        let Some(path) = self.options.config_file.clone() else { return };
-        // It may have changed while another master was leading.
-        let mut seen =
-            read(Some(&path)).is_ok_and(|now| now == self.sources.lock().file).then(|| stamp(&path));
-        loop {
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = orlop_polling::tick(FILE_CHECK) => {}
-            }
-            let now = Some(stamp(&path));
-            if now == seen {
+    /// Runs until `cancel` fires, whether or not this master leads.
+    pub async fn watch_file(self, cancel: CancellationToken) {
+        while cancel.run_until_cancelled(orlop_polling::tick(POLL_INTERVAL)).await.is_some() {
+            if !self.options.config_file.has_changed() {
                 continue;
             }
-            seen = now;
+
             let this = self.clone();
             match tokio::task::spawn_blocking(move || this.reload_sources(UnusablePlugins::Refuse)).await {
                 Ok(Ok(())) => {}
@@ -391,12 +374,6 @@ impl Scheduler {
             }
         }
     }
-}
-
-/// Returns a fingerprint that changes when the file is written.
-fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
-    let meta = std::fs::metadata(path).ok()?;
-    Some((meta.modified().ok()?, meta.len()))
 }
 
 fn pod_informer(client: Arc<dyn ApiClient>, inbox: Arc<Inbox>) -> Informer {

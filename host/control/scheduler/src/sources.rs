@@ -5,7 +5,6 @@ use crate::framework::{Hooks, PluginFactory};
 use crate::plan::UnusablePlugins;
 use crate::scheduler::SchedulerError;
 use std::collections::BTreeMap;
-use std::path::Path;
 
 /// The user-visible state of the effective configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,15 +25,6 @@ pub(crate) struct Sources {
     /// `None` if there is no file.
     pub(crate) file: Option<String>,
     pub(crate) overlays: Overlays,
-}
-
-/// Returns the contents of the file, if it exists.
-pub(crate) fn read(path: Option<&Path>) -> Result<Option<String>, SchedulerError> {
-    let Some(path) = path else { return Ok(None) };
-    match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        text => text.map(Some).map_err(|source| SchedulerError::Unreadable { path: path.to_owned(), source }),
-    }
 }
 
 impl Sources {

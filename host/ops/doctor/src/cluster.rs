@@ -189,6 +189,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
     nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
     nodes::check(&nodes, report);
+    crate::policies::files(&nodes, report);
     crate::network::check(&nodes, text(&info, "/data/network"), Timestamp::now(), report);
     crate::network::tunnels(client, &nodes, report).await;
     crate::network::cluster_cidrs(&values(ours("clustercidrs"), all(), report).await, report);

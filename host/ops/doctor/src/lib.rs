@@ -22,6 +22,7 @@ pub mod store;
 
 pub use exits::{Code, Failure};
 pub use finding::{Finding, Report, Severity};
+pub use policies::POLICY_FILE_PROBLEMS;
 
 use notes::{Members, Note, Revision, Run};
 use std::path::PathBuf;

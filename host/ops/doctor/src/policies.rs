@@ -4,8 +4,12 @@ use crate::Report;
 use crate::cluster::condition;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::node_network::CONTROL_PLANE;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
+
+/// The annotation of a master's Node that lists the problems of its policy files, one on each line.
+pub const POLICY_FILE_PROBLEMS: &str = "orlop.dev/policy-file-problems";
 
 static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
@@ -68,6 +72,21 @@ pub(crate) async fn authorization(client: &dyn ApiClient, report: &mut Report) {
     report.mark_examined("authorization rules");
 }
 
+/// Reports the policy files that masters have rejected or are missing.
+pub(crate) fn files(nodes: &[Value], report: &mut Report) {
+    // A worker can annotate its Node, but cannot give it this label.
+    for master in nodes.iter().filter(|node| node["metadata"]["labels"].get(CONTROL_PLANE).is_some()) {
+        let subject = format!("the policy files of {}", text(master, "/metadata/name"));
+        for problem in
+            master["metadata"]["annotations"][POLICY_FILE_PROBLEMS].as_str().unwrap_or_default().lines()
+        {
+            let remedy =
+                "fix the file on that master; an invalid file has no effect, and fails the next start";
+            report.warning("policy-not-in-force", &subject, problem, remedy);
+        }
+    }
+}
+
 /// Built-in admission plugins that do not check every request.
 pub(crate) fn admission(plugins: &[Value], report: &mut Report) {
     for plugin in plugins.iter().filter(|plugin| condition(plugin, "Enforcing")["status"] == "False") {
@@ -94,5 +113,13 @@ mod tests {
         admission(&[plugin("pod-security", json!([off])), plugin("priority", json!([]))], &mut report);
         let causes: Vec<&str> = report.findings.iter().map(|finding| finding.cause.as_str()).collect();
         assert_eq!(causes, ["PodSecurity does not check every request: spec.enabled is false"]);
+    }
+
+    #[test]
+    fn only_the_policy_files_of_masters_are_reported() {
+        let node = |label: &str| json!({"metadata": {"labels": {label: ""}, "annotations": {POLICY_FILE_PROBLEMS: "a\nb"}}});
+        let mut report = Report::default();
+        files(&[node(CONTROL_PLANE), node("worker")], &mut report);
+        assert_eq!(report.findings.len(), 2);
     }
 }

@@ -5,6 +5,7 @@ use super::dns::ClusterDns;
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::paths::Paths;
+use super::policy_files::PolicyFiles;
 use super::settings::{self, ClusterSettings, NodeSettings};
 use super::store::{Ports, StoreBackend};
 use super::store_health::{Reporter, RevisionMark};
@@ -25,7 +26,6 @@ use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
 use orlop_plugin_manager::{Options as PluginOptions, PluginSystem};
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -36,6 +36,7 @@ struct Settings {
     cluster: ClusterSettings,
     /// The node's podCIDR; `None` if the cluster assigns it.
     pods: Option<Ipv4Net>,
+    policies: PolicyFiles,
 }
 
 /// A master that is about to serve, passed to the components that use its API.
@@ -118,11 +119,8 @@ impl Settings {
             None if is_new => usable_cidr(all.network(), all.prefix_len().max(24)),
             given => given,
         };
-        Ok(Self { args, node, cluster, pods })
-    }
-
-    fn policy(&self, file: &str) -> Option<PathBuf> {
-        self.args.policies.as_ref().map(|dir| dir.join(file))
+        let policies = PolicyFiles::new(args.policies.as_deref(), &layout);
+        Ok(Self { args, node, cluster, pods, policies })
     }
 
     fn election(&self, backend: &StoreBackend) -> LeaderConfig {
@@ -257,7 +255,7 @@ async fn start(
         service_network: settings.cluster.service_cidr.range(),
         service_network_ipv6: settings.cluster.service_cidr.range_ipv6(),
         cluster_dns: dns.own.map(SocketAddr::V4),
-        policy_file: settings.policy("authorization.yaml").filter(|f| f.is_file()),
+        policy_file: settings.policies.authorization.clone(),
         request_header: settings.args.request_header.read()?,
         audit: settings.args.audit.read()?,
         token_file: settings.args.authentication.token_auth_file.clone(),
@@ -313,6 +311,7 @@ async fn start(
     super::versions::of_master(&master).await?;
     super::notes::of_master(&master);
     super::role_label::of_master(&master);
+    settings.policies.start_reporting(&master);
     taints::of_master(&master);
     super::runtime_class::of_master(&master);
     let reporter = Reporter::start(&master, revision);
@@ -383,8 +382,8 @@ fn plugins(
         compiler: Some(vec!["/proc/self/exe".into(), "compile-plugin".into()]),
         cache: settings.args.plugin_cache.clone().unwrap_or_else(|| layout.plugin_cache()),
         modules: layout.plugin_modules(),
-        policy_file: settings.policy("plugins.yaml"),
-        scheduler_file: settings.policy("scheduler.yaml"),
+        policy_file: settings.policies.plugins.clone(),
+        scheduler_file: settings.policies.scheduler.clone(),
         history_bytes: settings.args.history_size,
         ca_certificate: pki.clients().ca(),
         cluster_cidr: settings.cluster.cluster_cidr.to_string(),

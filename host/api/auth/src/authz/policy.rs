@@ -4,11 +4,10 @@
 use super::{Attributes, Decision};
 use arc_swap::ArcSwap;
 use orlop_apimachinery::user::{GROUP_AUTHENTICATED, GROUP_UNAUTHENTICATED, UserInfo};
+use orlop_policy_file::PolicyFile;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// The policies that apply if no file is given.
 const BUILT_IN: &str = include_str!("../../../../../policies/authorization.yaml");
@@ -17,16 +16,10 @@ const BUILT_IN: &str = include_str!("../../../../../policies/authorization.yaml"
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     /// The file cannot be read.
-    #[error("cannot read the policy file {}", path.display())]
-    Read {
-        /// The file's path.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    Read(#[from] orlop_policy_file::ReadError),
     /// The YAML is invalid, or a field is unknown or has the wrong type.
-    #[error("document {document} of the policies is not valid")]
+    #[error("document {document} of authorization.yaml is not valid")]
     Parse {
         /// The document's number, starting at 1.
         document: usize,
@@ -36,7 +29,7 @@ pub enum PolicyError {
     },
     /// Another kind or version.
     #[error(
-        "document {document} of the policies is {kind} of {api_version}, not Policy of abac.authorization.kubernetes.io/v1beta1"
+        "document {document} of authorization.yaml is {kind} of {api_version}, not Policy of abac.authorization.kubernetes.io/v1beta1"
     )]
     Kind {
         /// The document's number, starting at 1.
@@ -73,8 +66,7 @@ struct Policy {
 /// The current policies, which are reloaded when their file changes.
 pub struct Policies {
     active: ArcSwap<Vec<Policy>>,
-    file: Option<PathBuf>,
-    seen: parking_lot::Mutex<Option<SystemTime>>,
+    file: PolicyFile,
 }
 
 impl std::fmt::Debug for Policies {
@@ -88,36 +80,20 @@ impl Policies {
     ///
     /// # Errors
     /// [`PolicyError`]
-    pub fn load(file: Option<&Path>) -> Result<Self, PolicyError> {
-        let (policies, seen) = match file {
-            None => (parse(BUILT_IN)?, None),
-            Some(path) => (parse(&read(path)?)?, modified(path)),
-        };
-        Ok(Self {
-            active: ArcSwap::from_pointee(policies),
-            file: file.map(Path::to_owned),
-            seen: parking_lot::Mutex::new(seen),
-        })
+    pub fn load(file: PolicyFile) -> Result<Self, PolicyError> {
+        let policies = Self { active: ArcSwap::default(), file };
+        policies.reload()?;
+        Ok(policies)
     }
 
-    /// Reloads the file if it has changed, and returns whether new policies took effect. An invalid file changes
-    /// nothing.
+    /// Reads the file again. An invalid file changes nothing.
     ///
     /// # Errors
     /// [`PolicyError`]
-    pub fn reload(&self) -> Result<bool, PolicyError> {
-        let Some(path) = &self.file else { return Ok(false) };
-        let now = modified(path);
-        {
-            let mut seen = self.seen.lock();
-            if *seen == now {
-                return Ok(false);
-            }
-            *seen = now;
-        }
-        let policies = parse(&read(path)?)?;
+    pub fn reload(&self) -> Result<(), PolicyError> {
+        let policies = self.file.load(|text| parse(text.unwrap_or(BUILT_IN)))?;
         self.active.store(Arc::new(policies));
-        Ok(true)
+        Ok(())
     }
 
     pub(super) fn authorize(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
@@ -144,14 +120,6 @@ impl Policies {
         }
         (resources, paths)
     }
-}
-
-fn read(path: &Path) -> Result<String, PolicyError> {
-    std::fs::read_to_string(path).map_err(|source| PolicyError::Read { path: path.to_owned(), source })
-}
-
-fn modified(path: &Path) -> Option<SystemTime> {
-    std::fs::metadata(path).and_then(|m| m.modified()).ok()
 }
 
 fn parse(text: &str) -> Result<Vec<Policy>, PolicyError> {
@@ -258,7 +226,7 @@ mod tests {
     use super::*;
 
     fn may(user: &UserInfo, verb: &str, resource: &str, path: &str) -> bool {
-        let policies = Policies::load(None).unwrap();
+        let policies = Policies::load(PolicyFile::default()).unwrap();
         let a = Attributes { verb, resource, version: "v1", namespace: "ns", path, ..Attributes::default() };
         matches!(policies.authorize(user, &a), Decision::Allow(_))
     }
@@ -309,25 +277,22 @@ mod tests {
                 "apiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec: {{user: {user}, resource: '*', namespace: '*', apiGroup: '*'}}\n"
             )
         };
-        let write = |text: &str, age: u64| {
-            std::fs::write(&path, text).unwrap();
-            let file = std::fs::File::options().write(true).open(&path).unwrap();
-            file.set_modified(SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000 + age))
-                .unwrap();
-        };
-        write(&policy("a"), 0);
-        let policies = Policies::load(Some(&path)).unwrap();
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
+        write(&policy("a"));
+        let policies = Policies::load(PolicyFile::new(path.clone())).unwrap();
         let may = |user: &str| {
             let a = Attributes { verb: "get", resource: "pods", ..Attributes::default() };
             matches!(policies.authorize(&UserInfo::new(user, Vec::<String>::new()), &a), Decision::Allow(_))
         };
         assert!(may("a") && !may("b"));
-        assert!(!policies.reload().unwrap());
-        write(&policy("b"), 1);
-        assert!(policies.reload().unwrap());
+        write(&policy("b"));
+        policies.reload().unwrap();
         assert!(!may("a") && may("b"));
-        write("nonsense: [", 2);
+        write("nonsense: [");
         assert!(policies.reload().is_err());
         assert!(may("b"));
+        std::fs::remove_file(&path).unwrap();
+        policies.reload().unwrap();
+        assert!(!may("b"));
     }
 }

@@ -3,8 +3,8 @@
 use super::{DEFAULT, PluginPolicy, PolicyError};
 use crate::acceptance::{Acceptance, Watched, specs};
 use orlop_apimachinery::{ErrorChain, Object};
+use orlop_policy_file::PolicyFile;
 use serde_json::Value;
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -13,7 +13,7 @@ const NAME: &str = "default";
 
 /// Combines the sources and publishes the policy.
 pub(crate) struct PolicySources {
-    path: Option<PathBuf>,
+    file: PolicyFile,
     /// The last valid contents of the file.
     text: String,
     of_file: PluginPolicy,
@@ -22,20 +22,21 @@ pub(crate) struct PolicySources {
     pub(crate) policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
-/// Reads the file, or returns the built-in policy if there is none.
-fn read(path: Option<&PathBuf>) -> Result<String, PolicyError> {
-    let Some(path) = path.filter(|path| path.exists()) else { return Ok(DEFAULT.to_owned()) };
-    std::fs::read_to_string(path).map_err(|source| PolicyError::File { path: path.clone(), source })
+/// Returns the text and the policy of the file, or the built-in ones.
+fn load(file: &PolicyFile) -> Result<(String, PluginPolicy), PolicyError> {
+    file.load(|text| {
+        let text = text.unwrap_or(DEFAULT);
+        Ok((text.to_owned(), PluginPolicy::parse(text)?))
+    })
 }
 
 impl PolicySources {
     /// Starts with the policy in the file.
-    pub(crate) fn new(path: Option<PathBuf>, host_config: Vec<(String, Value)>) -> Result<Self, PolicyError> {
-        let text = read(path.as_ref())?;
-        let of_file = PluginPolicy::parse(&text)?;
+    pub(crate) fn new(file: PolicyFile, host_config: Vec<(String, Value)>) -> Result<Self, PolicyError> {
+        let (text, of_file) = load(&file)?;
         let host_config = watch::Sender::new(host_config);
         let this =
-            Self { path, text, policy: watch::Sender::new(Arc::new(of_file.clone())), of_file, host_config };
+            Self { file, text, policy: watch::Sender::new(Arc::new(of_file.clone())), of_file, host_config };
         this.publish(None);
         Ok(this)
     }
@@ -73,40 +74,35 @@ impl PolicySources {
         }
     }
 
-    /// Returns whether the file has changed.
-    fn reload_file(&mut self) -> Result<bool, PolicyError> {
-        let text = read(self.path.as_ref())?;
-        if text == self.text {
-            return Ok(false);
+    /// Returns whether the file is valid.
+    fn reload_file(&mut self, objects: &Watched) -> bool {
+        match load(&self.file) {
+            Ok(loaded) => {
+                (self.text, self.of_file) = loaded;
+                tracing::info!("plugin policy reloaded");
+                true
+            }
+            Err(error) => {
+                let error = ErrorChain(&error).to_string();
+                tracing::warn!(error, "plugin policy rejected; keeping the previous one");
+                objects.announce(NAME, "FileRefused", error);
+                false
+            }
         }
-        self.of_file = PluginPolicy::parse(&text)?;
-        self.text = text;
-        Ok(true)
     }
 
     /// Publishes each valid change. `leads` returns whether this master writes the object's status.
     pub(crate) async fn follow(mut self, objects: Watched, leads: impl Fn() -> bool) {
-        let (mut seen, mut judged, mut refusal) = (None, None, None);
+        let mut seen = None;
+        let mut judged = None;
         let mut host = self.host_config.subscribe();
         while objects.next().await {
-            let read = self.reload_file().map_err(|error| ErrorChain(&error).to_string());
-            if read == Ok(true)
-                || seen != Some(objects.cache.changes())
-                || host.has_changed().unwrap_or(false)
-            {
+            let is_reloaded = self.file.has_changed() && self.reload_file(&objects);
+            if is_reloaded || seen != Some(objects.cache.changes()) || host.has_changed().unwrap_or(false) {
                 host.mark_unchanged();
                 seen = Some(objects.cache.changes());
                 judged = self.apply(&objects);
             }
-            match &read {
-                Ok(is_new) if *is_new || refusal.is_some() => tracing::info!("plugin policy reloaded"),
-                Err(error) if refusal.as_ref() != Some(error) => {
-                    tracing::warn!(error, "plugin policy rejected; keeping the previous one");
-                    objects.announce(NAME, "FileRefused", error.clone());
-                }
-                _ => {}
-            }
-            refusal = read.err();
             if let Some((object, acceptance)) = judged.as_ref().filter(|_| leads()) {
                 objects.tell(object, acceptance).await;
             }

@@ -10,8 +10,8 @@ use orlop_client::ApiClient;
 use orlop_client::lease::{LeaderConfig, LeaderElector, Leadership};
 use orlop_history::Recorder;
 use orlop_plugin::Runtime;
+use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Scheduler, SchedulerOptions};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ pub(super) struct Scheduling {
     pub(super) runtime: Arc<Runtime>,
     pub(super) monitor: Arc<Monitor>,
     pub(super) manager: Arc<PluginManager>,
-    pub(super) config_file: Option<PathBuf>,
+    pub(super) config_file: PolicyFile,
     pub(super) history_bytes: u64,
     pub(super) lease: LeaderConfig,
     pub(super) tasks: TaskTracker,
@@ -83,6 +83,7 @@ impl Scheduling {
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
         let scheduler = scheduler.explaining_to(self.decisions.clone());
+        self.tasks.spawn(scheduler.clone().watch_file(cancel.clone()));
         self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));
 
         let client = (self.clients)(PLUGIN_MANAGER);
@@ -114,7 +115,7 @@ impl Scheduling {
                 let recorder = Recorder {
                     client: self.client.clone(),
                     max_bytes: self.history_bytes,
-                    scheduler_config: self.config_file.clone(),
+                    scheduler_config: self.config_file.copy(),
                 };
                 let ((), (), outcome) = tokio::join!(
                     async {

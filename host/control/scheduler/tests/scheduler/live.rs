@@ -47,11 +47,12 @@ impl Live {
                 clients.client()
             }),
             plugins,
-            config_file,
+            config_file: config_file.map(orlop_policy_file::PolicyFile::new).unwrap_or_default(),
             seed: 1,
         };
         let scheduler = Scheduler::new(options).unwrap();
         let cancel = CancellationToken::new();
+        tokio::spawn(scheduler.clone().watch_file(cancel.clone()));
         let (running, stop) = (scheduler.clone(), cancel.clone());
         let task = tokio::spawn(async move { running.run(stop).await.unwrap() });
         Self { users, scheduler, cancel, task }

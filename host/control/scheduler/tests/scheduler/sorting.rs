@@ -48,7 +48,7 @@ fn start(file: PathBuf) -> Result<Scheduler, String> {
         client: api.client(),
         clients: Arc::new(move |_: &str| clients.client()),
         plugins: Arc::new(WithSorter(Shared::default())),
-        config_file: Some(file),
+        config_file: orlop_policy_file::PolicyFile::new(file),
         seed: 1,
     });
     scheduler.map_err(|e| e.to_string())

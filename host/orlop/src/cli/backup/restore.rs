@@ -23,10 +23,26 @@ fn put(from: &Path, to: &Path) -> Result<()> {
     moved.with_context(|| format!("cannot write {}; run the same command again", to.display()))
 }
 
+fn copy_if_absent(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() || !from.exists() {
+        return Ok(());
+    }
+    orlop_durable::create_dir_all(to.parent().unwrap_or(to), 0o700)
+        .and_then(|()| orlop_durable::write(to, fs::read(from)?, orlop_durable::PRIVATE))
+        .with_context(|| format!("cannot write {}; run the same command again", to.display()))
+}
+
 /// Installs a backup that has been unpacked inside the data directory.
 pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     // The unpacked files must be on disk before they get their final names.
     nix::unistd::syncfs(fs::File::open(layout.data())?)?;
+    // With this record, a start after an interruption fails instead of creating a cluster or keys.
+    copy_if_absent(&backup.path(CLUSTER), &layout.cluster())?;
+    // A new host has an empty --policies directory, which must not lift the cluster's restrictions.
+    for name in ["plugins.yaml", "scheduler.yaml"] {
+        copy_if_absent(&backup.path(POLICIES).join(name), &layout.policy_copies().join(name))?;
+    }
+
     restore(&backup.path(SNAPSHOT), layout, REVISION_BUMP)?;
     let (own, theirs) = (Keyring::load(&layout.pki()).ok().flatten(), Keyring::load(&backup.path(PKI))?);
     // Newer keys are kept: nodes already use them, and certificates revoked since the backup must stay revoked.
