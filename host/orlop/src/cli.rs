@@ -277,6 +277,9 @@ pub(crate) struct ServerArgs {
     /// Join token from `orlop token create --master`; needed only on the first start
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
+    /// Fail instead of creating a cluster if the data directory has none, for example because its disk is not mounted
+    #[arg(long, env = "ORLOP_EXISTING_CLUSTER")]
+    pub(crate) existing_cluster: bool,
     /// Port for Raft traffic between masters
     #[arg(long, value_name = "PORT", default_value_t = 2380)]
     pub(crate) peer_port: u16,

@@ -16,8 +16,10 @@ impl Layout {
     /// Creates the data directory, readable only by its owner because it holds keys.
     ///
     /// # Errors
-    /// If it cannot be created.
+    /// If it cannot be created, or its disk is not mounted.
     pub(crate) fn new(data: &Path) -> Result<Self> {
+        crate::fstab::ensure_mounted(data)?;
+
         let context = || format!("cannot use the data directory {}", data.display());
         orlop_durable::create_dir_all(data, 0o777).with_context(context)?;
         fs::set_permissions(data, fs::Permissions::from_mode(0o700)).with_context(context)?;

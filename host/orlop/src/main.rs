@@ -11,6 +11,7 @@ mod codes;
 mod directories;
 mod driver;
 mod embedded;
+mod fstab;
 mod image_service;
 mod rejoin;
 mod requirements;

@@ -1,6 +1,7 @@
 //! `orlop cluster apply` and `orlop cluster down`.
 
 use crate::api::{Query, View};
+use crate::configuration::Configuration;
 use crate::error::{Error, Result, Stage};
 use crate::file::File;
 use crate::fleet::{Fleet, Options};
@@ -62,6 +63,7 @@ async fn reconcile(file: &File, options: &Options) -> Result<()> {
     let machines: Vec<_> =
         file.machines.iter().zip(&work.facts).map(|(wanted, facts)| (wanted, facts.as_ref().ok())).collect();
     let steps = plan(&machines, view.as_ref(), &gone)?;
+    work.check_configurations(&steps).await?;
     for step in &steps {
         print_line!("{}: {}", step.name, step.description);
     }
@@ -72,6 +74,7 @@ async fn reconcile(file: &File, options: &Options) -> Result<()> {
             (options.confirm)(&deleted.join(", ")).map_err(Error::NotConfirmed)?;
         }
         work.open_binary(file)?;
+        work.guard_masters().await?;
         for steps in steps.chunk_by(|one, next| one.action == next.action) {
             work.execute(steps, &mut failed).await?;
         }
@@ -113,6 +116,38 @@ impl<'a> Work<'a> {
                 machine.name(),
                 "has no systemd: after a reboot, its node only starts with the next `apply`",
             );
+        }
+        Ok(())
+    }
+
+    /// Fails if a machine could not start in its new role, while it still has its keys.
+    async fn check_configurations(&self, steps: &[Step]) -> Result<()> {
+        for step in
+            steps.iter().filter(|step| matches!(step.action, Action::WipeForMaster | Action::WipeForWorker))
+        {
+            let Some((machine, _)) = self.reached().find(|(machine, _)| machine.name() == step.name) else {
+                continue;
+            };
+            let fetched = Configuration::fetch(machine).await;
+            let configuration = fetched.map_err(|error| error.during(Stage::Machine(step.name.clone())))?;
+
+            let role = machine.wanted.role();
+            (self.fleet.options.check_configuration)(role, &configuration)
+                .map_err(|source| Error::Configuration { name: step.name.clone(), role, source })?;
+        }
+        Ok(())
+    }
+
+    /// Covers the masters that an older release or an interrupted run has set up.
+    async fn guard_masters(&self) -> Result<()> {
+        for (machine, facts) in self.reached() {
+            if facts.holds == DataState::Master && !facts.is_guarded {
+                self.fleet.report(machine.name(), "set ORLOP_EXISTING_CLUSTER in its settings");
+                machine
+                    .run("guard")
+                    .await
+                    .map_err(|error| error.during(Stage::Machine(machine.name().to_owned())))?;
+            }
         }
         Ok(())
     }
@@ -227,6 +262,11 @@ impl<'a> Work<'a> {
         };
         match step.action {
             Action::Prepare => self.prepare(machine, facts).await,
+            Action::Found => {
+                let started = machine.restart(&format!("begin_creating\n{}", machine.settings(None))).await?;
+                fleet.ready(machine, &started, None).await?;
+                machine.run("guard").await.map(drop)
+            }
             Action::WipeForMaster | Action::WipeForWorker => {
                 self.remove_node(name, Some(machine)).await?;
                 machine.run("vacate").await.map(drop)
@@ -252,7 +292,7 @@ impl<'a> Work<'a> {
         let leads =
             |server: &&String| leader.is_some_and(|(ip, _)| server.starts_with(&format!("https://{ip}:")));
         let server = view.servers.iter().find(leads).or(view.servers.first()).ok_or(Error::NoEndpoint)?;
-        let started = machine.restart(&machine.settings(Some((server, token)))).await?;
+        let started = machine.restart(&format!("guard\n{}", machine.settings(Some((server, token))))).await?;
         let joined = fleet.ready(machine, &started, None).await;
         // Disable a machine that failed to join: without its token, it would create a cluster of its own.
         let (stop, settings) = (if joined.is_ok() { "" } else { "disable" }, machine.settings(None));
@@ -321,17 +361,15 @@ async fn remove(file: &File, options: &Options) -> Result<()> {
     for (machine, facts) in &all {
         let name = machine.name();
         match facts {
-            Ok(facts) if matches!(facts.holds, DataState::Nothing | DataState::Foreign) => {
-                print_line!("{name}: has no node; remove what `apply` has left")
-            }
             Ok(facts) => {
+                let Some(loss) = facts.loss() else {
+                    print_line!("{name}: has no node; remove what `apply` has left");
+                    continue;
+                };
                 if let Some(other) = facts.name().filter(|other| *other != name) {
                     return Err(Error::WrongNode { name: name.to_owned(), other: other.to_owned() });
                 }
-                print_line!(
-                    "{name}: stop its pods, delete {}, and remove what `apply` has installed",
-                    facts.data
-                );
+                print_line!("{name}: {loss}, and remove what `apply` has installed");
             }
             Err(error) => print_line!("{name}: skipped: {}", ErrorChain(error)),
         }
@@ -340,10 +378,9 @@ async fn remove(file: &File, options: &Options) -> Result<()> {
         print_line!("Nothing was changed.");
         return Ok(());
     }
-    let has_data = |facts: &Facts| !matches!(facts.holds, DataState::Nothing | DataState::Foreign);
     let deleted: Vec<_> = all
         .iter()
-        .filter(|(_, facts)| facts.as_ref().is_ok_and(has_data))
+        .filter(|(_, facts)| facts.as_ref().is_ok_and(|facts| facts.loss().is_some()))
         .map(|(machine, _)| machine.name())
         .collect();
     if !deleted.is_empty() {

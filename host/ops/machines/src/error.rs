@@ -26,6 +26,12 @@ pub enum Error {
     /// The operator did not confirm a deletion.
     #[error(transparent)]
     NotConfirmed(Box<dyn std::error::Error + Send + Sync>),
+    #[error(
+        "nothing was changed: {name} would not start as `orlop {role}`; correct its configuration and apply again"
+    )]
+    Configuration { name: String, role: &'static str, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error("the machine printed an invalid list of its configuration files")]
+    InvalidConfigurationListing,
     #[error("nothing was changed: {master} is in use by {holder}")]
     Locked { master: String, holder: String },
     #[error("{0} and {1} belong to different clusters; nothing was changed")]
@@ -151,6 +157,11 @@ pub enum PlanError {
          restore a backup on one, or start over after `orlop cluster down`"
     )]
     NoStore(String),
+    #[error(
+        "{name} has the settings or volumes of a node, but {data} has no keys, so no cluster is created; mount its data \
+         disk, restore a backup on a master, or delete both with `orlop cluster down`"
+    )]
+    DataMissing { name: String, data: String },
     #[error("{0}: another machine is a node of this name; choose another name")]
     NameTaken(String),
 }

@@ -1,6 +1,7 @@
 //! Operations on all machines of a file, and on their cluster.
 
 use crate::api::{Query, View};
+use crate::configuration::Configuration;
 use crate::error::{Error, Result, Stage};
 use crate::file::File;
 use crate::machine::{DataState, Facts, Machine, Started};
@@ -17,6 +18,8 @@ use tokio::sync::Semaphore;
 const MAX_CONCURRENT_QUERIES: usize = 6;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+type Verdict = Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
 /// Options shared by all commands.
 pub struct Options {
     /// How many machines to work on at a time.
@@ -26,7 +29,9 @@ pub struct Options {
     /// Whether to only print what would be done.
     pub dry_run: bool,
     /// Called with the machines whose data would be deleted. Fails unless the user agrees.
-    pub confirm: fn(&str) -> Result<(), Box<dyn std::error::Error + Send + Sync>>,
+    pub confirm: fn(&str) -> Verdict,
+    /// Fails if the role, `server` or `agent`, would not start with this configuration.
+    pub check_configuration: fn(&str, &Configuration) -> Verdict,
 }
 
 pub(crate) struct Fleet<'a> {

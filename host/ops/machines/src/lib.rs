@@ -14,6 +14,7 @@ macro_rules! print_line {
 
 pub mod api;
 mod apply;
+mod configuration;
 mod error;
 mod file;
 mod fleet;
@@ -25,6 +26,7 @@ mod upgrade;
 pub mod version;
 
 pub use apply::{apply, down, kubeconfig};
+pub use configuration::Configuration;
 pub use error::{Error, PlanError, Stage, UpgradeError};
 pub use file::{File, FileError, Wanted};
 pub use fleet::{Options, everywhere};

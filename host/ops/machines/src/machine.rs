@@ -45,6 +45,13 @@ pub(crate) struct Facts {
     pub(crate) version: Option<Version>,
     pub(crate) is_packaged: bool,
     pub(crate) has_systemd: bool,
+    /// Whether its settings show that it has been a node, whatever its data directory contains.
+    pub(crate) is_configured: bool,
+    /// Whether its settings forbid it to create a cluster.
+    pub(crate) is_guarded: bool,
+    /// Whether the data directory contains anything.
+    pub(crate) has_entries: bool,
+    pub(crate) has_volumes: bool,
 }
 
 impl Facts {
@@ -78,7 +85,21 @@ impl Facts {
             version: Version::parse(fact("version")),
             is_packaged: !fact("packaged").is_empty(),
             has_systemd: !fact("systemd").is_empty(),
+            is_configured: !fact("configured").is_empty(),
+            is_guarded: !fact("guarded").is_empty(),
+            has_entries: !fact("entries").is_empty(),
+            has_volumes: !fact("volumes").is_empty(),
         })
+    }
+
+    /// Describes the data or settings that cleaning the machine would delete, if there are any.
+    pub(crate) fn loss(&self) -> Option<String> {
+        let data = &self.data;
+        if self.has_entries && self.holds != DataState::Foreign {
+            return Some(format!("stop its pods, delete {data} with its volumes"));
+        }
+        self.is_configured
+            .then(|| format!("delete its settings ({data} has no node; its disk may not be mounted)"))
     }
 
     /// Returns the node name that its settings imply, if any.
@@ -196,7 +217,8 @@ impl<'a> Machine<'a> {
         let files =
             self.wanted.files.iter().map(|(path, text)| format!("put {} {}\n", quote(path), quote(text)));
         let (flags, files) = (quote(&flags.join(" ")), files.collect::<String>());
-        format!("configure {flags} {token}\nrenew_files '{}'\n{files}", self.wanted.digest())
+        let names = quote(&Vec::from_iter(self.wanted.files.keys().cloned()).join(" "));
+        format!("{files}configure {flags} {token}\nretain_files '{}' {names}", self.wanted.digest())
     }
 
     /// Stops the node, runs `between`, and starts the node even if that failed. This is one script, which continues if
@@ -247,6 +269,15 @@ mod tests {
             !of(&["a"]).is_in_other_cluster(&of(&["b", "a"])) && !of(&[]).is_in_other_cluster(&of(&["a"]))
         );
         assert_eq!(of(&[]).name(), Some("w"));
+    }
+
+    #[test]
+    fn volumes_or_settings_without_keys_count_as_data() {
+        let loss = |output| Facts::parse(output).unwrap().loss();
+        assert!(loss("holds=nothing\nentries=yes").unwrap().contains("volumes"));
+        assert!(loss("holds=nothing\nconfigured=yes").unwrap().contains("settings"));
+        assert_eq!(loss("holds=nothing"), None);
+        assert_eq!(loss("holds=foreign\nentries=yes"), None);
     }
 
     proptest::proptest! {

@@ -35,10 +35,17 @@ holds() {
     elif [ -e "$data/pki/apiserver.key" ]; then echo storeless
     elif is_data "$data"; then echo worker
     elif [ -e "$data/last-run.json" ] || [ -d "$data/manifests" ] || [ -d "$data/containers" ] || [ -d "$data/volumes" ]; then echo nothing
-    elif ls -A "$data" 2>/dev/null | grep -qvx lost+found; then echo foreign
+    elif has_entries "$data"; then echo foreign
     else echo nothing
     fi
 }
+
+is_guarded() { [ "$(setting ORLOP_EXISTING_CLUSTER)" = true ]; }
+
+# Succeeds if a node has been set up here. A failed attempt to create a cluster does not count.
+is_configured() { is_guarded || { [ ! -e $own/creating ] && setting ORLOP_FLAGS | grep -q -e --node-name; }; }
+
+has_entries() { ls -A "$1" 2>/dev/null | grep -qvx lost+found; }
 
 facts() {
     echo "holds=$(holds)"
@@ -51,6 +58,22 @@ facts() {
     [ ! -x $program ] || echo "version=$($program cluster fits --data-dir "$data" 2>/dev/null || $program --version)"
     ! is_packaged || echo packaged=yes
     ! has_systemd || echo systemd=yes
+    ! is_configured || echo configured=yes
+    ! is_guarded || echo guarded=yes
+    ! has_entries "$data" || echo entries=yes
+    ! ls "$data/volumes" 2>/dev/null | grep -q ^pvc- || echo volumes=yes
+}
+
+# Prints the path of the configuration file, which $1 may name. Then prints a line for it and for each drop-in, with the
+# contents in hex and the path. Files that `put` wrote are left out, because they are about to be replaced.
+print_configuration() {
+    main=${1:-$(setting ORLOP_CONFIG)}
+    echo "${main:=/etc/orlop/config.yaml}"
+    for file in "$main" "$main".d/*; do
+        [ -f "$file" ] && ! grep -qsxF "${file#/etc/orlop/}" $own/files.list || continue
+        contents=$(od -An -v -tx1 "$file")
+        echo "$(echo "$contents" | tr -d ' \n') $file"
+    done
 }
 
 # Prints the digest of the running binary, which the package manager may have replaced on disk.
@@ -101,7 +124,7 @@ install_first() {
     unstage
 }
 
-check() { said=$($program check --data-dir "$data" "$@") || fail "$(echo "$said" | grep ^MISSING)"; }
+check() { said=$($program check --data-dir "$data" "$@") || fail "$(echo "$said" | grep -e ^MISSING -e ^INVALID)"; }
 
 # Replaces the installed binary with the staged one, and keeps the old one for a rollback.
 swap() {
@@ -119,6 +142,9 @@ swap() {
     unstage
 }
 
+# Replaces the file $1 by $1.new, so that it is never missing or incomplete.
+commit() { sync "$1.new" && mv "$1.new" "$1" && sync "${1%/*}"; }
+
 # Writes the flags $1 and the token $2 to orlop.env, keeping its other lines.
 configure() (
     mkdir -p /etc/orlop/policies
@@ -128,23 +154,38 @@ configure() (
         printf 'ORLOP_DATA_DIR=%s\nORLOP_FLAGS="%s"\n' "$data" "$1"
         [ -z "$2" ] || printf 'ORLOP_TOKEN=%s\n' "$2"
     } >$env.new
-    sync $env.new && mv $env.new $env && sync /etc/orlop
+    commit $env
 )
 
-# Removes the previously copied files. $1 is the digest of the files that `put` writes next.
-renew_files() {
-    mkdir -p $own
-    [ ! -f $own/files.list ] || (cd /etc/orlop && xargs rm -f <$own/files.list)
-    : >$own/files.list
-    echo "$1" >$own/files.digest
-}
+begin_creating() { mkdir -p $own && : >$own/creating; }
+
+# Keeps this host from creating a cluster if it boots without its data disk.
+guard() (
+    mkdir -p /etc/orlop
+    umask 077
+    { grep -sv ^ORLOP_EXISTING_CLUSTER= $env || true; echo ORLOP_EXISTING_CLUSTER=true; } >$env.new
+    commit $env
+    rm -f $own/creating
+)
 
 put() (
+    mkdir -p $own /etc/orlop/policies
     umask 077
     mkdir -p "$(dirname "/etc/orlop/$1")"
-    printf %s "$2" >"/etc/orlop/$1"
     echo "$1" >>$own/files.list
+    printf %s "$2" >"/etc/orlop/$1.new"
+    commit "/etc/orlop/$1"
 )
+
+# Removes the files that `put` has written, except those in the space-separated list $2, whose digest is $1.
+retain_files() {
+    mkdir -p $own
+    for file in $(cat $own/files.list 2>/dev/null); do
+        case " $2 " in *" $file "*) ;; *) rm -f "/etc/orlop/$file" ;; esac
+    done
+    printf '%s\n' $2 >$own/files.list
+    echo "$1" >$own/files.digest
+}
 
 remember() {
     forget && mkdir -p $own /etc/orlop && mkdir -m 700 $own/before
@@ -153,7 +194,16 @@ remember() {
 }
 
 restore() {
-    rm -rf /etc/orlop $own/files.* && cp -a $own/before/etc /etc/orlop
+    [ -d $own/before/etc ] || fail "the previous settings were not saved"
+    for file in orlop.env $(cat $own/files.list $own/before/files.list 2>/dev/null); do
+        if [ -e "$own/before/etc/$file" ]; then
+            cp -a "$own/before/etc/$file" "/etc/orlop/$file.new"
+            commit "/etc/orlop/$file"
+        else
+            rm -f "/etc/orlop/$file"
+        fi
+    done
+    rm -f $own/files.*
     cp $own/before/files.* $own/ 2>/dev/null || true
     forget
 }
@@ -242,8 +292,8 @@ clean() {
     fi
     ! has_systemd || { systemctl daemon-reload && systemctl reset-failed 'orlop-*'; }
     if [ -x $program ]; then
-        renew_files ''
-        [ ! -f $env ] || sed -i '/^ORLOP_\(FLAGS\|TOKEN\|DATA_DIR\)=/d' $env
+        retain_files '' ''
+        [ ! -f $env ] || sed -i '/^ORLOP_\(FLAGS\|TOKEN\|DATA_DIR\|EXISTING_CLUSTER\)=/d' $env
     else
         rm -rf /etc/orlop
     fi

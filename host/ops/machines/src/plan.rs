@@ -96,6 +96,9 @@ pub(crate) fn plan(
         if facts.is_some_and(|facts| !matches!(facts.holds, DataState::Nothing | DataState::Foreign)) {
             return Err(PlanError::NoStore(name.clone()));
         }
+        if let Some(facts) = facts.filter(|facts| facts.is_configured || facts.has_volumes) {
+            return Err(PlanError::DataMissing { name: name.clone(), data: facts.data.clone() });
+        }
     }
     for &(wanted, facts) in machines {
         let (Some(facts), name) = (facts, &*wanted.name) else { continue };
@@ -105,6 +108,9 @@ pub(crate) fn plan(
             false => ("worker", Action::WipeForWorker, Action::JoinWorker, Action::RestartWorker),
         };
         let wipe_reason = match (facts.holds, wanted.is_master) {
+            (DataState::Nothing, _) if facts.is_configured && view.node(name).is_some() => {
+                Some("it has settings but no keys; if its data disk is not mounted, mount that instead")
+            }
             (DataState::Storeless, _) => Some("its store is gone"),
             (DataState::Master | DataState::Joining, false) => Some("it is a master"),
             (DataState::Worker, true) => Some("it is a worker"),
@@ -264,5 +270,18 @@ mod tests {
         assert!(with(running("w", DataState::Foreign), &known).contains("unrelated files"));
         known.records.clear();
         assert!(with(Facts::default(), &known).contains("another machine is a node of this name"));
+    }
+
+    #[test]
+    fn a_machine_with_settings_or_volumes_is_not_new() {
+        let configured = Facts { is_configured: true, ..Facts::default() };
+        for facts in [configured.clone(), Facts { has_volumes: true, ..Facts::default() }] {
+            assert!(planned(&[("m1", Some(facts))], None, &[]).contains("mount its data disk"));
+        }
+
+        // A wipe needs confirmation. A machine whose first join failed has nothing to lose.
+        let worker = [("w", Some(configured))];
+        assert_eq!(planned(&worker, Some(&view(&["m1", "w"])), &[]), "WipeForWorker w, JoinWorker w");
+        assert_eq!(planned(&worker, Some(&view(&["m1"])), &[]), "JoinWorker w");
     }
 }

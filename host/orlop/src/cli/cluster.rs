@@ -77,7 +77,13 @@ impl Change {
 
 /// Returns the options for a read-only command.
 pub(super) fn read_only_options() -> Options {
-    Options { parallel: 16, timeout: Duration::ZERO, dry_run: true, confirm: |names| Ok(confirm(names)?) }
+    Options {
+        parallel: 16,
+        timeout: Duration::ZERO,
+        dry_run: true,
+        confirm: |names| Ok(confirm(names)?),
+        check_configuration: |role, files| Ok(super::config::validate_remote(role, files)?),
+    }
 }
 
 fn confirm(names: &str) -> Result<()> {

@@ -10,6 +10,7 @@ mod tests;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use document::Settings;
+use orlop_machines::Configuration;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -50,6 +51,36 @@ fn read_file(file: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+fn is_drop_in(file: &Path) -> bool {
+    file.extension().is_some_and(|it| it == "yaml" || it == "yml")
+        && file.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// Checks that `role` accepts the configuration files of another host.
+///
+/// # Errors
+/// Returns the first mistake.
+pub(super) fn validate_remote(
+    role: &str,
+    Configuration { main, files }: &Configuration,
+) -> Result<(), ConfigError> {
+    let root = super::help::command();
+    let directory = main.with_added_extension("d");
+    let mut settings = Settings::new();
+    for (file, bytes) in files {
+        if file == main || file.parent() == Some(&directory) && is_drop_in(file) {
+            document::merge(file, bytes, &root, &[role], &mut settings)?;
+        }
+    }
+
+    // A worker's leftover token would let the master join, and then fail its next start.
+    if role == "server" && settings.contains_key("token") != settings.contains_key("join") {
+        let problem = "a master needs both `token` and `join`, or neither".to_owned();
+        return Err(ConfigError::Conflict { file: main.clone(), problem });
+    }
+    Ok(())
+}
+
 impl ConfigArgs {
     fn file(&self) -> &Path {
         self.config.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
@@ -64,10 +95,7 @@ impl ConfigArgs {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(|problem| ConfigError::Read { file: directory, problem })?,
         };
-        files.retain(|file| {
-            file.extension().is_some_and(|it| it == "yaml" || it == "yml")
-                && file.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."))
-        });
+        files.retain(|file| is_drop_in(file));
         files.sort();
         if self.config.is_some() || self.file().is_symlink() || self.file().exists() {
             files.insert(0, self.file().to_owned());

@@ -31,7 +31,7 @@ const NODE_HEADINGS: Headings = &[
             "disable",
         ],
     ),
-    ("Joining a cluster", &["server", "join", "token"]),
+    ("Joining a cluster", &["server", "join", "token", "existing-cluster"]),
     (
         "API server",
         &["listen", "tls-san", "cluster-manifests", "max-events", "kubelet-certificate-authority"],

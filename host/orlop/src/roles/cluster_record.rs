@@ -54,6 +54,29 @@ pub(super) fn check(args: &ServerArgs, layout: &Layout, recorded: Option<&Cluste
              rejoin`, or restore a backup. To give a single master new keys instead, remove {data}/cluster.json"
         )));
     }
+    if !has_served && !layout.has_store() && args.join.is_none() {
+        check_creation(args, layout)?;
+    }
+    Ok(())
+}
+
+/// Fails if a host without a store shows other signs of an earlier cluster.
+fn check_creation(args: &ServerArgs, layout: &Layout) -> Result<()> {
+    let data = layout.data().display();
+    if args.existing_cluster {
+        bail!(Code::StoreMissing.error(format!(
+            "{data} has no cluster, and --existing-cluster or ORLOP_EXISTING_CLUSTER forbids creating one. Mount its \
+             disk. If it is lost, run `orlop rejoin`, or with only this master `orlop backup restore`"
+        )));
+    }
+
+    let mut volumes = std::fs::read_dir(layout.data().join("volumes")).into_iter().flatten().flatten();
+    if volumes.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"pvc-")) {
+        bail!(Code::StoreMissing.error(format!(
+            "{data} has the volumes of a cluster, but no store. Run `orlop rejoin` or `orlop backup restore`. To create \
+             a new cluster instead, move {data}/volumes away"
+        )));
+    }
     Ok(())
 }
 
@@ -65,7 +88,13 @@ pub(super) async fn rebuild(args: &ServerArgs, layout: &Layout) -> Result<Option
     let key = orlop_apiserver::cluster_info_key();
     let Some(mut value) = stored(args, layout, key.clone()).await? else { return Ok(None) };
     encryption::read(&args.store)?.map(|file| file.keys).unwrap_or_default().decrypt(&key, &mut value)?;
-    let info = orlop_apiserver::stored_object(&value).unwrap_or_default();
+    let Some(info) = orlop_apiserver::stored_object(&value) else {
+        bail!(Code::FileDamaged.error(format!(
+            "cannot rebuild {}: the ConfigMap kube-public/cluster-info is unreadable; copy the file from another master, \
+             or restore a backup",
+            layout.cluster().display()
+        )));
+    };
     let Ok(settings) = ClusterSettings::from_cluster_info(&info) else { return Ok(None) };
     tracing::info!(file = %layout.cluster().display(), "rebuilt the cluster's settings from the store");
     Ok(Some(settings))
@@ -194,12 +223,23 @@ mod tests {
             &[keys, ("cluster.json", "")],
             &[keys, record, ("store/lost+found/", "")],
             &[keys, ("admin.kubeconfig", "")],
+            &[("volumes/pvc-1/", "")],
         ] {
             assert_eq!(refusal(files), Some(Code::StoreMissing), "{files:?}");
         }
         assert_eq!(refusal(&[store, record]), Some(Code::FileDamaged));
         assert_eq!(refusal(&[("cluster.json", WORKER)]), Some(Code::FlagsConflict));
         assert_eq!(refusal(&[keys, store, ("cluster.json", r#"{"format": 2}"#)]), Some(Code::DataVersion));
+    }
+
+    #[test]
+    fn a_master_of_an_existing_cluster_may_join_but_not_create_one() {
+        let (_dir, layout) = data(&[]);
+        assert!(check(&args("--existing-cluster"), &layout, None).is_err());
+        check(&args("--existing-cluster --join https://192.0.2.1:6443"), &layout, None).unwrap();
+
+        let (_dir, layout) = data(&[("pki/ca.key", ""), ("store/log/", "")]);
+        check(&args("--existing-cluster"), &layout, None).unwrap();
     }
 
     #[test]

@@ -88,6 +88,10 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     // Remove one worker, promote another to master, add a master, and change a file of the first one.
     fs::write(hosts.path("tokens.csv"), "other,somebody,1\n")?;
     write(&hosts, "{}", &format!("{a}, {b}, {d}"), "")?;
+    hosts.on(1, "echo 'server: https://192.0.2.1:6443' >/etc/orlop/config.yaml")?;
+    hosts.says("cluster apply --yes", 1, "b would not start as `orlop server`")?;
+    hosts.on(1, "test -d /var/lib/orlop/pki && rm /etc/orlop/config.yaml")?;
+    hosts.on(0, "grep -x ORLOP_EXISTING_CLUSTER=true /etc/orlop/orlop.env")?;
     hosts.says("cluster apply", 1, "volumes of b, c would be permanently deleted")?;
     hosts.says("cluster apply --yes", 0, "a: restart with changed files")?;
     ensure!(nodes(&hosts)? == "a b d" && hosts.on(0, "orlop master list")?.lines().count() == 4);

@@ -92,7 +92,8 @@ impl ResourceClaimHooks {
         target: &Target<'_>,
         allocation: &Value,
     ) -> Result<Box<dyn Reserved>, Status> {
-        let allocation = Allocation::deserialize(allocation).map_err(|e| Status::bad_request(e.to_string()))?;
+        let allocation =
+            Allocation::deserialize(allocation).map_err(|e| Status::bad_request(e.to_string()))?;
         let results: Vec<_> = allocation.into_held().collect();
         let (guards, has_waited) = self.lock(self.fences(&results)).await;
         let mut catches_up = has_waited || !self.pools.read().publishes(&results);

@@ -119,6 +119,24 @@ fn validation_finds_what_a_start_would() {
     assert!(ConfigArgs { config: Some("/nonexistent.yaml".into()) }.validate().is_err());
 }
 
+#[test]
+fn settings_of_the_old_role_are_found_before_a_host_changes_its_role() {
+    for (file, text, suits_master, suits_worker) in [
+        ("/c.yaml", "server: https://192.0.2.1:6443", false, true),
+        ("/c.yaml.d/a.yaml", "token: abc", false, true),
+        ("/c.yaml.d/a.yaml", "dedicated: true", true, false),
+        ("/c.yaml.d/a.yaml.old", "not: read", true, true),
+        ("/plugins.yaml", "not: read", true, true),
+    ] {
+        let host = Configuration { main: "/c.yaml".into(), files: [(file.into(), text.into())].into() };
+        assert_eq!(
+            ROLES.map(|role| validate_remote(role, &host).is_ok()),
+            [suits_master, suits_worker],
+            "{text}"
+        );
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -197,8 +197,7 @@ impl<'a> View<'a> {
                 let amount = |it: &CounterSet| {
                     it.counters.get(counter).filter(|_| it.name == set.name).map(|it| it.value)
                 };
-                let total =
-                    self.slices().flat_map(|slice| &slice.shared_counters).find_map(amount);
+                let total = self.slices().flat_map(|slice| &slice.shared_counters).find_map(amount);
                 if sum(consumed.iter().copied().filter_map(amount)) > total.unwrap_or_default() {
                     return Err(Shortage::Counter { set: set.name.clone(), counter: counter.clone() });
                 }
