@@ -2,6 +2,7 @@
 
 use crate::batch::Publication;
 use crate::pod::Uid;
+use orlop_client::write::Reference;
 use std::sync::Arc;
 
 /// Namespace and name.
@@ -141,6 +142,15 @@ pub enum Action {
         writes: Vec<Vec<u8>>,
         /// Identifies these writes in the report.
         ticket: u64,
+    },
+    /// Emits a warning about a placed pod or a watched object that a plugin no longer receives in full.
+    Isolated {
+        /// The pod or object.
+        object: Box<Reference>,
+        /// The name of the plugin's profile.
+        scheduler: Arc<str>,
+        /// The message for the user.
+        message: Arc<str>,
     },
     /// Emit an event about the pod.
     Event {

@@ -166,6 +166,9 @@ impl Executor {
                     inbox.report(Report::Published(failed));
                 });
             }
+            Action::Isolated { object, scheduler, message } => {
+                self.recorder.warn_isolated(*object, &scheduler, &message)
+            }
             Action::Event { .. } => {}
         }
     }

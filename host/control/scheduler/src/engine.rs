@@ -10,6 +10,7 @@ mod cycle;
 mod devices;
 mod explaining;
 mod hints;
+mod isolated;
 mod objects;
 mod placing;
 mod planning;
@@ -43,6 +44,7 @@ use placing::{Moves, Placing};
 use siblings::Siblings;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 pub use usage::WARM_UP;
 
@@ -137,6 +139,8 @@ pub struct Engine {
     instances: u64,
     seed: u64,
     in_flight: usize,
+    /// The pod of the last cycle.
+    attempted: Option<Uid>,
     actions: Vec<Action>,
     decisions: Decisions,
     usage: usage::Usage,
@@ -171,6 +175,7 @@ impl Engine {
             instances: 0,
             seed,
             in_flight: 0,
+            attempted: None,
             actions: Vec::new(),
             decisions: Decisions::default(),
             usage: usage::Usage::default(),
@@ -209,7 +214,23 @@ impl Engine {
 
     /// Returns the actions that were requested since the last call.
     pub fn take_actions(&mut self) -> Vec<Action> {
+        self.report_isolated();
         std::mem::take(&mut self.actions)
+    }
+
+    /// Sets the namespaces whose pods are scheduled only while no other pod is ready, in the order of their turns.
+    pub fn throttle(&mut self, namespaces: Vec<Arc<str>>) {
+        self.queue.throttle(namespaces);
+    }
+
+    /// Returns the namespace of the pod that the last cycle tried to schedule. If that was slow, events requeue such pods
+    /// without evaluating them, so that the time is spent in their own cycles.
+    pub fn finish_attempt(&mut self, was_slow: bool) -> Option<Arc<str>> {
+        let pod = self.pods.get(&self.attempted.take()?)?;
+        if let Some((_, def)) = pod.class.as_ref().filter(|_| was_slow) {
+            def.known.is_slow.store(true, Ordering::Relaxed);
+        }
+        Some(pod.key.0.clone())
     }
 
     /// Replaces the profiles. Open classes are dropped, but no pod is lost or moved. Pods that wait for a plugin return

@@ -65,6 +65,23 @@ impl Recorder {
         });
     }
 
+    /// Records that an object is isolated from a plugin.
+    pub(crate) fn warn_isolated(&self, about: Reference, scheduler: &str, message: &str) {
+        let Reference { kind, namespace, name, .. } = &about;
+        tracing::warn!(kind, namespace, name, reason = message, "object isolated from a scheduler plugin");
+
+        self.0.record(Occurrence {
+            about,
+            field_path: String::new(),
+            kind: "Warning".to_owned(),
+            reason: "PluginInputIsolated".to_owned(),
+            action: "Scheduling".to_owned(),
+            message: message.to_owned(),
+            at: Timestamp::now(),
+            component: scheduler.to_owned(),
+        });
+    }
+
     /// Records an event about a pod. Its source is the pod's scheduler profile.
     pub(crate) fn record(
         &self,

@@ -48,6 +48,13 @@ pub enum PluginError {
     },
 }
 
+impl PluginError {
+    /// Whether the plugin ran out of time or memory.
+    pub(crate) const fn is_exhaustion(&self) -> bool {
+        matches!(self, Self::Deadline | Self::MemoryLimit)
+    }
+}
+
 /// How raw scores become 0 to 100.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -2,10 +2,13 @@
 //! pace.
 
 use crate::framework::{ObjectChange, Watch};
+use crate::isolation::{Input, Isolation, Kind, Owner, Screened, Subject};
 use crate::projection::Projection;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use orlop_apimachinery::{Object, raw};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 /// The minimum number of log entries to keep. Twice the number of objects is kept if that is more.
@@ -40,6 +43,16 @@ impl WatchKey {
             namespace: watch.namespace.clone(),
             label_selector: watch.label_selector.clone(),
         }
+    }
+
+    /// Returns who is charged for an object. The operator's objects have no owner and are never isolated, because they
+    /// may hold the plugin's policy.
+    fn owner(&self, object: &Object) -> Option<Owner> {
+        if self.resource == "resourceslices" {
+            return Some(Owner::Node(raw::string(&object.written("spec.nodeName")?)?.into()));
+        }
+        let is_operators = !self.namespace.is_empty() || matches!(object.namespace(), "" | "kube-system");
+        (!is_operators).then(|| Owner::Namespace(object.namespace().into()))
     }
 }
 
@@ -107,8 +120,17 @@ pub(crate) struct SyncState {
     /// The position in each log, or `None` if nothing was sent yet.
     cursors: Option<Vec<u64>>,
     version: u64,
-    /// A hash of each object as sent, so that changes to undeclared fields are skipped.
-    hashes: HashMap<(u32, Key), u64>,
+    seen: HashMap<(u32, Key), Seen>,
+    isolated: BTreeSet<(u32, Key)>,
+}
+
+/// The declared fields of an object. Changes to its other fields are skipped.
+#[derive(Debug)]
+struct Seen {
+    hash: u64,
+    bytes: usize,
+    /// Whether the plugin has the object in any form.
+    is_sent: bool,
 }
 
 /// Changes to send to a plugin.
@@ -136,11 +158,16 @@ impl SyncState {
     /// Resets the state after the plugin lost its objects.
     pub(crate) fn clear(&mut self) {
         self.cursors = None;
-        self.hashes.clear();
+        self.seen.clear();
+        self.isolated.clear();
     }
 
     /// Returns the changes that the plugin has not received, and marks them as sent.
-    pub(crate) fn news(&mut self, objects: &WatchedObjects) -> Option<PendingChanges> {
+    pub(crate) fn news(
+        &mut self,
+        objects: &WatchedObjects,
+        isolation: &mut Isolation,
+    ) -> Option<PendingChanges> {
         if self.watches.is_empty() || (self.cursors.is_some() && self.version == objects.version) {
             return None;
         }
@@ -148,39 +175,100 @@ impl SyncState {
         let changed = self.changed(objects);
         let full = changed.is_none();
         if full {
-            self.hashes.clear();
+            self.clear();
         }
         let mut changes = Vec::new();
         for (at, keys) in changed.unwrap_or_else(|| self.all(objects)) {
-            let Some((watch, projection)) = self.watches.get(at as usize) else { continue };
-            let feed = objects.feeds.get(watch);
+            let feed = self.watches.get(at as usize).and_then(|(watch, _)| objects.feeds.get(watch));
             for key in keys {
-                let object = feed.and_then(|f| f.objects.get(&key));
-                let json = object.map_or_else(Vec::new, |o| match projection {
-                    Some(projection) => projection.text(&if projection.touches("metadata.managedFields") {
-                        o.to_value()
-                    } else {
-                        o.to_unmanaged_value()
-                    }),
-                    None => o.bytes().to_vec(),
-                });
-                let mut hasher = DefaultHasher::new();
-                json.hash(&mut hasher);
-                let hash = hasher.finish();
-                let (namespace, name) = key.clone();
-                let known = if json.is_empty() {
-                    self.hashes.remove(&(at, key)).is_none()
-                } else {
-                    self.hashes.insert((at, key), hash) == Some(hash)
+                let json = match feed.and_then(|feed| feed.objects.get(&key)) {
+                    Some(object) => self.update(at, &key, object, isolation),
+                    None => self.remove(at, &key),
                 };
-                if !known {
-                    changes.push(ObjectChange { watch: at, namespace, name, object: json.into() });
-                }
+                let (namespace, name) = key;
+                changes.extend(json.map(|json| ObjectChange {
+                    watch: at,
+                    namespace,
+                    name,
+                    object: json.into(),
+                }));
             }
         }
         let head = |(key, _): &(WatchKey, _)| objects.feeds.get(key).map_or(0, Feed::head);
         self.cursors = Some(self.watches.iter().map(head).collect());
         (full || !changes.is_empty()).then_some(PendingChanges { full, changes })
+    }
+
+    /// Returns what to send for an object that exists, if anything. Empty JSON deletes the object.
+    fn update(
+        &mut self,
+        at: u32,
+        key: &Key,
+        object: &Arc<Object>,
+        isolation: &mut Isolation,
+    ) -> Option<Vec<u8>> {
+        let (watch, projection) = self.watches.get(at as usize)?;
+        let whole = object.bytes();
+        let mut json = projection.as_ref().map_or_else(|| whole.to_vec(), |fields| fields.narrow(&whole));
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((at, &json));
+        let bytes = json.len();
+        let key = (at, key.clone());
+        if self.seen.get(&key).is_some_and(|seen| seen.hash == hash) {
+            return None;
+        }
+
+        self.isolated.remove(&key);
+        if !isolation.ignores(&json)
+            && let Some(owner) = watch.owner(object)
+        {
+            let input = Input { owner, id: hash, bytes };
+            let subject = Subject::Object(object.clone());
+            if let Screened::Isolated(reduced) = isolation.screen(&input, Kind::of(watch), &json, subject) {
+                json = reduced.unwrap_or_default();
+                self.isolated.insert(key.clone());
+            }
+        }
+
+        let is_sent = !json.is_empty();
+        let before = self.seen.insert(key, Seen { hash, bytes, is_sent });
+        (is_sent || before.is_some_and(|seen| seen.is_sent)).then_some(json)
+    }
+
+    /// Like [`Self::update`], for a deleted object.
+    fn remove(&mut self, at: u32, key: &Key) -> Option<Vec<u8>> {
+        let key = (at, key.clone());
+        self.isolated.remove(&key);
+        self.seen.remove(&key)?.is_sent.then(Vec::new)
+    }
+
+    /// Returns the objects that can be isolated, in no order.
+    pub(crate) fn inputs(&self, objects: &WatchedObjects) -> impl Iterator<Item = Input> {
+        self.seen.iter().filter_map(|((at, key), seen)| {
+            let (watch, _) = self.watches.get(*at as usize)?;
+            let owner = watch.owner(objects.feeds.get(watch)?.objects.get(key)?)?;
+            Some(Input { owner, id: seen.hash, bytes: seen.bytes })
+        })
+    }
+
+    /// Names an isolated object that a pod may depend on: one of its claims, or any other object of its namespace.
+    pub(crate) fn isolated_dependency(&self, pod: &Value) -> Option<String> {
+        let namespace: Arc<str> = pod["metadata"]["namespace"].as_str()?.into();
+        self.watches.iter().zip(0_u32..).find_map(|((watch, _), at)| {
+            let key = |name: &str| (at, (namespace.clone(), Arc::<str>::from(name)));
+            let claimed = |field: &str| {
+                items(&pod["computed"][field]).find_map(|claim| self.isolated.get(&key(text(&claim["name"]))))
+            };
+            let (_, (_, name)) = match Kind::of(watch) {
+                Kind::ResourceClaim => claimed("resourceClaims")?,
+                Kind::VolumeClaim => claimed("requestedClaims")?,
+                _ => self
+                    .isolated
+                    .range(key("")..)
+                    .next()
+                    .filter(|(of, key)| *of == at && key.0 == namespace)?,
+            };
+            Some(format!("{}/{name}", watch.resource))
+        })
     }
 
     /// Returns the changed keys by watch, or `None` if a full resync is needed.
@@ -214,7 +302,7 @@ impl SyncState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     fn claim(name: &str, size: &str, status: &str) -> Arc<Object> {
         let value = json!({
@@ -249,23 +337,26 @@ mod tests {
     fn a_plugin_receives_only_the_declared_fields() {
         let (key, mut plugin) = watch();
         let mut objects = WatchedObjects::default();
-        assert_eq!(told(plugin.news(&objects)), Some((true, vec![])));
-        assert_eq!(told(plugin.news(&objects)), None);
+        assert_eq!(told(plugin.news(&objects, &mut Isolation::default())), Some((true, vec![])));
+        assert_eq!(told(plugin.news(&objects, &mut Isolation::default())), None);
 
         objects.change(&key, "shop", "a", Some(claim("a", "1", "Pending")));
         let a = |size: &str| {
             ("a".to_owned(), json!({"metadata": {"namespace": "shop", "name": "a"}, "spec": {"size": size}}))
         };
-        let (_, changes) = told(plugin.news(&objects)).unwrap();
+        let (_, changes) = told(plugin.news(&objects, &mut Isolation::default())).unwrap();
         assert_eq!(changes, [a("1")]);
         // The status was not declared.
         objects.change(&key, "shop", "a", Some(claim("a", "1", "Bound")));
-        assert_eq!(told(plugin.news(&objects)), None);
+        assert_eq!(told(plugin.news(&objects, &mut Isolation::default())), None);
         objects.change(&key, "shop", "a", Some(claim("a", "2", "Bound")));
-        assert_eq!(told(plugin.news(&objects)), Some((false, vec![a("2")])));
+        assert_eq!(told(plugin.news(&objects, &mut Isolation::default())), Some((false, vec![a("2")])));
         objects.change(&key, "shop", "a", None);
         objects.change(&key, "shop", "never", None);
-        assert_eq!(told(plugin.news(&objects)), Some((false, vec![("a".to_owned(), Value::Null)])));
+        assert_eq!(
+            told(plugin.news(&objects, &mut Isolation::default())),
+            Some((false, vec![("a".to_owned(), Value::Null)]))
+        );
     }
 
     #[test]
@@ -273,24 +364,24 @@ mod tests {
         let (key, mut plugin) = watch();
         let mut objects = WatchedObjects::default();
         objects.change(&key, "shop", "a", Some(claim("a", "1", "")));
-        assert!(plugin.news(&objects).unwrap().full);
+        assert!(plugin.news(&objects, &mut Isolation::default()).unwrap().full);
         for i in 0..5 * MIN_RETAINED {
             objects.change(&key, "shop", "a", Some(claim("a", &i.to_string(), "")));
         }
-        let news = plugin.news(&objects).unwrap();
+        let news = plugin.news(&objects, &mut Isolation::default()).unwrap();
         assert_eq!((news.full, news.changes.len()), (true, 1));
         plugin.clear();
-        assert!(plugin.news(&objects).unwrap().full);
+        assert!(plugin.news(&objects, &mut Isolation::default()).unwrap().full);
         // The watch was dropped for a while.
         objects.retain(&BTreeSet::new());
-        assert_eq!(told(plugin.news(&objects)), Some((true, vec![])));
+        assert_eq!(told(plugin.news(&objects, &mut Isolation::default())), Some((true, vec![])));
         objects.change(&key, "shop", "b", Some(claim("b", "1", "")));
-        let (_, changes) = told(plugin.news(&objects)).unwrap();
+        let (_, changes) = told(plugin.news(&objects, &mut Isolation::default())).unwrap();
         assert_eq!(changes.len(), 1);
         // The watch began again, and `b` is gone.
         objects.forget(&key);
         objects.change(&key, "shop", "c", Some(claim("c", "1", "")));
-        let (full, changes) = told(plugin.news(&objects)).unwrap();
+        let (full, changes) = told(plugin.news(&objects, &mut Isolation::default())).unwrap();
         assert_eq!((full, changes.len(), changes[0].0.as_str()), (true, 1, "c"));
     }
 }

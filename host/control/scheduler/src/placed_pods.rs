@@ -8,14 +8,18 @@
 //! afterwards, which changes its serial.
 
 use crate::columns;
+use crate::isolation::{Input, Isolation, Kind, Screened, Subject};
 use crate::projection::Projection;
 use crate::table::{NodeTable, Slot};
+use orlop_apimachinery::json::text;
 use serde_json::Value;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The number of dictionary entries above which unused ones are collected.
 const CAPACITY: usize = 4096;
+/// The same in bytes.
+const CAPACITY_BYTES: usize = 8 << 20;
 
 /// The pod fields that a binding changes.
 const BINDING: [&str; 4] =
@@ -26,6 +30,7 @@ const BINDING: [&str; 4] =
 pub struct PlacedPod {
     number: u32,
     serial: u64,
+    namespace: Box<str>,
     /// The fields as JSON text, which needs a tenth of the memory of a tree.
     key: Arc<[u8]>,
 }
@@ -34,6 +39,19 @@ impl PlacedPod {
     /// Returns the number that rows of the table use.
     pub(crate) const fn number(&self) -> u32 {
         self.number
+    }
+
+    pub(crate) const fn serial(&self) -> u64 {
+        self.serial
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Returns the fields that one plugin reads.
+    pub(crate) fn narrow(&self, fields: &Projection) -> Vec<u8> {
+        fields.narrow(&self.key)
     }
 }
 
@@ -57,6 +75,8 @@ pub struct PlacedPods {
     serial: u64,
     /// The length of `pods` at which unreferenced entries are collected.
     limit: usize,
+    /// The size of the entries that were added since then.
+    new_bytes: usize,
 }
 
 impl PlacedPods {
@@ -67,7 +87,8 @@ impl PlacedPods {
         if fields == self.fields {
             return false;
         }
-        self.projection = Projection::new(fields.iter().map(String::as_str));
+        // Isolation is by namespace.
+        self.projection = Projection::new(fields.iter().map(String::as_str).chain(["metadata.namespace"]));
         self.fields = fields;
         // Old entries live until their footprints are dropped, but can no longer be looked up.
         self.numbers.clear();
@@ -89,7 +110,8 @@ impl PlacedPods {
         if let Some(known) = self.numbers.get(&*key).and_then(|n| self.get(*n)) {
             return Some(known.clone());
         }
-        if self.free.is_empty() && self.pods.len() >= self.limit {
+        self.new_bytes += key.len();
+        if self.free.is_empty() && self.pods.len() >= self.limit || self.new_bytes > CAPACITY_BYTES {
             self.sweep();
         }
         let number = self.free.pop().unwrap_or_else(|| {
@@ -98,10 +120,18 @@ impl PlacedPods {
         });
         self.serial += 1;
         let key: Arc<[u8]> = key.into();
-        let pod = Arc::new(PlacedPod { number, serial: self.serial, key: key.clone() });
+        let namespace = text(&pod["metadata"]["namespace"]).into();
+        let pod = Arc::new(PlacedPod { number, serial: self.serial, namespace, key: key.clone() });
         *self.pods.get_mut(number as usize)? = Some(pod.clone());
         self.numbers.insert(key, number);
         Some(pod)
+    }
+
+    /// Returns those that are on a node, each once.
+    pub(crate) fn on_nodes(&self, table: &NodeTable) -> impl Iterator<Item = &Arc<PlacedPod>> {
+        let numbers: BTreeSet<u32> =
+            table.live_slots().flat_map(|slot| table.pods_at(slot)).copied().collect();
+        numbers.into_iter().filter_map(|number| self.get(number))
     }
 
     fn get(&self, number: u32) -> Option<&Arc<PlacedPod>> {
@@ -117,6 +147,7 @@ impl PlacedPods {
             }
             self.free.push(number);
         }
+        self.new_bytes = 0;
         self.limit = CAPACITY.max(2 * (self.pods.len() - self.free.len()));
     }
 }
@@ -124,18 +155,21 @@ impl PlacedPods {
 /// Dictionary 8 and column 68 as sent to one mirror.
 #[derive(Debug, Default)]
 pub(crate) struct PlacedEntries {
-    projection: Projection,
+    pub(crate) projection: Projection,
     entries: Vec<Arc<str>>,
     numbers: HashMap<Arc<str>, u32>,
     /// The number of `entries` that were sent.
     told: usize,
     /// Serial and entry, by number of the placed pod.
-    entry_of: Vec<(u64, u32)>,
+    entry_of: Vec<(u64, Option<u32>)>,
     /// What each slot adds to the checksum.
     terms: Vec<u64>,
     sum: u64,
     /// The number of entries at which the mirror is rebuilt to drop unreferenced ones.
     limit: usize,
+    /// The size of the entries, and the same limit for it.
+    bytes: usize,
+    byte_limit: usize,
 }
 
 impl PlacedEntries {
@@ -151,12 +185,13 @@ impl PlacedEntries {
 
     /// Whether there are enough entries to justify a rebuild.
     pub(crate) const fn needs_rebuild(&self) -> bool {
-        self.limit != 0 && self.entries.len() > self.limit
+        self.limit != 0 && (self.entries.len() > self.limit || self.bytes > self.byte_limit)
     }
 
     /// Must be called after a full sync.
     pub(crate) fn settle(&mut self) {
         self.limit = CAPACITY + 2 * self.entries.len();
+        self.byte_limit = CAPACITY_BYTES + 2 * self.bytes;
     }
 
     /// Returns the checksum of the cells that were sent.
@@ -164,36 +199,55 @@ impl PlacedEntries {
         self.sum
     }
 
-    /// The entry of a placed pod.
-    pub(crate) fn entry(&mut self, pod: &PlacedPod) -> u64 {
+    /// The entry of a placed pod, unless it is withheld from the plugin.
+    pub(crate) fn entry(&mut self, pod: &PlacedPod, isolation: &mut Isolation) -> Option<u64> {
         let at = pod.number as usize;
         if self.entry_of.len() <= at {
-            self.entry_of.resize(at + 1, (0, 0));
+            self.entry_of.resize(at + 1, (0, None));
         }
-        let Some(cell) = self.entry_of.get_mut(at) else { return 0 };
-        if cell.0 != pod.serial {
-            let text = String::from_utf8(self.projection.narrow(&pod.key)).unwrap_or_default();
-            let entry = match self.numbers.get(text.as_str()) {
-                Some(entry) => *entry,
-                None => {
-                    let entry = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
-                    let text: Arc<str> = text.into();
-                    self.entries.push(text.clone());
-                    self.numbers.insert(text, entry);
-                    entry
-                }
-            };
-            *cell = (pod.serial, entry);
+        if self.entry_of[at].0 != pod.serial {
+            self.entry_of[at] = (pod.serial, self.intern(pod, isolation));
         }
-        u64::from(cell.1)
+        self.entry_of[at].1.map(u64::from)
+    }
+
+    fn intern(&mut self, pod: &PlacedPod, isolation: &mut Isolation) -> Option<u32> {
+        let mut json = pod.narrow(&self.projection);
+        if !isolation.ignores(&json) {
+            let input = Input::pod(&pod.namespace, &json);
+            if let Screened::Isolated(reduced) =
+                isolation.screen(&input, Kind::Pod, &json, Subject::Pods(pod.serial))
+            {
+                json = reduced?;
+            }
+        }
+
+        // The text is cut from valid JSON at the boundaries of values.
+        let text = String::from_utf8(json).ok()?;
+        if let Some(entry) = self.numbers.get(text.as_str()) {
+            return Some(*entry);
+        }
+
+        let entry = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
+        let text: Arc<str> = text.into();
+        self.bytes += text.len();
+        self.entries.push(text.clone());
+        self.numbers.insert(text, entry);
+        Some(entry)
     }
 
     /// Appends the cell of a slot, ascending.
-    pub(crate) fn cell(&mut self, table: &NodeTable, slot: Slot, values: &mut Vec<u64>) {
+    pub(crate) fn cell(
+        &mut self,
+        table: &NodeTable,
+        slot: Slot,
+        isolation: &mut Isolation,
+        values: &mut Vec<u64>,
+    ) {
         let first = values.len();
         for number in table.pods_at(slot) {
             if let Some(pod) = table.placed().get(*number) {
-                values.push(self.entry(pod));
+                values.extend(self.entry(pod, isolation));
             }
         }
         if let Some(cell) = values.get_mut(first..) {

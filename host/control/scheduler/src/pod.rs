@@ -6,7 +6,11 @@ use crate::table::{Footprint, NodeTable};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// Plugins hold the host IPs of all pods. A pod whose IPs are longer than this in total occupies its ports on every IP.
+const MAX_HOST_IP_BYTES: usize = 512;
 
 /// Uid of a pod.
 pub type Uid = Arc<str>;
@@ -126,9 +130,19 @@ impl PodFacts {
             }
         }
         footprint.extended = extended.into();
-        footprint.host_ports =
-            self.ports.iter().map(|port| (table.pin_host_ip(&port.ip), port.packed())).collect();
+        footprint.host_ports = self.host_ports(table);
         footprint.placed = table.placed_mut().intern(&self.value);
         footprint
+    }
+
+    fn host_ports(&self, table: &mut NodeTable) -> Box<[(Arc<str>, u32)]> {
+        let ips: BTreeSet<&str> = self.ports.iter().map(|port| port.ip.as_str()).collect();
+        if ips.iter().map(|ip| ip.len()).sum::<usize>() <= MAX_HOST_IP_BYTES {
+            return self.ports.iter().map(|port| (table.pin_host_ip(&port.ip), port.packed())).collect();
+        }
+
+        let every_ip = table.pin_host_ip("0.0.0.0");
+        let ports: BTreeSet<u32> = self.ports.iter().map(HostPort::packed).collect();
+        ports.into_iter().map(|port| (every_ip.clone(), port)).collect()
     }
 }

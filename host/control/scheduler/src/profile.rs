@@ -2,8 +2,8 @@
 //!
 //! Failure policy: a pod for which a required filter plugin fails stays Pending; an optional filter that fails
 //! passes every node; a score that fails counts zero. A failure on one pod affects only the pods of its class.
-//! A plugin that also fails on an ordinary pod is not called for any pod during a back-off of 1 s to 60 s, so
-//! that a slow failure is not paid for by every pod.
+//! A placed pod or watched object that causes a failure is isolated. A plugin that fails on ordinary input is not
+//! called for any pod during a back-off of 1 s to 60 s, so that a slow failure is not paid for by every pod.
 
 mod choice;
 mod evaluate;
@@ -15,6 +15,8 @@ mod loaded;
 mod overlay;
 mod probe;
 mod quarantine;
+mod recovery;
+mod search;
 mod verdicts;
 
 use crate::class::{Answers, Class};
@@ -104,9 +106,11 @@ impl Profile {
 
     fn of(name: String, plugins: Vec<Loaded>) -> Self {
         let fields = plugins.iter().flat_map(|p| p.descriptor.pod_fields.iter().map(String::as_str));
+        // An isolated object holds back only the pods of its namespace.
+        let has_watches = plugins.iter().any(|p| !p.descriptor.watches.is_empty());
         Self {
             name,
-            projection: Projection::new(fields),
+            projection: Projection::new(fields.chain(has_watches.then_some("metadata.namespace"))),
             judges: plugins.iter().map(|p| p.judges().then(|| p.descriptor.name.as_str().into())).collect(),
             plugins,
             orders: Vec::new(),

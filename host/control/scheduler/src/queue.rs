@@ -70,6 +70,8 @@ type EarlyKey = (u64, ActiveKey);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Place {
     Active(ActiveKey),
+    /// Active, but in this throttled namespace.
+    Deferred(Arc<str>, ActiveKey),
     Backoff {
         until: Instant,
         sequence: u64,
@@ -112,6 +114,9 @@ pub struct Queue {
     backoff: Backoff,
     entries: HashMap<Uid, Entry>,
     active: BTreeMap<ActiveKey, Uid>,
+    /// The namespaces whose active pods come after all others, in this order.
+    throttled: Vec<Arc<str>>,
+    deferred: BTreeMap<Arc<str>, BTreeMap<ActiveKey, Uid>>,
     waiting: BTreeMap<(Instant, u64), Uid>,
     /// The pods in `waiting` that may be tried early.
     early: BTreeMap<EarlyKey, Uid>,
@@ -150,7 +155,8 @@ impl Queue {
     /// Numbers of active, backing off, unschedulable and gated pods.
     #[must_use]
     pub fn depths(&self) -> [usize; 4] {
-        [self.active.len(), self.waiting.len(), self.by_age.len(), self.gated]
+        let deferred: usize = self.deferred.values().map(BTreeMap::len).sum();
+        [self.active.len() + deferred, self.waiting.len(), self.by_age.len(), self.gated]
     }
 
     /// Whether the pod is known to the queue.
@@ -200,7 +206,7 @@ impl Queue {
             (Some(Place::Gated { group, .. }), Some(gate)) if group == gate => {}
             (_, Some(group)) => self.put(uid, Place::Gated { group, sequence }),
             (None | Some(Place::Gated { .. }), None) => self.activate(uid),
-            (Some(Place::Active(_)), None) if moved => self.activate(uid),
+            (Some(Place::Active(_) | Place::Deferred(..)), None) if moved => self.activate(uid),
             (Some(Place::Backoff { until, early, .. }), None) if moved => {
                 self.back_off(uid, until, early.is_some());
             }
@@ -220,6 +226,30 @@ impl Queue {
         self.entries.remove(uid);
     }
 
+    /// Sets the namespaces whose active pods come after all others, in this order.
+    pub fn throttle(&mut self, namespaces: Vec<Arc<str>>) {
+        for namespace in std::mem::replace(&mut self.throttled, namespaces) {
+            if !self.throttled.contains(&namespace) {
+                for uid in self.deferred.remove(&namespace).unwrap_or_default().values() {
+                    self.activate(uid);
+                }
+            }
+        }
+    }
+
+    /// Sets aside the pods of throttled namespaces that [`Queue::pop`] would return next.
+    pub fn defer_throttled(&mut self, now: Instant, namespace_of: impl Fn(&Uid) -> Option<Arc<str>>) {
+        if self.throttled.is_empty() {
+            return;
+        }
+        self.advance(now);
+        while let Some((key, uid)) = self.active.first_key_value()
+            && let Some(namespace) = namespace_of(uid).filter(|it| self.throttled.contains(it))
+        {
+            self.put(&uid.clone(), Place::Deferred(namespace, key.clone()));
+        }
+    }
+
     /// Hands out the next pod to schedule. It stays in flight until [`Queue::remove`],
     /// [`Queue::unschedulable`], [`Queue::gate`], [`Queue::retry_now`], [`Queue::retry_soon`] or
     /// [`Queue::retry_later`].
@@ -228,7 +258,8 @@ impl Queue {
         let uid = match self.active.pop_first() {
             Some((_, uid)) => uid,
             None => {
-                let uid = self.early.values().next()?.clone();
+                let deferred = self.throttled.iter().find_map(|it| self.deferred.get(it)?.values().next());
+                let uid = deferred.or_else(|| self.early.values().next())?.clone();
                 self.unlink(&uid);
                 uid
             }
@@ -318,7 +349,7 @@ impl Queue {
     /// Whether a pod is active now.
     #[must_use]
     pub fn has_active(&self) -> bool {
-        !self.active.is_empty()
+        !self.active.is_empty() || self.deferred.values().any(|pods| !pods.is_empty())
     }
 
     /// Moves the pods whose timers have expired.
@@ -370,6 +401,9 @@ impl Queue {
         entry.place = place.clone();
         match place {
             Place::Active(key) => _ = self.active.insert(key, uid.clone()),
+            Place::Deferred(namespace, key) => {
+                _ = self.deferred.entry(namespace).or_default().insert(key, uid.clone())
+            }
             Place::Backoff { until, sequence, early } => {
                 self.waiting.insert((until, sequence), uid.clone());
                 if let Some(key) = early {
@@ -394,6 +428,9 @@ impl Queue {
         let place = std::mem::replace(&mut entry.place, Place::InFlight);
         match place {
             Place::Active(key) => _ = self.active.remove(&key),
+            Place::Deferred(namespace, key) => {
+                _ = self.deferred.get_mut(&namespace).and_then(|pods| pods.remove(&key))
+            }
             Place::Backoff { until, sequence, early } => {
                 self.waiting.remove(&(until, sequence));
                 if let Some(key) = early {

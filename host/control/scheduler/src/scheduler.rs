@@ -6,6 +6,7 @@ use crate::config::{ConfigError, Overlays, SchedulerConfig};
 use crate::decisions::Decisions;
 use crate::engine::{Action, Engine};
 use crate::events::Recorder;
+use crate::fairness::{Changed, Fairness};
 use crate::framework::{PluginError, PluginFactory};
 use crate::inbox::{Batch, Inbox, Report};
 use crate::informers::Informers;
@@ -406,13 +407,15 @@ fn drive(
     actions: &mpsc::Sender<Vec<Action>>,
     reads_usage: &watch::Sender<bool>,
 ) {
+    let mut fairness = Fairness::default();
     let mut until = Some(Instant::now());
     loop {
         let batch = inbox.take(until);
         if batch.stop {
             return;
         }
-        apply_batch(engine, batch);
+        apply_batch(engine, &mut fairness, batch);
+        fairness.begin_round(engine, Instant::now());
         if *reads_usage.borrow() != engine.reads_usage() {
             reads_usage.send_replace(engine.reads_usage());
         }
@@ -426,6 +429,7 @@ fn drive(
                 idle = true;
                 break;
             }
+            fairness.charge_cycle(engine, now.elapsed());
             if engine.passes() != passes {
                 engine.delay_pass(Instant::now() + now.elapsed().max(PASS_PAUSE));
             }
@@ -442,6 +446,7 @@ fn drive(
         // A completed binding wakes a paused engine. Otherwise, sleep only if the queue is empty now.
         let paused = engine.in_flight() >= MAX_IN_FLIGHT;
         until = match (idle, paused) {
+            _ if fairness.has_backlog() => Some(Instant::now()),
             (false, _) if !inbox.has_pending() => Some(Instant::now()),
             (false, _) => None,
             (true, true) => None,
@@ -450,8 +455,9 @@ fn drive(
     }
 }
 
-fn apply_batch(engine: &mut Engine, mut batch: Batch) {
+fn apply_batch(engine: &mut Engine, fairness: &mut Fairness, mut batch: Batch) {
     let now = Instant::now();
+    fairness.advance(now);
     engine.set_clock(now, jiff::Timestamp::now().as_millisecond());
     for (role, planner) in std::mem::take(&mut batch.planners) {
         engine.set_planner(role, planner);
@@ -468,7 +474,7 @@ fn apply_batch(engine: &mut Engine, mut batch: Batch) {
     }
     for (kind, changes) in batch.surroundings() {
         for ((namespace, name), object) in changes {
-            engine.surrounding(kind, &namespace, &name, object.as_deref(), now);
+            fairness.submit(engine, &namespace, (Changed::Surrounding(kind), name), object, now);
         }
     }
     for watch in std::mem::take(&mut batch.begun) {
@@ -487,7 +493,7 @@ fn apply_batch(engine: &mut Engine, mut batch: Batch) {
         engine.node(&name, object.as_deref());
     }
     for ((namespace, name), object) in batch.pods() {
-        engine.pod(&namespace, &name, object.as_ref(), now);
+        fairness.submit(engine, &namespace, (Changed::Pod, name), object, now);
     }
     if let Some(measurements) = batch.usage.take() {
         for slot in 0..engine.table().slots() {

@@ -21,7 +21,9 @@ impl Engine {
             return true;
         }
         self.take_hints(now);
+        self.queue.defer_throttled(now, |uid| Some(self.pods.get(uid)?.key.0.clone()));
         let Some(uid) = self.queue.pop(now) else { return self.rebalance(now) };
+        self.attempted = Some(uid.clone());
         if !self.pods.contains_key(&uid) {
             self.queue.remove(&uid);
             return true;

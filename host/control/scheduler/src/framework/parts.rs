@@ -3,13 +3,16 @@
 use super::{Column, Delta, DictionaryDelta, ListColumn};
 use std::ops::Range;
 
+/// A part ends with the dictionary entry that exceeds this size.
+const MAX_ENTRY_BYTES: usize = 256 << 10;
+
 impl Delta {
     /// Splits the delta into parts of at most `rows` rows, a multiple of 64, and about as many dictionary entries.
     /// Dictionary entries precede all rows. Only the first part can be `full`.
     #[must_use]
     pub fn into_parts(mut self, rows: usize) -> Vec<Self> {
         let entries: usize = self.dictionaries.iter().map(|d| d.entries.len()).sum();
-        if self.rows.len() <= rows && entries <= rows {
+        if self.rows.len() <= rows && entries <= rows && bytes_of(&self) <= MAX_ENTRY_BYTES {
             return vec![self];
         }
         let mut parts: Vec<Self> = Vec::new();
@@ -17,7 +20,9 @@ impl Delta {
             for part in in_parts(dictionary, rows) {
                 let capacity = parts.last().map_or(0, |last| rows.saturating_sub(entries_of(last)));
                 match parts.last_mut() {
-                    Some(last) if part.entries.len() <= capacity => last.dictionaries.push(part),
+                    Some(last) if part.entries.len() <= capacity && bytes_of(last) <= MAX_ENTRY_BYTES => {
+                        last.dictionaries.push(part)
+                    }
                     _ => parts.push(Self { slots: self.slots, dictionaries: vec![part], ..Self::default() }),
                 }
             }
@@ -69,12 +74,22 @@ fn entries_of(delta: &Delta) -> usize {
     delta.dictionaries.iter().map(|d| d.entries.len()).sum()
 }
 
+fn bytes_of(delta: &Delta) -> usize {
+    delta.dictionaries.iter().flat_map(|d| &d.entries).map(String::len).sum()
+}
+
 fn in_parts(dictionary: DictionaryDelta, entries: usize) -> Vec<DictionaryDelta> {
     let DictionaryDelta { dictionary, mut first, entries: all } = dictionary;
     let mut parts = Vec::new();
     let mut rest = all.into_iter().peekable();
     while rest.peek().is_some() {
-        let part: Vec<String> = rest.by_ref().take(entries).collect();
+        let mut part = Vec::new();
+        let mut bytes = 0;
+        while let Some(entry) = rest.next_if(|_| part.len() < entries && bytes <= MAX_ENTRY_BYTES) {
+            bytes += entry.len();
+            part.push(entry);
+        }
+
         let next = first.saturating_add(u32::try_from(part.len()).unwrap_or(u32::MAX));
         parts.push(DictionaryDelta { dictionary, first, entries: part });
         first = next;

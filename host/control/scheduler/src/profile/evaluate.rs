@@ -1,6 +1,7 @@
 //! Updates a class incrementally: syncs the mirrors, then calls the plugins for the rows that changed.
 
 use super::loaded::Loaded;
+use super::recovery::must_repeat;
 use super::{Failed, Profile, refusal};
 use crate::class::{Answers, Class, MAX_NODE_SCORE, RowResult, bit, put_bit};
 use crate::columns::ColumnSet;
@@ -12,6 +13,9 @@ use std::time::Instant;
 /// then the next call is almost never answered from the cache alone.
 const MAX_REMEMBERED_ROWS: usize = 8;
 
+/// How often a class is evaluated in a row while plugins recover from failures.
+const MAX_PASSES: u32 = 8;
+
 impl Profile {
     /// Updates a class to the current state of the table.
     ///
@@ -20,13 +24,20 @@ impl Profile {
     pub fn evaluate(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
         let Self { plugins, classes, .. } = self;
         let Some(class) = classes.get_mut(&id) else { return Ok(()) };
-        let result = update_results(plugins, class, table, now);
-        if result.is_err() {
-            // The results are only partly updated, so drop them all.
-            class.answers.iter_mut().for_each(Answers::clear);
-            class.void();
+        let mut passes = 0;
+        loop {
+            let result = update_results(plugins, class, table, now);
+            if result.is_err() {
+                // The results are only partly updated, so drop them all.
+                class.answers.iter_mut().for_each(Answers::clear);
+                class.void();
+            }
+
+            passes += 1;
+            if !must_repeat(plugins, &class.pod, table, now)? || passes == MAX_PASSES {
+                return result;
+            }
         }
-        result
     }
 }
 

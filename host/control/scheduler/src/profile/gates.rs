@@ -1,10 +1,12 @@
 //! Plugin calls for the queue and for placement: gates, sort keys, and calls that distinguish a refusal from a failure.
 
+use super::recovery::must_repeat;
 use super::{ClassDef, Failed, Profile};
 use crate::framework::{EventSet, Hooks, PluginError, SchedulerPlugin};
 use crate::queue::SortKey;
 use crate::table::NodeTable;
 use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -15,6 +17,8 @@ pub(crate) struct Known {
     fields: Mutex<Vec<Option<Arc<[u8]>>>>,
     gate: Mutex<Option<Option<Arc<Blocked>>>>,
     sort: OnceLock<SortKey>,
+    /// Whether the caller of the engine found an attempt to schedule such a pod slow.
+    pub(crate) is_slow: AtomicBool,
 }
 
 /// Why a pod may not be scheduled yet.
@@ -156,6 +160,10 @@ impl Profile {
                 }
             }
         }
+        if blocked.is_some() {
+            // The plugin may only be missing an isolated object. The error explains that, and the pod is retried.
+            must_repeat(&mut self.plugins, &def.pod, table, now)?;
+        }
         *def.known.gate.lock() = Some(blocked.clone());
         Ok(blocked)
     }
@@ -190,6 +198,9 @@ impl Profile {
         table: &NodeTable,
         now: Instant,
     ) -> Result<Fits, Failed> {
+        if def.known.is_slow.load(Ordering::Relaxed) {
+            return Ok(Fits::Unknown);
+        }
         let Some(id) = self.by_key.get(&def.key).copied() else { return Ok(Fits::Unknown) };
         self.evaluate(id, table, now)?;
         let Some(class) = self.classes.get(&id) else { return Ok(Fits::Unknown) };
@@ -208,7 +219,7 @@ impl Profile {
 /// Whether pods fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fits {
-    /// The class is not open, so finding out would cost more than a scheduling attempt.
+    /// The class is not open or is slow, so finding out is left to a scheduling attempt.
     Unknown,
     /// On some node.
     Somewhere,

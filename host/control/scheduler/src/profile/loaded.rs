@@ -2,6 +2,7 @@
 
 use super::Enabled;
 use super::quarantine::{Quarantine, backoff};
+use super::search::Symptom;
 use crate::class::Answers;
 use crate::columns::ColumnSet;
 use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, SchedulerPlugin, Stale};
@@ -9,9 +10,9 @@ use crate::objects::SyncState;
 use crate::projection::Projection;
 use crate::table::{MirrorState, NodeTable};
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The maximum number of objects per call, so that a plugin meets its deadline in a cluster of any size.
 const OBJECTS_PER_CALL: usize = 500;
@@ -23,9 +24,6 @@ const ROWS_PER_CALL: usize = 1024;
 
 /// The maximum number of individually tracked stale classes. Beyond it, all classes count as stale.
 const MAX_STALE: usize = 1024;
-
-/// How long a successful probe vouches for the plugin.
-const PROBE_VALIDITY: Duration = Duration::from_secs(10);
 
 /// Largest class, in bytes of its key, that is kept for probes.
 const MAX_PROBE_BYTES: usize = 16 << 10;
@@ -72,7 +70,11 @@ pub(crate) struct Loaded {
     pub(super) quarantine: Quarantine,
     /// The first small pod that it handled.
     pub(super) known_good: Option<Arc<Value>>,
-    probed: Option<Instant>,
+    pub(super) probed: Option<Instant>,
+    /// Whether the cause of a failure was removed, so that the failed calls can be repeated.
+    pub(super) is_recovered: bool,
+    /// Until when the failures on the pods of a namespace start no search.
+    pub(super) search_pauses: HashMap<String, Instant>,
 }
 
 impl Loaded {
@@ -96,6 +98,8 @@ impl Loaded {
             quarantine: Quarantine::default(),
             known_good: None,
             probed: None,
+            is_recovered: false,
+            search_pauses: HashMap::new(),
         }
     }
 
@@ -132,22 +136,8 @@ impl Loaded {
         tracing::warn!(plugin = %self.descriptor.name, %error, "scheduler plugin failed");
     }
 
-    /// Records a failure of a call about the class with this key. If the plugin still handles an ordinary pod, only that
-    /// class is affected.
-    pub(super) fn fail_on(&mut self, class: &[u8], error: &PluginError, table: &NodeTable, now: Instant) {
-        let is_known = self.resting.is_some() || self.quarantine.check(class, now).is_err();
-        if matches!(error, PluginError::Refused { .. }) || is_known {
-            return;
-        }
-        self.needs_reset = true;
-        if self.probed.is_none_or(|at| now >= at + PROBE_VALIDITY) {
-            if self.probe(table, now).is_err() {
-                return self.fail(error, now);
-            }
-            self.probed = Some(now);
-        }
-        self.quarantine.add(class, error, now);
-        tracing::warn!(plugin = %self.descriptor.name, %error, "scheduler plugin failed on one class of pods");
+    pub(super) const fn is_resting(&self) -> bool {
+        self.resting.is_some()
     }
 
     /// Records that all calls about a class succeeded.
@@ -191,33 +181,75 @@ impl Loaded {
                 let message = "the plugin is temporarily suspended after repeated failures".to_owned();
                 return Err(PluginError::Refused { message });
             }
-            let reset = self.enabled.plugin.reset();
-            if matches!(reset, Err(PluginError::Refused { .. })) {
+            let restarted = self.restart();
+            if matches!(restarted, Err(PluginError::Refused { .. })) {
                 self.enabled.plugin.blame();
             }
-            reset?;
+            restarted?;
             self.needs_reset = false;
-            self.generation += 1;
-            self.stale.clear();
-            self.state.clear();
-            self.objects.clear();
         } else if self.enabled.plugin.needs_full_sync() {
-            self.round += 1;
-            self.stale.clear();
-            self.state.clear();
+            self.resend_mirror();
             self.objects.clear();
         }
         Ok(())
     }
 
-    /// Sends watched objects to the plugin. Returns whether any had changed.
-    pub(super) fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
-        self.send_objects(table, now).inspect_err(|error| self.fail(error, now))
+    /// Replaces the instance with an empty one.
+    pub(super) fn restart(&mut self) -> Result<(), PluginError> {
+        self.enabled.plugin.reset()?;
+        self.generation += 1;
+        self.stale.clear();
+        self.state.clear();
+        self.objects.clear();
+        Ok(())
     }
 
-    fn send_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
-        self.wake(now)?;
-        let Some(news) = self.objects.news(table.objects()) else { return Ok(false) };
+    /// Makes the next delta a full one, after which all results are recomputed.
+    pub(super) fn resend_mirror(&mut self) {
+        self.round += 1;
+        self.stale.clear();
+        self.state.clear();
+    }
+
+    /// Sends watched objects to the plugin. Returns whether any had changed.
+    pub(super) fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
+        self.wake(now).inspect_err(|error| self.fail(error, now))?;
+        match self.send_and_review(table, now) {
+            Err(error) if self.recover(Symptom::Sync, &error, table, now) => {
+                let sent = self.wake(now).and_then(|()| self.send_objects(table));
+                sent.map_err(|error| self.fail_sync(error, table, now))
+            }
+            result => result,
+        }
+    }
+
+    fn send_and_review(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
+        let is_changed = self.send_objects(table)?;
+        if !self.state.isolation.needs_review(now) {
+            return Ok(is_changed);
+        }
+
+        let inputs = self.inputs(table, |owner| self.state.isolation.accounts.contains_key(owner));
+        if !self.state.isolation.review(&inputs, now) {
+            return Ok(is_changed);
+        }
+        self.resend_mirror();
+        self.objects.clear();
+        self.send_objects(table)
+    }
+
+    /// Records a failed update. If the plugin recovers, the result is a refusal, which is not charged to the pending pod.
+    fn fail_sync(&mut self, error: PluginError, table: &NodeTable, now: Instant) -> PluginError {
+        if self.recover(Symptom::Sync, &error, table, now) {
+            return PluginError::Refused { message: format!("the plugin is restarting ({error})") };
+        }
+        error
+    }
+
+    pub(super) fn send_objects(&mut self, table: &NodeTable) -> Result<bool, PluginError> {
+        let Some(news) = self.objects.news(table.objects(), &mut self.state.isolation) else {
+            return Ok(false);
+        };
         let (mut full, mut rest) = (news.full, news.changes.as_slice());
         while full || !rest.is_empty() {
             let mut bytes = 0;
@@ -260,18 +292,12 @@ impl Loaded {
         question(self.enabled.plugin.as_mut())
     }
 
-    /// Brings the plugin up to date: objects first, then its mirror.
-    pub(super) fn sync(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
-        self.sync_objects(table, now)?;
-        self.sync_mirror(table, now)
-    }
-
     /// Sends the table changes to the plugin. Call it after [`Loaded::sync_objects`].
     pub(super) fn sync_mirror(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
-        self.send_delta(table).inspect_err(|error| self.fail(error, now))
+        self.send_delta(table).map_err(|error| self.fail_sync(error, table, now))
     }
 
-    fn send_delta(&mut self, table: &NodeTable) -> Result<(), PluginError> {
+    pub(super) fn send_delta(&mut self, table: &NodeTable) -> Result<(), PluginError> {
         for attempt in 0..2 {
             let Some(delta) = table.delta(self.descriptor.columns, &mut self.state) else {
                 return Ok(());

@@ -11,7 +11,6 @@ use crate::pod::PodFacts;
 use crate::table::NodeTable;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
-use std::time::Instant;
 
 /// The instance is fresh and is reset afterwards, so the number collides with no open class.
 const CLASS: u32 = u32::MAX;
@@ -43,17 +42,28 @@ fn answered<T>(result: Result<T, PluginError>) -> Result<Option<T>, PluginError>
 
 impl Loaded {
     /// Succeeds if the plugin handles a synthetic pod, or a small pod that it handled before.
-    pub(super) fn probe(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
+    pub(super) fn probe(&mut self, table: &NodeTable) -> Result<(), PluginError> {
         let mut result = Ok(());
-        for pod in self.known_good.clone().iter().chain([&*ORDINARY_POD]) {
-            self.needs_reset = true;
-            result = self.sync(table, now).and_then(|()| self.exercise(pod, table));
-            self.needs_reset = true;
+        for pod in self.probe_pods() {
+            result = self.try_fresh(Some(&pod), table);
             if result.is_ok() {
                 break;
             }
         }
         result
+    }
+
+    pub(super) fn probe_pods(&self) -> Vec<Arc<Value>> {
+        self.known_good.iter().chain([&*ORDINARY_POD]).cloned().collect()
+    }
+
+    /// Sends the cluster's state to a fresh instance, and takes a pod through its hooks.
+    pub(super) fn try_fresh(&mut self, pod: Option<&Value>, table: &NodeTable) -> Result<(), PluginError> {
+        self.needs_reset = true;
+        self.restart()?;
+        self.send_objects(table)?;
+        self.send_delta(table)?;
+        pod.map_or(Ok(()), |pod| self.exercise(pod, table))
     }
 
     fn exercise(&mut self, pod: &Value, table: &NodeTable) -> Result<(), PluginError> {

@@ -4,6 +4,7 @@
 //! none stay in one class.
 
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
 /// Adds the claims of `pod`, if any, to its `computed` fields.
 pub fn add_claims(computed: &mut Map<String, Value>, pod: &Value) {
@@ -47,6 +48,8 @@ fn resource_claims(pod: &Value) -> Vec<Value> {
     let namespace = meta("namespace").unwrap_or("");
     let wanted = pod.pointer("/spec/resourceClaims").and_then(Value::as_array).into_iter().flatten();
     let made = pod.pointer("/status/resourceClaimStatuses").and_then(Value::as_array);
+    let made: BTreeMap<&str, &Value> =
+        made.into_iter().flatten().filter_map(|it| Some((it["name"].as_str()?, it))).collect();
     wanted
         .map(|wanted| {
             let key = wanted.get("name").and_then(Value::as_str).unwrap_or("");
@@ -57,9 +60,7 @@ fn resource_claims(pod: &Value) -> Vec<Value> {
             if let Some(name) = wanted.get("resourceClaimName").filter(|n| n.is_string()) {
                 claim.insert("name".to_owned(), name.clone());
             } else if wanted.get("resourceClaimTemplateName").is_some_and(Value::is_string) {
-                let made =
-                    made.into_iter().flatten().find(|s| s.get("name").and_then(Value::as_str) == Some(key));
-                if let Some(made) = made {
+                if let Some(made) = made.get(key) {
                     let name = made.get("resourceClaimName").cloned().unwrap_or(Value::Null);
                     claim.insert("name".to_owned(), name);
                 }

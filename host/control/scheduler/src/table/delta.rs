@@ -5,7 +5,9 @@ use crate::columns::{
     self, COLUMNS, ColumnSet, EXTENDED, EXTENDED_BASE, LISTS, PODS, S64, TABLE, U32, dictionary,
 };
 use crate::framework::{Column, Delta, Descriptor, DictionaryDelta, ListColumn};
+use crate::isolation::Isolation;
 use crate::placed_pods::PlacedEntries;
+use crate::projection::Projection;
 
 /// The state of a mirror: its position in the log, and the dictionary entries that it has.
 #[derive(Debug, Default)]
@@ -13,6 +15,8 @@ pub struct MirrorState {
     pub(super) cursor: Cursor,
     pub(super) entries: [u32; dictionary::COUNT],
     pub(super) pods: PlacedEntries,
+    /// It outlives the instances of the plugin.
+    pub(crate) isolation: Isolation,
     /// Copied from the plugin's descriptor.
     only_changed_columns: bool,
 }
@@ -34,6 +38,11 @@ impl MirrorState {
     #[must_use]
     pub fn of(plugin: &Descriptor) -> Self {
         Self { only_changed_columns: plugin.only_changed_columns, ..Self::new(&plugin.placed_pod_fields) }
+    }
+
+    /// Returns the fields that the mirror reads of placed pods.
+    pub(crate) const fn placed_fields(&self) -> &Projection {
+        &self.pods.projection
     }
 
     /// Resets the state, which forces a full resync.
@@ -133,7 +142,7 @@ impl NodeTable {
             for slot in &rows {
                 let (first, live) = (column.values.len(), self.is_live(*slot));
                 if live {
-                    state.pods.cell(self, *slot, &mut column.values);
+                    state.pods.cell(self, *slot, &mut state.isolation, &mut column.values);
                 }
                 state.pods.account(*slot, live, column.values.get(first..).unwrap_or(&[]));
                 column.offsets.push(u32::try_from(column.values.len()).unwrap_or(u32::MAX));

@@ -18,7 +18,7 @@ pub struct Footprint {
     pub nonzero_cpu: i64,
     /// Bytes, as scored.
     pub nonzero_memory: i64,
-    /// The names of extended resources, with their units.
+    /// The names of extended resources, sorted, with their units.
     pub extended: Box<[(Arc<str>, i64)]>,
     /// Host IPs, each with a protocol and port that are packed as in column `node.host-ports`.
     pub host_ports: Box<[(Arc<str>, u32)]>,
@@ -50,7 +50,8 @@ impl Footprint {
 
     /// Returns the requested units of an extended resource.
     pub(crate) fn units_of(&self, resource: &str) -> i64 {
-        self.extended.iter().find(|(name, _)| **name == *resource).map_or(0, |(_, units)| *units)
+        let found = self.extended.binary_search_by(|(name, _)| (**name).cmp(resource));
+        found.map_or(0, |at| self.extended[at].1)
     }
 }
 
@@ -101,13 +102,7 @@ impl NodeTable {
             let at = columns::HOST_PORTS - S64 - U32;
             let mut ports =
                 self.lists.get(at).and_then(|c| c.get(slot as usize)).map_or_else(Vec::new, |p| p.to_vec());
-            for port in self.packed_host_ports(pod) {
-                match ports.binary_search(&port) {
-                    Ok(at) if sign < 0 => _ = ports.remove(at),
-                    Err(_) if sign < 0 => {}
-                    Ok(at) | Err(at) => ports.insert(at, port),
-                }
-            }
+            super::overlay::apply(&mut ports, sign, self.packed_host_ports(pod));
             self.put_list(columns::HOST_PORTS, slot, ports.into(), &mut changed);
         }
         if let (Some(placed), Some(cell)) = (&pod.placed, self.pods.get_mut(slot as usize)) {

@@ -52,7 +52,6 @@ impl NodeTable {
                     let (pod, sign) = change.split();
                     apply(&mut cell, sign, self.packed_host_ports(pod));
                 }
-                cell.sort_unstable();
                 column.values.append(&mut cell);
                 column.offsets.push(u32::try_from(column.values.len()).unwrap_or(u32::MAX));
             }
@@ -61,13 +60,13 @@ impl NodeTable {
             let mut column = list_column(PODS);
             for (slot, changes) in rows {
                 let mut cell = Vec::new();
-                state.pods.cell(self, *slot, &mut cell);
+                state.pods.cell(self, *slot, &mut state.isolation, &mut cell);
                 for change in *changes {
                     let (pod, sign) = change.split();
-                    let entry = pod.placed.as_ref().map(|placed| state.pods.entry(placed));
+                    let entry =
+                        pod.placed.as_ref().and_then(|placed| state.pods.entry(placed, &mut state.isolation));
                     apply(&mut cell, sign, entry.into_iter());
                 }
-                cell.sort_unstable();
                 column.values.append(&mut cell);
                 column.offsets.push(u32::try_from(column.values.len()).unwrap_or(u32::MAX));
             }
@@ -94,13 +93,20 @@ impl NodeTable {
     }
 }
 
-/// Adds the items to the cell, or takes one of each away.
-fn apply(cell: &mut Vec<u64>, sign: i64, items: impl Iterator<Item = u64>) {
-    for item in items {
-        if sign > 0 {
-            cell.push(item);
-        } else if let Some(at) = cell.iter().position(|i| *i == item) {
-            cell.swap_remove(at);
-        }
+/// Adds the items to a sorted cell, or takes one of each away.
+pub(super) fn apply(cell: &mut Vec<u64>, sign: i64, items: impl Iterator<Item = u64>) {
+    if sign > 0 {
+        cell.extend(items);
+        // This sort takes advantage of the sorted beginning.
+        cell.sort();
+        return;
     }
+
+    let mut items: Vec<u64> = items.collect();
+    items.sort_unstable();
+    let mut items = items.into_iter().peekable();
+    cell.retain(|value| {
+        while items.next_if(|item| item < value).is_some() {}
+        items.next_if_eq(value).is_none()
+    });
 }

@@ -11,6 +11,7 @@ mod dictionaries;
 mod engine;
 mod exchange;
 mod explaining;
+mod isolated_inputs;
 mod isolation;
 mod lagging;
 mod listener;

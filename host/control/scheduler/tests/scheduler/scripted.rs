@@ -190,6 +190,7 @@ pub(crate) fn summarize(actions: &[Action]) -> Vec<String> {
         }
         Action::Nominate { pod, node } => Some(format!("nominate {} for {node}", pod.name)),
         Action::ReleaseClaim { claim, .. } => Some(format!("release {claim}")),
+        Action::Isolated { object, .. } => Some(format!("isolate {}", object.name)),
         Action::Withdraw { pod } => Some(format!("withdraw {}", pod.name)),
         Action::Evict { pod, by, .. } => Some(format!("evict {} for {by}", pod.name)),
         Action::Rebalance { pod, to, .. } => Some(format!("move {} to {to}", pod.name)),

@@ -46,6 +46,7 @@ impl Cluster<'_> {
             }
             // The engine remembers what it wrote to a pod's status, and nothing else reads that.
             Action::Event { .. }
+            | Action::Isolated { .. }
             | Action::Condition { .. }
             | Action::Publish(_)
             | Action::Nominate { .. }
