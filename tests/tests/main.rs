@@ -9,6 +9,7 @@ mod crd;
 mod dashboard;
 mod doctor;
 mod examples;
+mod growth;
 mod life;
 mod machines;
 mod plugins;

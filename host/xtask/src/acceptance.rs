@@ -1,5 +1,5 @@
 //! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, fuzzing and the long
-//! simulation.
+//! forms of two tests.
 
 use crate::shell::{self, root, step};
 use crate::{fuzz, prerequisites, suite};
@@ -7,12 +7,13 @@ use anyhow::{Result, ensure};
 use std::fs;
 
 const FUZZ: &str = "fuzz";
+const GROWTH: &str = "growth";
 const SIMULATION: &str = "simulation";
 /// Parts whose tests are light enough to run side by side.
 const PARALLEL: [&str; 2] = ["fleet", "languages"];
 
 fn parts() -> Result<Vec<String>> {
-    let mut parts = vec![FUZZ.to_owned(), SIMULATION.to_owned()];
+    let mut parts = vec![FUZZ.to_owned(), GROWTH.to_owned(), SIMULATION.to_owned()];
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -58,6 +59,8 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
     let mut runner = suite::runner("acceptance", threads);
     if part == SIMULATION {
         runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
+    } else if part == GROWTH {
+        runner.args(["--test", "e2e", "growth::"]).env("ORLOP_GROW", "");
     } else {
         runner.args(["--test", part]);
     }
