@@ -16,6 +16,13 @@ fn leader(machines: &Machines, ask: u8, masters: u8) -> Result<u8> {
 fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
     let mut machines = Machines::start(3, 1)?;
     machines.kubectl(0, &["create", "configmap", "kept", "--from-literal=a=b"])?;
+
+    // A master reads the plugin logs of the others.
+    eventually("the log of all masters", || {
+        let log = machines.try_kubectl(1, &["get", "--raw", "/apis/orlop.dev/v1/plugins/priority/log"])?;
+        Ok((log.success && !log.stdout.contains("cannot read the log")).then_some(()))
+    })?;
+
     for round in 0..3 {
         let lost = leader(&machines, 0, 3)?;
         machines.kill(lost)?;

@@ -5,8 +5,9 @@
 //! never run plugin code.
 //!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
-//! keep a cluster repairable. The same holds while a plugin that was active before a restart is still loading.
+//! keep a cluster repairable. The same holds while this master does not run the cluster's active revision of a plugin.
 
+mod awaited;
 mod chain;
 mod context;
 mod failure;
@@ -52,6 +53,7 @@ pub(crate) struct PluginAdmission {
     builtins_loaded: watch::Receiver<bool>,
     users_loaded: watch::Receiver<bool>,
     chain: RwLock<Arc<Chain>>,
+    client: Arc<dyn ApiClient>,
     context: Arc<ContextSource>,
     workers: Workers,
 }
@@ -69,7 +71,8 @@ impl PluginAdmission {
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> std::io::Result<Self> {
-        let context = Arc::new(ContextSource::new(client, tasks, cancel, tokio::runtime::Handle::current()));
+        let context =
+            Arc::new(ContextSource::new(client.clone(), tasks, cancel, tokio::runtime::Handle::current()));
         Ok(Self {
             runtime,
             sets: manager.sets(),
@@ -78,6 +81,7 @@ impl PluginAdmission {
             users_loaded: manager.users_loaded(),
             chain: RwLock::default(),
             workers: Workers::start(&context)?,
+            client,
             context,
         })
     }
@@ -140,22 +144,13 @@ impl PluginAdmission {
             let refusal = match Role::of(request) {
                 Role::Repair => None,
                 Role::Heartbeat | Role::NodeStatus => wait_for(&self.builtins_loaded).await.err(),
-                Role::ControlPlane => wait_for(&self.users_loaded).await.err(),
-                Role::Ordinary => wait_for(&self.users_loaded).await.err().or_else(|| self.awaited()),
+                Role::ControlPlane | Role::Ordinary => wait_for(&self.users_loaded).await.err(),
             };
             if let Some(refusal) = refusal {
                 return Some(vec![refusal; requests.len()]);
             }
         }
         None
-    }
-
-    /// Returns the denial to use while a mandatory plugin is still loading.
-    fn awaited(&self) -> Option<Verdict> {
-        let set = self.sets.borrow();
-        let error = "the plugin is still loading after a restart";
-        let message = failure::message(set.awaited.first()?, &error);
-        Some(Verdict::deny(Status::internal(message)))
     }
 }
 
@@ -208,14 +203,16 @@ impl Admission for PluginAdmission {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
+        let rejections = self.await_plugins(requests).await;
         let done = self.run(Phase::Mutate, requests.iter_mut().map(lend).collect()).await;
-        restore(requests, done)
+        rejections.apply(restore(requests, done))
     }
 
     async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
+        let rejections = self.await_plugins(requests).await;
         let chain = self.chain();
         let mut contexts = Vec::with_capacity(requests.len());
         let mut known = Vec::with_capacity(requests.len());
@@ -226,14 +223,14 @@ impl Admission for PluginAdmission {
             contexts.push(prefetched);
         }
         if known.iter().all(Option::is_some) {
-            return known.into_iter().flatten().collect();
+            return rejections.apply(known.into_iter().flatten().collect());
         }
         let cases = requests.iter_mut().map(lend).zip(contexts);
         let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
         let done = self.ask(Phase::Validate, chain, cases.collect()).await;
-        restore(requests, done)
+        rejections.apply(restore(requests, done))
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

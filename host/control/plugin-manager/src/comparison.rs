@@ -10,16 +10,18 @@
 //! or abandons a candidate; it reads these counters about twice a second.
 
 use super::latency::Latency;
+use super::rollout::{MIN_SAMPLES, as_float};
 use super::set::ActivePlugin;
 use orlop_scheduler::framework::Descriptor;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The maximum number of examples per comparison.
-const EXAMPLES: usize = 10;
+pub(crate) const EXAMPLES: usize = 10;
 /// The hook whose results differ most often and matter least, because they need not change a pod's node.
 const SCORE: &str = "score";
 /// The maximum number of its examples.
@@ -72,7 +74,7 @@ fn spread(key: &str) -> u64 {
 }
 
 /// An input on which the two revisions differed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Example {
     /// The input, such as `create pods default/web-1`.
     pub(crate) key: String,
@@ -262,9 +264,10 @@ impl Comparison {
 }
 
 /// A snapshot of a [`Comparison`].
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Numbers {
     /// Since the mode began.
+    #[serde(skip)]
     pub(crate) elapsed: Duration,
     /// The number of inputs that both revisions handled.
     pub(crate) compared: u64,
@@ -278,8 +281,19 @@ pub(crate) struct Numbers {
     pub(crate) candidate: Times,
 }
 
+impl Numbers {
+    /// Adds the calls on another master.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.compared = self.compared.saturating_add(other.compared);
+        self.different = self.different.saturating_add(other.different);
+        self.dropped = self.dropped.saturating_add(other.dropped);
+        self.active.merge(other.active);
+        self.candidate.merge(other.candidate);
+    }
+}
+
 /// Durations in microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Times {
     pub(crate) count: u64,
     pub(crate) mean: f64,
@@ -287,6 +301,17 @@ pub(crate) struct Times {
 }
 
 impl Times {
+    /// The percentile becomes that of the slower master, unless only the other one has enough samples.
+    fn merge(&mut self, other: Self) {
+        if (other.count >= MIN_SAMPLES, other.p99) > (self.count >= MIN_SAMPLES, self.p99) {
+            self.p99 = other.p99;
+        }
+
+        let total = self.mean * as_float(self.count) + other.mean * as_float(other.count);
+        self.count = self.count.saturating_add(other.count);
+        self.mean = total / as_float(self.count.max(1));
+    }
+
     fn of(latency: &Latency) -> Self {
         Self { count: latency.count(), mean: latency.mean(), p99: latency.quantile(0.99) }
     }

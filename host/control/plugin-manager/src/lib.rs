@@ -3,6 +3,8 @@
 //! - [`system`]: starts and runs everything
 //! - [`manager`]: turns `Plugin` objects and embedded modules into the set of active plugins
 //! - [`set`]: that set, as an immutable snapshot
+//! - [`activations`]: the order in which revisions were active
+//! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
 //! - [`access`]: the identity and permissions of plugins
 //! - [`discovery`]: the resources that the API serves
 //! - [`modules`]: the on-disk store of fetched modules
@@ -23,6 +25,7 @@
 
 mod acceptance;
 pub mod access;
+pub mod activations;
 mod admission;
 mod backlog;
 mod cloud;
@@ -33,6 +36,7 @@ mod health;
 mod latency;
 mod manager;
 pub mod manifest_names;
+mod masters;
 mod modules;
 pub mod monitor;
 mod names;
@@ -42,6 +46,7 @@ mod policy;
 pub mod record;
 mod rollout;
 pub mod scheduler;
+mod scope;
 pub mod sections;
 pub mod selection;
 mod set;

@@ -14,11 +14,15 @@
 //!
 //! Invariant: a published set never changes; it is only replaced as a whole.
 
+mod agreement;
 mod audit;
+mod catch_up;
+mod enforcement;
 mod entry;
 mod following;
 mod leadership;
 mod metrics;
+mod observed;
 mod report;
 mod revisions;
 mod rollback;
@@ -26,19 +30,24 @@ mod rolling;
 mod settle;
 mod stage;
 mod start;
+mod summary;
 
 use super::access::Access;
 use super::discovery::Discovery;
+use super::masters::Masters;
 use super::modules::ModuleStore;
 use super::names::NameRegistry;
 use super::object::{Fetched, PLUGINS, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError};
 use super::planner::Roles;
 use super::policy::PluginPolicy;
 use super::set::{ActivePlugin, PluginSet, PluginSets};
+use catch_up::CaughtUp;
+use enforcement::Enforcement;
 use entry::{Entry, Staging};
 use futures::FutureExt;
 use leadership::Leadership;
 use metrics::Counts;
+use observed::Observed;
 use orlop_apimachinery::Object;
 use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
@@ -105,6 +114,8 @@ pub(crate) struct PluginManager {
     /// Counts revisions and stagings of this process.
     serial: AtomicU64,
     entries: Mutex<BTreeMap<String, Entry>>,
+    /// The latest version of each object. Lock it after `entries`.
+    observed: Mutex<BTreeMap<String, Arc<Observed>>>,
     counts: Counts,
     discovery: Discovery,
     leadership: Leadership,
@@ -121,6 +132,7 @@ struct Session {
     cache: Cache,
     revision_store: RevisionStore,
     staging: JoinSet<Staged>,
+    catching_up: JoinSet<CaughtUp>,
     fallback_not_before: JoinSet<FallbackResult>,
 }
 
@@ -168,6 +180,7 @@ impl PluginManager {
             startup_timeout: STARTUP_TIMEOUT,
             serial: AtomicU64::new(0),
             entries: Mutex::default(),
+            observed: Mutex::default(),
             counts: Counts::default(),
             discovery: Discovery::default(),
             leadership: Leadership::new(identity),
@@ -179,6 +192,11 @@ impl PluginManager {
     #[cfg(test)]
     pub(crate) fn with_startup_timeout(self, startup_timeout: Duration) -> Self {
         Self { startup_timeout, ..self }
+    }
+
+    /// The masters of the cluster.
+    pub(crate) const fn masters(&self) -> &Masters {
+        &self.leadership.masters
     }
 
     /// The published sets.
@@ -247,12 +265,14 @@ impl PluginManager {
     pub(crate) async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let dirty: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let informer = {
-            let (dirty, changed) = (dirty.clone(), self.changed.clone());
+            let dirty = dirty.clone();
+            let manager = self.clone();
             Informer::new(client.clone(), PLUGINS.clone(), ListOptions::default()).with_handler(Box::new(
                 move |delta| {
+                    manager.observe(delta);
                     if let Some(object) = delta.latest() {
                         dirty.lock().insert(object.name().to_owned());
-                        changed.notify_one();
+                        manager.changed.notify_one();
                     }
                 },
             ))
@@ -263,7 +283,14 @@ impl PluginManager {
         let (staging, fallback_not_before) = (JoinSet::new(), JoinSet::new());
         let source = EventSource { component: report::MANAGER.to_owned(), host: String::new() };
         let (events, writing_events) = EventRecorder::new(client.clone(), source);
-        let session = Session { client: client.clone(), cache, revision_store, staging, fallback_not_before };
+        let session = Session {
+            client: client.clone(),
+            cache,
+            revision_store,
+            staging,
+            catching_up: JoinSet::new(),
+            fallback_not_before,
+        };
         let (known, following_leases) = self.leadership.follow(client, self.changed.clone(), cancel.clone());
         let work = async {
             known.await;
@@ -288,7 +315,7 @@ impl PluginManager {
     ) {
         self.start(&mut session).await;
         self.warn_of_policy();
-        let mut reporter = Reporter::new(session.client.clone(), self.identity.clone(), events);
+        let mut reporter = Reporter::new(session.client.clone(), events);
         let mut policy = self.policy.clone();
         // Staging checks the permissions too, so no audit is due at once.
         let mut audits =
@@ -309,8 +336,9 @@ impl PluginManager {
             self.contain(&mut session).await;
             self.reselect_planner();
             self.advance(&session);
-            self.follow_leader(&mut session);
             let recorded = self.record(&session).await;
+            self.catch_up(&mut session).await;
+            self.enforce();
             let standings: Vec<(String, PluginStatus)> =
                 self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
             let all_written = reporter.publish(&session.cache, &standings).await && recorded;
@@ -327,9 +355,10 @@ impl PluginManager {
                     dirty.lock().extend(OPT_IN.map(|(name, _)| name.to_owned()));
                 }
                 Some(staged) = session.staging.join_next() => {
-                    let name = self.staged(staged);
+                    let name = self.staged(&session, staged);
                     dirty.lock().extend(name);
                 }
+                Some(Ok(caught_up)) = session.catching_up.join_next() => self.finish_catch_up(caught_up),
                 Some(finish_fallback) = session.fallback_not_before.join_next() => {
                     self.finish_fallback(finish_fallback);
                 }
@@ -370,8 +399,19 @@ impl PluginManager {
     }
 
     /// Handles a finished staging. Returns the plugin's name, or `None` if the task was cancelled.
-    fn staged(&self, staged: Result<Staged, tokio::task::JoinError>) -> Option<String> {
+    fn staged(&self, session: &Session, staged: Result<Staged, tokio::task::JoinError>) -> Option<String> {
         let (name, serial, result) = staged.ok()?;
+
+        // A follower needs the number to recognize the revision that the leader has activated.
+        if let Ok(plugin) = &result
+            && plugin.number() == 0
+            && !self.leads_for(plugin.manifest().kind)
+            && let Some(object) = session.cache.get("", &name)
+            && let Some(number) = session.revision_store.number(&object, &plugin.facts)
+        {
+            plugin.number.store(number, Ordering::Relaxed);
+        }
+
         self.settle(&name, serial, result);
         Some(name)
     }
@@ -397,6 +437,7 @@ impl PluginManager {
             self.reset_entry(session, name);
         }
         self.with_entry(name, |entry| {
+            self.refresh(name, entry);
             if entry.called.is_empty() {
                 entry.called = report::called(&object);
             }
@@ -462,7 +503,6 @@ impl PluginManager {
         let unseen = {
             let mut entries = self.entries.lock();
             let entry = entries.entry(name.to_owned()).or_default();
-            entry.failure_policy = spec.failure_policy();
             let rollout = spec.rollout.clone().unwrap_or_default();
             if entry.standing.reason == ROLLOUT_IMPOSSIBLE && entry.rollout != rollout {
                 // The fingerprint omits the rollout, but that is why the revision was refused.
@@ -482,10 +522,6 @@ impl PluginManager {
             }
             unseen && entry.active.as_ref().is_none_or(|a| a.builtin)
         };
-        if self.entries.lock().get(name).is_some_and(Entry::is_awaited) {
-            // The plugin may no longer be mandatory.
-            self.publish();
-        }
         if unseen
             && let Some(object) = object
             && self.resume(session, object, &spec, &fingerprint).await
@@ -501,11 +537,10 @@ impl PluginManager {
             _ => {
                 // A revision that is active, or was before a restart, has passed its rollout, and its module may be
                 // available locally.
-                let (number, is_earlier) =
-                    self.with_entry(name, |entry| match (&entry.active, entry.earlier) {
-                        (Some(active), _) => (active.number(), false),
-                        (None, earlier) => (earlier.map_or(0, |earlier| earlier.number), true),
-                    });
+                let (number, is_earlier) = self.with_entry(name, |entry| match &entry.active {
+                    Some(active) if !entry.is_behind() => (active.number(), false),
+                    _ => (entry.agreed.number(), true),
+                });
                 let is_it =
                     |o: &Object| number > 0 && session.revision_store.is_same(name, o.uid(), number, &spec);
                 let known = match object.filter(|o| is_it(o)) {
@@ -537,6 +572,7 @@ impl PluginManager {
         let (request, progress) = self.request(name, spec, kept, serial);
         self.with_entry(name, |entry| {
             entry.staged = Some(fingerprint);
+            entry.held = None;
             let (progress, began) = (progress.clone(), Instant::now());
             entry.staging = Some(Staging { serial, progress, generation, began, at_once });
         });
@@ -597,11 +633,18 @@ impl PluginManager {
             // A name may have become free.
             self.changed.notify_one();
         }
-        let awaited = self.awaited(&entries);
+        let Enforcement { awaited, enabled_elsewhere } = self.enforcement(&entries);
         self.sets.send_modify(|set| {
             let generation = set.generation + 1;
-            let mut new =
-                PluginSet { generation, plugins, candidates, off, awaited, planners: Roles::default() };
+            let mut new = PluginSet {
+                generation,
+                plugins,
+                candidates,
+                off,
+                awaited,
+                enabled_elsewhere,
+                planners: Roles::default(),
+            };
             new.planners = Roles::of(&new);
             if let Some(comparison) = new.planners.comparison() {
                 comparison.set_baseline(new.planners.with_role(Role::Active).map(|used| used.object.clone()));

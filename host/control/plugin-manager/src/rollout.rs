@@ -251,7 +251,7 @@ impl Rollout {
     }
 }
 
-fn as_float(count: u64) -> f64 {
+pub(crate) fn as_float(count: u64) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^53")]
     let float = count as f64;
     float

@@ -7,6 +7,7 @@ use super::health::Health;
 use super::names::Names;
 use super::object::PluginSpec;
 use super::planner::Roles;
+use super::scope::Awaited;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions};
@@ -122,9 +123,10 @@ pub(crate) struct PluginSet {
     pub(crate) candidates: BTreeMap<String, Arc<Candidate>>,
     /// The profile names of plugins that are disabled, or were abandoned before they were ever active.
     pub(crate) off: BTreeSet<String>,
-    /// The policy names of mandatory admission plugins that were active before this process started and are still
-    /// loading. Their rules are unknown.
-    pub(crate) awaited: BTreeSet<String>,
+    /// The mandatory admission plugins whose active revision this master does not run, by object name.
+    pub(crate) awaited: BTreeMap<String, Awaited>,
+    /// The object names of the admission plugins that another master's policy enables. They are called here too.
+    pub(crate) enabled_elsewhere: BTreeSet<String>,
     /// The planners that the scheduler calls.
     pub(crate) planners: Roles,
 }

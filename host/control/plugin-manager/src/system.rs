@@ -64,6 +64,8 @@ pub struct Options {
     pub controls: bool,
     /// The API as a given user; see [`crate::access::user_info`].
     pub clients: Clients,
+    /// The credentials with which this master reads the plugin logs of the others.
+    pub kubeconfig: PathBuf,
     /// Tracks the spawned tasks.
     pub tasks: TaskTracker,
     /// Stops the plugin system.
@@ -162,7 +164,11 @@ impl PluginSystem {
     /// Logs of plugins, and recordings of their calls.
     #[must_use]
     pub fn streams(&self) -> Arc<dyn PluginStreams> {
-        Arc::new(MonitorStreams(self.monitor.clone()))
+        Arc::new(MonitorStreams {
+            monitor: self.monitor.clone(),
+            masters: self.manager.masters().clone(),
+            kubeconfig: self.options.kubeconfig.clone(),
+        })
     }
 
     /// Returns the scheduler's decision log.

@@ -24,6 +24,7 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
         let (name, state, message) =
             (text(plugin, "/metadata/name"), text(plugin, "/status/state"), text(plugin, "/status/message"));
         let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
+        plugin_masters(plugin, &subject, report);
         let (severity, code, remedy) = match state {
             "Suspended" => (
                 Error,
@@ -46,19 +47,6 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                 format!("`orlop plugin logs {name}` shows how it failed; apply a fixed version"),
             ),
             _ => {
-                let masters = plugin["status"]["masters"].as_array().into_iter().flatten();
-                for master in
-                    masters.filter(|master| matches!(text(master, "/stage"), "Refused" | "Suspended"))
-                {
-                    let cause =
-                        format!("on the master {}: {}", text(master, "/name"), text(master, "/message"));
-                    report.error(
-                        "plugin-failing",
-                        &subject,
-                        &cause,
-                        "all masters need its module, and the same policy files",
-                    );
-                }
                 if state == "Active"
                     && plugin["status"]["profiles"].as_array().is_some_and(Vec::is_empty)
                     && plugin["spec"]["source"]["builtin"].is_null()
@@ -75,6 +63,21 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
         };
         report.add(severity, code, &subject, &format!("{state}: {message}"), &remedy);
     }
+}
+
+/// Reports the masters on which a plugin differs.
+fn plugin_masters(plugin: &Value, subject: &str, report: &mut Report) {
+    let agreement = condition(plugin, "MastersAgree");
+    let (severity, remedy) = match text(agreement, "/reason") {
+        "" => return,
+        "Suspended" if text(plugin, "/status/state") == "Suspended" => return,
+        "Loading" => (Warning, "if this persists, read the log of that master"),
+        "PolicyDiffers" => (Warning, "give all masters the same plugins.yaml"),
+        _ => {
+            (Error, "give all masters the plugin's module and the same plugins.yaml, or roll the plugin back")
+        }
+    };
+    report.add(severity, "plugin-masters-differ", subject, text(agreement, "/message"), remedy);
 }
 
 /// Checks SchedulerProfiles and PluginPolicies.
@@ -327,6 +330,17 @@ impl<'e> Pods<'e> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_master_that_cannot_load_a_plugin_is_named() {
+        let differs =
+            json!({"type": "MastersAgree", "reason": "LoadFailed", "message": "master m2 cannot load it"});
+        let mut report = Report::default();
+        plugins(&[json!({"status": {"state": "Degraded", "conditions": [differs]}})], &mut report);
+
+        assert_eq!(report.findings.len(), 1);
+        assert!(report.findings[0].cause.contains("master m2"));
+    }
 
     #[test]
     fn pods_with_the_same_problem_are_one_finding() {

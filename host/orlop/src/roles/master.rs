@@ -397,6 +397,7 @@ fn plugins(
         schedules: settings.args.node.runs(Component::Scheduler),
         controls: settings.args.node.runs(Component::ControllerManager),
         clients: Arc::new(move |user: &str| -> Arc<dyn ApiClient> { loopback.loopback(user_info(user)) }),
+        kubeconfig: layout.kubeconfig(),
         tasks: tasks.tracker.clone(),
         cancel: tasks.cancel.clone(),
     });

@@ -54,7 +54,7 @@ impl Chain {
         let listed =
             policy.admission.iter().filter_map(|name| all.values().find(|(plugin, _)| plugin.name() == name));
         let unlisted = all.values().filter(|(plugin, _)| {
-            policy.calls(plugin.name(), plugin.builtin)
+            (policy.calls(plugin.name(), plugin.builtin) || set.enabled_elsewhere.contains(&plugin.object))
                 && !policy.admission.iter().any(|n| n == plugin.name())
         });
         let links = listed

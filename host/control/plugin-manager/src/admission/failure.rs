@@ -62,10 +62,9 @@ impl Role {
     }
 }
 
-/// Whether the request proceeds without this plugin's verdict.
-fn is_exempt(link: &Link, request: &AdmissionRequest, cause: Cause) -> bool {
-    // These plugins are what restricts nodes and the control plane in the first place.
-    let confines = link.active.builtin || link.manifest().is_some_and(|manifest| manifest.nodes_only);
+/// Whether the request proceeds without a plugin's verdict. A plugin `confines` if it is what restricts nodes and the
+/// control plane in the first place.
+pub(super) fn is_exempt(confines: bool, request: &AdmissionRequest, cause: Cause) -> bool {
     match Role::of(request) {
         Role::Repair => true,
         Role::Heartbeat => !confines,
@@ -91,7 +90,8 @@ pub(super) fn apply(
 ) {
     let name = link.active.name();
     let mut message = message(name, error);
-    if link.active.failure_policy == FailurePolicy::Fail && !is_exempt(link, request, cause) {
+    let confines = link.active.builtin || link.manifest().is_some_and(|manifest| manifest.nodes_only);
+    if link.active.failure_policy == FailurePolicy::Fail && !is_exempt(confines, request, cause) {
         verdict.denied = Some(Box::new(Status::internal(message)));
         return;
     }

@@ -43,7 +43,14 @@ impl Snapshot {
         let context = admission.context.clone();
         let seen = context.seen(declared.into_iter())?;
         let (sets, policies) = (admission.sets.clone(), admission.policy.clone());
-        chain.is_of(&set, &policy).then_some(Self { set, policy, seen, sets, policies, context })
+        (chain.is_of(&set, &policy) && set.awaited.is_empty()).then_some(Self {
+            set,
+            policy,
+            seen,
+            sets,
+            policies,
+            context,
+        })
     }
 }
 

@@ -46,7 +46,7 @@ fn with(order: &str, plugins: &str) -> String {
     )
 }
 
-fn create(namespace: &str, user: UserInfo) -> AdmissionRequest {
+pub(crate) fn create(namespace: &str, user: UserInfo) -> AdmissionRequest {
     AdmissionRequest {
         uid: "7c0cb6a8".into(),
         operation: Operation::Create,
@@ -63,11 +63,11 @@ fn create(namespace: &str, user: UserInfo) -> AdmissionRequest {
     }
 }
 
-fn anybody() -> UserInfo {
+pub(crate) fn anybody() -> UserInfo {
     UserInfo::new("jane", Vec::<String>::new())
 }
 
-fn denied(verdict: &Verdict) -> &str {
+pub(crate) fn denied(verdict: &Verdict) -> &str {
     verdict.denied.as_ref().map_or("", |s| s.message.as_str())
 }
 

@@ -3,6 +3,7 @@
 //! All revisions are checked when the policy changes, and periodically because role changes are not announced. A
 //! revision that is no longer allowed stops immediately. The built-in plugin of that name takes over, if there is one.
 
+use super::catch_up::LoadError;
 use super::entry::{LatencyWatch, Rejected};
 use super::report::PluginStatus;
 use super::revisions::REFUSED;
@@ -90,6 +91,10 @@ impl PluginManager {
             }
             let tried = entry.candidate.take_if(|c| Arc::ptr_eq(&c.candidate.plugin, plugin)).is_some();
             let decided = entry.active.take_if(|active| Arc::ptr_eq(active, plugin)).is_some();
+            if decided {
+                entry.decision = None;
+                entry.last_load_error = Some(LoadError::new(plugin.number(), error));
+            }
             if tried || decided {
                 let message = error.to_string();
                 let active = entry.active.as_deref();

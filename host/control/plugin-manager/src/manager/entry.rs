@@ -1,5 +1,8 @@
 //! The manager's state for one plugin.
 
+use super::agreement::Decision;
+use super::catch_up::{Attempt, LoadError};
+use super::observed::{Agreed, CandidateReport, Observed, RollbackCause};
 use super::report::{PluginStatus, State};
 use super::stage::{Progress, Stage};
 use crate::comparison::{Candidate, Mode, Numbers};
@@ -8,7 +11,7 @@ use crate::latency::Snapshot;
 use crate::names::Names;
 use crate::object::FORBIDDEN;
 use crate::rollout::Rollout;
-use crate::set::{ActivePlugin, Facts, FailurePolicy};
+use crate::set::{ActivePlugin, Facts};
 use orlop_plugin::Kind;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -37,8 +40,23 @@ pub(super) struct Entry {
     pub(super) staged: Option<String>,
     /// The staging in progress.
     pub(super) staging: Option<Staging>,
-    /// The revision that was active before this process started, until it is active again or abandoned.
-    pub(super) earlier: Option<PreviousRevision>,
+    /// The object, as it was when the entry was last refreshed.
+    pub(super) observed: Arc<Observed>,
+    /// Whether this master led for the plugin at that time.
+    pub(super) leads: bool,
+    /// The cluster's active revision.
+    pub(super) agreed: Agreed,
+    /// Why the leader has activated `active`, until that is recorded in `agreed`.
+    pub(super) decision: Option<Decision>,
+    /// A staged revision that the leader has not activated.
+    pub(super) held: Option<Arc<ActivePlugin>>,
+    /// The attempt in progress to load the agreed revision.
+    pub(super) catching_up: Option<Attempt>,
+    pub(super) last_load_error: Option<LoadError>,
+    /// The revision that was active at startup if it is an embedded module, or 0.
+    pub(super) builtin_revision: u64,
+    /// Why the active revision does not work on this master.
+    pub(super) rollback_cause: Option<RollbackCause>,
     /// The names for which it was refused because another plugin has them.
     pub(super) wants: Option<Names>,
     /// Whether it was refused because the operator does not allow it.
@@ -57,8 +75,7 @@ pub(super) struct Entry {
     pub(super) pace: Option<LatencyWatch>,
     /// The revision in shadow or canary.
     pub(super) candidate: Option<Rolling>,
-    /// The object's settings for failures, rollouts and history.
-    pub(super) failure_policy: Option<FailurePolicy>,
+    /// The object's settings for rollouts and history.
     pub(super) rollout: Rollout,
     pub(super) history: usize,
     /// The most recently refused or abandoned revision, to be recorded.
@@ -83,16 +100,6 @@ pub(super) struct LatencyWatch {
     pub(super) violation: Option<String>,
 }
 
-/// The state of a plugin at startup, according to its object's status.
-#[derive(Clone, Copy)]
-pub(super) struct PreviousRevision {
-    /// The number of the `PluginRevision` that was active.
-    pub(super) number: u64,
-    pub(super) kind: Kind,
-    /// Whether requests must be denied until it is loaded.
-    pub(super) is_awaited: bool,
-}
-
 /// A staging in progress.
 pub(super) struct Staging {
     /// Distinguishes it from later stagings, which supersede it.
@@ -108,6 +115,8 @@ pub(super) struct Staging {
 pub(super) struct Rolling {
     pub(super) candidate: Arc<Candidate>,
     pub(super) failures_before: u64,
+    /// The generation at that time. Earlier reports of other masters belong to another rollout.
+    pub(super) generation: i64,
 }
 
 /// A revision that was refused or abandoned.
@@ -125,12 +134,12 @@ impl Rolling {
     }
 
     /// Returns the metrics and examples for the status.
-    pub(super) fn rollout_metrics(&self) -> Value {
+    pub(super) fn rollout_metrics(&self, totals: &CandidateReport) -> Value {
         let candidate = &self.candidate;
-        let numbers = candidate.comparison.numbers();
+        let numbers = totals.calls;
         let mut rollout_metrics = rollout_metrics(&numbers);
         rollout_metrics["revision"] = json!(candidate.plugin.number());
-        rollout_metrics["failures"] = json!(self.failures());
+        rollout_metrics["failures"] = json!(totals.failures);
         if let Some(object) = candidate.comparison.baseline() {
             rollout_metrics["comparedWith"] = json!(object);
         }
@@ -154,12 +163,7 @@ impl Rolling {
                     });
                     rollout_metrics["differencesAt"] = Value::Object(each.collect());
                 }
-                let examples = candidate
-                    .comparison
-                    .examples()
-                    .into_iter()
-                    .map(|e| json!({ "key": e.key, "active": e.active, "candidate": e.candidate }));
-                rollout_metrics["examples"] = examples.collect();
+                rollout_metrics["examples"] = json!(totals.examples);
             }
             Mode::Canary { percent } => {
                 rollout_metrics["percent"] = json!(percent);
@@ -205,21 +209,26 @@ impl Entry {
         idle && (self.banned || matches!(self.standing.state, State::Disabled | State::RolledBack))
     }
 
-    /// Returns the previously active revision while it is being staged or its source is unavailable.
-    pub(super) fn missing(&self) -> Option<PreviousRevision> {
-        self.earlier.filter(|_| self.active.is_none())
+    /// Replaces the active revision, and forgets the problems of the previous one.
+    pub(super) fn set_active(&mut self, plugin: Arc<ActivePlugin>) {
+        self.active = Some(plugin);
+        self.orphan = false;
+        self.fallback_not_before = None;
+        self.rollback_cause = None;
+        if !self.is_behind() {
+            self.last_load_error = None;
+        }
     }
 
-    /// Whether requests are denied until it is loaded.
-    pub(super) fn is_awaited(&self) -> bool {
-        self.missing().is_some_and(|earlier| earlier.is_awaited)
+    /// Returns the kind of the newest revision that this master has loaded.
+    pub(super) fn loaded_kind(&self) -> Option<Kind> {
+        let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
+        tried.or(self.held.as_ref()).or(self.active.as_ref()).map(|plugin| plugin.manifest().kind)
     }
 
     /// Returns the plugin's kind, or `None` while it is unknown.
     pub(super) fn kind(&self) -> Option<Kind> {
-        let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
-        let plugin = tried.or(self.active.as_ref()).map(|plugin| plugin.manifest().kind);
-        plugin.or(self.earlier.map(|earlier| earlier.kind))
+        self.loaded_kind().or(self.observed.kind)
     }
 
     /// Why the active revision is too slow.
@@ -238,8 +247,8 @@ impl Entry {
     pub(super) fn used(&self) -> BTreeSet<u64> {
         let plugins = self.active.iter().chain(&self.standby).map(|p| p.number());
         let candidate = self.candidate.iter().map(|r| r.candidate.plugin.number());
-        let missing = self.missing().map(|earlier| earlier.number);
-        plugins.chain(candidate).chain(missing).chain([self.fallback]).filter(|n| *n > 0).collect()
+        let agreed = [self.agreed.number(), self.agreed.history.previous_number()];
+        plugins.chain(candidate).chain(agreed).filter(|n| *n > 0).collect()
     }
 
     /// Returns the plugin's names in profiles and policies.
@@ -271,23 +280,13 @@ impl Entry {
                 standing.message = format!("last failure: {reason}: {message}");
             }
         }
-        if let Some(earlier) = self.missing() {
-            // Keep the number in the status, so that it survives another restart.
-            standing.active_revision = earlier.number;
-            standing.kind = earlier.kind.as_str();
-        }
-        let known = self.active.as_ref().map_or(0, |_| self.fallback);
-        standing.standby_revision = self.standby.as_ref().map_or(known, |s| s.number());
+        standing.standby_revision = if self.agreed.number() > 0 { self.fallback } else { 0 };
         if let Some(rolling) = &self.candidate {
             let plugin = &rolling.candidate.plugin;
             standing.candidate_revision = plugin.number();
             if self.active.is_none() {
                 standing.kind = plugin.manifest().kind.as_str();
                 standing.plugin = plugin.name().to_owned();
-            }
-            match rolling.candidate.mode {
-                Mode::Shadow => standing.shadow = rolling.rollout_metrics(),
-                Mode::Canary { .. } => standing.canary = rolling.rollout_metrics(),
             }
         }
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
@@ -333,9 +332,7 @@ impl Entry {
             };
             stages.push((rolling.candidate.plugin.number(), stage(now, "")));
         }
-        if let Some(active) = &self.active {
-            stages.push((active.number(), stage(Stage::Active, "")));
-        }
+        stages.push((self.agreed.number(), stage(Stage::Active, "")));
         stages.retain(|(number, _)| *number > 0);
         stages
     }

@@ -1,14 +1,13 @@
 //! Follows the leader's decisions, as recorded in the status, for plugins that another master leads.
 
+use super::PluginManager;
 use super::entry::Entry;
 use super::report::{self, PluginStatus, State};
-use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Mode};
 use crate::policy::admission::{IGNORES_FAILURES, is_on_by_default};
-use crate::set::{ActivePlugin, FailurePolicy};
+use crate::set::FailurePolicy;
 use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
-use std::sync::Arc;
 
 /// The leader's decision about a candidate.
 pub(super) enum Verdict {
@@ -42,7 +41,7 @@ pub(super) fn verdict(object: &Object, candidate: &Candidate) -> Verdict {
 impl PluginManager {
     /// Returns a plugin's status, including whether this master is the one to report it.
     pub(super) fn standing(&self, name: &str, entry: &Entry) -> PluginStatus {
-        let leads = self.leadership.leads_for(entry.kind());
+        let leads = entry.leads && self.leadership.leads_for(entry.kind());
         let mut standing = PluginStatus { leads, ..entry.current_status(&self.discovery) };
         if entry.kind() == Some(Kind::Scheduler) {
             let effective_config = self.profiles.lock();
@@ -68,6 +67,7 @@ impl PluginManager {
         if self.stager.names.embedded_of_kind(Kind::Admission).any(|embedded| embedded == name) {
             standing.weakened = self.weakened(entry, &standing);
         }
+        self.summarize(entry, &mut standing);
         standing
     }
 
@@ -90,25 +90,5 @@ impl PluginManager {
     /// Whether this master reports the status of this kind of plugin.
     pub(crate) fn leads_for(&self, kind: Kind) -> bool {
         self.leadership.leads_for(Some(kind))
-    }
-
-    /// Rolls back the revisions that their leader has rolled back.
-    pub(super) fn follow_leader(self: &Arc<Self>, session: &mut Session) {
-        let followed: Vec<(String, Arc<ActivePlugin>)> = {
-            let entries = self.entries.lock();
-            let idle = entries
-                .iter()
-                .filter(|(_, e)| e.fallback_not_before.is_none() && !self.leadership.leads_for(e.kind()));
-            idle.filter_map(|(name, e)| Some((name.clone(), e.active.clone()?))).collect()
-        };
-        for (name, active) in followed {
-            let Some(object) = session.cache.get("", &name) else { continue };
-            let (number, _) = report::revisions(&object);
-            let is_left = active.number() > 0 && number > 0 && number != active.number();
-            if is_left && report::rolled_back(&object).is_some() {
-                self.with_entry(&name, |entry| entry.fallback = number);
-                self.look_for_fallback(session, &name, Some(active));
-            }
-        }
     }
 }

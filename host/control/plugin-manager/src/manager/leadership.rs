@@ -5,6 +5,7 @@
 //! them. The leader writes the plugin's status, evaluates its rollout and prunes old revisions. The other masters load
 //! the same revisions, follow its decisions, and report their own state in `status.masters`.
 
+use crate::masters::Masters;
 use orlop_apimachinery::Object;
 use orlop_client::lease::LEASES;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
@@ -42,14 +43,14 @@ struct Held {
 /// Tracks the holders of the Leases.
 #[derive(Clone, Default)]
 pub(super) struct Leadership {
-    identity: String,
+    pub(super) masters: Masters,
     held: Arc<Mutex<HashMap<String, Held>>>,
 }
 
 impl Leadership {
-    /// Creates the tracker for this master, which leads for all plugins until it sees another holder of their Lease.
+    /// Creates the tracker for this master.
     pub(super) fn new(identity: &str) -> Self {
-        Self { identity: identity.to_owned(), held: Arc::default() }
+        Self { masters: Masters::new(identity), held: Arc::default() }
     }
 
     /// Watches the Leases until `cancel` fires, and notifies `changed` when others hold them. Returns after the initial
@@ -61,9 +62,12 @@ impl Leadership {
         cancel: CancellationToken,
     ) -> (impl Future<Output = ()> + Send + use<>, impl Future<Output = ()> + Send + use<>) {
         let held = self.held.clone();
+        let masters = self.masters.clone();
         let options = ListOptions { namespace: NAMESPACE.to_owned(), ..ListOptions::default() };
         let leases = Informer::new(client, LEASES.clone(), options).with_handler(Box::new(move |delta| {
-            if see(&mut held.lock(), delta) {
+            let seconds = || delta.latest().and_then(|lease| spec_of(lease).lease_duration_seconds);
+            let expiry = || Instant::now() + Duration::from_secs(seconds().unwrap_or_default());
+            if masters.observe(delta, expiry) || see(&mut held.lock(), delta) {
                 changed.notify_one();
             }
         }));
@@ -72,9 +76,12 @@ impl Leadership {
     }
 
     fn leads(&self, lease: &str) -> bool {
-        self.held.lock().get(lease).is_none_or(|held| {
-            held.holder.is_empty() || held.holder == self.identity || held.until <= Instant::now()
-        })
+        match self.held.lock().get(lease) {
+            Some(held) if held.holder == self.masters.identity() => true,
+            Some(held) if !held.holder.is_empty() && held.until > Instant::now() => false,
+            // Even without a holder, only one master may decide.
+            _ => self.masters.is_first(),
+        }
     }
 
     /// Whether this master leads for plugins of this kind. `None` is a plugin of unknown kind.

@@ -1,6 +1,8 @@
 //! Reports to users through the `status` of the `Plugin` object and through Events.
 
+use super::observed::{Agreed, MasterReport};
 use super::stage::Stage;
+use super::summary::Deviation;
 use crate::object::PLUGINS;
 use crate::set::ActivePlugin;
 use orlop_apimachinery::{Object, Reason};
@@ -44,6 +46,8 @@ pub(crate) enum State {
     Canary,
     /// The requested revision is active.
     Active,
+    /// The requested revision is active, but a master cannot load it or has another policy for it.
+    Degraded,
     /// The requested revision is a controller that cannot start until the API serves its resources.
     Waiting,
     /// The requested revision was refused, and the previous one stays active.
@@ -64,6 +68,7 @@ impl State {
             Self::Shadow => "Shadow",
             Self::Canary => "Canary",
             Self::Active => "Active",
+            Self::Degraded => "Degraded",
             Self::Waiting => "Waiting",
             Self::Refused => "Refused",
             Self::RolledBack => "RolledBack",
@@ -112,6 +117,14 @@ pub(crate) struct PluginStatus {
     pub(crate) loading: i64,
     /// Whether this master writes the plugin's status. Other masters write only their own entry.
     pub(crate) leads: bool,
+    /// This master's entry in `status.masters`.
+    pub(crate) own: MasterReport,
+    /// The cluster's active revision.
+    pub(crate) agreed: Agreed,
+    /// Whether the object's status lacks this master's entry, or the leader's last decision.
+    pub(crate) is_outdated: bool,
+    /// The most serious way in which masters deviate, and a message that names them.
+    pub(crate) deviation: Option<(Deviation, String)>,
 }
 
 impl PluginStatus {
@@ -254,7 +267,13 @@ impl PluginStatus {
 
     /// Whether only metrics changed, which need not be written immediately.
     fn differs_in_metrics_only(&self, other: &Self) -> bool {
+        if !self.leads {
+            return self.own.without_metrics() == other.own.without_metrics();
+        }
+
         let bare = |s: &Self| Self {
+            own: s.own.without_metrics(),
+            is_outdated: false,
             shadow: Value::Null,
             canary: Value::Null,
             message: match s.state {
@@ -321,8 +340,6 @@ pub(super) fn rolled_back(object: &Object) -> Option<String> {
 /// Writes each status change once.
 pub(super) struct Reporter {
     client: Arc<dyn ApiClient>,
-    /// This process's identity in `status.masters`.
-    identity: String,
     events: EventRecorder,
     told: HashMap<String, LastWritten>,
 }
@@ -336,8 +353,8 @@ struct LastWritten {
 }
 
 impl Reporter {
-    pub(super) fn new(client: Arc<dyn ApiClient>, identity: String, events: EventRecorder) -> Self {
-        Self { client, identity, events, told: HashMap::new() }
+    pub(super) fn new(client: Arc<dyn ApiClient>, events: EventRecorder) -> Self {
+        Self { client, events, told: HashMap::new() }
     }
 
     /// Writes the changed statuses. Returns whether all writes succeeded.
@@ -356,6 +373,7 @@ impl Reporter {
             if told.is_some_and(|t| {
                 t.at.elapsed() < MIN_WRITE_INTERVAL && standing.differs_in_metrics_only(&t.standing)
             }) {
+                complete = false;
                 continue;
             }
             let news = match told {
@@ -372,7 +390,8 @@ impl Reporter {
             if news && standing.leads && standing.generation > 0 {
                 self.announce(&object, standing);
             }
-            let (uid, standing) = (object.uid().into(), standing.clone());
+            let uid = object.uid().into();
+            let standing = PluginStatus { is_outdated: false, ..standing.clone() };
             self.told.insert(name.clone(), LastWritten { uid, standing, at: Instant::now() });
         }
         complete
@@ -397,15 +416,10 @@ impl Reporter {
 
     async fn merge_status(&self, object: &Object, standing: &PluginStatus) -> Result<(), ApiError> {
         let number = |n: u64| if n == 0 { Value::Null } else { json!(n) };
-        let mine = json!({
-            "name": self.identity,
-            "stage": standing.stage.as_str(),
-            "activeRevision": number(standing.active_revision),
-            "message": standing.message,
-        });
+        let mine = json!(standing.own);
         if !standing.leads {
             let said = object.to_value().pointer("/status/masters").and_then(Value::as_array).cloned();
-            if said.is_some_and(|said| said.iter().any(|one| is_same(one, &mine))) {
+            if said.is_some_and(|said| said.contains(&mine)) {
                 return Ok(());
             }
             return self.patch(object, json!({ "masters": masters(object, mine) })).await;
@@ -423,6 +437,8 @@ impl Reporter {
             "message": standing.message,
             "activeDigest": standing.active_digest,
             "activeRevision": number(standing.active_revision),
+            "activeHistory": standing.agreed.history,
+            "admission": replacing(&before["status"]["admission"], &json!(standing.agreed.scope)),
             "candidateRevision": number(standing.candidate_revision),
             "standbyRevision": number(standing.standby_revision),
             "kind": standing.kind,
@@ -456,6 +472,7 @@ impl Reporter {
             State::Shadow => "PluginShadow",
             State::Canary => "PluginCanary",
             State::Active => "PluginActivated",
+            State::Degraded => "PluginDegraded",
             State::Waiting => "PluginWaiting",
             State::Refused => "PluginRefused",
             State::RolledBack => "PluginRolledBack",
@@ -502,12 +519,6 @@ fn replacing(old: &Value, new: &Value) -> Value {
     patch
 }
 
-/// Whether a master's entry is already up to date. Null fields are absent in the object.
-fn is_same(said: &Value, mine: &Value) -> bool {
-    let fields = mine.as_object().into_iter().flatten();
-    fields.into_iter().all(|(name, value)| said.get(name).unwrap_or(&Value::Null) == value)
-}
-
 /// Returns the entries of all masters, with this one last.
 fn masters(object: &Object, mine: Value) -> Vec<Value> {
     let value = object.to_value();
@@ -537,6 +548,9 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     }
     if !standing.unserved.is_empty() {
         all.push(("ResourcesServed", "False", NOT_SERVED, standing.unserved.clone()));
+    }
+    if let Some((deviation, message)) = &standing.deviation {
+        all.push(("MastersAgree", "False", deviation.reason(), message.clone()));
     }
     if let Some(why) = &standing.weakened {
         all.push(("Enforcing", "False", "Weakened", why.clone()));

@@ -157,27 +157,32 @@ impl RevisionStore {
             && spec.object_selector == recorded.object_selector
     }
 
+    /// Reads a revision that another master has created, in case the cache does not have it yet.
+    pub(super) async fn fetch(&self, plugin: &str, number: u64) {
+        let name = name(plugin, number);
+        if self.cache.get("", &name).is_none()
+            && let Ok(object) = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await
+        {
+            self.made.lock().insert(name, object);
+        }
+    }
+
+    /// Returns the number of the revision with these facts, if it exists.
+    pub(super) fn number(&self, plugin: &Object, facts: &Facts) -> Option<u64> {
+        labelled(&self.all(plugin.name()), plugin.uid(), &content_labels(&body(plugin.name(), facts)))
+    }
+
     /// Returns the number of the revision with these facts, creating it if necessary.
     pub(super) async fn record(&self, plugin: &Object, facts: &Facts) -> Result<u64, ApiError> {
         let body = body(plugin.name(), facts);
-        let label =
-            |body: &Value| Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect::<String>();
-        // The policy's name for the signing key does not make a new revision. Labels from 0.1.0 include it.
-        let mut unnamed = body.clone();
-        if let Some(signature) = unnamed.get_mut("signature").and_then(Value::as_object_mut) {
-            signature.remove("signedBy");
-        }
-        let (content, named) = (label(&unnamed), label(&body));
+        let labels = content_labels(&body);
+        let [content, _] = &labels;
         for _ in 0..MAX_ATTEMPTS {
             let all = self.all(plugin.name());
-            let mine = || all.iter().rev().filter(|(_, o)| is_owned(o, plugin.uid()));
-            let labelled = |o: &Object| {
-                o.meta().labels.iter().any(|(k, v)| **k == *CONTENT && (**v == *content || **v == *named))
-            };
-            if let Some((number, _)) = mine().find(|(_, o)| labelled(o)) {
-                return Ok(*number);
+            if let Some(number) = labelled(&all, plugin.uid(), &labels) {
+                return Ok(number);
             }
-            let last = mine().next().map_or(0, |(number, _)| *number);
+            let last = all.iter().rfind(|(_, o)| is_owned(o, plugin.uid())).map_or(0, |(number, _)| *number);
             let Some(number) = (last + 1..MAX_NUMBER).find(|n| !all.contains_key(n)) else { break };
             let name = name(plugin.name(), number);
             let mut spec = body.clone();
@@ -282,6 +287,21 @@ impl RevisionStore {
         self.made.lock().retain(|_, o| parts(o).0 != plugin);
         self.told.lock().remove(plugin);
     }
+}
+
+/// Returns the value of the content label, and the one that 0.1.0 wrote, which includes the name of the signing key.
+fn content_labels(body: &Value) -> [String; 2] {
+    let mut unnamed = body.clone();
+    if let Some(signature) = unnamed.get_mut("signature").and_then(Value::as_object_mut) {
+        signature.remove("signedBy");
+    }
+    [&unnamed, body].map(|body| Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect())
+}
+
+/// Returns the newest revision of the `Plugin` with this UID that has one of these content labels.
+fn labelled(all: &BTreeMap<u64, Arc<Object>>, uid: &str, labels: &[String]) -> Option<u64> {
+    let matches = |object: &Object| labels.iter().any(|label| object.label(CONTENT) == Some(label));
+    all.iter().rfind(|(_, object)| is_owned(object, uid) && matches(object)).map(|(number, _)| *number)
 }
 
 fn options() -> WriteOptions {

@@ -1,6 +1,8 @@
-//! Rolls back an active revision that keeps failing or is too slow.
+//! Rolls back an active revision that keeps failing or is too slow on any master. Only the leader decides that.
 
-use super::entry::Rejected;
+use super::agreement::Decision;
+use super::entry::{Entry, Rejected};
+use super::observed::RollbackCause;
 use super::report::{PluginStatus, State};
 use super::revisions::ROLLED_BACK;
 use super::stage::{Progress, Request};
@@ -27,21 +29,44 @@ pub(super) struct FallbackResult {
     found: Option<ActivePlugin>,
 }
 
+/// Why the active revision does not work on this master.
+fn local_cause(entry: &Entry, active: &ActivePlugin) -> Option<RollbackCause> {
+    if let Some(violation) = entry.violation() {
+        return Some(RollbackCause {
+            too_slow: true,
+            message: format!("{} was too slow: {violation}", active.digest()),
+        });
+    }
+    if !active.health.take_tripped() && !active.health.is_open() {
+        return None;
+    }
+
+    let report = active.health.report();
+    let last = report.last.map(|(_, message)| message).unwrap_or_default();
+    let message = format!("{} failed {} times, last: {last}", active.digest(), report.failures);
+    Some(RollbackCause { too_slow: false, message })
+}
+
 impl PluginManager {
     /// Rolls back revisions that failed too often or are too slow. A standby takes over immediately. Otherwise the last
     /// good recorded revision, or the built-in plugin of that name, takes over once it is staged.
     pub(super) async fn contain(self: &Arc<Self>, session: &mut Session) {
         let now = Instant::now();
-        let failing: Vec<(String, Arc<ActivePlugin>)> = {
-            let entries = self.entries.lock();
-            let decides = entries.iter().filter_map(|(n, e)| Some((n, e, e.active.as_ref()?)));
-            let idle = decides.filter(|(_, e, _)| e.fallback_not_before.is_none_or(|until| until <= now));
-            let failing = idle.filter(|(_, e, plugin)| {
-                let tripped = plugin.health.take_tripped();
-                tripped || plugin.health.report().open || e.violation().is_some()
-            });
-            failing.map(|(name, _, plugin)| (name.clone(), plugin.clone())).collect()
-        };
+        let mut failing = Vec::new();
+        for (name, entry) in self.entries.lock().iter_mut() {
+            // The fallback is not known until the activation has been recorded.
+            let Some(active) = entry.active.clone().filter(|_| entry.decision.is_none()) else { continue };
+            let leads = self.leadership.leads_for(entry.kind());
+            if leads && entry.fallback_not_before.is_some_and(|until| until > now) {
+                continue;
+            }
+
+            entry.rollback_cause = local_cause(entry, &active);
+            if leads && !entry.is_behind() && self.rollback_cause(entry).is_some() {
+                failing.push((name.clone(), active));
+            }
+        }
+
         for (name, failed) in failing {
             let standby = self.with_entry(&name, |entry| entry.standby.clone());
             if let Some(standby) = standby
@@ -53,6 +78,23 @@ impl PluginManager {
                 self.look_for_fallback(session, &name, Some(failed));
             }
         }
+    }
+
+    /// Why the active revision must be rolled back, according to this master or another live one.
+    fn rollback_cause(&self, entry: &Entry) -> Option<RollbackCause> {
+        entry.rollback_cause.clone().or_else(|| {
+            self.peers(&entry.observed).iter().filter(|peer| peer.is_live).find_map(|peer| {
+                let report = peer.running(entry.agreed.number())?;
+                let cause = report
+                    .rollback_cause
+                    .as_ref()
+                    .filter(|_| report.observed_generation == entry.generation)?;
+                Some(RollbackCause {
+                    message: format!("{} (on master {})", cause.message, peer.name),
+                    ..*cause
+                })
+            })
+        })
     }
 
     /// Starts staging a replacement for `failed`. The known fallback is remembered until that finishes.
@@ -127,16 +169,15 @@ impl PluginManager {
         let to = Arc::new(to);
         let rolled_back = self.with_entry(name, |entry| {
             if let Some(failed) = failed.filter(|_| !entry.orphan) {
-                let (reason, cause) = match entry.violation() {
-                    Some(violation) => ("TooSlow", format!("{} was too slow: {violation}", failed.digest())),
-                    None => {
-                        let report = failed.health.report();
-                        let last = report.last.map(|(_, message)| message).unwrap_or_default();
-                        let times = report.failures;
-                        ("RolledBack", format!("{} failed {times} times, last: {last}", failed.digest()))
-                    }
-                };
+                let cause = self.rollback_cause(entry);
+                let reason =
+                    if cause.as_ref().is_some_and(|cause| cause.too_slow) { "TooSlow" } else { ROLLED_BACK };
+                let cause = cause
+                    .map_or_else(|| format!("{} failed repeatedly", failed.digest()), |cause| cause.message);
                 entry.standing = PluginStatus::rolled_back(failed, &to, reason, &cause);
+                entry.standing.failures =
+                    entry.standing.failures.saturating_add(self.failures_elsewhere(entry, failed.number()));
+                entry.decision = Some(Decision::Rollback);
                 entry.rejected = Some(Rejected {
                     facts: failed.facts.clone(),
                     number: failed.number(),
@@ -146,10 +187,9 @@ impl PluginManager {
             } else {
                 entry.standing.message.push_str("; the built-in plugin is active instead");
             }
-            entry.active = Some(to);
+            entry.set_active(to);
             entry.standby = None;
             entry.fallback = 0;
-            (entry.orphan, entry.fallback_not_before) = (false, None);
             // The candidate was compared with the failed revision, so restart the comparison.
             if entry.candidate.take().is_some() {
                 entry.again();

@@ -98,7 +98,9 @@ impl PluginManager {
                 return Err(RolloutError::DifferentGrants.into());
             }
         }
-        self.enter(name, plugin, mode);
+
+        // A canary decides, so a follower keeps it in shadow until the leader has started it.
+        self.enter(name, plugin, if self.leads_for(kind) { mode } else { Mode::Shadow });
         Ok(true)
     }
 
@@ -116,6 +118,7 @@ impl PluginManager {
             let candidate =
                 Candidate { plugin: plugin.clone(), mode, comparison: Arc::new(comparison), serial };
             entry.candidate = Some(Rolling {
+                generation: entry.generation,
                 failures_before: plugin.health.report().budgeted(),
                 candidate: Arc::new(candidate),
             });
@@ -147,8 +150,6 @@ impl PluginManager {
             for (name, entry) in entries.iter_mut() {
                 let Some(rolling) = &entry.candidate else { continue };
                 let candidate = rolling.candidate.clone();
-                let numbers = candidate.comparison.numbers();
-                let last = candidate.plugin.health.report().last.map(|(_, m)| m).unwrap_or_default();
                 if !self.leadership.leads_for(Some(candidate.plugin.manifest().kind)) {
                     let Some(object) = session.cache.get("", name) else { continue };
                     let step = match following::verdict(&object, &candidate) {
@@ -163,7 +164,26 @@ impl PluginManager {
                     steps.push((name.clone(), candidate, step));
                     continue;
                 }
-                let step = match entry.rollout.judge(candidate.mode, &numbers, rolling.failures(), &last) {
+
+                // The rollout settings already belong to the next revision, and must not promote this one.
+                if entry.staging.is_some() {
+                    continue;
+                }
+
+                let totals = self.candidate_totals(entry, rolling);
+                let numbers = totals.calls;
+                let mut outcome =
+                    entry.rollout.judge(candidate.mode, &numbers, totals.failures, &totals.last_failure);
+
+                // Only a user, by removing the rollout, promotes a revision that a master has not loaded.
+                if outcome == Outcome::Advance
+                    && entry.rollout.next(None).is_some()
+                    && let Some(master) = self.master_without_candidate(entry)
+                {
+                    outcome = Outcome::Hold(format!("waiting for master {master}"));
+                }
+
+                let step = match outcome {
                     Outcome::Hold(waits) => {
                         let stage = entry.standing.stage.as_str().to_lowercase();
                         entry.standing.message =
@@ -176,7 +196,7 @@ impl PluginManager {
                     },
                     Outcome::Abandon(reason, message) => Step::Abandon(reason, message),
                 };
-                let rollout_metrics = rolling.rollout_metrics();
+                let rollout_metrics = rolling.rollout_metrics(&totals);
                 match candidate.mode {
                     Mode::Shadow => entry.standing.shadow = rollout_metrics,
                     Mode::Canary { .. } => entry.standing.canary = rollout_metrics,

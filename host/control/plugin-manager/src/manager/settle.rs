@@ -1,6 +1,8 @@
 //! Handles the result of a staging, and changes that need no staging.
 
-use super::entry::{Entry, PreviousRevision, Rejected, Staging};
+use super::agreement::Decision;
+use super::catch_up::LoadError;
+use super::entry::{Entry, Rejected, Staging};
 use super::report::{self, PluginStatus, State};
 use super::revisions::{self, REFUSED};
 use super::stage::{Refusal, Stage};
@@ -9,7 +11,6 @@ use crate::names::Names;
 use crate::object::{PluginSpec, StageError};
 use crate::set::ActivePlugin;
 use orlop_apimachinery::Object;
-use orlop_plugin::Kind;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -39,10 +40,7 @@ impl PluginManager {
         self.with_entry(name, |entry| entry.generation = entry.generation.max(staging.generation));
         match result {
             Ok(plugin) => {
-                self.with_entry(name, |entry| {
-                    plugin.name().clone_into(&mut entry.called);
-                    entry.earlier = None;
-                });
+                self.with_entry(name, |entry| plugin.name().clone_into(&mut entry.called));
                 self.admit(name, Arc::new(plugin), &staging);
             }
             Err(refusal) => self.reject(name, &refusal),
@@ -57,7 +55,7 @@ impl PluginManager {
         };
         match begun {
             Ok(true) => {}
-            Ok(false) => self.activate(name, plugin),
+            Ok(false) => self.offer(name, plugin),
             Err(error) => {
                 let facts = Some(plugin.facts.clone());
                 return self.reject(name, &Refusal { error, stage: Stage::Shadow, facts, passed });
@@ -75,22 +73,23 @@ impl PluginManager {
         tracing::info!(plugin = name, revision = plugin.revision, digest = %plugin.digest(), "plugin is active");
         self.with_entry(name, |entry| {
             let before = std::mem::take(&mut entry.standing);
-            if let Some(old) = entry.active.take()
-                && !old.health.report().open
-            {
-                entry.fallback = old.number();
-                entry.standby = Some(old);
+            let is_unusable = entry.active.as_ref().is_some_and(|old| old.health.report().open);
+            if !is_unusable {
+                entry.standby = entry.active.take();
+            }
+            if entry.seen && self.leads_for(plugin.manifest().kind) {
+                entry.decision = Some(if is_unusable { Decision::Replacement } else { Decision::Update });
             }
             entry.candidate = None;
             entry.rejected = None;
-            (entry.banned, entry.orphan, entry.fallback_not_before) = (false, false, None);
+            entry.banned = false;
             entry.standing = PluginStatus {
                 passed: before.passed,
                 shadow: before.shadow,
                 canary: before.canary,
                 ..PluginStatus::active(&plugin)
             };
-            entry.active = Some(plugin);
+            entry.set_active(plugin);
         });
         self.publish();
     }
@@ -105,9 +104,7 @@ impl PluginManager {
             let passed = passed.iter().filter(|(s, _)| s != stage).copied().collect();
             entry.standing = PluginStatus { passed, ..refused };
             entry.candidate = None;
-            if !matches!(error, StageError::Fetch(_)) {
-                entry.earlier = None;
-            }
+            entry.held = None;
             entry.banned = error.is_ban();
             let wants_name = matches!(error, StageError::NameTaken { .. });
             entry.wants = facts.as_ref().filter(|_| wants_name).map(|facts| facts.names.clone());
@@ -140,7 +137,6 @@ impl PluginManager {
 
     pub(super) fn disable(&self, name: &str, generation: i64) {
         self.with_entry(name, |entry| {
-            let fallback = entry.active.as_ref().map_or(entry.fallback, |a| a.number());
             *entry = Entry {
                 standing: PluginStatus::disabled(),
                 generation,
@@ -148,7 +144,9 @@ impl PluginManager {
                 uid: std::mem::take(&mut entry.uid),
                 called: std::mem::take(&mut entry.called),
                 history: entry.history,
-                fallback,
+                observed: entry.observed.clone(),
+                leads: entry.leads,
+                agreed: std::mem::take(&mut entry.agreed),
                 ..Entry::default()
             };
         });
@@ -174,6 +172,7 @@ impl PluginManager {
         let (name, generation) = (object.name(), object.meta().generation);
         let (active, standby) = self.with_entry(name, |entry| {
             entry.candidate = None;
+            entry.held = None;
             let is_it = |plugin: &&Arc<ActivePlugin>| plugin.number() == number;
             let active = entry.active.as_ref().filter(is_it).filter(|a| !a.health.report().open);
             (active.cloned(), entry.standby.as_ref().filter(is_it).cloned())
@@ -191,7 +190,7 @@ impl PluginManager {
                 self.publish();
             } else {
                 self.with_entry(name, |entry| entry.standby = None);
-                self.activate(name, Arc::new(self.renew(&plugin)));
+                self.offer(name, Arc::new(self.renew(&plugin)));
             }
             self.with_entry(name, |entry| {
                 entry.staged = Some(fingerprint);
@@ -221,8 +220,7 @@ impl PluginManager {
         fingerprint: &str,
     ) -> bool {
         let (name, uid, generation) = (object.name(), object.uid(), object.meta().generation);
-        let (active, standby) = report::revisions(object);
-        self.with_entry(name, |entry| entry.fallback = standby);
+        let (active, _) = report::revisions(object);
         let abandoned = report::rolled_back(object);
         let runs_already = self
             .entries
@@ -232,14 +230,6 @@ impl PluginManager {
         if runs_already && abandoned.is_none() {
             return false;
         }
-        let kind = report::said(object, "kind");
-        let kind = Kind::ALL.into_iter().find(|k| k.as_str() == kind);
-        let earlier = kind.filter(|_| active > 0).map(|kind| PreviousRevision {
-            number: active,
-            kind,
-            is_awaited: false,
-        });
-        self.with_entry(name, |entry| entry.earlier = earlier);
         let same = spec.pinned().is_none() && session.revision_store.is_same(name, uid, active, spec);
         let restored = self.restore(session, object, active, abandoned.is_some()).await;
         if restored && same && abandoned.is_none() {
@@ -283,6 +273,9 @@ impl PluginManager {
     ) -> bool {
         let (name, generation) = (object.name(), object.meta().generation);
         let Some((recorded, kept)) = self.recorded(session, object, number).await else { return false };
+        if recorded.is_builtin() {
+            self.with_entry(name, |entry| entry.builtin_revision = number);
+        }
         let is_fetched = recorded.source.is_fetched();
         let is_here = kept.is_some();
         if !(is_here || is_given_up && is_fetched) {
@@ -294,6 +287,11 @@ impl PluginManager {
         } else {
             tokio::time::timeout(self.startup_timeout, task).await.unwrap_or_else(|_| Err(Refusal::late()))
         };
+        if let Err(refusal) = &result {
+            self.with_entry(name, |entry| {
+                entry.last_load_error = Some(LoadError::new(number, &refusal.error))
+            });
+        }
         let restored = result.is_ok();
         self.settle(name, serial, result);
         if !is_here {
@@ -352,7 +350,8 @@ impl PluginManager {
     pub(super) fn is_waiting(&self) -> bool {
         let now = Instant::now();
         let falls = |e: &Entry| e.fallback_not_before.is_some_and(|until| until > now);
-        let waits = |e: &Entry| e.retry.is_some() || falls(e) || e.is_draining();
+        let waits =
+            |e: &Entry| e.retry.is_some() || falls(e) || e.is_draining() || e.held.is_some() || e.is_behind();
         self.entries.lock().values().any(waits)
     }
 
@@ -384,7 +383,7 @@ impl PluginManager {
             let entries = self.entries.lock();
             let Some(entry) = entries.get(name) else { return Ok(()) };
             let candidate = entry.candidate.iter().map(|r| &r.candidate.plugin);
-            let plugins = entry.standby.iter().chain(&entry.active).chain(candidate);
+            let plugins = entry.standby.iter().chain(&entry.active).chain(&entry.held).chain(candidate);
             let unrecorded: Vec<_> = plugins.filter(|p| p.number() == 0).cloned().collect();
             (unrecorded, entry.rejected.as_ref().filter(|r| r.number == 0).map(|r| r.facts.clone()))
         };
@@ -401,10 +400,11 @@ impl PluginManager {
                 }
             });
         }
+        self.agree(name);
         let (stages, used, history) = {
             let entries = self.entries.lock();
             let Some(entry) = entries.get(name) else { return Ok(()) };
-            if !self.leadership.leads_for(entry.kind()) {
+            if !entry.leads {
                 return Ok(());
             }
             (entry.stages(), entry.used(), entry.history)

@@ -2,17 +2,13 @@
 //!
 //! Startup waits indefinitely for a previously active revision whose module is in its `PluginRevision` or on disk. It
 //! waits only for a limited time for a module that must be fetched, and then admits requests without that plugin. The
-//! exception is a mandatory admission plugin that was active before: its rules are unknown, so all requests are denied
-//! until it is loaded or abandoned.
+//! exception is a mandatory admission plugin that is active in the cluster; see [`super::enforcement`].
 
-use super::entry::Entry;
 use super::report;
 use super::{PluginManager, Session};
 use crate::object::PluginSpec;
-use crate::set::FailurePolicy;
 use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// An object's role before the restart, in loading order.
@@ -47,14 +43,8 @@ impl PluginManager {
         all.sort_by(|(a, left), (b, right)| (a, left.name()).cmp(&(b, right.name())));
         let (admission_plugins, others): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|(past, _)| *past != PreviousRole::Other);
-        for (past, object) in &admission_plugins {
+        for (_, object) in &admission_plugins {
             self.reconcile(session, object.name()).await;
-            let decided = *past == PreviousRole::ActiveAdmission && report::rolled_back(object).is_none();
-            if let Some(earlier) =
-                self.entries.lock().get_mut(object.name()).and_then(|entry| entry.earlier.as_mut())
-            {
-                earlier.is_awaited = decided;
-            }
         }
         self.wait_for(session, &admission_plugins).await;
         self.publish();
@@ -99,22 +89,11 @@ impl PluginManager {
             while is_staging()
                 && let Some(staged) = session.staging.join_next().await
             {
-                self.staged(staged);
+                self.staged(session, staged);
             }
         };
         if tokio::time::timeout(self.startup_timeout, all).await.is_err() {
             tracing::warn!("some user plugins are still being staged; continuing without them");
         }
-    }
-
-    /// Returns the admission plugins whose absence currently causes requests to be denied.
-    pub(super) fn awaited(&self, entries: &BTreeMap<String, Entry>) -> BTreeSet<String> {
-        let policy = self.policy.borrow().clone();
-        let is_asked = |entry: &Entry| {
-            policy.calls(&entry.called, false)
-                && policy.failure_policy(&entry.called, entry.failure_policy) == FailurePolicy::Fail
-        };
-        let awaited = entries.values().filter(|entry| entry.is_awaited() && is_asked(entry));
-        awaited.map(|entry| entry.called.clone()).collect()
     }
 }

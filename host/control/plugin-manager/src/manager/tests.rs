@@ -1,6 +1,7 @@
 //! Tests the manager against an in-memory API, with small plugins in WebAssembly text.
 
 mod identity;
+mod masters;
 pub(crate) mod modules;
 mod newcomers;
 mod planners;

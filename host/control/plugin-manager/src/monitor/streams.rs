@@ -1,12 +1,15 @@
 //! Serves the API server's log and recording requests from the monitor.
 
+use super::peers::{self, MasterLog, Query};
 use super::{Limit, LogLines, Monitor, Recorded};
+use crate::masters::{Master, Masters};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use orlop_apimachinery::Status;
 use orlop_client::plugin_streams::PluginStreams;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +17,34 @@ use std::time::Duration;
 const MAX_SECONDS: u64 = 3600;
 
 /// The monitor as the API server's stream provider.
-pub(crate) struct MonitorStreams(pub(crate) Arc<Monitor>);
+pub(crate) struct MonitorStreams {
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) masters: Masters,
+    /// The credentials for reading the logs of other masters.
+    pub(crate) kubeconfig: PathBuf,
+}
+
+impl MonitorStreams {
+    fn local_log(&self, plugin: &str, tail: usize, follow: bool) -> BoxStream<'static, Bytes> {
+        let next = |mut lines: LogLines| async move { lines.next().await.map(|line| (line, lines)) };
+        stream::unfold(self.monitor.lines(plugin, tail, follow), next).boxed()
+    }
+
+    fn cluster_log(&self, query: Query, others: Vec<Master>) -> BoxStream<'static, Bytes> {
+        let text = |line: Bytes| String::from_utf8_lossy(&line).trim_end().to_owned();
+        let coming = query.follow.then(|| self.local_log(&query.plugin, 0, true).map(text).map(Ok).boxed());
+        let stored = self.local_log(&query.plugin, query.tail, false).map(text).boxed();
+        let master = self.masters.identity().to_owned();
+
+        let merged = async move {
+            let mut logs = futures::future::join_all(others.iter().map(|other| query.send(other))).await;
+            let stored = Ok(stored.collect().await);
+            logs.push(MasterLog { master, stored, coming });
+            peers::merge(logs, query.tail)
+        };
+        stream::once(merged).flatten().boxed()
+    }
+}
 
 /// A parameter, or its default.
 fn number(parameters: &BTreeMap<String, String>, name: &str, default: u64) -> Result<u64, Status> {
@@ -32,11 +62,17 @@ impl PluginStreams for MonitorStreams {
         plugin: &str,
         parameters: &BTreeMap<String, String>,
     ) -> Result<BoxStream<'static, Bytes>, Status> {
-        let tail = number(parameters, "tailLines", u64::MAX)?;
-        let follow = parameters.get("follow").is_some_and(|f| f == "true" || f == "1");
-        let lines = self.0.lines(plugin, usize::try_from(tail).unwrap_or(usize::MAX), follow);
-        let next = |mut lines: LogLines| async move { lines.next().await.map(|line| (line, lines)) };
-        Ok(stream::unfold(lines, next).boxed())
+        let flag = |name: &str| parameters.get(name).is_some_and(|value| value == "true" || value == "1");
+        let tail = usize::try_from(number(parameters, "tailLines", u64::MAX)?).unwrap_or(usize::MAX);
+        let follow = flag("follow");
+
+        let others = self.masters.others();
+        if others.is_empty() || flag("local") {
+            return Ok(self.local_log(plugin, tail, follow));
+        }
+
+        let query = Query { kubeconfig: self.kubeconfig.clone(), plugin: plugin.to_owned(), tail, follow };
+        Ok(self.cluster_log(query, others))
     }
 
     fn record(
@@ -47,7 +83,7 @@ impl PluginStreams for MonitorStreams {
         let time = number(parameters, "seconds", 30)?.min(MAX_SECONDS);
         let calls = number(parameters, "calls", u64::MAX)?;
         let limit = Limit { calls, time: Duration::from_secs(time) };
-        let recorded = self.0.record(plugin, limit);
+        let recorded = self.monitor.record(plugin, limit);
         let next = |mut recorded: Recorded| async move { recorded.next().await.map(|line| (line, recorded)) };
         Ok(stream::unfold(recorded, next).boxed())
     }
@@ -64,7 +100,7 @@ mod tests {
         for line in ["a", "b", "c"] {
             monitor.log("p", 2, line);
         }
-        let streams = MonitorStreams(monitor);
+        let streams = MonitorStreams { monitor, masters: Masters::default(), kubeconfig: PathBuf::new() };
         let parameters =
             |pairs: &[(&str, &str)]| pairs.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         let log = |pairs: &[(&str, &str)]| streams.log("p", &parameters(pairs));

@@ -215,7 +215,7 @@ fn claim(object: &Object) -> Judged {
 fn plugin(object: &Object) -> Judged {
     let status: Status = part(object, "status");
     let named = |states: &[&'static str]| states.iter().copied().find(|state| *state == status.state);
-    match named(&["Refused", "RolledBack", "Suspended"]) {
+    match named(&["Degraded", "Refused", "RolledBack", "Suspended"]) {
         Some(state) => ill(state, &status.message),
         None => healthy(named(&["Active", "Shadow", "Canary", "Disabled"]).unwrap_or("Loading")),
     }

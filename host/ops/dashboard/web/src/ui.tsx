@@ -22,7 +22,11 @@ export const Icon = ({ name }: { name: keyof typeof ICONS }) => (
 );
 
 export function toneOf(state: string) {
-  if (/Not ?[rR]eady|Err|BackOff|Fail|Unschedulable|Unavailable|Lost|Refused|Suspended|OOM|Evicted|Stalled/.test(state))
+  if (
+    /Not ?[rR]eady|Err|BackOff|Fail|Unschedulable|Unavailable|Lost|Refused|Degraded|Suspended|OOM|Evicted|Stalled/.test(
+      state,
+    )
+  )
     return "bad";
   if (
     /Pending|Creating|Init|Terminating|Warning|pressure|Partly|RolledBack|No address|Loading|Unknown|^Full$/.test(state)

@@ -12,6 +12,7 @@ use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
 use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
+use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_manager::object::{FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
 
@@ -133,6 +134,12 @@ pub(super) async fn wait(
                     eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
                     return Ok(Verdict::Failure);
                 }
+                "Degraded" => {
+                    eprintln!("error: plugin.orlop.dev/{name} is degraded: {message}");
+                    return Ok(Verdict::Failure);
+                }
+                // The other masters are about to load the candidate too.
+                _ if !is_late && disagreement(&plugin).is_some_and(|c| c["reason"] == "Loading") => {}
                 // A rollout can take arbitrarily long, so the command does not wait for it.
                 state if is_in_rollout(state) => {
                     println!(
@@ -140,6 +147,9 @@ pub(super) async fn wait(
                          {name}`, and activate it with `orlop plugin promote {name}`"
                     );
                     warn_of_unserved(&plugin);
+                    if let Some(message) = disagreement(&plugin).and_then(|c| c["message"].as_str()) {
+                        eprintln!("warning: {}", show::printable(message));
+                    }
                     return Ok(Verdict::Success);
                 }
                 _ => {}
@@ -158,6 +168,11 @@ pub(super) async fn wait(
         }
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// Returns the condition that names the masters on which the plugin differs.
+pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
+    plugin.data["status"]["conditions"].as_array()?.iter().find(|c| c["type"] == "MastersAgree")
 }
 
 fn warn_of_unserved(plugin: &DynamicObject) {
@@ -345,13 +360,19 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
         }
         None if active > 0 && is_in_rollout(&field(&plugin, "/status/state")) => active,
         None => {
-            let stages = revisions.iter().map(|r| (number(r, "/spec/revision"), field(r, "/status/stage")));
-            match before(active, stages) {
-                Some(to) => to,
-                None if !is_built_in(&plugin) => {
+            let pinned = plugin.data["spec"]["revision"].as_u64();
+            match ActiveHistory::from_status(&plugin.data["status"], pinned).previous() {
+                Previous::Revision(to) if known.contains(&to.cast_signed()) => to.cast_signed(),
+                Previous::Revision(_) | Previous::Unknown => bail!(
+                    "plugin.orlop.dev/{} has no record of the revision that was active before {active}; its \
+                     revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: false}}`",
+                    args.name,
+                    listed()
+                ),
+                Previous::Nothing if !is_built_in(&plugin) => {
                     return disable_plugin(&plugins, &args.name, args.wait.timeout).await;
                 }
-                None => bail!(
+                Previous::Nothing => bail!(
                     "plugin.orlop.dev/{} is built in and has no usable revision before {active}; its \
                      revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: \
                      false}}`",
@@ -398,25 +419,9 @@ async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Durat
     }
 }
 
-/// Returns the newest revision before the active one that was neither refused nor rolled back.
-fn before(active: i64, stages: impl Iterator<Item = (i64, String)>) -> Option<i64> {
-    let good = |stage: &str| !matches!(stage, "Refused" | "RolledBack");
-    stages.filter(|(number, stage)| *number < active && good(stage)).map(|(number, _)| number).max()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rollback_skips_failed_revisions() {
-        let stages = || {
-            [(1, "Standby"), (2, "Refused"), (3, "RolledBack"), (4, "Active")].map(|(n, s)| (n, s.to_owned()))
-        };
-        assert_eq!(before(4, stages().into_iter()), Some(1));
-        assert_eq!(before(1, stages().into_iter()), None);
-        assert_eq!(before(5, stages().into_iter()), Some(4));
-    }
 
     #[test]
     fn object_names_are_derived_from_upstream_plugin_names() {

@@ -23,6 +23,13 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
         ("message", status_field("message")),
         ("failures", status_field("failures")),
     ];
+    if let Some(condition) = cluster::disagreement(&plugin) {
+        is_healthy = false;
+        let masters = text(condition, "/message");
+        if !status_field("message").contains(masters) {
+            lines.push(("masters", masters.to_owned()));
+        }
+    }
     if let Some(profiles) = plugin.data["status"]["profiles"].as_array() {
         let names: Vec<&str> = profiles.iter().filter_map(Value::as_str).collect();
         is_healthy &= !names.is_empty();

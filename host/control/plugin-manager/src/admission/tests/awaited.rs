@@ -106,8 +106,8 @@ impl Server {
     }
 }
 
-const LOADING: &str = "Internal error occurred: failed calling admission plugin \"Mine\": the plugin is still loading \
-                       after a restart";
+const LOADING: &str = "Internal error occurred: failed calling admission plugin \"Mine\": master local has not loaded \
+                       the active revision 1; see `orlop plugin status mine`";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_are_denied_until_the_plugin_is_loaded() {
@@ -115,9 +115,8 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     let server = place.server();
     server.loaded().await;
     assert_eq!(server.ask().await, LOADING);
-    assert!(server.sees_services(), "its rules are unknown");
     let services = AdmissionRequest { gvr: Gvr::new("", "v1", "services"), ..create("shop", anybody()) };
-    assert_eq!(denied(&server.door.validate(&mut [services]).await[0]), LOADING);
+    assert_eq!(denied(&server.door.validate(&mut [services.clone()]).await[0]), "");
     // Requests that repair the plugin are admitted.
     let plugin = AdmissionRequest { gvr: PLUGINS.clone(), ..create("", anybody()) };
     for request in [plugin, create("kube-system", UserInfo::master("admin"))] {
@@ -128,10 +127,12 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     assert_eq!(server.ask().await, LOADING);
     server.stop().await;
 
-    // After another restart it is still awaited, and retried until the file is back.
+    // After another restart it is still awaited, and retried until the file is back. Release 0.2.0 did not record
+    // the rules, so every request matches.
+    place.api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["admission"] = json!(null));
     let server = place.server();
     server.loaded().await;
-    assert_eq!(server.ask().await, LOADING);
+    assert_eq!(denied(&server.door.validate(&mut [services]).await[0]), LOADING);
     place.deliver();
     eventually("it is loaded", || server.manager.sets().borrow().plugins.contains_key("mine")).await.unwrap();
     assert_eq!(server.ask().await, "pods \"web\" is forbidden: denied by an admission plugin");

@@ -133,3 +133,37 @@ async fn slow_requests_do_not_roll_back_an_admission_plugin_that_is_fast_on_othe
     assert!(health.take_baseline_request());
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rollbacks_skip_revisions_that_were_never_promoted_or_were_rolled_back() {
+    let api = used_api();
+    let cluster = Cluster::start(api.clone()).await;
+    let source = inline(&admission::plugin("Mine", admission::ALLOW));
+    let spec =
+        |version: u64| json!({ "source": source, "limits": { "deadlineMilliseconds": 100 + version } });
+    cluster.apply("mine", spec(1));
+    cluster.active_revision("mine", 1).await;
+
+    let mut shadow = spec(2);
+    shadow["rollout"] = json!({ "shadow": {}, "paused": true });
+    cluster.apply("mine", shadow);
+    cluster.until("mine", "Shadow").await;
+    for version in [3, 4] {
+        cluster.apply("mine", spec(version));
+        cluster.active_revision("mine", version).await;
+    }
+    assert_eq!(cluster.status("mine", "activeHistory"), json!([4, 3, 1, 0]));
+
+    cluster.apply("mine", json!({ "source": source, "revision": 3 }));
+    cluster.active_revision("mine", 3).await;
+    assert_eq!(cluster.status("mine", "activeHistory"), json!([3, 1, 0]));
+    assert_eq!(cluster.revision("mine-4")["status"]["stage"], "RolledBack");
+    cluster.stop().await;
+
+    let cluster = Cluster::start(api).await;
+    cluster.manager.complete().wait_for(|complete| *complete).await.unwrap();
+    cluster.fail("mine");
+    cluster.until("mine", "RolledBack").await;
+    assert_eq!(cluster.status("mine", "activeHistory"), json!([1, 0]));
+    cluster.stop().await;
+}

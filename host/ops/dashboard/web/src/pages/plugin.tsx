@@ -6,7 +6,10 @@ import { Age, Badge, Card, Facts, Loaded, number, Problem, Table, tell, useWork 
 import { EventsOf } from "./summary";
 
 const isTried = ({ status }: Json) => ["Shadow", "Canary"].includes(status?.state);
-const isGood = ({ stage }: Json) => !["Refused", "RolledBack"].includes(stage);
+
+/** The revision that was active before. A leader of an earlier release leaves the history outdated. */
+const previous = ({ activeHistory = [], activeRevision }: Json) =>
+  activeRevision && activeHistory[0] === activeRevision ? activeHistory[1] : undefined;
 
 /** Newest first. Read as a table, because the objects contain whole modules. */
 export function useRevisions({ metadata }: Json) {
@@ -44,7 +47,7 @@ export function PluginActions({ plugin }: { plugin: Json }) {
   const { change, error } = useChange(plugin);
   const revisions = useRevisions(plugin).value;
   const active = status.activeRevision ?? 0;
-  const to = active && isTried(plugin) ? active : revisions?.find((r) => r.number < active && isGood(r))?.number;
+  const to = active && isTried(plugin) ? active : revisions?.find((r) => r.number === previous(status))?.number;
   return (
     <>
       <Problem error={error} />
@@ -141,6 +144,7 @@ export function Plugin({ plugin }: { plugin: Json }) {
     Profiles: status.profiles && (status.profiles.join(", ") || `none: orlop plugin enable ${plugin.metadata.name}`),
     Failures: status.failures,
     Message: status.message,
+    Masters: status.state !== "Degraded" && status.conditions?.find((c: Json) => c.type === "MastersAgree")?.message,
   };
   return (
     <>

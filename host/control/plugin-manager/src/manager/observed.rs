@@ -1,0 +1,220 @@
+//! What masters tell each other in a Plugin's status: the leader's decisions, and each master's report.
+
+use super::report::State;
+use crate::activations::ActiveHistory;
+use crate::comparison::{Example, Numbers};
+use crate::masters::Master;
+use crate::scope::Scope;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, number, text};
+use orlop_plugin::Kind;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The revision that every master must run.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Agreed {
+    pub(super) history: ActiveHistory,
+    pub(super) digest: String,
+    pub(super) scope: Option<Scope>,
+}
+
+impl Agreed {
+    /// The number of the revision, or 0 if none is active.
+    pub(super) fn number(&self) -> u64 {
+        self.history.active()
+    }
+}
+
+/// An entry of `status.masters`. Releases up to 0.2.0 write only the first four fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct MasterReport {
+    pub(super) name: String,
+    pub(super) stage: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) active_revision: Option<u64>,
+    pub(super) message: String,
+    pub(super) state: String,
+    pub(super) observed_generation: i64,
+    /// The kind of the newest module that the master has loaded.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) kind: String,
+    /// Why the master cannot load the cluster's active revision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) load_error: Option<String>,
+    /// The failed calls of its active revision.
+    pub(super) failures: u64,
+    /// Why the leader should roll its active revision back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rollback_cause: Option<RollbackCause>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) policy: Option<AdmissionSettings>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) candidate: Option<CandidateReport>,
+}
+
+/// Why an active revision must be rolled back.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RollbackCause {
+    pub(super) too_slow: bool,
+    pub(super) message: String,
+}
+
+/// What a master's own plugin policy specifies for an admission plugin.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct AdmissionSettings {
+    pub(super) enabled: bool,
+    pub(super) fails_closed: bool,
+    pub(super) config_hash: String,
+}
+
+/// The results of a candidate in its current stage.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct CandidateReport {
+    pub(super) revision: u64,
+    pub(super) canary: bool,
+    pub(super) calls: Numbers,
+    pub(super) failures: u64,
+    pub(super) last_failure: String,
+    pub(super) examples: Vec<Example>,
+}
+
+impl MasterReport {
+    /// Whether a release up to 0.2.0 wrote it.
+    pub(super) const fn is_legacy(&self) -> bool {
+        self.state.is_empty()
+    }
+
+    /// Returns the fields that must be written without delay.
+    pub(super) fn without_metrics(&self) -> Self {
+        let candidate = self.candidate.as_ref().map(|candidate| CandidateReport {
+            revision: candidate.revision,
+            canary: candidate.canary,
+            ..CandidateReport::default()
+        });
+        Self { message: String::new(), failures: 0, candidate, ..self.clone() }
+    }
+}
+
+/// The parts of a Plugin that coordinate the masters. It is parsed once per change, without the module.
+#[derive(Debug, Default)]
+pub(super) struct Observed {
+    pub(super) uid: Box<str>,
+    pub(super) generation: i64,
+    /// Whether the spec disables the plugin or ignores its failures.
+    pub(super) is_optional: bool,
+    /// Whether the spec requests an embedded module. Its digest and revision differ between releases.
+    pub(super) wants_builtin: bool,
+    pub(super) pinned: Option<u64>,
+    /// Whether the status describes this generation.
+    pub(super) is_current: bool,
+    /// The status message, if this generation was rolled back.
+    pub(super) rolled_back: Option<String>,
+    pub(super) kind: Option<Kind>,
+    pub(super) plugin: String,
+    pub(super) agreed: Agreed,
+    /// The target of an automatic rollback, or 0.
+    pub(super) standby: u64,
+    pub(super) has_candidate: bool,
+    /// The most recent report is last.
+    pub(super) reports: Vec<MasterReport>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    spec: Option<Spec>,
+    status: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Spec {
+    enabled: Value,
+    failure_policy: Value,
+    revision: Value,
+    source: Option<Source>,
+}
+
+#[derive(Deserialize)]
+struct Source {
+    builtin: Option<String>,
+}
+
+impl Observed {
+    pub(super) fn parse(object: &Object) -> Result<Self, serde_json::Error> {
+        let Fields { spec, status } = object.parse()?;
+        let spec = spec.unwrap_or_default();
+        let pinned = spec.revision.as_u64().filter(|number| *number > 0);
+        let generation = object.meta().generation;
+        let is_current = number(&status["observedGeneration"]) == generation;
+        let is_rolled_back = is_current && status["state"] == State::RolledBack.as_str();
+
+        // Both fail closed: without a scope every request matches, and without a report a master is not up to date.
+        let history = ActiveHistory::from_status(&status, pinned);
+        let scope =
+            Scope::deserialize(&status["admission"]).ok().filter(|scope| scope.revision == history.active());
+        let reports: Vec<_> =
+            items(&status["masters"]).filter_map(|entry| MasterReport::deserialize(entry).ok()).collect();
+
+        // The kind determines the leader, which may be the one master that cannot read the module.
+        let mut kinds =
+            std::iter::once(text(&status["kind"])).chain(reports.iter().rev().map(|report| &*report.kind));
+        let kind = kinds.find_map(|name| Kind::ALL.into_iter().find(|kind| kind.as_str() == name));
+
+        Ok(Self {
+            uid: object.uid().into(),
+            generation,
+            is_optional: spec.enabled == false || spec.failure_policy == "Ignore",
+            wants_builtin: pinned.is_none() && spec.source.is_some_and(|source| source.builtin.is_some()),
+            pinned,
+            is_current,
+            rolled_back: is_rolled_back.then(|| text(&status["message"]).to_owned()),
+            kind,
+            plugin: text(&status["plugin"]).to_owned(),
+            standby: if status["standbyRevision"].is_null() { 0 } else { history.previous_number() },
+            has_candidate: number(&status["candidateRevision"]) > 0,
+            agreed: Agreed { history, digest: text(&status["activeDigest"]).to_owned(), scope },
+            reports,
+        })
+    }
+
+    /// Pairs the other masters with their reports.
+    pub(super) fn peers(&self, identity: &str, others: &[Master]) -> Vec<Peer<'_>> {
+        // The Leases of earlier releases have no name, so they are given the latest reports in that format.
+        let is_named =
+            |name: &str| name == identity || others.iter().any(|other| other.name.as_deref() == Some(name));
+        let mut legacy =
+            self.reports.iter().rev().filter(|report| report.is_legacy() && !is_named(&report.name));
+
+        let mut others: Vec<&Master> = others.iter().collect();
+        others.sort_by_key(|master| !master.is_live);
+        let peers = others.into_iter().map(|master| {
+            let report = match &master.name {
+                Some(name) => self.reports.iter().find(|report| report.name == *name),
+                None => legacy.next(),
+            };
+            let name = report.map_or_else(|| master.display_name(), |report| report.name.clone());
+            Peer { name, is_live: master.is_live, report }
+        });
+        peers.collect()
+    }
+}
+
+/// Another master, and its report about one plugin.
+pub(super) struct Peer<'a> {
+    pub(super) name: String,
+    pub(super) is_live: bool,
+    pub(super) report: Option<&'a MasterReport>,
+}
+
+impl<'a> Peer<'a> {
+    /// Returns its report if it runs this revision.
+    pub(super) fn running(&self, number: u64) -> Option<&'a MasterReport> {
+        self.report.filter(|report| report.active_revision == Some(number))
+    }
+}

@@ -1,0 +1,221 @@
+//! Two masters, `m1` and `m2`, that share one API.
+
+use super::modules::large;
+use super::rollouts::inline;
+use super::*;
+use crate::admission::PluginAdmission;
+use crate::admission::tests::{anybody, create, denied};
+use crate::comparison::{Example, Mode};
+use orlop_apimachinery::Gvr;
+use orlop_client::admission::Admission;
+use orlop_client::lease::LEASES;
+use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
+
+const DENIED: &str = "denied by an admission plugin";
+
+fn elect(api: &MemoryApi, holder: &str) {
+    let name = "kube-controller-manager";
+    let spec = json!({ "holderIdentity": holder, "leaseDurationSeconds": 3600 });
+    if api.modify(&LEASES, "kube-system", name, |lease| lease["spec"] = spec.clone()).is_none() {
+        api.put(&LEASES, json!({ "metadata": { "name": name, "namespace": "kube-system" }, "spec": spec }))
+            .unwrap();
+    }
+}
+
+/// Creates a master's Lease. An empty name is a master of release 0.2.0.
+fn announce(api: &MemoryApi, name: &str) {
+    let metadata = json!({ "name": format!("apiserver{name}"), "namespace": "kube-system",
+        "labels": { LABEL: "kube-apiserver" }, "annotations": { ADDRESS: "127.0.0.1", NODE_NAME: name } });
+    api.put(&LEASES, json!({ "metadata": metadata, "spec": { "leaseDurationSeconds": 3600 } })).unwrap();
+}
+
+fn leave(api: &MemoryApi, name: &str) {
+    let mark = |lease: &mut Value| lease["metadata"]["annotations"][LEAVING] = json!("true");
+    api.modify(&LEASES, "kube-system", &format!("apiserver{name}"), mark).unwrap();
+}
+
+async fn join(api: &Arc<MemoryApi>, name: &str) -> Cluster {
+    announce(api, name);
+    let master = Cluster::start_as(name, api.clone()).await;
+    master.manager.complete().wait_for(|complete| *complete).await.unwrap();
+    master
+}
+
+async fn leader() -> Cluster {
+    let api = used_api();
+    elect(&api, "m1");
+    join(&api, "m1").await
+}
+
+/// Starts both masters, with a plugin `mine` that denies all pods.
+async fn pair() -> [Cluster; 2] {
+    let first = leader().await;
+    let second = join(&first.api, "m2").await;
+    first.put("mine", &admission::plugin("Mine", admission::DENY));
+    first.active_revision("mine", 1).await;
+    [first, second]
+}
+
+impl Cluster {
+    /// Returns why this master rejects a pod in the namespace, or an empty string.
+    async fn ask(&self, namespace: &str) -> String {
+        let admission = PluginAdmission::start(
+            self.manager.stager.runtime.clone(),
+            &self.manager,
+            self._policy.subscribe(),
+            self.api.client(),
+            self.tasks.clone(),
+            self.cancel.clone(),
+        );
+        denied(&admission.unwrap().mutate(&mut [create(namespace, anybody())]).await[0]).to_owned()
+    }
+
+    async fn until_running(&self, number: u64) {
+        let running = || self.active("mine").map_or(0, |active| active.number());
+        eventually("the master runs the revision", || running() == number).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_without_the_module_rejects_matching_requests_even_as_the_leader() {
+    let first = leader().await;
+    let api = first.api.clone();
+    let shop = json!({ "metadata": { "name": "shop", "labels": { "checked": "yes" } } });
+    api.put(&Gvr::new("", "v1", "namespaces"), shop).unwrap();
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, large("Mine", admission::DENY)).unwrap();
+    let selector = json!({ "matchLabels": { "checked": "yes" } });
+    first.apply("mine", json!({ "source": { "file": file.path() }, "namespaceSelector": selector }));
+    first.active_revision("mine", 1).await;
+    drop(file);
+
+    let second = join(&api, "m2").await;
+    assert!(second.ask("shop").await.contains("master m2 has not loaded the active revision 1"));
+    assert_eq!(second.ask("default").await, "");
+    first.until("mine", "Degraded").await;
+    first.await_message("mine", "master m2 cannot load revision 1: the module cannot be fetched").await;
+
+    first.stop().await;
+    leave(&api, "m1");
+    elect(&api, "m2");
+    second.until("mine", "Refused").await;
+    assert_eq!(second.status("mine", "activeRevision"), 1);
+    assert!(second.ask("shop").await.contains("has not loaded"));
+
+    second.put("mine", &admission::plugin("Mine", admission::ALLOW));
+    second.active_revision("mine", 2).await;
+    assert_eq!(second.ask("shop").await, "");
+    second.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_without_the_file_takes_a_small_module_from_the_revision() {
+    let [first, second] = pair().await;
+    second.set_policy("userPlugins: false");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, admission::plugin("Mine", admission::ALLOW)).unwrap();
+    first.apply("mine", json!({ "source": { "file": file.path() } }));
+    first.await_message("mine", "master m2 cannot load revision 2").await;
+
+    drop(file);
+    second.set_policy("userPlugins: true");
+    first.active_revision("mine", 2).await;
+    assert_eq!(second.ask("shop").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plugin_policy_stops_a_plugin_only_if_all_masters_have_it() {
+    let masters = pair().await;
+    for (policy, rejection) in
+        [("userPlugins: false", "has not loaded"), ("admission: {disabled: [Mine]}", DENIED)]
+    {
+        for (master, name) in masters.iter().zip(["master m1", "master m2"]) {
+            master.set_policy(policy);
+            master.until("mine", "Degraded").await;
+            master.await_message("mine", name).await;
+            assert!(master.ask("shop").await.contains(rejection), "{name}: {policy}");
+
+            master.set_policy("");
+            master.active_revision("mine", 1).await;
+            assert!(master.ask("shop").await.contains(DENIED));
+        }
+    }
+
+    masters.iter().for_each(|master| master.set_policy("userPlugins: false"));
+    for master in &masters {
+        master.until_running(0).await;
+        eventually("it is not awaited", || master.manager.sets().borrow().awaited.is_empty()).await.unwrap();
+        assert_eq!(master.ask("shop").await, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_does_not_activate_what_the_leader_refuses() {
+    let first = leader().await;
+    let second = join(&first.api, "m2").await;
+    first.set_policy("userPlugins: false");
+    first.put("mine", &admission::plugin("Mine", admission::DENY));
+
+    first.await_message("mine", "(on master m1)").await;
+    eventually("m2 waits", || first.status("mine", "masters").to_string().contains("waiting for the leader"))
+        .await
+        .unwrap();
+    assert!(second.active("mine").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plugin_is_active_only_when_every_live_master_runs_it() {
+    let first = leader().await;
+    announce(&first.api, "m2");
+    announce(&first.api, "");
+    first.put("mine", &admission::plugin("Mine", admission::DENY));
+    first
+        .await_message("mine", "master 127.0.0.1 has not reported yet; master m2 has not reported yet")
+        .await;
+    assert_eq!(first.status("mine", "state"), "Loading");
+
+    leave(&first.api, "m2");
+    let released = json!({ "name": "old", "stage": "Active", "activeRevision": 1, "message": "active" });
+    first.api.modify(&PLUGINS, "", "mine", |plugin| {
+        plugin["status"]["masters"].as_array_mut().unwrap().push(released)
+    });
+    first.active_revision("mine", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rollouts_failures_and_rollbacks_cover_all_masters() {
+    let [first, second] = pair().await;
+    let source = inline(&admission::plugin("Mine", admission::ALLOW));
+    first.apply("mine", json!({ "source": source, "rollout": { "shadow": { "minimumRequests": 2 } } }));
+    first.candidate_in("mine", Mode::Shadow).await.comparison.same();
+    let example = || Example { key: "on m2".to_owned(), ..Example::default() };
+    second.candidate_in("mine", Mode::Shadow).await.comparison.differs(example);
+
+    first.active_revision("mine", 2).await;
+    let shadow = first.status("mine", "shadow");
+    assert_eq!([&shadow["compared"], &shadow["differences"]], [2, 1]);
+    assert_eq!(shadow["examples"][0]["key"], "on m2");
+
+    second.active("mine").unwrap().health.count(&PluginError::Gone, None);
+    first.await_message("mine", "(on master m2)").await;
+    assert_eq!(first.status("mine", "failures"), 1);
+
+    // While the leader is unresponsive, the follower only reports.
+    elect(&first.api, "m3");
+    eventually("m1 follows", || !first.manager.leads_for(Kind::Admission)).await.unwrap();
+    second.fail("mine");
+    eventually("m2 reports", || first.status("mine", "masters").to_string().contains("rollbackCause"))
+        .await
+        .unwrap();
+    assert_eq!(second.active("mine").unwrap().number(), 2);
+
+    elect(&first.api, "m1");
+    first.until("mine", "RolledBack").await;
+    first.until_running(1).await;
+    second.until_running(1).await;
+
+    second.fail("mine");
+    let is_named = || first.status("mine", "conditions").to_string().contains("master m2 reports: suspended");
+    eventually("m2 is named", is_named).await.unwrap();
+}
