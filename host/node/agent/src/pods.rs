@@ -297,7 +297,9 @@ impl Pods {
             }
             (None, None) => None,
         };
-        let uid = wanted.as_ref().map(|(uid, ..)| uid.clone());
+        // A pod whose new version cannot be decoded has not been deleted.
+        let stored = self.cache.get(&key.0, &key.1).filter(|pod| !pod.is_being_deleted());
+        let uid = wanted.as_ref().map(|(uid, ..)| uid.clone()).or_else(|| stored.map(|pod| pod.uid().into()));
         // Terminate any other pod with this name.
         let mut waits = false;
         for handle in self.registry.all() {

@@ -5,7 +5,7 @@
 //!
 //! Source: `computePodActions` in `pkg/kubelet/kuberuntime`.
 
-use super::model::{Claims, Stop, Volumes, spec_hash};
+use super::model::{Claims, Stop, StopKind, Volumes, spec_hash};
 use super::model::{ContainerModel, FailedProbe, Image, Op, PodModel, Removal, Role, SandboxOp, State};
 use super::restart_all;
 use jiff::{SignedDuration, Timestamp};
@@ -132,12 +132,17 @@ fn collect_garbage(m: &PodModel, plan: &mut Plan) {
 
 // === terminating pods ===
 
+/// The longest grace period of a pod whose object is gone, and which therefore no quota or queue accounts for.
+pub(super) const FORCED_GRACE_SECONDS: i64 = 2;
+
 fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
     let mut busy = false;
     let mut mains_live = false;
+    // Otherwise each sidecar would extend the life of a force-deleted pod.
+    let is_forced = stop.kind == StopKind::Gone && stop.deadline <= after(now, FORCED_GRACE_SECONDS);
     for (at, c) in m.containers.iter().enumerate() {
         busy |= c.op == Some(Op::Starting);
-        if c.role != Role::Sidecar {
+        if c.role != Role::Sidecar || is_forced {
             mains_live |= c.is_live() || c.op.is_some();
             kill_by(c, at, stop.deadline, KillReason::PodEnds, plan);
         }

@@ -8,7 +8,7 @@ use super::actions::containers::Containers;
 use super::actions::sandboxes::{self, Sandboxes};
 use super::actions::start::{ContainerStarter, StartError};
 use super::backoff::{self, BackOff};
-use super::decide::{KillReason, decide};
+use super::decide::{FORCED_GRACE_SECONDS, KillReason, decide};
 use super::handle::{ApiObject, ContainerSnapshot, Failure, Handle, PodSnapshot, Update};
 use super::model::{
     Image, Instance, Op, PodModel, Removal, Sandbox, StartFailure, State, Stop, StopKind, Volumes,
@@ -208,7 +208,9 @@ impl Worker {
         // This also applies to a pod that is being deleted: its object may disappear early, and then no final status
         // can be written.
         if inbox.gone && self.model.stop.is_none_or(|s| s.kind != StopKind::Gone) {
-            let grace = self.deletion_grace.unwrap_or_else(|| self.model.grace());
+            // Removing its file is the regular way to stop a static pod.
+            let limit = if self.handle.is_static { i64::MAX } else { FORCED_GRACE_SECONDS };
+            let grace = self.model.grace().min(limit);
             self.stop(StopKind::Gone, after(now, grace));
         }
         // For a pod that is already terminating, a failure only shortens the deadline.

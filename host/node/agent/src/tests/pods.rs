@@ -411,3 +411,27 @@ async fn a_forced_deletion_overtakes_another() {
     eventually("nothing is left", || c.runtime.is_empty()).await.unwrap();
     c.stop().await;
 }
+
+#[tokio::test]
+async fn a_force_deleted_pod_loses_its_grace_period() {
+    for is_terminating in [false, true] {
+        let mut c = Cluster::new();
+        let mut spec = one();
+        spec["terminationGracePeriodSeconds"] = json!(86400);
+        c.start();
+        c.runtime.hold_stops(true);
+        let uid = c.create("web", spec);
+        c.until_ready("web").await;
+        let stop = format!("stop_container {}", c.runtime.running("c")[0]);
+        if is_terminating {
+            c.delete("web").await;
+            eventually("the first signal", || c.runtime.count(&stop) > 0).await.unwrap();
+        }
+
+        crate::api::delete_pod(c.client().as_ref(), "default", "web", &uid).await.unwrap();
+        let is_short = || [1, 2].iter().any(|grace| c.runtime.calls().contains(&format!("{stop} {grace}")));
+        eventually("a short grace period", is_short).await.unwrap();
+        c.runtime.hold_stops(false);
+        c.stop().await;
+    }
+}
