@@ -1,6 +1,7 @@
 //! A single-node cluster that runs the real binary, and is removed completely when it is dropped.
 
 use crate::containerd::Containerd;
+use crate::host_dir::HostDir;
 use crate::{ANY_DISK, NetNs, TIMEOUT, artifact, eventually, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
@@ -8,7 +9,6 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use tempfile::TempDir;
 
 /// The timeout for the controllers to start. The first cluster compiles the built-in plugins for all later ones.
 const FIRST_START: Duration = Duration::from_secs(300);
@@ -61,7 +61,7 @@ pub struct Cluster {
     /// Set unless the runtime is the embedded one.
     pub containerd: Option<Containerd>,
     netns: NetNs,
-    dir: TempDir,
+    dir: HostDir,
     args: Vec<String>,
     server: Option<Child>,
     time_to_serve: Duration,
@@ -104,7 +104,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::start`].
     pub fn start_with(options: Options) -> Result<Self> {
-        let dir = tempfile::Builder::new().prefix("orlop-test-").tempdir()?;
+        let dir = HostDir::new()?;
         let policies = dir.path().join("policies");
         fs::create_dir(&policies)?;
         for entry in fs::read_dir(repository().join("policies"))? {

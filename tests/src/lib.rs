@@ -9,6 +9,7 @@ pub mod containerd;
 pub mod dra_driver;
 pub mod fixture;
 pub mod fleet;
+mod host_dir;
 pub mod lan;
 pub mod machines;
 pub mod netns;

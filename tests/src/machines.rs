@@ -1,6 +1,7 @@
 //! A multi-node cluster, started with the same commands that users run.
 
 use crate::cluster::{Output, capture, plugin_cache};
+use crate::host_dir::HostDir;
 use crate::lan::Lan;
 use crate::{artifact, binary, repository, succeed, watched, within};
 use anyhow::{Context, Result, bail};
@@ -10,7 +11,6 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use tempfile::TempDir;
 
 /// The timeout for a node to start. The first node compiles the built-in plugins for all later ones.
 const START: Duration = Duration::from_secs(300);
@@ -25,7 +25,7 @@ struct Machine {
 /// Masters, then workers, on one link. Machines are numbered from 0.
 pub struct Machines {
     lan: Lan,
-    dir: TempDir,
+    dir: HostDir,
     masters: u8,
     machines: Vec<Machine>,
     /// Additional arguments for the first master, at every start.
@@ -40,7 +40,7 @@ impl Machines {
     /// # Errors
     /// Fails if their network cannot be created.
     pub fn new(masters: u8, workers: u8) -> Result<Self> {
-        let dir = tempfile::Builder::new().prefix("orlop-test-").tempdir()?;
+        let dir = HostDir::new()?;
         let mut machines = Vec::new();
         for at in 0..masters + workers {
             let name = if at < masters {

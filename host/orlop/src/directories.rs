@@ -190,21 +190,3 @@ pub(crate) fn remove_file(path: &Path) -> Result<()> {
         removed => removed.with_context(|| format!("cannot remove {}", path.display())),
     }
 }
-
-/// Unmounts everything below `dir`, such as tmpfs volumes, deepest first, and removes the directory.
-///
-/// # Errors
-/// If something is still in use.
-pub(crate) fn remove_mounts_below(dir: &Path) -> Result<()> {
-    let points = orlop_container::mount_table::below(dir).context("cannot list the mounts")?;
-    for point in points.iter().rev() {
-        nix::mount::umount2(point, nix::mount::MntFlags::MNT_DETACH)
-            .with_context(|| format!("cannot unmount {}", point.display()))?;
-    }
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", dir.display()))
-        }
-        _ => Ok(()),
-    }
-}

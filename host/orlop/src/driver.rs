@@ -109,7 +109,8 @@ pub(crate) async fn cleanup_cni(layout: &Layout) -> Result<()> {
     if let Err(error) = network.cleanup_all().await {
         eprintln!("warning: a CNI plugin may still hold addresses of this node's pods: {error}");
     }
-    fs::remove_dir_all(layout.cni()).with_context(|| format!("cannot remove {}", layout.cni().display()))
+    orlop_container::tree::remove(&layout.cni())
+        .with_context(|| format!("cannot remove {}", layout.cni().display()))
 }
 
 /// Returns this node's configuration for the CRI runtime at a socket.

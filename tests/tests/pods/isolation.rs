@@ -192,6 +192,6 @@ fn nothing_stays(c: &mut Cluster) -> Result<()> {
     c.orlop(&["reset"])?;
     ensure!(cgroups_of(&left).is_empty(), "{:?}", cgroups_of(&left));
     let mounts = std::fs::read_to_string("/proc/self/mounts")?;
-    ensure!(!mounts.contains(&c.dir().to_string_lossy().into_owned()), "{mounts}");
+    ensure!(!mounts.contains(&format!("{}/data", c.dir().display())), "{mounts}");
     Ok(())
 }

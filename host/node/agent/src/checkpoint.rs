@@ -123,7 +123,7 @@ impl Checkpoint {
         let mut result = Ok(());
         for (uid, Pending { removed, files }) in pending {
             let dir = self.dir.join(uid.as_ref());
-            if removed && let Err(error) = absent(fs::remove_dir_all(&dir)) {
+            if removed && let Err(error) = orlop_container::tree::remove(&dir) {
                 result = Err(error);
             }
             for (file, record) in files {
@@ -158,13 +158,6 @@ fn environment_file(container: &str) -> String {
 
 fn is_file_name(name: &str) -> bool {
     !name.is_empty() && name.len() < 200 && !name.starts_with('.') && !name.contains('/')
-}
-
-fn absent(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 fn write(dir: &Path, file: &str, record: &[u8]) -> io::Result<()> {

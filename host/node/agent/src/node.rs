@@ -52,7 +52,11 @@ pub fn remove_pod_files(root_dir: &Path) -> io::Result<()> {
         });
         results.collect::<Vec<_>>().into_iter().collect::<io::Result<()>>()
     };
-    remove_each("pods", crate::volumes::layout::reset).and(remove_each("logs", crate::logs::layout::remove))
+    remove_each("pods", crate::volumes::layout::reset)
+        .and(remove_each("logs", crate::logs::layout::remove))?;
+
+    // The node bind-mounts its kubelet directory if the host's mounts are not shared.
+    crate::volumes::teardown::remove_tree(&root_dir.join("kubelet"))
 }
 
 /// The agent of one node.

@@ -18,6 +18,7 @@ mod local;
 pub(crate) mod local_path;
 pub(crate) mod memory;
 pub(crate) mod metrics;
+mod mount_options;
 pub(crate) mod mounted;
 mod nested;
 mod nfs;

@@ -60,7 +60,9 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     // The node's directory stays if this fails: nothing else records which files are its own.
     let volumes = orlop_node::remove_pod_files(&layout.node())
         .context("cannot remove the logs and volumes of pods")
-        .and_then(|()| crate::directories::remove_mounts_below(&layout.node()));
+        .and_then(|()| {
+            orlop_container::unmount::clear(&layout.node()).context("cannot remove the node's directory")
+        });
     containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 

@@ -35,6 +35,7 @@ END
 if [ "$4" = sshd ]; then
     # With cgroup v2, a cgroup that delegates controllers must not contain processes.
     [ ! -f /sys/fs/cgroup/cgroup.procs ] || { mkdir /sys/fs/cgroup/init && echo 0 >/sys/fs/cgroup/init/cgroup.procs; }
+    mount --make-rshared /
     exec /usr/sbin/sshd -De
 fi
 
@@ -49,4 +50,6 @@ for target in sysinit basic network-online; do printf '[Unit]\nDefaultDependenci
 printf '[Unit]\nWants=sshd.service systemd-journald.service\n' >multi-user.target
 printf '[Service]\nExecStart=/usr/sbin/sshd -De\n' >sshd.service
 printf '[Service]\nExecStart=/lib/systemd/systemd-journald\nStandardOutput=null\n' >systemd-journald.service
+# In a container, systemd does not do this itself.
+mount --make-rshared /
 exec env -i container=orlop-test /lib/systemd/systemd --unit=multi-user.target

@@ -25,7 +25,7 @@ cp "$@" root/in/
 const ENTER: &str = r#"
 mount --bind . . && cd "$PWD"
 mount -t proc proc proc && mount --rbind /sys sys && mount --rbind /dev dev && mount -t tmpfs run run
-pivot_root . mnt && umount -l /mnt && cd /in
+pivot_root . mnt && umount -l /mnt && mount --make-rshared / && cd /in
 exec env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root DEBIAN_FRONTEND=noninteractive bash -euxc "$1"
 "#;
 

@@ -56,7 +56,7 @@ impl Transfers {
     pub(crate) fn new(config: &NodeConfig, client: Arc<dyn ApiClient>) -> Self {
         let spool = config.root_dir.join("transfers");
         // Remove what a killed process has left.
-        let _ = std::fs::remove_dir_all(&spool);
+        let _ = orlop_container::tree::remove(&spool);
         Self { client, spool, sessions: Mutex::default(), running: Arc::new(Semaphore::new(MAX_RUNNING)) }
     }
 }

@@ -1,9 +1,14 @@
-//! The directory of a `local-path` volume is created once.
+//! The directories, mounts and ownership of local volumes.
 
 use super::*;
 use crate::api::{CLAIMS, VOLUMES};
+use crate::volumes::memory;
+use nix::mount::{MsFlags, mount};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use orlop_apimachinery::local_path::CREATE_ON;
-use std::path::PathBuf;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 /// Binds the claim `name` to a volume of that name, and returns its directory.
 fn bind(c: &Cluster, name: &str, labels: &Value) -> PathBuf {
@@ -74,5 +79,82 @@ async fn volumes_and_logs_have_the_kubelets_paths_and_are_removed_with_the_pod()
     c.delete("web").await;
     eventually("its files are gone", || !(pod.exists() || logs.exists() || link.is_symlink())).await.unwrap();
     assert!(data.join("f").exists() && foreign.iter().all(|directory| directory.exists()));
+    c.stop().await;
+}
+
+/// Mounts a file system that contains `file`, and then changes the mount with `flags`.
+fn disk(at: &Path, flags: MsFlags) {
+    memory::mount_at(at, 1 << 20).unwrap();
+    fs::write(at.join("file"), "data").unwrap();
+    mount(None::<&str>, at, None::<&str>, flags, None::<&str>).unwrap();
+}
+
+#[tokio::test]
+async fn a_disk_below_a_sub_path_stays_mounted() {
+    for propagation in ["None", "Bidirectional"] {
+        let mut c = Cluster::new();
+        let data = bind(&c, "data", &json!({}));
+        disk(&data, MsFlags::MS_SHARED);
+        disk(&data.join("sub/disk"), MsFlags::MS_SHARED);
+        let mut spec = user_of("data");
+        spec["containers"][0]["volumeMounts"][0]["subPath"] = json!("sub");
+        spec["containers"][0]["volumeMounts"][0]["mountPropagation"] = json!(propagation);
+        c.start();
+        let uid = c.create("web", spec);
+        c.until_ready("web").await;
+
+        c.runtime.exit(&c.runtime.running("c")[0], 1);
+        c.until("web", "it restarts", |pod| pod["status"]["containerStatuses"][0]["restartCount"] == 1).await;
+        c.delete("web").await;
+        eventually("its files are gone", || !c.config.pod_dir(&uid).exists()).await.unwrap();
+        assert!(data.join("sub/disk/file").exists(), "{propagation}");
+        c.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn fs_group_skips_volumes_in_use_other_file_systems_and_read_only_disks() {
+    let mut c = Cluster::new();
+    let data = bind(&c, "data", &json!({}));
+    disk(&data.join("share"), MsFlags::MS_SHARED);
+    disk(&bind(&c, "fixed", &json!({})), MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY);
+    c.start();
+
+    for (pod, claim, group) in [("db", "data", 999), ("backup", "data", 2000), ("reader", "fixed", 100)] {
+        let mut spec = user_of(claim);
+        spec["securityContext"] = json!({"fsGroup": group});
+        c.create(pod, spec);
+        c.until_ready(pod).await;
+    }
+
+    assert_eq!(
+        [".", "share", "share/file"].map(|path| data.join(path).metadata().unwrap().gid()),
+        [999, 0, 0]
+    );
+    c.until_event("AlreadyMountedVolume", "keeps group 999").await;
+    c.until_event("FailedFSGroup", "Read-only").await;
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn mount_options_apply_to_the_container_and_not_to_the_host() {
+    let mut c = Cluster::new();
+    let data = bind(&c, "data", &json!({}));
+    disk(&data, MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID);
+    c.api
+        .modify(&VOLUMES, "", "data", |pv| pv["spec"]["mountOptions"] = json!(["noatime,ro", "discard"]))
+        .unwrap();
+    c.start();
+    c.create("web", user_of("data"));
+    c.until_ready("web").await;
+
+    let mounts = c.runtime.config_of(&c.runtime.running("c")[0]).mounts;
+    let mount = mounts.iter().find(|mount| mount.container_path == "/d").unwrap();
+    let added = FsFlags::ST_NOATIME | FsFlags::ST_RDONLY;
+    assert!(
+        mount.readonly && statvfs(&mount.host_path).unwrap().flags().contains(added | FsFlags::ST_NOSUID)
+    );
+    assert!(!statvfs(&data).unwrap().flags().intersects(added));
+    c.until_event("UnsupportedMountOption", "discard").await;
     c.stop().await;
 }

@@ -73,7 +73,7 @@ pub(crate) fn write(dir: &Path, payload: &Payload, gid: Option<u32>) -> io::Resu
     if let Err(error) = written {
         // The rename may have happened, and only its sync failed.
         if fs::read_link(dir.join(DATA)).ok() == old {
-            let _ = fs::remove_dir_all(&fresh);
+            let _ = orlop_container::tree::remove(&fresh);
         }
         return Err(error);
     }
@@ -87,7 +87,7 @@ pub(crate) fn write(dir: &Path, payload: &Payload, gid: Option<u32>) -> io::Resu
         let name = entry.file_name();
         let stale = name.as_encoded_bytes().starts_with(b"..") && entry.file_type()?.is_dir();
         if stale && Some(name.as_os_str()) != fresh.file_name() {
-            fs::remove_dir_all(entry.path())?;
+            orlop_container::tree::remove(&entry.path())?;
         }
     }
     Ok(true)

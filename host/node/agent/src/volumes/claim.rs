@@ -5,6 +5,7 @@
 
 use super::error::{ClaimError, SetupError};
 use super::kind::{self, Context, Identity, Kind, Prepared};
+use super::mount_options;
 use super::mounted::{Access, Place};
 use crate::api::{CLAIMS, NODES, VOLUMES};
 use crate::pod::ephemeral::all_containers;
@@ -14,13 +15,19 @@ use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
     EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
 };
+use nix::mount::MsFlags;
 use orlop_apimachinery::{NodeSelector, Object};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 /// The extension of the record that holds the name of a `local` PersistentVolume.
 const LOCAL: &str = "local";
+/// The extension of the record that holds its mount options, separated by commas.
+const OPTIONS: &str = "options";
 
 /// The PersistentVolume of a claim.
 #[derive(Serialize, Deserialize)]
@@ -89,7 +96,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         false if is_device(cx) => {
             return Err(SetupError::FilesystemInDevices);
         }
-        _ if !is_remote && volume.mount_options.iter().flatten().next().is_some() => {
+        _ if volume.host_path.is_some() && volume.mount_options.iter().flatten().next().is_some() => {
             return Err(SetupError::MountOptions);
         }
         _ => {}
@@ -98,9 +105,20 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     let access = if own == Access::Writable { access } else { own };
     let place = Place { path: path.clone(), access };
     let step = move || {
+        // Of two pods that start together, the second must find the record of the first.
+        let lock = setup_lock(&path);
+        let _turn = lock.lock();
         step()?;
+
         if bound.spec.local.is_some() {
             state_file::write(&record_path.with_extension(LOCAL), &bound.name)?;
+            if let Some(options) = &bound.spec.mount_options {
+                orlop_durable::write(
+                    record_path.with_extension(OPTIONS),
+                    options.join(","),
+                    orlop_durable::PRIVATE,
+                )?;
+            }
         }
         if is_remote {
             return state_file::write(&description, &bound);
@@ -109,6 +127,41 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         std::os::unix::fs::symlink(path, record_path)
     };
     Ok((place, Box::new(step)))
+}
+
+fn setup_lock(path: &Path) -> Arc<Mutex<()>> {
+    static LOCKS: Mutex<BTreeMap<PathBuf, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
+    let mut locks = LOCKS.lock();
+    locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+    locks.entry(path.to_owned()).or_default().clone()
+}
+
+/// Returns whether a pod other than that of `pod_dir` has set up a PVC at `path`. Blocks.
+pub(super) fn has_other_user(pod_dir: &Path, path: &Path) -> io::Result<bool> {
+    for pod in fs::read_dir(pod_dir.parent().ok_or(io::ErrorKind::InvalidInput)?)? {
+        let pod = pod?.path();
+        if pod == pod_dir {
+            continue;
+        }
+        let records = match fs::read_dir(pod.join(super::layout::kind_dir("claim"))) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                continue;
+            }
+            records => records?,
+        };
+        if records.flatten().any(|record| fs::read_link(record.path()).is_ok_and(|used| used == path)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the flags for bind mounts of the PVC with this record.
+pub(super) fn mount_flags(record_path: &Path) -> io::Result<MsFlags> {
+    match fs::read_to_string(record_path.with_extension(OPTIONS)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(MsFlags::empty()),
+        options => Ok(mount_options::split(&[options?]).filter_map(mount_options::flag).collect()),
+    }
 }
 
 /// Returns the identity of the PVC with this record, which was set up at `path`. Blocks.

@@ -2,10 +2,11 @@
 
 use super::error::MountError;
 use super::mounted::{Access, Mounted, Place};
-use super::{ImageVolumes, VolumeSet, layout, nested, subpath, teardown};
+use super::{ImageVolumes, VolumeSet, claim, layout, mount_options, nested, subpath, teardown};
 use crate::container::config::message_path;
 use crate::container::env::EnvError;
 use k8s_openapi::api::core::v1::{Container, VolumeMount};
+use nix::mount::MsFlags;
 use orlop_container::cri::{Mount, MountPropagation};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -68,28 +69,36 @@ impl VolumeSet {
                 let kubelet_dir = Some(&self.config.kubelet_dir).filter(|dir| host.starts_with(dir));
                 shared.extend(if is_own { Some(host) } else { kubelet_dir }.cloned());
             }
-            let host_path = match sub {
-                None => host.clone(),
-                Some(sub) => {
-                    let dir = self.config.pod_dir(uid).join("volume-subpaths");
-                    let target = dir.join(&vm.name).join(&container.name).join(i.to_string());
-                    pins.push((host.clone(), PathBuf::from(sub), target.clone(), vm.name.clone()));
-                    target
-                }
+
+            let propagation = match vm.mount_propagation.as_deref() {
+                Some("HostToContainer") => MountPropagation::HostToContainer,
+                Some("Bidirectional") => MountPropagation::Bidirectional,
+                _ => MountPropagation::Private,
             };
+            let flags = claim::mount_flags(&self.path(uid, "claim", &vm.name))
+                .map_err(|source| MountError::Options { volume: vm.name.clone(), source })?;
+            let host_path = if sub.is_none() && flags.is_empty() {
+                host.clone()
+            } else {
+                let dir = self.config.pod_dir(uid).join("volume-subpaths");
+                let target = dir.join(&vm.name).join(&container.name).join(i.to_string());
+                let sub = sub.as_deref().unwrap_or(".").into();
+                let pin = Pin { volume: host.clone(), sub, target: target.clone(), flags, propagation };
+                pins.push((vm.name.clone(), pin));
+                target
+            };
+
             mounts.push(Mount {
                 container_path,
                 host_path,
-                readonly: vm.read_only == Some(true) || *access != Access::Writable,
+                readonly: vm.read_only == Some(true)
+                    || *access != Access::Writable
+                    || flags.contains(MsFlags::MS_RDONLY),
                 recursive_read_only: matches!(
                     vm.recursive_read_only.as_deref(),
                     Some("Enabled" | "IfPossible")
                 ),
-                propagation: match vm.mount_propagation.as_deref() {
-                    Some("HostToContainer") => MountPropagation::HostToContainer,
-                    Some("Bidirectional") => MountPropagation::Bidirectional,
-                    _ => MountPropagation::Private,
-                },
+                propagation,
                 ..Mount::default()
             });
         }
@@ -103,9 +112,8 @@ impl VolumeSet {
             for dir in shared {
                 layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
             }
-            for (volume, sub, target, volume_name) in pins {
-                // The bind mount of an earlier start may refer to a directory that has since been replaced.
-                repin(&volume, &sub, &target).map_err(|e| {
+            for (volume_name, pin) in pins {
+                pin.mount().map_err(|e| {
                     tracing::debug!(error = %e, volume = volume_name, "subPath could not be prepared");
                     MountError::SubPath { volume: volume_name, container: name.clone() }
                 })?;
@@ -124,9 +132,25 @@ impl VolumeSet {
     }
 }
 
-fn repin(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {
-    if teardown::is_mount(target)? {
-        nix::mount::umount2(target, nix::mount::MntFlags::MNT_DETACH)?;
+/// A bind mount that the runtime receives in place of a volume.
+struct Pin {
+    volume: PathBuf,
+    sub: PathBuf,
+    target: PathBuf,
+    flags: MsFlags,
+    propagation: MountPropagation,
+}
+
+impl Pin {
+    fn mount(&self) -> io::Result<()> {
+        // The bind mount of an earlier start may refer to a directory that has since been replaced.
+        teardown::remove_tree(&self.target)?;
+        subpath::bind(&self.volume, &self.sub, &self.target)?;
+
+        // Whoever unmounts the copy, such as an earlier release after a rollback, must not affect the original.
+        if self.propagation != MountPropagation::Bidirectional {
+            layout::set_propagation(&self.target, MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
+        }
+        mount_options::apply(&self.target, self.flags)
     }
-    subpath::bind(volume, sub, target)
 }

@@ -235,8 +235,8 @@ async fn publish_disk(
     csi.record(&used)?;
     let device = attachment(cx, source).await?.remove("devicePath").unwrap_or_default();
     let is_mounted = super::teardown::is_mount(target.as_ref()).map_err(failed)?;
-    disks::check(&device, is_mounted || csi.is_published(&used.driver, &used.handle))
-        .map_err(CsiError::from)?;
+    let has_other_user = csi.is_published(&used.driver, &used.handle);
+    disks::check(&device, is_mounted || has_other_user).map_err(CsiError::from)?;
     if is_block(cx) {
         Path::new(target).parent().map_or(Ok(()), std::fs::create_dir_all).map_err(failed)?;
         let _ = std::fs::remove_file(target);
@@ -248,7 +248,8 @@ async fn publish_disk(
         }
         if let Some(group) = Group::of(cx).filter(|_| !readonly) {
             let target = target.to_owned();
-            let applied = tokio::task::spawn_blocking(move || group.apply(target.as_ref())).await;
+            let step = if has_other_user { Group::report_mismatch } else { Group::apply };
+            let applied = tokio::task::spawn_blocking(move || step(&group, target.as_ref())).await;
             applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)?;
         }
     }

@@ -150,6 +150,12 @@ pub(crate) enum PayloadError {
 /// Why a volume cannot be mounted into a container. It is reported as `CreateContainerConfigError`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MountError {
+    #[error("cannot read the mount options of volume {volume:?}")]
+    Options {
+        volume: String,
+        #[source]
+        source: io::Error,
+    },
     #[error("cannot find volume {volume:?} to mount into container {container:?}")]
     UnknownVolume { volume: String, container: String },
     #[error("volume {volume:?} does not respond: check its server or disk")]

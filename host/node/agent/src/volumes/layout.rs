@@ -92,7 +92,7 @@ pub(crate) fn mirror(source: &Path, target: &Path) -> io::Result<()> {
     set_propagation(target, MsFlags::MS_SLAVE)
 }
 
-fn set_propagation(target: &Path, flags: MsFlags) -> io::Result<()> {
+pub(super) fn set_propagation(target: &Path, flags: MsFlags) -> io::Result<()> {
     Ok(mount(None::<&str>, target, None::<&str>, flags, None::<&str>)?)
 }
 

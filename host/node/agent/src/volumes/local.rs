@@ -1,7 +1,8 @@
 //! `local`: a directory or block device on the node that outlives its pod.
 
-use super::claim::is_device;
+use super::claim::{has_other_user, is_device};
 use super::kind::{Context, Kind, Prepared};
+use super::mount_options;
 use super::mounted::{Access, Place};
 use super::ownership::Group;
 use async_trait::async_trait;
@@ -17,7 +18,22 @@ impl Kind for LocalVolumeSource {
         if path.parent() == Some(&cx.set.config.local_path_dir) && !as_device {
             super::local_path::provide(cx, &path).await?;
         }
-        let group = Group::of(cx);
+
+        let options = cx.mount_options();
+        let unsupported: Vec<&str> = mount_options::split(&options)
+            .filter(|option| as_device || mount_options::flag(option).is_none())
+            .collect();
+        if !unsupported.is_empty() {
+            let message = format!(
+                "The mount options {unsupported:?} have no effect on volume {:?}; set them where its disk is mounted on the node",
+                cx.name
+            );
+            cx.set.warn(cx.pod, cx.uid, "UnsupportedMountOption", message);
+        }
+
+        let is_writable = mount_options::split(&options).all(|option| option != "ro");
+        let group = Group::of(cx).filter(|_| is_writable);
+        let pod_dir = cx.set.config.pod_dir(cx.uid);
         let place = Place { path: path.clone(), access: Access::Writable };
         let step = move || {
             let error = |why: &str| io::Error::other(format!("path {path:?} {why}"));
@@ -30,7 +46,12 @@ impl Kind for LocalVolumeSource {
                     "is not a directory: mount the disk on the node and specify its mount point",
                 ));
             }
-            group.map_or(Ok(()), |group| group.apply(&path))
+
+            match group {
+                Some(group) if has_other_user(&pod_dir, &path)? => group.report_mismatch(&path),
+                Some(group) => group.apply(&path),
+                None => Ok(()),
+            }
         };
         Ok((place, Box::new(step)))
     }

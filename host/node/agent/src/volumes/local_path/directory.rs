@@ -1,9 +1,9 @@
 //! Creates and removes the directory of a `local-path` volume, with its size limit. These functions block.
 
-use crate::volumes::teardown;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::LIMIT_ON;
 use orlop_apimachinery::quantity::Quantity;
+use orlop_container::{mount_table, tree};
 use std::fs::{self, Permissions};
 use std::io;
 use std::num::NonZeroU64;
@@ -42,7 +42,10 @@ pub(super) fn ensure(path: &Path, limit: Option<NonZeroU64>) -> io::Result<()> {
 
 /// Removes a directory, if it exists.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
+    // The node mounts nothing here, so any mount is somebody else's.
+    mount_table::ensure_none_below(path)?;
+
     // Btrfs needs room within the limit even to delete files. Any real problem fails the removal too.
     let _ = orlop_quota::set_limit(path, None);
-    teardown::remove_tree(path)
+    tree::remove(path)
 }
