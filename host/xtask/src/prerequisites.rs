@@ -43,6 +43,7 @@ const TO_TEST: &[Need] = &[
     Need { program: "openssl", package: "openssl" },
     Need { program: "mkfs.ext4", package: "e2fsprogs" },
     Need { program: "mkfs.btrfs", package: "btrfs-progs" },
+    Need { program: "sqlite3", package: "sqlite3" },
     Need { program: "wg", package: "wireguard-tools" },
     Need { program: "wireguard-go", package: "wireguard-go" },
     Need { program: "pip3", package: "python3-pip" },

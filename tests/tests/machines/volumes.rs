@@ -1,8 +1,8 @@
 //! The size and the backups of `local-path` volumes, on a worker whose volumes are on Btrfs with quotas.
 
 use crate::doctor::sh;
-use anyhow::{Result, ensure};
-use orlop_tests::{Machines, eventually};
+use anyhow::{Context, Result, ensure};
+use orlop_tests::{Machines, eventually, repository};
 use std::path::PathBuf;
 
 const WORKLOAD: &str = "
@@ -81,6 +81,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.kubectl(0, &["delete", "pod/p", "pvc/data"])?;
     m.wait_for(0, &["pv"], "{.items}", "[]")?;
     backup(&m, "restore-volumes @/backups", false, "not found")?;
+    backup(&m, "create @/backups --volumes --keep 1", true, "removed 0")?;
     start()?;
     m.kubectl(0, &["exec", "p", "--", "sh", "-ec", "echo new >new"])?;
     backup(&m, "restore-volumes @/backups --replace", false, "the pod p uses the volume")?;
@@ -88,7 +89,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     eventually("the pod to stop", || {
         Ok(backup(&m, "restore-volumes @/backups", false, "add --replace").ok())
     })?;
-    sh(&m, 1, "cd ../..; cp -r backups swapped; cp swapped/*.enc swapped/*-0-00001")?;
+    sh(&m, 1, "cd ../..; cp -r backups swapped; cp $(ls swapped/*.enc | head -1) swapped/*-0-00001")?;
     backup(&m, "restore-volumes @/swapped --replace", false, "belongs to another backup")?;
     ensure!(sh(&m, 1, "find volumes -type f -printf %f")? == "new");
     backup(&m, "restore-volumes @/backups default/data --replace", true, "previous files are in worker-1:")?;
@@ -100,7 +101,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     // A backup without the volume does not replace the one that has it.
     m.kill(1)?;
     backup(&m, "create @/backups --volumes --keep 1", false, "volume default/data: not included")?;
-    ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 4);
+    ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 5);
 
     // Its pod waits for a lost directory, which comes from the last backup that has it.
     m.restart(&[1])?;
@@ -113,5 +114,50 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     backup(&m, "restore-volumes @/backups", true, "its latest copy is from")?;
     m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
     ensure!(m.kubectl(0, &["exec", "p", "--", "cat", "hard"])? == "a\n");
+
+    // A backup that 0.2.0 has written.
+    m.kubectl(0, &["delete", "pod/p"])?;
+    sh(&m, 1, &format!("cp -r {}/tests/fixtures/backup/* ../..", repository().display()))?;
+    eventually("the pod to stop", || {
+        Ok(backup(&m, "restore-volumes @/volumes --replace", true, "restored").ok())
+    })?;
+    let files = sh(&m, 1, "cd $(ls -d volumes/pvc-* | head -1); grep -r ''")?;
+    ensure!(files == "FIXTURE", "{files}");
+    Ok(())
+}
+
+#[test]
+fn a_live_sqlite_database_is_restored_with_the_commands_of_the_manual() -> Result<()> {
+    let mut m = Machines::new(1, 0)?;
+    m.bootstrap()?;
+    m.apply(0, include_str!("sqlite.yaml"))?;
+    let run = |script: &str| {
+        let environment = format!(
+            "export KUBECONFIG=$PWD/admin.kubeconfig; orlop() {{ {} \"$@\"; }}",
+            orlop_tests::binary()?.display()
+        );
+        sh(&m, 0, &format!("{environment}; cd ..; {}", script.replace("/mnt/", "")))
+    };
+    eventually("the databases", || Ok(sh(&m, 0, "ls volumes/*/wal.ready volumes/*/delete.ready").ok()))?;
+    let output = run("head -c 32 /dev/urandom | base64 >backup.key
+        orlop backup create /mnt/backups --key backup.key --volumes")?;
+    ensure!(output.contains("shop/host: not included: its volume has the type hostPath"), "{output}");
+
+    // Without a freeze, the copy is reported, and replaces the reliable one neither on disk nor in the restore.
+    let output = run("kubectl -n shop annotate pvc data-postgres-0 orlop.dev/backup-freeze=0s
+        ! orlop backup create /mnt/backups --key backup.key --volumes --keep 1")?;
+    ensure!(output.contains("files changed") && !output.contains("verified"), "{output}");
+
+    let manual = std::fs::read_to_string(repository().join("docs/operating/backups.md"))?;
+    let section = manual.split_once("### Restore volumes\n\n```sh").context("no such section")?.1;
+    let output = run(section.split_once("```").context("no commands")?.0.trim())?;
+    ensure!(output.contains("latest reliable copy"), "{output}");
+    let check = "PRAGMA integrity_check; SELECT count(*), sum(balance) FROM accounts";
+    let result = sh(
+        &m,
+        0,
+        &format!("cd $(ls -d volumes/* | head -1); for db in *.db; do sqlite3 $db '{check}'; done"),
+    )?;
+    ensure!(result == "ok\n2000|0\n".repeat(2), "{result}");
     Ok(())
 }

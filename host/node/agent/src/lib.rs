@@ -64,3 +64,4 @@ pub use images::collect::ImageCollection;
 pub use logs::rotate::LogRotation;
 pub use node::{Node, NodeError, remove_pod_files};
 pub use node_status::report::is_own_label;
+pub use volumes::local_path::freezer::thaw_containers;

@@ -180,6 +180,7 @@ impl VolumeSet {
     /// Returns whether the node created the volume at `path`, for this pod or for a PVC.
     pub(crate) fn has_made(&self, uid: &str, path: &Path) -> bool {
         path.parent() == Some(&self.config.local_path_dir)
+            || local_path::has_provisioned_name(path)
             || path.starts_with(self.config.pod_dir(uid)) && !path.starts_with(self.path(uid, "nfs", ""))
     }
 

@@ -71,7 +71,7 @@ pub enum BackupError {
         source: crate::VolumeError,
     },
     /// The backup was stored, but lacks these volumes.
-    #[error("the backup lacks some volumes, so older backups were not removed: {0}")]
+    #[error("the backup lacks a reliable copy of some volumes, so older backups were not removed: {0}")]
     Incomplete(String),
     /// A blocking task panicked or was cancelled.
     #[error(transparent)]

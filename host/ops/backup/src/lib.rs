@@ -22,7 +22,7 @@ pub use location::{Entry, Location, LocationError, S3Error};
 pub use schedule::{Plan, STATUS};
 pub use source::{PATH, Source};
 pub use verify::{Contents, Unpacked};
-pub use volumes::{Volume, VolumeError, Volumes};
+pub use volumes::{Volume, VolumeError, Volumes, current_claims};
 
 use std::path::Path;
 

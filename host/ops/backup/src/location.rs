@@ -6,6 +6,7 @@ use crate::Manifest;
 use bucket::Bucket;
 pub use bucket::S3Error;
 use jiff::Timestamp;
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -238,18 +239,25 @@ impl Location {
     }
 
     /// Removes the oldest backups of the same cluster as `newest` until `keep` are left. Never removes `newest`.
-    /// Returns the number removed.
+    /// If `newest` has no volumes, the backups that have some are kept and not counted. Returns the number removed.
     ///
     /// # Errors
     /// Fails if listing or deleting fails.
     pub async fn prune(&self, newest: &Entry, keep: usize) -> Result<usize, LocationError> {
         let mut others = self.list().await?;
         others.retain(|entry| entry.cluster == newest.cluster && entry.name != newest.name);
+
+        let files = self.files().await?;
+        let with_volumes: HashSet<&str> =
+            files.iter().filter_map(|(name, _)| Some(name.split_once(VOLUME_INFIX)?.0)).collect();
+        let has_volumes = with_volumes.contains(newest.name.as_str());
+        others.retain(|entry| has_volumes || !with_volumes.contains(entry.name.as_str()));
+
         others.truncate((others.len() + 1).saturating_sub(keep.max(1)));
         for entry in &others {
             self.remove(&entry.name).await?;
         }
-        if let Some(last) = others.last() {
+        if let Some(last) = others.last().filter(|_| has_volumes) {
             // This includes what interrupted backups have left, but not a backup that is being taken.
             self.remove_volumes(|of| {
                 of.cluster == last.cluster && of.time <= last.time && of.name != newest.name
@@ -287,5 +295,11 @@ mod tests {
         assert!(Location::find(text).await.err().unwrap().to_string().contains("several clusters"));
         fs::remove_file(dir.path().join(name("b", 1))).unwrap();
         assert_eq!(Location::find(text).await.unwrap().1, name("a", 4));
+
+        // A backup without volumes replaces only its own kind.
+        fs::write(dir.path().join(name("a", 5)), "").unwrap();
+        let newest = Entry::named(&name("a", 6), 0).unwrap();
+        assert_eq!(Location::open(text).unwrap().prune(&newest, 1).await.unwrap(), 1);
+        assert!(dir.path().join(name("a", 2) + ".volume-0-00000").exists());
     }
 }

@@ -2,7 +2,8 @@
 //! is repeated when another master takes over.
 
 use crate::error::BackupError;
-use crate::{Entry, Location, Secret, Source, take};
+use crate::verify::MAX_LISTED;
+use crate::{Contents, Entry, Location, Secret, Source, take};
 use jiff::Timestamp;
 use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
@@ -74,23 +75,27 @@ impl Plan {
         std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
         let (entry, contents) =
             take(source, &self.location, self.secret.as_ref(), &self.work, self.volumes).await?;
-        tracing::info!(name = entry.name, objects = contents.objects, "a backup was taken and verified");
         if let Err(error) = contents.ensure_complete() {
             tracing::error!(%error, "the scheduled backup is incomplete");
-            self.report_status(api, Some(&entry), &error.to_string()).await;
+            self.report_status(api, Some((&entry, &contents)), &error.to_string()).await;
             return Ok(next(&entry));
         }
+        tracing::info!(name = entry.name, objects = contents.objects, "a backup was taken and verified");
+
         // The bucket may not allow deletions.
         if let Err(error) = self.location.prune(&entry, self.keep).await {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
-        self.report_status(api, Some(&entry), "").await;
+        self.report_status(api, Some((&entry, &contents)), "").await;
         Ok(next(&entry))
     }
 
-    async fn report_status(&self, api: &dyn ApiClient, taken: Option<&Entry>, error: &str) {
+    async fn report_status(&self, api: &dyn ApiClient, taken: Option<(&Entry, &Contents)>, error: &str) {
         let mut data = json!({"place": self.location.to_string(), "error": error});
-        if let Some(entry) = taken {
+        if let Some((entry, contents)) = taken {
+            let unsupported = contents.volumes.iter().filter(|volume| volume.unsupported).take(MAX_LISTED);
+            let claims: Vec<&str> = unsupported.map(|volume| volume.claim.as_str()).collect();
+            data["unsupportedVolumes"] = claims.join(", ").into();
             data["name"] = entry.name.as_str().into();
             data["last"] = entry.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into();
         }

@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// How many volumes a message lists.
+pub(crate) const MAX_LISTED: usize = 20;
+
 /// The result of verifying a backup.
 #[derive(Clone, Debug)]
 pub struct Contents {
@@ -23,13 +26,15 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Checks that no volume had to be left out. Otherwise, an older backup may have its only copy.
+    /// Checks that every supported volume was copied faithfully. Otherwise, an older backup may have its only copy.
     ///
     /// # Errors
     /// [`BackupError::Incomplete`]
     pub fn ensure_complete(&self) -> Result<(), BackupError> {
-        let describe = |volume: &Volume| Some(format!("{}: {}", volume.claim, volume.error.as_ref()?));
-        let missing: Vec<String> = self.volumes.iter().filter_map(describe).collect();
+        let describe = |volume: &Volume| Some(format!("{}: {}", volume.claim, volume.problem()?));
+        let mut all = self.volumes.iter().filter(|volume| !volume.unsupported).filter_map(describe);
+        let mut missing: Vec<String> = all.by_ref().take(MAX_LISTED).collect();
+        missing.extend(all.next().map(|_| "and others".to_owned()));
         if missing.is_empty() { Ok(()) } else { Err(BackupError::Incomplete(missing.join("; "))) }
     }
 }
@@ -95,7 +100,8 @@ impl Unpacked {
         }
         let keys = match std::fs::read(self.path(ENCRYPTION)) {
             Ok(text) => Keys::parse(&text).map_err(VerifyError::Encryption)?,
-            Err(_) => Keys::default(),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Keys::default(),
+            Err(_) => return Err(VerifyError::Missing("a readable encryption.yaml").into()),
         };
         let aside = scratch(self.directory.path())?;
         let (snapshot, directory) = (self.path(SNAPSHOT), aside.path().join("store"));

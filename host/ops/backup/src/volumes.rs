@@ -3,20 +3,21 @@
 //! A node exports a volume as a compressed tar archive, which is stored in [`segments`] beside the backup's own archive.
 //! That archive lists them in [`INDEX`]. Releases that do not know these files ignore them.
 
+mod export;
 mod segments;
 
 use crate::archive;
-use crate::location::VOLUME_INFIX;
 use crate::{BackupError, CipherError, Location, LocationError, Secret};
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::local_path::PROVISIONER;
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_apimachinery::{Gvr, Object};
 use orlop_client::transfer::{Operation, Transfer};
 use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef};
 use segments::Segment;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 pub(crate) const INDEX: &str = "volumes.json";
 const MAX_INDEX_BYTES: u64 = 64 << 20;
@@ -24,8 +25,12 @@ const MAX_INDEX_BYTES: u64 = 64 << 20;
 const SELECTOR: &str = "orlop.dev/backup!=false";
 /// The size at which a segment ends. A segment is held in memory.
 const SEGMENT_BYTES: usize = 64 << 20;
-const MAX_ERROR_CHARS: usize = 300;
+/// How long a restore waits for a controller to delete the pods of a workload that was just scaled down.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it waits for terminating pods.
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(120);
 
+static PODS: Gvr = Gvr::new("", "v1", "pods");
 static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
 
@@ -38,8 +43,20 @@ pub enum VolumeError {
     /// The PVC has no directory to restore into.
     #[error("the PVC is not bound to a local-path volume; run a pod that uses it once, and stop that pod")]
     NotBound,
+    /// The PVC is bound to a volume of this other type.
+    #[error("its volume has the type {0}, and only local-path volumes are supported")]
+    Unsupported(&'static str),
+    /// The PVC has the phase `Lost`.
+    #[error("the PVC has lost its PersistentVolume; create the PVC again")]
+    Lost,
+    /// The owner of the PVC must fix its annotation.
+    #[error("the PVC's annotation {} must be whole seconds from 0s to 5m", export::FREEZE)]
+    InvalidFreeze,
+    /// The node's report is unreadable, so the copy cannot be trusted.
+    #[error("invalid report from the node")]
+    Report(#[source] serde_json::Error),
     /// The volume could not be copied when the backup was taken, for this reason.
-    #[error("the backup does not contain it, so use an older one: {0}")]
+    #[error("the backup does not contain it: {0}")]
     NotIncluded(String),
     /// This file differs from the one that was written.
     #[error("{0} is damaged, or belongs to another backup")]
@@ -56,13 +73,20 @@ pub enum VolumeError {
 }
 
 /// A volume in a backup.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Volume {
     /// Its PVC, as `NAMESPACE/NAME`.
     pub claim: String,
     /// Why the backup lacks its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether the error is that no backup can contain a volume of its type.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsupported: bool,
+    /// Why its data may not be the state of the whole volume at one instant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     segments: Vec<Segment>,
 }
 
@@ -71,6 +95,12 @@ impl Volume {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| u64::from(segment.bytes)).sum()
+    }
+
+    /// Returns why this is not a faithful copy.
+    #[must_use]
+    pub fn problem(&self) -> Option<&str> {
+        self.error.as_deref().or(self.warning.as_deref())
     }
 
     fn failed(&self) -> impl FnOnce(VolumeError) -> BackupError {
@@ -86,25 +116,88 @@ pub(crate) fn read_index(file: &Path) -> io::Result<Vec<Volume>> {
     };
     let volumes: Vec<Volume> = serde_json::from_slice(&json)?;
     let is_valid = |volume: &Volume| {
-        volume.error.iter().chain([&volume.claim]).all(|text| !text.contains(char::is_control))
+        volume
+            .error
+            .iter()
+            .chain(&volume.warning)
+            .chain([&volume.claim])
+            .all(|text| !text.contains(char::is_control))
             && volume.segments.iter().all(|it| archive::is_safe_name(&it.file) && !it.file.contains('/'))
     };
     if volumes.iter().all(is_valid) { Ok(volumes) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
+fn selected() -> ListOptions {
+    ListOptions { label_selector: SELECTOR.to_owned(), ..ListOptions::default() }
+}
+
+fn claim_name(claim: &Object) -> String {
+    format!("{}/{}", claim.namespace(), claim.name())
+}
+
+/// Lists the PVCs that a new backup would contain, as `NAMESPACE/NAME`.
+///
+/// # Errors
+/// If the API server fails.
+pub async fn current_claims(client: &HttpsClient) -> Result<Vec<String>, ApiError> {
+    let mut names = Vec::new();
+    for claim in client.list(&CLAIMS, &selected()).await?.items {
+        match locate(client, &claim).await {
+            Ok(_) => names.push(claim_name(&claim)),
+            Err(VolumeError::Api(error)) if !error.is_not_found() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok(names)
+}
+
+/// Gives the pods of a PVC time to stop. The node refuses a restore if one remains.
+async fn wait_for_pods(client: &HttpsClient, namespace: &str, claim: &str) -> Result<(), ApiError> {
+    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
+    let timeout_for = |pod: &Object| {
+        let value = pod.to_value();
+        value["spec"]["volumes"]
+            .as_array()?
+            .iter()
+            .find(|it| it["persistentVolumeClaim"]["claimName"] == claim)?;
+        match value["status"]["phase"].as_str()? {
+            "Pending" | "Running" if pod.is_being_deleted() => Some(TERMINATION_TIMEOUT),
+            "Running" => Some(DELETION_TIMEOUT),
+            _ => None,
+        }
+    };
+
+    let began = Instant::now();
+    loop {
+        let pods = client.list(&PODS, &options).await?.items;
+        if pods.iter().filter_map(|pod| timeout_for(pod)).all(|timeout| began.elapsed() > timeout) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
 /// Returns the names of the `local-path` volume that a PVC is bound to, and of its node.
 async fn locate(client: &HttpsClient, claim: &Object) -> Result<(String, String), VolumeError> {
     let value = claim.to_value();
+    if value["status"]["phase"] == "Lost" {
+        return Err(VolumeError::Lost);
+    }
+
     let name = value["spec"]["volumeName"].as_str().filter(|_| value["status"]["phase"] == "Bound");
     let name = name.ok_or(VolumeError::NotBound)?;
     let volume = client.get(ResourceRef::new(&VOLUMES, "", name)).await?.to_value();
     let annotations = &volume["metadata"]["annotations"];
     // Anyone can name a volume in a PVC.
-    if annotations["pv.kubernetes.io/provisioned-by"] != PROVISIONER
-        || volume["spec"]["claimRef"]["uid"] != claim.uid()
-    {
+    if volume["spec"]["claimRef"]["uid"] != claim.uid() {
         return Err(VolumeError::NotBound);
     }
+    if annotations["pv.kubernetes.io/provisioned-by"] != PROVISIONER {
+        let kind =
+            ["hostPath", "local", "nfs", "csi"].into_iter().find(|kind| volume["spec"][kind].is_object());
+        return Err(VolumeError::Unsupported(kind.unwrap_or("of another driver")));
+    }
+
     Ok((name.to_owned(), text(&annotations["volume.kubernetes.io/selected-node"]).to_owned()))
 }
 
@@ -119,56 +212,6 @@ pub struct Volumes<'a> {
 }
 
 impl Volumes<'_> {
-    /// Stores all volumes, and writes their index into `files`. A node's failure affects only its own volumes.
-    pub(crate) async fn export_all(
-        &self,
-        client: &HttpsClient,
-        backup: &str,
-        files: &Path,
-    ) -> Result<(), BackupError> {
-        let options = ListOptions { label_selector: SELECTOR.to_owned(), ..ListOptions::default() };
-        let mut index = Vec::new();
-        for claim in client.list(&CLAIMS, &options).await?.items {
-            let prefix = format!("{backup}{VOLUME_INFIX}{}", index.len());
-            let mut volume = Volume {
-                claim: format!("{}/{}", claim.namespace(), claim.name()),
-                error: None,
-                segments: Vec::new(),
-            };
-            match self.export(client, &claim, &prefix).await {
-                Err(VolumeError::NotBound) => continue,
-                Err(VolumeError::Api(error)) => {
-                    let message = ErrorChain(&error).to_string().replace(char::is_control, " ");
-                    volume.error = Some(message.chars().take(MAX_ERROR_CHARS).collect());
-                }
-                other => volume.segments = other.map_err(volume.failed())?,
-            }
-            index.push(volume);
-        }
-        std::fs::write(files.join(INDEX), format!("{:#}", serde_json::json!(index)))
-            .map_err(BackupError::write(files))
-    }
-
-    async fn export(
-        &self,
-        client: &HttpsClient,
-        claim: &Object,
-        prefix: &str,
-    ) -> Result<Vec<Segment>, VolumeError> {
-        let (name, node) = locate(client, claim).await?;
-        let mut transfer = Transfer::start(client, &node, &Operation::ExportVolume { name }).await?;
-        let (mut segments, mut data) = (Vec::new(), Vec::new());
-        loop {
-            let part = transfer.receive().await?;
-            if part.as_ref().is_none_or(|part| data.len() + part.len() > SEGMENT_BYTES) {
-                let stored = self.store(format!("{prefix}-{:05}", segments.len()), std::mem::take(&mut data));
-                segments.push(transfer.keep_alive_during(stored).await?);
-            }
-            let Some(part) = part else { return Ok(segments) };
-            data.extend_from_slice(&part);
-        }
-    }
-
     /// Reads all data of these volumes, and compares it with their checksums.
     ///
     /// # Errors
@@ -200,6 +243,9 @@ impl Volumes<'_> {
             let (namespace, claim) = volume.claim.split_once('/').unwrap_or_default();
             let (name, node) =
                 locate(client, &*client.get(ResourceRef::new(&CLAIMS, namespace, claim)).await?).await?;
+            // A user who may not list pods can still restore.
+            let _ = wait_for_pods(client, namespace, claim).await;
+
             let mut transfer =
                 Transfer::start(client, &node, &Operation::RestoreVolume { name, replace }).await?;
             for segment in &volume.segments {

@@ -168,6 +168,16 @@ pub(crate) fn backups(map: &Value, report: &mut Report) {
             "fix that, and test it with `orlop backup create`",
         );
     }
+
+    let claims = text(map, "/data/unsupportedVolumes");
+    if !claims.is_empty() {
+        report.warning(
+            "volumes-not-backed-up",
+            "the scheduled backup",
+            &format!("it omits PVCs that are not bound to local-path volumes: {claims}"),
+            "back them up in another way, and label them orlop.dev/backup=false",
+        );
+    }
 }
 
 /// Checks warning Events for problems that no status reports.

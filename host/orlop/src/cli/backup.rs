@@ -123,9 +123,12 @@ async fn verified(backup: &str, key: &KeyArgs, work: &Path, with_volumes: bool) 
     if with_volumes {
         Volumes { location: &location, secret: secret.as_ref(), work }.verify(&contents.volumes).await?;
     }
+
+    let is_complete = contents.ensure_complete().is_ok();
+    let verdict = if is_complete { "intact" } else { "incomplete" };
     let manifest = &unpacked.manifest;
     println!(
-        "{name} is intact: {} objects at revision {}, taken {:.0} on {} by version {}",
+        "{name} is {verdict}: {} objects at revision {}, taken {:.0} on {} by version {}",
         contents.objects,
         contents.revision,
         manifest.time,
@@ -133,6 +136,7 @@ async fn verified(backup: &str, key: &KeyArgs, work: &Path, with_volumes: bool) 
         manifest.version.escape_debug()
     );
     volumes::print(&contents.volumes);
+    anyhow::ensure!(is_complete || !with_volumes, "the objects can be restored, but not every volume");
     Ok(unpacked)
 }
 
@@ -147,8 +151,15 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
             let (entry, contents) =
                 orlop_backup::take(&client, &location, secret.as_ref(), &std::env::temp_dir(), volumes)
                     .await?;
+            let verdict = if contents.ensure_complete().is_err() {
+                "incomplete"
+            } else if contents.volumes.iter().any(|volume| volume.unsupported) {
+                "verified, but some volumes are not included"
+            } else {
+                "verified by restoring it"
+            };
             println!(
-                "{location}/{}: {} objects, {} bytes; verified by restoring it",
+                "{location}/{}: {} objects, {} bytes; {verdict}",
                 entry.name, contents.objects, entry.bytes
             );
             volumes::print(&contents.volumes);

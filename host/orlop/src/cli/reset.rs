@@ -34,6 +34,9 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
 
 /// Cleans up after a stopped node.
 pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
+    // With cgroup v1, a frozen process cannot be killed.
+    orlop_node::thaw_containers(&layout.node());
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(Driver::Remote(socket)) = Driver::remembered(layout) {
         // Fail early: pods that keep running would lose their volumes and their network.

@@ -331,6 +331,8 @@ pub(super) async fn start(
 }
 
 async fn prepare_directories(config: &Arc<NodeConfig>) -> Result<(), NodeError> {
+    crate::thaw_containers(&config.root_dir);
+
     for name in ["plugins_registry", "plugins", "pods"] {
         // A node works without drivers. `Devices::serve` reports an unusable kubelet directory.
         let _ = std::fs::create_dir_all(config.kubelet_dir.join(name));

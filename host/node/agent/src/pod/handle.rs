@@ -111,6 +111,8 @@ pub(crate) struct Handle {
     pub(super) wake: Notify,
     pub(crate) published: watch::Sender<PodSnapshot>,
     pub(crate) probes: Mutex<ProbeMetrics>,
+    /// Locked for writing while a backup freezes the containers, and for reading by probes and hooks, which would fail.
+    pub(crate) freeze: Arc<tokio::sync::RwLock<()>>,
     left: AtomicBool,
     /// Set when the host shuts down: the longest grace period, in seconds.
     pub(super) suspend_within: OnceLock<i64>,
@@ -128,6 +130,7 @@ impl Handle {
             wake: Notify::new(),
             published: watch::Sender::new(PodSnapshot { pod, is_finished, ..PodSnapshot::default() }),
             probes: Mutex::default(),
+            freeze: Arc::default(),
             left: AtomicBool::new(false),
             suspend_within: OnceLock::new(),
             suspended: CancellationToken::new(),

@@ -357,6 +357,7 @@ impl Worker {
             let (deps, id) = (self.deps.clone(), state.container_id.clone());
             let (at, kind, handle) = (state.at, state.kind, self.handle.clone());
             self.ops.push(Box::pin(async move {
+                let _thawed = handle.freeze.read().await;
                 let began = std::time::Instant::now();
                 let probe_result = deps.prober.probe(&probe, &spec, &id, ip).await;
                 handle.probes.lock().observe(&spec.name, kind, &probe_result, began.elapsed());

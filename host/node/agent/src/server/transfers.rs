@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
 use orlop_apimachinery::{ErrorChain, Status};
-use orlop_client::transfer::{Operation, RETRY_TIMEOUT};
+use orlop_client::transfer::{DEFAULT_FREEZE_SECONDS, Operation, RETRY_TIMEOUT, VolumeReport};
 use orlop_client::{ApiClient, ApiError, ResourceRef};
 use orlop_container::RuntimeError;
 use parking_lot::Mutex;
@@ -32,6 +32,8 @@ enum TransferError {
     TooMany,
     #[error("the node has restarted, or the transfer was idle for too long; run the command again")]
     Unknown,
+    #[error("{0}")]
+    Unreliable(String),
     #[error(transparent)]
     Session(#[from] SessionError),
     #[error(transparent)]
@@ -109,6 +111,18 @@ fn perform(
 ) -> Result<(), TransferError> {
     let (runtime, Transfers { client, spool, .. }) = (tokio::runtime::Handle::current(), &*server.transfers);
     let volume = |name: &str| runtime.block_on(client.get(ResourceRef::new(&VOLUMES, "", name)));
+    let export = |name: &str, freeze_seconds, output: &mut dyn Write| -> Result<_, TransferError> {
+        let volume = volume(name)?;
+        Ok(archive::export(
+            &server.config,
+            &server.registry,
+            &*server.runtime,
+            &volume,
+            freeze_seconds,
+            output,
+        )?)
+    };
+
     match operation {
         Operation::ImportImages => {
             std::fs::create_dir_all(spool)?;
@@ -117,8 +131,16 @@ fn perform(
             let references = runtime.block_on(server.runtime.import_image(file.path().to_owned()))?;
             write!(output, "{}", references.join(" "))?;
         }
-        Operation::ExportVolume { name } | Operation::BackUpVolume { name, .. } => {
-            archive::export(&server.config, &*volume(&name)?, output)?
+        Operation::ExportVolume { name } => {
+            // The clients of 0.2 would call any archive verified.
+            if let Some(warning) = export(&name, DEFAULT_FREEZE_SECONDS, output)?.warning {
+                return Err(TransferError::Unreliable(warning));
+            }
+        }
+        Operation::BackUpVolume { name, freeze_seconds } => {
+            let mut report = serde_json::to_vec(&export(&name, freeze_seconds, output)?)?;
+            report.resize(VolumeReport::BYTES, b' ');
+            output.write_all(&report)?;
         }
         Operation::RestoreVolume { name, replace } => {
             let aside = archive::restore(&server.config, &server.registry, &*volume(&name)?, replace, input)?;

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Container, VolumeMount};
 use nix::mount::MsFlags;
 use orlop_container::cri::{Mount, MountPropagation};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 impl VolumeSet {
     /// Returns the mounts of one container, with each `subPath` pinned by a bind mount. `expand` resolves `$(VAR)` in

@@ -15,7 +15,10 @@ use std::{fs, io};
 impl Kind for LocalVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
         let (path, as_device) = (PathBuf::from(&self.path), is_device(cx));
-        if path.parent() == Some(&cx.set.config.local_path_dir) && !as_device {
+        let volume = cx.bound.and_then(|bound| bound.object.as_deref());
+        let is_provisioned = path.parent() == Some(&cx.set.config.local_path_dir)
+            || volume.is_some_and(|volume| super::local_path::own_path(&cx.set.config, volume).is_some());
+        if is_provisioned && !as_device {
             super::local_path::provide(cx, &path).await?;
         }
 

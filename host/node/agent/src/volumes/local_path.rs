@@ -6,12 +6,14 @@
 
 pub(crate) mod archive;
 mod directory;
+mod export;
+pub(crate) mod freezer;
 
 use super::error::SetupError;
 use super::kind::Context;
 use crate::api::{self, PODS, VOLUMES};
 use crate::config::NodeConfig;
-use orlop_apimachinery::local_path::{CREATE_ON, LIMIT_ON, REMOVE_ON, REMOVED};
+use orlop_apimachinery::local_path::{CREATE_ON, LIMIT_ON, PROVISIONER, REMOVE_ON, REMOVED};
 use orlop_apimachinery::{ErrorChain, Object, json};
 use orlop_client::{
     ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions,
@@ -92,9 +94,26 @@ fn is_first_use(pod: &Value, volume: &Object) -> bool {
 }
 
 /// Returns the directory of a volume, if it is a `local-path` volume of this node.
-fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
-    let path = config.local_path_dir.join(volume.name());
-    (path == Path::new(volume.to_value()["spec"]["local"]["path"].as_str()?)).then_some(path)
+pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
+    let value = volume.to_value();
+    let path = PathBuf::from(value["spec"]["local"]["path"].as_str()?);
+    if path == config.local_path_dir.join(volume.name()) {
+        return Some(path);
+    }
+
+    // It may be in an earlier `--local-path-dir`. Annotations can be forged, but no unrelated directory has such a name.
+    let annotations = &value["metadata"]["annotations"];
+    let is_own = annotations["pv.kubernetes.io/provisioned-by"] == PROVISIONER
+        && annotations["volume.kubernetes.io/selected-node"].as_str() == Some(&config.node_name)
+        && path.ends_with(volume.name())
+        && has_provisioned_name(&path);
+    is_own.then_some(path)
+}
+
+/// Whether a directory is named as the provisioner names volumes.
+pub(super) fn has_provisioned_name(path: &Path) -> bool {
+    let uid = path.file_name().and_then(|name| name.to_str()?.strip_prefix("pvc-"));
+    path.is_absolute() && uid.is_some_and(|uid| uuid::Uuid::try_parse(uid).is_ok())
 }
 
 /// Creates a volume's directory unless it exists. Returns whether its size is enforced.
@@ -171,10 +190,11 @@ async fn record(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
     }
 }
 
-/// Removes the directory of a released volume and reports the result in the volume's status. Only the directory with
-/// the volume's name in the node's own volume directory is ever removed.
+/// Removes the directory of a released volume and reports the result in the volume's status. Only its
+/// [`own_path`] is ever removed.
 async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) -> Result<(), ProvisionError> {
-    let (value, path) = (volume.to_value(), config.local_path_dir.join(volume.name()));
+    let value = volume.to_value();
+    let path = own_path(config, volume);
     let is_due =
         value["status"]["phase"] == "Released" && value["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
     if !is_due || value["status"]["reason"] == REMOVED {
@@ -182,7 +202,7 @@ async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
     }
     let named = json::path::text(&value, &["spec", "local", "path"]).to_owned();
     let removal = tokio::task::spawn_blocking(move || {
-        if path == Path::new(&named) && !path.is_symlink() {
+        if let Some(path) = path.filter(|path| !path.is_symlink()) {
             directory::remove(&path).map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {
             Err(ProvisionError::Foreign { path: named })
@@ -214,6 +234,27 @@ mod tests {
         {
             let pod = json!({"metadata": at(created), "status": status});
             assert_eq!(is_first_use(&pod, &volume), is_new, "{pod}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_volume_in_an_earlier_directory_is_recognized_but_no_other_directory() {
+        let cluster = crate::tests::Cluster::new();
+        let uid = "pvc-5f0c3a52-7f0e-4c56-9d57-0a1b2c3d4e5f";
+        for (name, directory, node, is_own) in [
+            (uid, uid, "node-a", true),
+            (uid, uid, "node-b", false),
+            (uid, "home", "node-a", false),
+            ("home", "home", "node-a", false),
+        ] {
+            let annotations = json!({"pv.kubernetes.io/provisioned-by": PROVISIONER, "volume.kubernetes.io/selected-node": node});
+            let spec = json!({"local": {"path": format!("/earlier/{directory}")}});
+            let volume = json!({"metadata": {"name": name, "annotations": annotations}, "spec": spec});
+            assert_eq!(
+                own_path(&cluster.config, &Object::from_value(&volume).unwrap()).is_some(),
+                is_own,
+                "{volume}"
+            );
         }
     }
 }

@@ -44,9 +44,14 @@ impl Mounted {
         self.places.get(volume).map(|place| place.path.as_path())
     }
 
-    /// Whether one of the volumes is at this path.
+    /// Whether one of the volumes is at or below this path.
     pub(super) fn contains(&self, path: &Path) -> bool {
-        self.places.values().any(|place| place.path == path)
+        self.places.values().any(|place| place.path.starts_with(path))
+    }
+
+    /// Whether a writable volume is at or below this path.
+    pub(super) fn can_write_in(&self, path: &Path) -> bool {
+        self.places.values().any(|place| place.access == Access::Writable && place.path.starts_with(path))
     }
 
     /// The block devices of a container.

@@ -195,7 +195,10 @@ impl Worker {
         let inputs =
             KillInputs { role: c.role, index: c.index, id: instance.id.clone(), deadline, ip, hook: first };
         c.op = Some(Op::Killing { deadline });
+        let freeze = self.handle.freeze.clone();
         self.measure("Stop container", Some(at), async move {
+            // A frozen container can run no hook and handle no signal.
+            drop(freeze.read().await);
             let result = deps.containers.kill(&pod, &uid, &inputs).await;
             Outcome::Killed { at, id: inputs.id, result }
         });

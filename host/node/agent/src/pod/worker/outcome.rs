@@ -251,7 +251,9 @@ impl Worker {
                 self.observe(at, instance, now);
                 if let Some(id) = hook {
                     let (deps, pod, ip) = (self.deps.clone(), self.model.pod.clone(), self.ip());
+                    let freeze = self.handle.freeze.clone();
                     self.ops.push(Box::pin(async move {
+                        let _thawed = freeze.read().await;
                         let result = deps.containers.post_start(&pod, role, index, &id, ip).await;
                         Outcome::Hook { at, id, result }
                     }));

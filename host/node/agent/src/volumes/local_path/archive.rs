@@ -1,16 +1,19 @@
 //! Exports and restores the files of a `local-path` volume, as a zstd-compressed tar archive. These functions block.
 //!
-//! GNU tar does the work. It preserves owners, hard links, holes and extended attributes, and it follows no symlink that a
-//! running pod puts in place of a directory.
+//! GNU tar extracts it, with its owners, hard links, holes and extended attributes.
 
-use super::{directory, own_path};
+use super::freezer::Writers;
+use super::{directory, export, own_path};
 use crate::config::NodeConfig;
 use crate::registry::Registry;
 use orlop_apimachinery::Object;
+use orlop_client::transfer::{MAX_FREEZE_SECONDS, VolumeReport};
+use orlop_container::{Runtime, mount_table};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// How much of tar's error output is kept.
 const MAX_MESSAGE_BYTES: u64 = 1024;
@@ -18,7 +21,7 @@ const MAX_MESSAGE_BYTES: u64 = 1024;
 /// Why a volume cannot be exported or restored. The operator must act.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchiveError {
-    #[error("the volume is not in this node's --local-path-dir")]
+    #[error("the volume is not a local-path volume of this node")]
     Foreign,
     #[error("the pod {0} uses the volume; stop it first, for example by scaling its workload to 0")]
     InUse(String),
@@ -34,55 +37,52 @@ pub(crate) enum ArchiveError {
     Io(#[from] io::Error),
 }
 
-/// Runs tar in a directory while `copy` uses its input or output.
-fn tar(
-    at: &Path,
-    args: &[&str],
-    copy: impl FnOnce(&mut Child) -> io::Result<()>,
-) -> Result<(), ArchiveError> {
+/// Extracts an archive into a directory.
+pub(super) fn extract(directory: &Path, input: impl Read) -> Result<(), ArchiveError> {
     let mut command = Command::new("tar");
-    command.args([
-        "--file=-",
-        "--numeric-owner",
-        "--xattrs",
-        "--xattrs-include=*",
-        "--warning=none",
-        "--directory",
-    ]);
-    command.arg(at).args(args).env_remove("TAR_OPTIONS").env("LC_ALL", "C");
-    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    // With --ignore-zeros, tar reads to the end, where the checksum is.
+    command.args(["--extract", "--file=-", "--ignore-zeros", "--warning=no-timestamp"]);
+    command.args(["--numeric-owner", "--same-owner", "--same-permissions", "--xattrs", "--xattrs-include=*"]);
+    command.arg("--directory").arg(directory).env_remove("TAR_OPTIONS").env("LC_ALL", "C");
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(ArchiveError::Start)?;
-    let (mut stderr, mut message) = (child.stderr.take().ok_or_else(no_pipe)?, Vec::new());
+    let pipes = child.stdin.take().zip(child.stderr.take());
+    let (stdin, mut stderr) = pipes.ok_or(io::Error::from(io::ErrorKind::BrokenPipe))?;
+
+    let mut message = Vec::new();
     let copied = std::thread::scope(|scope| {
         scope.spawn(|| {
             stderr.by_ref().take(MAX_MESSAGE_BYTES).read_to_end(&mut message)?;
             io::copy(&mut stderr, &mut io::sink())
         });
-        copy(&mut child).inspect_err(|_| drop(child.kill()))
+        zstd::stream::copy_decode(input, stdin).inspect_err(|_| drop(child.kill()))
     });
+
     let status = child.wait()?;
-    // Code 1 without a message means that a file changed while it was read.
-    let is_success = status.success() || status.code() == Some(1) && message.is_empty();
-    match (String::from_utf8_lossy(&message).lines().next(), copied) {
-        (_, Ok(())) if is_success => Ok(()),
-        (Some(line), _) => Err(ArchiveError::Tar(line.to_owned())),
-        (None, Ok(())) => Err(ArchiveError::Tar(format!("tar failed: {status}"))),
-        (None, Err(error)) => Err(error.into()),
+    match (String::from_utf8_lossy(&message).trim(), copied) {
+        ("", Ok(())) if status.success() => Ok(()),
+        (warnings, Ok(())) if status.success() => {
+            tracing::warn!(warnings, "a volume was restored without some of its metadata");
+            Ok(())
+        }
+        ("", Ok(())) => Err(ArchiveError::Tar(format!("tar failed: {status}"))),
+        ("", Err(error)) => Err(error.into()),
+        (message, _) => Err(ArchiveError::Tar(message.to_owned())),
     }
 }
 
-fn no_pipe() -> io::Error {
-    io::ErrorKind::BrokenPipe.into()
-}
-
-pub(crate) fn export(config: &NodeConfig, volume: &Object, output: impl Write) -> Result<(), ArchiveError> {
+pub(crate) fn export(
+    config: &NodeConfig,
+    pods: &Registry,
+    runtime: &dyn Runtime,
+    volume: &Object,
+    freeze_seconds: u32,
+    output: impl Write,
+) -> Result<VolumeReport, ArchiveError> {
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
-    let mut compressed = zstd::Encoder::new(output, 3)?;
-    compressed.include_checksum(true)?;
-    tar(&path, &["--create", "--sparse", "."], |tar| {
-        io::copy(&mut tar.stdout.take().ok_or_else(no_pipe)?, &mut compressed).map(drop)
-    })?;
-    Ok(compressed.finish()?.flush()?)
+    let writers = Writers::of(&path, config, pods, runtime);
+    let limit = Duration::from_secs(freeze_seconds.min(MAX_FREEZE_SECONDS).into());
+    Ok(export::run(&path, &writers, limit, output)?)
 }
 
 /// Returns whether the volume has files that must be moved aside.
@@ -95,6 +95,9 @@ fn check_target(path: &Path, pods: &Registry, replace: bool) -> Result<bool, Arc
     {
         return Err(ArchiveError::InUse(user.pod.metadata.name.clone().unwrap_or_default()));
     }
+    // A mount would move aside with the directory.
+    mount_table::ensure_none_below(path)?;
+
     let has_files = fs::read_dir(path)?.next().is_some();
     if has_files && !replace { Err(ArchiveError::NotEmpty) } else { Ok(has_files) }
 }
@@ -108,7 +111,7 @@ pub(crate) fn restore(
     input: impl Read,
 ) -> Result<Option<PathBuf>, ArchiveError> {
     static STAGING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-    let _guard = STAGING.try_lock_for(std::time::Duration::from_secs(5)).ok_or(ArchiveError::Busy)?;
+    let _guard = STAGING.try_lock_for(Duration::from_secs(5)).ok_or(ArchiveError::Busy)?;
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
     check_target(&path, pods, replace)?;
     let (staging, limit) = (path.with_file_name(".restoring"), directory::limit(volume));
@@ -116,10 +119,7 @@ pub(crate) fn restore(
     let work = || {
         // The files may exceed the limit, if it was not enforced before or they are now laid out differently.
         orlop_quota::set_limit(&staging, None)?;
-        // With --ignore-zeros, tar reads to the end, where the checksum is.
-        tar(&staging, &["--extract", "--same-owner", "--same-permissions", "--ignore-zeros"], |tar| {
-            zstd::stream::copy_decode(input, tar.stdin.take().ok_or_else(no_pipe)?)
-        })?;
+        extract(&staging, input)?;
         nix::unistd::syncfs(File::open(&staging)?).map_err(io::Error::from)?;
         let until = jiff::Timestamp::now().strftime("until-%Y%m%dT%H%M%S%.3fZ").to_string();
         let aside = check_target(&path, pods, replace)?.then(|| path.with_added_extension(until));
