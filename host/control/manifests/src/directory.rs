@@ -2,6 +2,7 @@
 
 use crate::manifest::{self, Manifest};
 use serde::{Deserialize, Serialize};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read};
@@ -128,8 +129,15 @@ impl Contents {
     /// Returns the manifests of all valid files, and an error for each other file. Blocks.
     pub(crate) fn parse(&self) -> (Vec<Manifest>, Vec<String>) {
         let (mut manifests, mut errors) = (Vec::new(), self.errors.clone());
+        let being_written = LazyCell::new(crate::writers::open_files);
+
         for path in self.files.keys() {
             let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy();
+            if path.canonicalize().is_ok_and(|path| being_written.contains(&path)) {
+                errors.push(format!("{name}: a process still has it open for writing"));
+                continue;
+            }
+
             match read_file(path).map(|bytes| manifest::parse(&name, &bytes)) {
                 Ok(Ok(found)) => manifests.extend(found),
                 Ok(Err(error)) => errors.push(format!("{name}: {error}")),
@@ -205,5 +213,19 @@ mod tests {
         assert!(is_available());
         fs::remove_dir(&root).unwrap();
         assert!(!is_available());
+    }
+
+    #[test]
+    fn a_file_is_not_applied_until_its_writer_has_closed_it() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("a.yaml");
+        fs::write(&path, map("a")).unwrap();
+        let _reader = File::open(&path).unwrap();
+        let writer = File::options().append(true).open(&path).unwrap();
+
+        let (manifests, errors) = read(root.path()).parse();
+        assert!(manifests.is_empty() && errors[0].contains("open for writing"));
+        drop(writer);
+        assert_eq!(read(root.path()).parse().0.len(), 1);
     }
 }

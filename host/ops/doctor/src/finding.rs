@@ -98,6 +98,8 @@ impl Report {
             match self
                 .findings
                 .iter_mut()
+                // One machine can have several findings about the same subject.
+                .filter(|known| known.machines.iter().all(|seen| seen != machine))
                 .find(|known| (&known.code, &known.subject) == (&finding.code, &finding.subject))
             {
                 Some(known) => known.machines.push(machine.to_owned()),
