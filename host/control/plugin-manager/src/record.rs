@@ -21,6 +21,7 @@ pub use wire::{
     S64Column, U32Column, bits, unpack_bits,
 };
 
+use orlop_plugin::Seed;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -79,6 +80,9 @@ pub enum Entry {
         call: Call,
         /// The result.
         outcome: Outcome,
+        /// The seed of a controller or admission call that used random numbers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seed: Option<Seed>,
     },
     /// The host fell behind and dropped this many calls. Later entries belong to other instances.
     Dropped(u64),

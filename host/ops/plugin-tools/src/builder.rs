@@ -92,6 +92,19 @@ pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
     Err(BuildError::Missing { language: project.plan.language.clone(), missing })
 }
 
+/// Whether a QuickJS project calls `Math.random` without the template's `random.js`. Its seed is then part of the module.
+#[must_use]
+pub fn has_fixed_random(project: &Project) -> bool {
+    let is_quickjs = project.plan.build.iter().flatten().any(|word| word.contains("componentize-qjs"));
+    if !is_quickjs || project.directory.join("random.js").exists() {
+        return false;
+    }
+
+    let files = fs::read_dir(&project.directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut sources = files.filter(|path| path.extension().is_some_and(|extension| extension == "js"));
+    sources.any(|path| fs::read_to_string(path).is_ok_and(|source| source.contains("Math.random")))
+}
+
 /// Builds a plugin, and returns the module's path and metadata. The commands' output goes to standard error.
 ///
 /// # Errors

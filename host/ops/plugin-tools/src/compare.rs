@@ -167,7 +167,9 @@ pub fn over_recording(
                 after.open(instance, &config);
                 names.insert(instance, Names::default());
             }
-            Entry::Called { instance, call, outcome } => {
+            Entry::Called { instance, call, outcome, seed } => {
+                before.repeat_seed(instance, seed);
+                after.repeat_seed(instance, seed);
                 let (a, b) =
                     (before.perform(instance, &call, &outcome), after.perform(instance, &call, &outcome));
                 let Some((a, b)) = a.zip(b) else {

@@ -3,7 +3,7 @@
 mod planner;
 
 use crate::workbench::{Guest, Workbench};
-use orlop_plugin::{Compiled, Kind};
+use orlop_plugin::{Compiled, Kind, Seed};
 use orlop_plugin_manager::record::{Call, Entry, Failure, Outcome, RecordingError};
 use planner::Replayer;
 use std::collections::{BTreeMap, HashMap};
@@ -94,6 +94,15 @@ impl<'w> Guests<'w> {
         failure
     }
 
+    /// Gives an instance's next call the random numbers of the recorded one.
+    pub(crate) fn repeat_seed(&mut self, instance: u64, seed: Option<Seed>) {
+        match self.guests.get_mut(&instance) {
+            Some(Ok(Player::Guest(Guest::Admission(slot)))) => slot.repeat_seed(seed),
+            Some(Ok(Player::Guest(Guest::Controller(slot)))) => slot.repeat_seed(seed),
+            _ => {}
+        }
+    }
+
     /// Makes a recorded call, or returns `None` if a planner's different decision has made it meaningless.
     pub(crate) fn perform(&mut self, instance: u64, call: &Call, recorded: &Outcome) -> Option<Outcome> {
         Some(match self.guests.get_mut(&instance) {
@@ -138,7 +147,8 @@ pub fn replay(
                 }
                 replay.not_opened.extend(guests.open(instance, &config));
             }
-            Entry::Called { instance, call, outcome } => {
+            Entry::Called { instance, call, outcome, seed } => {
+                guests.repeat_seed(instance, seed);
                 let Some(replayed) = guests.perform(instance, &call, &outcome) else {
                     replay.skipped += 1;
                     continue;

@@ -134,6 +134,11 @@ impl Link {
         self.trial.as_ref().is_some_and(|t| t.link.wants(phase, request))
     }
 
+    /// Whether verdicts may be reused. A reused random value would be shared by unrelated objects.
+    pub(super) fn memoizes(&self) -> bool {
+        self.manifest().is_some_and(|manifest| manifest.memoize) && !self.plugin.has_used_random()
+    }
+
     /// Returns the memory limit of an instance, which also limits its input.
     pub(super) fn memory(&self) -> usize {
         self.active.options.limits.memory_bytes

@@ -1,12 +1,13 @@
 //! The state, other than the request, on which allowing verdicts depend: the active plugins and their context objects.
 
 use super::PluginAdmission;
+use super::chain::Link;
 use super::context::{ContextSource, Seen};
 use crate::policy::PluginPolicy;
 use crate::set::{PluginSet, PluginSets};
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{Grounds, Operation};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 
 /// A snapshot of that state, and the handles to check whether it still holds.
@@ -14,6 +15,7 @@ pub(super) struct Snapshot {
     set: Arc<PluginSet>,
     policy: Arc<PluginPolicy>,
     seen: Seen,
+    links: Vec<Weak<Link>>,
     sets: PluginSets,
     policies: watch::Receiver<Arc<PluginPolicy>>,
     context: Arc<ContextSource>,
@@ -32,12 +34,14 @@ impl Snapshot {
         let chain = admission.chain();
         let asked = chain.links().iter().filter(|link| link.handles(operation, gvr, subresource));
         let mut declared = Vec::new();
+        let mut links = Vec::new();
         for link in
             asked.filter(|link| link.trial.is_some() || !link.manifest().is_some_and(|m| m.nodes_only))
         {
             let manifest = link
                 .manifest()
-                .filter(|m| m.memoize && link.trial.is_none() && link.selection.is_everything())?;
+                .filter(|_| link.memoizes() && link.trial.is_none() && link.selection.is_everything())?;
+            links.push(Arc::downgrade(link));
             declared.extend(manifest.context.iter().filter(|c| c.is_for(&gvr.resource, subresource)));
         }
         let context = admission.context.clone();
@@ -47,6 +51,7 @@ impl Snapshot {
             set,
             policy,
             seen,
+            links,
             sets,
             policies,
             context,
@@ -58,6 +63,7 @@ impl Grounds for Snapshot {
     fn hold(&self) -> bool {
         Arc::ptr_eq(&self.sets.borrow(), &self.set)
             && Arc::ptr_eq(&self.policies.borrow(), &self.policy)
+            && self.links.iter().all(|link| link.upgrade().is_some_and(|link| link.memoizes()))
             && self.context.matches_snapshot(&self.seen)
     }
 }

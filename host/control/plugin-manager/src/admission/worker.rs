@@ -355,6 +355,7 @@ impl Worker {
         link.known_good.handled(phase, requests);
         for ((case, verdict), (denied, changed)) in cases.iter_mut().zip(verdicts).zip(outcomes) {
             if let (Some(key), None) = (case.key, &denied)
+                && link.memoizes()
                 && let Some(known) = memo::Known::new(&verdict.patch, &verdict.warnings)
             {
                 link.memo.put(key, known);

@@ -3,6 +3,7 @@
 use crate::record::{self, Call, Entry, Header, Outcome};
 use crate::tap::Sink;
 use bytes::Bytes;
+use orlop_plugin::Seed;
 use orlop_plugin::admission::Verdict;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -113,14 +114,14 @@ impl State {
     }
 
     /// Writes a call; the last one closes the recording.
-    fn call(&mut self, instance: u64, call: Call, outcome: Outcome) -> bool {
+    fn call(&mut self, instance: u64, call: Call, outcome: Outcome, seed: Option<Seed>) -> bool {
         if self.left == 0 {
             return false;
         }
         if self.dropped > 0 && self.write(&Entry::Dropped(self.dropped)) {
             self.dropped = 0;
         }
-        let written = self.dropped == 0 && self.write(&Entry::Called { instance, call, outcome });
+        let written = self.dropped == 0 && self.write(&Entry::Called { instance, call, outcome, seed });
         if !written {
             self.dropped += 1;
             return false;
@@ -149,7 +150,14 @@ impl Recording {
     }
 
     /// Records a call of a stateless plugin.
-    pub(super) fn put(&self, digest: &str, config: &[u8], call: &Call, outcome: &Outcome) {
+    pub(super) fn put(
+        &self,
+        digest: &str,
+        config: &[u8],
+        call: &Call,
+        outcome: &Outcome,
+        seed: Option<Seed>,
+    ) {
         let mut state = self.state.lock();
         let key = (digest.to_owned(), config.to_vec());
         let instance = match state.known.get(&key) {
@@ -160,7 +168,7 @@ impl Recording {
                 instance
             }
         };
-        state.call(instance, call.clone(), outcome.clone());
+        state.call(instance, call.clone(), outcome.clone(), seed);
     }
 }
 
@@ -176,7 +184,7 @@ impl Sink for InstanceSink {
     fn put(&mut self, call: Call, outcome: Outcome) -> bool {
         !self.over.load(Ordering::Relaxed)
             && Instant::now() < self.until
-            && self.state.lock().call(self.instance, call, outcome)
+            && self.state.lock().call(self.instance, call, outcome, None)
     }
 }
 

@@ -246,8 +246,12 @@ fn replay_detects_a_changed_response() {
     let outcome = workbench.open(&plugin, &config).unwrap().perform(&call);
     assert!(matches!(&outcome, Outcome::Answer(a) if a["plans"][0]["writes"].is_array()), "{outcome:?}");
     let opened = Entry::Opened { instance: 0, digest: plugin.digest().to_string(), config };
-    let called =
-        |outcome: &Outcome| Entry::Called { instance: 0, call: call.clone(), outcome: outcome.clone() };
+    let called = |outcome: &Outcome| Entry::Called {
+        instance: 0,
+        call: call.clone(),
+        outcome: outcome.clone(),
+        seed: None,
+    };
     let same = [opened.clone(), called(&outcome), called(&outcome)];
     let result = replay(&workbench, &plugin, same.into_iter().map(Ok)).unwrap();
     assert_eq!((result.calls(), result.different(), result.is_same()), (2, 0, true));

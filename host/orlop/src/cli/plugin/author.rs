@@ -73,6 +73,12 @@ fn checked(directory: &Path) -> Result<Project> {
 
 pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
     let project = checked(&args.directory)?;
+    if builder::has_fixed_random(&project) {
+        eprintln!(
+            "warning: Math.random() repeats the same numbers in every instance of this plugin; copy orlop.js, \
+             random.js and wit/ from a new project, and set `--world javascript` in orlop-plugin.json"
+        );
+    }
     let (module, found) = builder::build(&project)?;
     // A module that links and passes its self-test here also does so in a cluster.
     let workbench = workbench()?;

@@ -34,3 +34,21 @@ async fn verdicts_depend_on_the_plugins_and_their_context() {
     assert!(now().is_none(), "which promises nothing, and has to be asked each time");
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn verdicts_that_used_random_numbers_are_never_reused() {
+    let mut manifest: serde_json::Value = serde_json::from_str(&admission::manifest("It")).unwrap();
+    manifest["admission"]["memoize"] = true.into();
+    let body = "(drop (call $random_get (i32.const 4096) (i32.const 16)))";
+    let wasm = orlop_plugin_fixtures::command::command(&manifest.to_string(), body);
+    let (door, _policy, cancel) = door(wasm, &with("It", "{}")).await;
+    let grounds = || door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
+    let before = grounds().unwrap();
+
+    for _ in 0..3 {
+        assert_eq!(denied(&door.mutate(&mut [create("shop", anybody())]).await[0]), "");
+    }
+    assert_eq!(door.chain().links()[0].active.health.calls(), 3);
+    assert!(!before.hold() && grounds().is_none());
+    cancel.cancel();
+}

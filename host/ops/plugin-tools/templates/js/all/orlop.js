@@ -1,6 +1,7 @@
-// Support code for the plugin: JSON conversion, `console`, and the reporting of exceptions.
+// Support code for the plugin: JSON conversion, `console`, random numbers, and the reporting of exceptions.
 
 import * as host from "orlop:types/log@1.0.0";
+import { randomBytes } from "./random.js";
 
 // The levels of the plugin's log.
 const LEVELS = { error: 0, warn: 1, log: 2, info: 2, debug: 3, trace: 4 };
@@ -18,6 +19,19 @@ globalThis.console ??= Object.fromEntries(
     },
   ]),
 );
+
+// The engine seeds its own generator during the build, so every instance would repeat the same numbers.
+Math.random = () => {
+  const [high, low] = getRandomValues(new Uint32Array(2));
+  return ((high >>> 11) * 2 ** 32 + low) / 2 ** 53;
+};
+globalThis.crypto ??= { getRandomValues };
+
+function getRandomValues(array) {
+  if (!isRunning) throw new Error("random numbers are only available inside the functions of guarded(…)");
+  new Uint8Array(array.buffer, array.byteOffset, array.byteLength).set(randomBytes(array.byteLength));
+  return array;
+}
 
 function format(value) {
   if (value instanceof Error) return describe(value);
