@@ -13,7 +13,7 @@ mod provider;
 mod run;
 
 pub use endpoint::{Endpoint, EndpointError, EndpointListError, UrlError};
-pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer};
+pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer, result_fields};
 pub use run::{Clouds, Options, run};
 
 /// The name of the Lease, the event source and the field manager.

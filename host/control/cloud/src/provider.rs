@@ -243,6 +243,20 @@ pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), ResponseError>
     }
 }
 
+/// Returns the fields that the host reads from the result of an operation, or from each of its items.
+#[must_use]
+pub fn result_fields(operation: &str) -> &'static [&'static str] {
+    match operation {
+        "listInstances" | "getInstance" | "ensureInstance" => {
+            &["id", "name", "state", "type", "region", "zone"]
+        }
+        "ensureLoadBalancer" => &["ip", "hostname", "ipMode"],
+        "createVolume" => &["id", "bytes", "topology"],
+        "attachVolume" => &["device"],
+        _ => &[],
+    }
+}
+
 /// A plugin with its gateway.
 pub(crate) struct Provider {
     pub(crate) cloud: Arc<Cloud>,

@@ -7,7 +7,7 @@
 use crate::cache::Caches;
 use crate::declaration::Grant;
 use crate::paths;
-use crate::plan::{Event, Failure, Op, Reference, Write, times};
+use crate::plan::{Event, Failure, Op, Reference, Write, ignored, times};
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
     ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, ResourceRef,
@@ -142,6 +142,12 @@ impl Applier {
         group: &'w [Write],
         written: &mut Vec<Written>,
     ) -> Result<(), (&'w Write, ApiError)> {
+        // This comes first, so that `ignore` cannot hide a refusal.
+        if let Some((write, message)) = group.iter().find_map(|write| Some((write, ignored::refusal(write)?)))
+        {
+            return Err((write, Status::bad_request(message).into()));
+        }
+
         let mut each = RepeatedWrites { rest: group, done: 0 };
         let mut size = 1;
         loop {
@@ -218,6 +224,11 @@ impl Applier {
     async fn delete_collection(&self, gvr: &Gvr, write: &Write) -> Result<Vec<Written>, ApiError> {
         let options = ListOptions { namespace: write.namespace.clone(), ..ListOptions::default() };
         let list = self.client.list(gvr, &options).await?;
+        if list.items.iter().any(|object| object.namespace() != write.namespace) {
+            let message = format!("deleteCollection of {gvr} would delete objects outside its `namespace`");
+            return Err(Status::bad_request(message).into());
+        }
+
         let going: Vec<_> = list.items.iter().filter(|o| !o.is_being_deleted()).collect();
         let mut done = Vec::with_capacity(going.len());
         for batch in going.chunks(MAX_CONCURRENT_WRITES) {

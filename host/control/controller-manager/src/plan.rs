@@ -1,8 +1,11 @@
 //! A plugin's response: plans, as documented in `wit/controller/controller.wit`.
 
+pub mod ignored;
+
 use crate::framework::PluginFailure;
 use orlop_apimachinery::raw;
 pub use orlop_client::write::{Event, Op, Reference, Write};
+use orlop_client::write::{UnknownFields, nullable};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -78,9 +81,13 @@ pub struct Plan {
     /// Reconcile again after this time, even if nothing changed.
     pub after_milliseconds: Option<u64>,
     /// The plugin's error for this key, which is then retried with backoff.
+    #[serde(deserialize_with = "nullable")]
     pub error: String,
     /// Passed back with the key's next request. `null` deletes it.
     pub memo: Value,
+    /// All other fields.
+    #[serde(flatten)]
+    pub unknown: UnknownFields,
 }
 
 /// Deserializes a list of at most `LIMIT` items. A longer one fails before its memory is allocated.
@@ -98,6 +105,10 @@ where
             write!(f, "a list of at most {LIMIT}")
         }
 
+        fn visit_unit<E>(self) -> Result<Vec<T>, E> {
+            Ok(Vec::new())
+        }
+
         fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<Vec<T>, A::Error> {
             let mut items = Vec::new();
             while let Some(item) = from.next_element()? {
@@ -110,7 +121,7 @@ where
         }
     }
 
-    from.deserialize_seq(Items::<LIMIT, T>(PhantomData))
+    from.deserialize_any(Items::<LIMIT, T>(PhantomData))
 }
 
 /// A writer that only counts bytes and fails beyond a limit.
@@ -147,6 +158,12 @@ mod tests {
 
     fn refused(answer: &str) -> String {
         Response::parse(answer.as_bytes(), 1).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn null_fields_count_as_absent() {
+        let answer = br#"{"plans": [{"writes": null, "error": null, "afterMilliseconds": null}]}"#;
+        assert!(Response::parse(answer, 1).unwrap().plans[0].writes.is_empty());
     }
 
     #[test]

@@ -15,6 +15,7 @@ use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX, SERVICE_ACCOUNT_PREFIX};
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::write::{Op, Write};
+use orlop_controller_manager::plan::ignored;
 use orlop_controller_manager::{Declaration, Grant};
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Manifest};
@@ -93,7 +94,7 @@ pub fn unrequested_write(asked: &[Grant], write: &Write) -> Option<String> {
 /// Like [`unrequested_write`], for the JSON writes that scheduler plugins return.
 pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
     match serde_json::from_slice(write) {
-        Ok(write) => unrequested_write(asked, &write),
+        Ok(write) => unrequested_write(asked, &write).or_else(|| ignored::refusal(&write)),
         Err(error) => Some(format!("the plugin requested a malformed write: {error}")),
     }
 }

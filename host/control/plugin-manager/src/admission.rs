@@ -21,6 +21,8 @@ mod trial;
 mod wire;
 mod worker;
 
+pub(crate) use chain::is_of_plugins;
+
 use super::manager::PluginManager;
 use super::policy::PluginPolicy;
 use super::set::PluginSets;

@@ -3,6 +3,7 @@
 //! Each operation gets its own instance, so an idle plugin holds no memory.
 
 use crate::health::{Health, MemoryUse, PROBE_BYTES};
+use crate::ignored;
 use crate::set::{ActivePlugin, PluginSets};
 use orlop_cloud::{Check, Cloud, Sandbox, SandboxError};
 use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
@@ -55,6 +56,7 @@ impl Sandbox for Wasm {
             memory.set(instance.memory_bytes());
             let answer = instance.perform(request, https)?;
             check(&answer).map_err(|error| PluginError::bad_output(error.to_string()))?;
+            ignored::report(&self.plugin, ignored::in_cloud_response(request, &answer));
             Ok(answer)
         });
         match &result {

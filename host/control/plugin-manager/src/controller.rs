@@ -11,6 +11,7 @@ mod trial;
 use super::access;
 use super::comparison::Candidate;
 use super::health::{Health, MemoryUse, ORDINARY_BYTES};
+use super::ignored;
 use super::set::{ActivePlugin, PluginSets};
 use fields::Narrowing;
 use orlop_apimachinery::UserInfo;
@@ -38,6 +39,7 @@ struct Linked {
     probe: Arc<Probe>,
     narrowing: Arc<Narrowing>,
     revision: u64,
+    is_builtin: bool,
 }
 
 /// A linked plugin, behind the controller manager's trait.
@@ -57,6 +59,7 @@ struct LoadedController {
     probe: Arc<Probe>,
     narrowing: Arc<Narrowing>,
     memory: MemoryUse,
+    is_builtin: bool,
     revision: u64,
 }
 
@@ -84,7 +87,14 @@ impl Linked {
         let narrowing = Arc::new(Narrowing::new(&declaration(active)?, shared));
         let plugin = Arc::new(runtime.link(&active.compiled, active.options.clone())?);
         let probe = Arc::new(Probe::new(active.manifest()));
-        Ok(Self { plugin, health: active.health.clone(), probe, narrowing, revision: active.revision })
+        Ok(Self {
+            plugin,
+            health: active.health.clone(),
+            probe,
+            narrowing,
+            revision: active.revision,
+            is_builtin: active.builtin,
+        })
     }
 
     fn loaded(&self) -> LoadedController {
@@ -95,6 +105,7 @@ impl Linked {
             narrowing: self.narrowing.clone(),
             memory: MemoryUse::new(self.health.clone()),
             revision: self.revision,
+            is_builtin: self.is_builtin,
         }
     }
 }
@@ -109,7 +120,10 @@ impl LoadedController {
         let answer = self.call(request, items);
         self.health.latency.add(began.elapsed());
         match &answer {
-            Ok(_) => {
+            Ok((text, response)) => {
+                if !self.is_builtin {
+                    ignored::report(self.slot.plugin(), ignored::in_plans(text, response));
+                }
                 self.health.succeeded();
                 self.probe.handled(request, items);
                 self.memory.set(self.slot.instance().map_or(0, |(i, _)| i.memory_bytes()));
@@ -129,14 +143,14 @@ impl LoadedController {
                 self.memory.set(0);
             }
         }
-        answer
+        answer.map(|(text, _)| text)
     }
 
     /// Calls the instance. A response that is not a list of plans is a failure, like a trap.
-    fn call(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
+    fn call(&mut self, request: &[u8], items: usize) -> Result<(Vec<u8>, Response), PluginError> {
         let answer = self.slot.reconcile(request)?;
         match Response::parse(&answer, items) {
-            Ok(_) => Ok(answer),
+            Ok(response) => Ok((answer, response)),
             Err(reason) => {
                 self.slot.clear();
                 Err(match reason {

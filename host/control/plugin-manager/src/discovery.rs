@@ -3,10 +3,12 @@
 //! Discovery runs once, again when CustomResourceDefinitions change, and periodically while a plugin lacks a resource.
 //! A resource is served only some time after its definition changes, and an aggregated API has no definition.
 
+use crate::manifest_names::scope_mismatches;
+use crate::set::ActivePlugin;
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
 use parking_lot::RwLock;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,7 +23,8 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The latest discovery result.
 #[derive(Default)]
 pub(crate) struct Discovery {
-    served: RwLock<Option<HashSet<Gvr>>>,
+    /// The served resources, and whether each is namespaced.
+    served: RwLock<Option<HashMap<Gvr, bool>>>,
     /// Whether a resource was found missing since the last discovery.
     is_wanted: AtomicBool,
 }
@@ -29,9 +32,20 @@ pub(crate) struct Discovery {
 impl Discovery {
     /// Whether the API is known not to serve a resource.
     pub(crate) fn lacks(&self, gvr: &Gvr) -> bool {
-        let lacks = self.served.read().as_ref().is_some_and(|served| !served.contains(gvr));
+        let lacks = self.served.read().as_ref().is_some_and(|served| !served.contains_key(gvr));
         self.is_wanted.fetch_or(lacks, Ordering::Relaxed);
         lacks
+    }
+
+    /// Returns what has no effect in a custom plugin's manifest, including what depends on the scope of a custom
+    /// resource.
+    pub(crate) fn ineffective(&self, plugin: &ActivePlugin) -> Vec<String> {
+        let mut found = plugin.facts.unknown.clone();
+        if let Some(served) = self.served.read().as_ref().filter(|_| !plugin.builtin) {
+            let mismatches = scope_mismatches(plugin.manifest(), &|gvr| served.get(gvr).copied());
+            found.extend(mismatches.into_iter().filter(|message| !plugin.facts.unknown.contains(message)));
+        }
+        found
     }
 
     /// Keeps the result up to date until `cancel` fires, and notifies `changed` of changes.
@@ -52,7 +66,7 @@ impl Discovery {
             loop {
                 match client.resources().await {
                     Ok(resources) => {
-                        let served = Some(resources.into_iter().map(|resource| resource.gvr).collect());
+                        let served = Some(resources.into_iter().map(|it| (it.gvr, it.namespaced)).collect());
                         // The manager then asks again for the resources that are still missing.
                         if self.is_wanted.swap(false, Ordering::Relaxed) || *self.served.read() != served {
                             *self.served.write() = served;

@@ -16,6 +16,7 @@
 //! - [`acceptance`]: the status of policy and profile objects
 //! - [`selection`]: the object and namespace selectors of admission plugins
 //! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
+//! - [`ignored`]: the parts of results that have no effect
 //! - [`sections`]: the manifest sections of the scheduler and the controller manager
 //! - [`admission`], [`cloud`], [`controller`], [`planner`], [`scheduler`]: the adapters
 //! - [`monitor`], [`tap`], [`record`]: logs and call recordings of running plugins
@@ -33,6 +34,7 @@ mod comparison;
 mod controller;
 mod discovery;
 mod health;
+pub mod ignored;
 mod latency;
 mod manager;
 pub mod manifest_names;

@@ -3,6 +3,11 @@
 //! The host accepts such a manifest, because the name may be defined later and the plugin may work without it, but
 //! reports it in the Plugin's status. `orlop plugin build` and `test` reject it.
 
+mod scopes;
+mod settings;
+
+pub(crate) use scopes::mismatches as scope_mismatches;
+
 use super::vocabulary::{self, Known, Lists, NameError};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::TypeId;
@@ -12,6 +17,7 @@ use orlop_controller_manager::simulation::named_resources;
 use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
 use orlop_plugin::{Manifest, did_you_mean};
+use orlop_registry::Row;
 
 /// Fields of pods that the host computes, as `wit/scheduler` lists them.
 const COMPUTED: [&str; 11] = [
@@ -48,8 +54,14 @@ const VERBS: [&str; 16] = [
     "attest",
 ];
 
-/// Returns the unknown names, each with its path and a suggestion.
+/// Returns the names and settings that have no effect, each with its path and a suggestion.
 pub fn unknown(manifest: &Manifest) -> Vec<String> {
+    let is_namespaced =
+        |gvr: &Gvr| vocabulary::resource(&gvr.api_version(), &gvr.resource).ok()?.is_namespaced();
+    [names(manifest), settings::ineffective(manifest), scope_mismatches(manifest, &is_namespaced)].concat()
+}
+
+fn names(manifest: &Manifest) -> Vec<String> {
     let mut found = Found::default();
     for (i, permission) in manifest.permissions.iter().enumerate() {
         found.permission(&format!("permissions[{i}]"), permission);
@@ -87,10 +99,26 @@ fn type_of(api_version: &str, resource: &str) -> Option<TypeId> {
     }
 }
 
+/// Returns the built-in resources that a pattern of an admission rule names, or `None` if it can match others.
+fn rows_of(rule: &Rule, pattern: &str) -> Option<Vec<&'static Row>> {
+    let is_foreign = |group: &String| vocabulary::resource_of_group(group, pattern) == Ok(Known::Foreign);
+    let plural = pattern.split('/').next()?;
+    let is_named =
+        |row: &&Row| row.gvr.resource == plural && rule.api_groups.iter().any(|g| **g == *row.gvr.group);
+    let rows: Vec<_> = orlop_registry::built_in().filter(is_named).collect();
+    (!rows.is_empty() && !rule.api_groups.iter().any(is_foreign)).then_some(rows)
+}
+
 #[derive(Default)]
 struct Found(Vec<String>);
 
 impl Found {
+    fn flag(&mut self, at: &str, is_wrong: bool, message: &str) {
+        if is_wrong {
+            self.0.push(format!("{at}: {message}"));
+        }
+    }
+
     fn note<T>(&mut self, at: &str, checked: Result<T, NameError>) {
         if let Err(message) = checked {
             self.0.push(format!("{at}: {message}"));
@@ -206,6 +234,9 @@ impl Found {
             if let Some(link) = rule.link() {
                 self.names(&format!("{at}.then.path"), between, &link.path);
             }
+            if let KeyRule::Primaries { when: Some(when), .. } = rule {
+                self.path(&format!("{at}.when.path"), of, &when.path, Lists::Closed);
+            }
             match rule {
                 KeyRule::Own { having } => {
                     for (n, path) in having.iter().enumerate() {
@@ -271,6 +302,7 @@ impl Found {
         match &input.by {
             InputRule::Orphans { path }
             | InputRule::Selected { path }
+            | InputRule::Scale { path }
             | InputRule::AdapterMetrics { path, .. } => {
                 self.path(&at, primary, path, Lists::Closed);
             }

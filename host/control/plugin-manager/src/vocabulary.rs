@@ -19,12 +19,26 @@ pub enum Known {
     Foreign,
 }
 
+impl Known {
+    /// Whether the resource is namespaced, if it is built in.
+    pub(crate) fn is_namespaced(self) -> Option<bool> {
+        let Self::Type(id) = self else { return None };
+        kind_of(id).map(|kind| kind.namespaced)
+    }
+}
+
 /// A name that the built-in schemas do not have. Each `hint` is a suggestion to append, or empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages document the variants and their fields")]
 pub enum NameError {
     #[error("the core group has no name: write `v1`")]
     CoreGroup,
+    #[error("there is no API group `{group}`; a group has no version, and the core group is \"\"{hint}")]
+    Group { group: String, hint: String },
+    #[error("`{resource}` is not a resource name, which is plural and in lower case")]
+    ResourceName { resource: String },
+    #[error("a path cannot name a key of `{path}` that contains a dot: write `{path}`")]
+    DottedKey { path: String },
     #[error("{resource} are not served as {api_version}; did you mean `{served}`?")]
     Version { resource: String, api_version: String, served: String },
     #[error("{} has no resource `{resource}`{hint}", describe_group(.group))]
@@ -69,7 +83,7 @@ pub fn resource(api_version: &str, plural: &str) -> Result<Known, NameError> {
         // `core/v1` is a common mistake for `v1`.
         return match group {
             "core" => Err(NameError::CoreGroup),
-            _ => Ok(Known::Foreign),
+            _ => foreign(group, plural),
         };
     }
     let named: Vec<_> = of_group.iter().filter(|(_, kind)| *kind.plural == *plural).collect();
@@ -87,6 +101,19 @@ pub fn resource(api_version: &str, plural: &str) -> Result<Known, NameError> {
     Err(NameError::Resource { group: group.to_owned(), resource: plural.to_owned(), hint })
 }
 
+/// Accepts any group and resource that a CustomResourceDefinition could define, and wildcards.
+fn foreign(group: &str, plural: &str) -> Result<Known, NameError> {
+    let groups = || kinds().map(|(_, kind)| &*kind.gvk.group);
+    let is_domain = group.contains('.') && !group.contains(['/', '*']);
+    if group != "*" && !is_domain && !groups().any(|known| known == group) {
+        return Err(NameError::Group { group: group.to_owned(), hint: did_you_mean(group, groups()) });
+    }
+    if plural != "*" && !plural.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
+        return Err(NameError::ResourceName { resource: plural.to_owned() });
+    }
+    Ok(Known::Foreign)
+}
+
 /// Returns the API names of a type.
 pub fn kind_of(id: TypeId) -> Option<&'static Kind> {
     set().get(id)?.kind.as_deref()
@@ -96,7 +123,7 @@ pub fn kind_of(id: TypeId) -> Option<&'static Kind> {
 pub(crate) fn resource_of_group(group: &str, name: &str) -> Result<Known, NameError> {
     let plural = name.split('/').next().unwrap_or_default();
     if group == "*" || plural == "*" {
-        return Ok(Known::Foreign);
+        return foreign(group, plural);
     }
     let mut of_group = kinds().filter(|(_, kind)| *kind.gvk.group == *group);
     let version = of_group.find(|(_, kind)| *kind.plural == *plural).map(|(_, kind)| kind.gvk.api_version());
@@ -104,7 +131,7 @@ pub(crate) fn resource_of_group(group: &str, name: &str) -> Result<Known, NameEr
     let any = || kinds().find(|(_, kind)| *kind.gvk.group == *group).map(|(_, kind)| kind.gvk.api_version());
     match version.or_else(any) {
         Some(api_version) => resource(&api_version, plural),
-        None => Ok(Known::Foreign),
+        None => foreign(group, plural),
     }
 }
 
@@ -143,13 +170,17 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError
     let Some(root) = set().get(id) else { return Ok(()) };
     let mut at = Resolved::Struct(id, root);
     let mut walked = String::new();
-    for step in path.split('.') {
+    let mut steps = path.split('.').peekable();
+    while let Some(step) = steps.next() {
         let (name, filter) = match (split_step(step), lists) {
             (split, Lists::Filtered) | (split @ (_, Some("")), Lists::Entered) => split,
             _ => (step, None),
         };
         let one = match at {
             Resolved::Struct(_, one) => one,
+            Resolved::Shape(Shape::Map(item)) if steps.peek().is_some() && !has_fields(&item.shape) => {
+                return Err(NameError::DottedKey { path: walked });
+            }
             Resolved::Shape(Shape::Any | Shape::Map(_)) => return Ok(()),
             Resolved::Shape(Shape::List(_)) if lists != Lists::Closed => {
                 return Err(NameError::MissingBrackets { path: walked });
@@ -182,6 +213,13 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError
     Ok(())
 }
 
+fn has_fields(shape: &Shape) -> bool {
+    matches!(
+        set().resolve(shape),
+        Resolved::Struct(..) | Resolved::Shape(Shape::Any | Shape::Map(_) | Shape::List(_))
+    )
+}
+
 /// Checks that an object has only fields of its type.
 ///
 /// # Errors
@@ -212,7 +250,8 @@ fn walk(root: &StructType, at: Resolved<'_>, value: &Value, walked: &str) -> Res
 
 /// Reports an unknown field, unless the type is open or has no fields and so accepts any.
 fn unknown(root: &StructType, one: &StructType, walked: &str, name: &str) -> Result<(), NameError> {
-    if one.open || one.fields.is_empty() {
+    // The directives of a strategic merge patch begin with `$`.
+    if one.open || one.fields.is_empty() || name.starts_with('$') {
         return Ok(());
     }
     let place = if walked.is_empty() { String::new() } else { format!("{walked}.") };

@@ -184,6 +184,15 @@ mod tests {
     }
 
     #[test]
+    fn the_ignored_fields_of_a_plan_are_collected() {
+        let workbench = Workbench::deterministic(HOST, None).unwrap();
+        let answer = json!({ "plans": [{ "writes": null, "requeueAfter": 5 }] });
+        assert_eq!(workbench.check_plan(&manifest(json!({})), &answer), Ok(()));
+        assert!(workbench.take_ignored().first().unwrap().contains("`requeueAfter`"));
+        assert!(workbench.take_ignored().is_empty());
+    }
+
+    #[test]
     fn writes_of_scheduler_plugins_are_checked_as_in_a_cluster() {
         let write = json!({ "op": "create", "apiVersion": "v1", "resource": "configmaps", "namespace": "default",
             "body": { "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "generateName": "placed-" } } });

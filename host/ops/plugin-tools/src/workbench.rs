@@ -1,6 +1,7 @@
 //! Runs a plugin outside a cluster, in the same runtime that a cluster uses.
 
 use crate::golden::InputError;
+use orlop_controller_manager::plan::Response;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
@@ -9,6 +10,7 @@ use orlop_plugin::{
     Compiled, Kind, Manifest, Observer, PluginError, PluginOptions, Runtime, RuntimeError, RuntimeOptions,
     Slot, World,
 };
+use orlop_plugin_manager::ignored;
 use orlop_plugin_manager::monitor::{answers, reconciled};
 use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
@@ -18,6 +20,7 @@ use orlop_scheduler::{Engine, SchedulerError, standalone};
 use orlop_simulator::{Error as SimulatorError, Modules};
 use parking_lot::Mutex;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -116,6 +119,7 @@ struct Meter {
     fuel: AtomicU64,
     memory: AtomicUsize,
     lines: Mutex<Vec<String>>,
+    ignored: Mutex<BTreeSet<String>>,
 }
 
 impl Observer for Meter {
@@ -124,6 +128,13 @@ impl Observer for Meter {
         let mut lines = self.lines.lock();
         if lines.len() < MAX_LOG_LINES {
             lines.push(format!("{level}: {message}"));
+        }
+    }
+
+    fn ignored(&self, _plugin: &str, message: &str) {
+        let mut ignored = self.ignored.lock();
+        if ignored.len() < MAX_LOG_LINES {
+            ignored.insert(message.to_owned());
         }
     }
 
@@ -296,6 +307,10 @@ impl Workbench {
 
     /// Checks a controller's response for one key as the host does.
     pub(crate) fn check_plan(&self, manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
+        let text = answer.to_string();
+        if let Ok(response) = Response::parse(text.as_bytes(), 1) {
+            self.report_ignored(ignored::in_plans(text.as_bytes(), &response));
+        }
         (self.host.check_plan)(manifest, answer)
     }
 
@@ -329,6 +344,16 @@ impl Workbench {
         std::mem::take(&mut self.meter.lines.lock())
     }
 
+    /// Returns and clears the parts of results that a cluster would ignore or refuse.
+    pub fn take_ignored(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.meter.ignored.lock())
+    }
+
+    /// Adds to [`Self::take_ignored`].
+    pub(crate) fn report_ignored(&self, messages: impl IntoIterator<Item = String>) {
+        self.meter.ignored.lock().extend(messages);
+    }
+
     fn options(&self, compiled: &Compiled, config: &Value) -> PluginOptions {
         let config = if config.is_null() { "{}".to_owned() } else { config.to_string() };
         let asked = PluginOptions::from_manifest(compiled.manifest());
@@ -348,13 +373,16 @@ impl Guest {
         let failed = |e: PluginError| Outcome::Failure(failure(&e));
         match (self, call) {
             (Self::Scheduler(plugin), call) => perform(plugin.as_mut(), call),
-            (Self::Admission(slot), Call::Mutate { requests }) => {
+            (Self::Admission(slot), Call::Mutate { requests } | Call::Validate { requests }) => {
                 let requests: Vec<_> = requests.iter().map(Into::into).collect();
-                slot.mutate(&requests).map_or_else(failed, |verdicts| answers(&verdicts))
-            }
-            (Self::Admission(slot), Call::Validate { requests }) => {
-                let requests: Vec<_> = requests.iter().map(Into::into).collect();
-                slot.validate(&requests).map_or_else(failed, |verdicts| answers(&verdicts))
+                let verdicts = match call {
+                    Call::Mutate { .. } => slot.mutate(&requests),
+                    _ => slot.validate(&requests),
+                };
+                verdicts.map_or_else(failed, |verdicts| {
+                    ignored::report(slot.plugin(), ignored::in_verdicts(&requests, &verdicts));
+                    answers(&verdicts)
+                })
             }
             (Self::Controller(slot), Call::Reconcile { request }) => {
                 slot.reconcile(request.as_bytes()).map_or_else(failed, |answer| reconciled(&answer))

@@ -170,7 +170,7 @@ impl Link {
 pub(super) const NODES: &str = "system:nodes";
 
 /// Whether objects of this resource control which plugins run.
-pub(super) fn is_of_plugins(gvr: &Gvr) -> bool {
+pub(crate) fn is_of_plugins(gvr: &Gvr) -> bool {
     gvr.group == "orlop.dev" && ["plugins", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
 }
 

@@ -24,6 +24,8 @@ const POLL: Duration = Duration::from_millis(50);
 /// The timeout of a lookup on a worker thread. It is short because there are few workers.
 const LOOKUP: Duration = Duration::from_secs(1);
 const INDEX: &str = "namespace";
+/// The value under which the index lists every object.
+const ALL_NAMESPACES: &str = "*";
 
 /// A context object could not be looked up.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -178,7 +180,10 @@ impl ContextSource {
                 continue;
             }
             let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
-                .with_index(INDEX, Box::new(|o: &Object| vec![o.namespace().to_owned()]));
+                .with_index(
+                    INDEX,
+                    Box::new(|o: &Object| vec![o.namespace().to_owned(), ALL_NAMESPACES.to_owned()]),
+                );
             let cancel = self.cancel.child_token();
             let (cache, run) = informer.start(cancel.clone());
             self.tasks.spawn_on(run, &self.handle);
@@ -289,11 +294,12 @@ impl ContextSource {
         };
         let failed = |error: ApiError| ContextError::of(context, &error);
         let Some(name) = name else {
-            let at = (gvr.clone(), namespace.to_owned());
+            let at =
+                (gvr.clone(), if context.cluster_scoped { ALL_NAMESPACES } else { namespace }.to_owned());
             let too_large = || ContextError::TooLarge {
                 name: context.name.clone(),
                 resource: gvr.resource.to_string(),
-                namespace: namespace.to_owned(),
+                namespace: at.1.clone(),
                 limit: budget.limit,
             };
             let Some(cache) = cache.filter(|_| context.most.is_none()) else {
@@ -307,7 +313,7 @@ impl ContextSource {
             if let Some((_, list)) = budget.lists.0.get(&at).filter(|(seen, _)| *seen == changes) {
                 return Some(list.clone()).filter(|list| list.len() <= budget.limit).ok_or_else(too_large);
             }
-            let list = array(&cache.by_index(INDEX, namespace), budget.limit).ok_or_else(too_large)?;
+            let list = array(&cache.by_index(INDEX, &at.1), budget.limit).ok_or_else(too_large)?;
             budget.lists.0.insert(at, (changes, list.clone()));
             return Ok(list);
         };

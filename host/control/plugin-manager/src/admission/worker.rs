@@ -10,6 +10,7 @@ use super::trial::{self, Decided, Shadow, Trial};
 use super::{memo, namespaces, probe, wire};
 use crate::backlog::BacklogPermit;
 use crate::health::{MemoryUse, ORDINARY_BYTES};
+use crate::ignored;
 use bytes::Bytes;
 use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Verdict};
@@ -352,6 +353,12 @@ impl Worker {
             CallError::Failed(error)
         })?;
         health.succeeded();
+        if !link.active.builtin {
+            ignored::report(&link.plugin, ignored::in_verdicts(requests, &verdicts));
+        }
+        if link.manifest().is_some_and(|manifest| manifest.memoize) && !link.memoizes() {
+            link.plugin.report_ignored("ignored: `memoize`, because the plugin uses random numbers");
+        }
         link.known_good.handled(phase, requests);
         for ((case, verdict), (denied, changed)) in cases.iter_mut().zip(verdicts).zip(outcomes) {
             if let (Some(key), None) = (case.key, &denied)

@@ -291,7 +291,7 @@ impl Entry {
         }
         let tried = self.candidate.as_ref().map(|rolling| &rolling.candidate.plugin);
         if let Some(newest) = tried.or(self.active.as_ref()) {
-            standing.note_unknown_names(&newest.facts.unknown);
+            standing.note_unknown_names(&discovery.ineffective(newest));
             let unserved = newest.facts.custom.iter().filter(|gvr| discovery.lacks(gvr));
             standing.note_unserved(
                 newest.manifest().kind,

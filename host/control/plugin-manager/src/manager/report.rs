@@ -193,7 +193,7 @@ impl PluginStatus {
     pub(super) fn note_unknown_names(&mut self, names: &[String]) {
         self.unknown = names.join("; ");
         if !names.is_empty() && self.state == State::Active && self.message == ACTIVE {
-            self.message = format!("active, but the manifest contains unknown names: {}", self.unknown);
+            self.message = format!("active, but parts of the manifest have no effect: {}", self.unknown);
         }
     }
 

@@ -1,5 +1,6 @@
 //! A WebAssembly planner behind the scheduler's trait.
 
+use crate::ignored;
 use crate::scheduler::wasm::{Supervisor, convert_error};
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError};
@@ -50,6 +51,7 @@ impl Planner for WasmPlanner {
     fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let response = self.call(request).map_err(|error| self.fail(&error))?;
         self.supervisor.ended(Ok(()));
+        ignored::report(&self.plugin, ignored::in_planner_response(&response));
         Ok(response)
     }
 

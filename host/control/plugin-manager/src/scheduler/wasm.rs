@@ -9,6 +9,7 @@ mod skip_cache;
 #[cfg(test)]
 mod tests;
 
+use crate::ignored;
 pub use convert::convert_error;
 use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, with_proposal};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
@@ -137,6 +138,7 @@ impl WasmPlugin {
 
     /// Rejects writes that the plugin may not perform before they are attempted.
     fn permitted(&self, writes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, PluginError> {
+        ignored::report(&self.plugin, writes.iter().flat_map(|write| ignored::in_scheduler_write(write)));
         match writes.iter().find_map(|write| self.supervisor.refuses(write)) {
             Some(message) => Err(PluginError::Refused { message }),
             None => Ok(writes),

@@ -214,8 +214,10 @@ fn look_up(
         _ if !declared.is_for(resource, "") => Value::Null,
         Some(wanted) => near.and_then(|near| near.get(&wanted)).cloned().unwrap_or_default(),
         None => {
+            let namespaces =
+                if declared.cluster_scoped { all.values().collect() } else { Vec::from_iter(near) };
             // An object that is being created does not exist yet.
-            let others = near
+            let others = namespaces
                 .into_iter()
                 .flat_map(BTreeMap::values)
                 .filter(|other| other["metadata"]["uid"] != object["metadata"]["uid"]);

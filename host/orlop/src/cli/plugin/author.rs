@@ -63,7 +63,7 @@ fn checked(directory: &Path) -> Result<Project> {
     let unknown = manifest_names::unknown(&project.manifest);
     if !unknown.is_empty() {
         bail!(
-            "{} has unknown names, which would have no effect:\n  {}",
+            "{} has names or settings that would have no effect:\n  {}",
             manifest.display(),
             unknown.join("\n  ")
         );
@@ -140,6 +140,7 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
     let workbench = workbench()?;
     let plugin = compile(&workbench, &module(&project, &args.module)?)?;
     let (mut passed, mut failed, mut has_failures) = (0, 0, false);
+    let mut has_differences = false;
     for test in &tests {
         let found = test.run(&workbench, &plugin)?;
         if args.log {
@@ -148,6 +149,17 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
                 .iter()
                 .for_each(|line| eprintln!("{}: {}", test.name(), show::printable(line)));
         }
+
+        let ignored = workbench.take_ignored();
+        if !ignored.is_empty() {
+            failed += 1;
+            writeln!(stdout(), "FAILED   {}", test.name())?;
+            for message in ignored {
+                writeln!(stdout(), "  {}", show::printable(&message))?;
+            }
+            continue;
+        }
+
         let expected = test.expected()?;
         let differs = expected.as_ref().map_or(Some(String::new()), |e| difference(e, &found));
         let failures = golden::unexpected_failures(&found, expected.as_ref());
@@ -174,6 +186,7 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
                 writeln!(stdout(), "updated  {}", test.name())?;
             }
             (Some(shown), false) => {
+                has_differences = true;
                 failed += 1;
                 writeln!(stdout(), "FAILED   {}", test.name())?;
                 if expected.is_none() {
@@ -198,7 +211,7 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
             "a failure is not saved as the expected output; if it is what you want to test, run with --update \
              --accept-failures"
         )?;
-    } else {
+    } else if has_differences {
         writeln!(
             stdout(),
             "`-` is the expected output and `+` the actual output; if the actual output is correct, run with --update"

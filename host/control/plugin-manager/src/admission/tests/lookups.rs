@@ -220,3 +220,24 @@ async fn user_plugins_do_not_see_requests_about_plugins() {
     assert!(fixture.door.mutate(&mut [about("plugins")]).await[0].denied.is_some());
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_wide_context_has_the_objects_of_other_namespaces() {
+    // The plugin denies, but is called only if its context is not empty.
+    let wasm = declaring("It", admission::DENY, |admission| {
+        admission["memoize"] = true.into();
+        admission["context"] = json!([{ "name": "all", "apiVersion": "v1", "resource": "services",
+            "clusterScoped": true, "required": true }]);
+    });
+    let fixture = Fixture::over(wasm, "{}", |api| {
+        let service = json!({ "metadata": { "namespace": "other", "name": "a" } });
+        api.put(&Gvr::new("", "v1", "services"), service).unwrap();
+        api.client()
+    })
+    .await;
+
+    let is_cached = || fixture.door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "").is_some();
+    eventually("the context is cached", is_cached).await.unwrap();
+    assert!(denied(&fixture.ask("web").await).contains("denied by an admission plugin"));
+    fixture.cancel.cancel();
+}

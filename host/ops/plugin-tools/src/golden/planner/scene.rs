@@ -10,6 +10,7 @@ use orlop_apimachinery::patch::merge_patch;
 use orlop_batch::{AdvanceReservation, BatchQueue, QueueUsage, reason};
 use orlop_plugin::Slot;
 use orlop_plugin::planner::PlannerWorld;
+use orlop_plugin_manager::ignored;
 use orlop_plugin_manager::record::Failure;
 use orlop_plugin_manager::scheduler::wasm::convert_error;
 use orlop_scheduler::Engine;
@@ -65,7 +66,9 @@ impl Planner for Observed {
     fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         self.calls.lock().requests.push(request.to_vec());
         let response = self.planner.instance().and_then(|(instance, _)| instance.exchange(request));
-        response.map_err(|error| self.fail(&error))
+        let response = response.map_err(|error| self.fail(&error))?;
+        ignored::report(self.planner.plugin(), ignored::in_planner_response(&response));
+        Ok(response)
     }
 
     fn reject_output(&mut self, message: String) -> PluginError {
