@@ -9,6 +9,8 @@ use crate::key_state::KeyStates;
 use crate::keys::Key;
 use crate::manager::{Clock, StatusHandle};
 use crate::plan::{Plan, Response};
+use crate::progress::Progress;
+use crate::resync;
 use crate::thread::PluginThread;
 use crate::watches::Watches;
 use futures::stream::FuturesUnordered;
@@ -33,6 +35,8 @@ const MAX_WAITING: usize = 256;
 const REQUEST: usize = 4 << 20;
 /// The number of consecutive failures after which calls to the plugin are throttled.
 const THROTTLE_AFTER_FAILURES: u32 = 3;
+/// The number of consecutive failures of a key after which a conflict is reported like any other failure.
+const MAX_SILENT_CONFLICTS: u32 = 5;
 /// The maximum pause between two calls of a failing plugin.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
@@ -65,6 +69,7 @@ pub(crate) struct Controller {
     caches: Arc<Caches>,
     queue: WorkQueue<Key>,
     notes: Mutex<KeyStates>,
+    progress: Mutex<Progress>,
     applier: Applier,
     status: StatusHandle,
     clock: Clock,
@@ -107,16 +112,42 @@ impl Controller {
         let tenure = WriteGuard { leader, fence, stopped: cancel.clone() };
         let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
-        let controller =
-            Arc::new(Self { name, spec, caches, queue, notes: Mutex::default(), applier, status, clock });
+        let controller = Arc::new(Self {
+            name,
+            spec,
+            caches,
+            queue,
+            notes: Mutex::default(),
+            progress: Mutex::default(),
+            applier,
+            status,
+            clock,
+        });
+        let plugin = controller.spec.plugin.clone();
         tokio::select! {
             () = cancel.cancelled() => {}
+            () = resync::serve(&plugin, &controller.caches, &controller.queue) => {}
             () = controller.work(&tasks) => {}
         }
         controller.queue.shut_down();
         drop(controller);
         tasks.close();
         tasks.wait().await;
+        plugin.set_degraded(false);
+    }
+
+    fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
+        let mut progress = self.progress.lock();
+        let was_degraded = progress.is_degraded();
+        update(&mut progress);
+        if progress.is_degraded() != was_degraded {
+            self.spec.plugin.set_degraded(!was_degraded);
+        }
+    }
+
+    fn plan_failed(&self, key: &Key, message: &str) {
+        self.spec.plugin.plan_failed(&Key { resource: None, ..key.clone() }.to_string(), message);
+        self.update_progress(|progress| progress.failed(key));
     }
 
     fn declaration(&self) -> &Declaration {
@@ -279,6 +310,7 @@ impl Controller {
             };
             match item {
                 Ok(item) if item.is_idle => {
+                    self.update_progress(|progress| progress.succeeded(&asked.key, false));
                     self.queue.forget(&asked.key);
                     // The inputs were read although the plugin is not called, and they may be all Nodes.
                     let Some(cooldown) = cooldown(&item) else {
@@ -302,6 +334,7 @@ impl Controller {
                 }
                 Err(error) => {
                     tracing::warn!(plugin = %self.name, key = %asked.key, %error, "inputs could not be read");
+                    self.plan_failed(&asked.key, &format!("cannot read the inputs: {error}"));
                     self.queue.add_rate_limited(asked.key.clone());
                     self.queue.done(&asked.key);
                 }
@@ -338,6 +371,7 @@ impl Controller {
         *failures += 1;
         for asked in asked {
             tracing::warn!(plugin = %self.name, key = %asked.key, %failure, "the controller plugin failed");
+            self.update_progress(|progress| progress.failed(&asked.key));
             self.queue.add_rate_limited(asked.key.clone());
             self.queue.done(&asked.key);
         }
@@ -413,13 +447,17 @@ impl Controller {
         self.status.update(|s| s.writes += writes as u64);
         if let Some(failure) = &failure {
             let conflict = outcome.as_ref().is_some_and(|o| o.conflict);
-            if conflict {
+            if conflict && asked.attempt < MAX_SILENT_CONFLICTS {
                 tracing::debug!(plugin = %self.name, %key, error = %failure.message, "the plan was based on stale state, retrying");
             } else {
-                tracing::warn!(plugin = %self.name, %key, error = %failure.message, "a write failed, retrying");
+                tracing::warn!(plugin = %self.name, %key, error = %failure, "a write failed, retrying");
+                self.plan_failed(key, &failure.to_string());
             }
         } else if !error.is_empty() {
             tracing::warn!(plugin = %self.name, %key, error, "the plugin returned an error for the key, retrying");
+            self.plan_failed(key, error);
+        } else {
+            self.update_progress(|progress| progress.succeeded(key, writes > 0));
         }
         let refused = failure.is_some();
         let again = refused || !error.is_empty();
@@ -429,6 +467,7 @@ impl Controller {
         let memo = if gone && after.is_none() && !again { Value::Null } else { memo };
         if !self.notes.lock().keep(key, memo, failure) {
             tracing::warn!(plugin = %self.name, %key, "the controller's memos exceed their total size limit; dropping one");
+            self.plan_failed(key, "the memo was dropped, because all memos together exceed their size limit");
         }
         if again {
             self.queue.add_rate_limited(key.clone());

@@ -4,6 +4,7 @@ use crate::declaration::{Declaration, Grant};
 use orlop_client::ApiClient;
 use serde_json::Value;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// A failed plugin call. The instance is not used again.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +47,23 @@ pub trait ControllerPlugin: Send + Sync + 'static {
 
     /// Reports a failure that did not involve an instance.
     fn failed(&self, _failure: &PluginFailure) {}
+
+    /// Reports that a key was not reconciled although no call failed: a write failed, for example. `key` is
+    /// `namespace/name`, or only the name.
+    fn plan_failed(&self, _key: &str, _message: &str) {}
+
+    /// Reports whether keys keep failing while no other plan completes a write.
+    fn set_degraded(&self, _is_degraded: bool) {}
+
+    /// Returns a channel that changes whenever every existing object should be reconciled again.
+    fn resync_requests(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
+
+    /// Whether a resync may continue with its next batch.
+    fn has_resync_capacity(&self) -> bool {
+        true
+    }
 
     /// After a failure: whether the plugin fails on ordinary input too. Otherwise only the failing keys wait.
     fn is_broken(&self) -> bool {

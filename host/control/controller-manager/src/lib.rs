@@ -31,6 +31,8 @@ mod live;
 mod manager;
 mod names;
 mod paths;
+mod progress;
+mod resync;
 mod served;
 mod thread;
 mod watches;

@@ -152,6 +152,15 @@ pub struct Failure {
     pub message: String,
 }
 
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // These errors can quote the body, and those who read a plugin's status may not read Secrets.
+        let may_quote = matches!(self.reason.as_str(), "Invalid" | "BadRequest" | "InternalError");
+        let cause = if self.resource == "secrets" && may_quote { &self.reason } else { &self.message };
+        write!(f, "cannot {} {}: {cause}", self.op, self.resource)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,7 +181,7 @@ mod tests {
         let plans = Response::parse(answer, 2).unwrap().plans;
         assert_eq!((plans.len(), plans[1].after_milliseconds), (2, Some(5)));
         assert!(refused(r#"{"plans": []}"#).contains("0 plans for 1 keys"));
-        assert!(refused(r#"{"plans": {}}"#).contains("a list of at most 256"));
+        assert!(refused(r#"{"plans": {}}"#).contains("expected `[`"));
         assert!(refused("plans").contains("expected value"));
     }
 

@@ -17,6 +17,11 @@ impl Backlog {
     pub(crate) fn new(most: usize, max_bytes: usize) -> Arc<Self> {
         Arc::new(Self { most, max_bytes, decisions: AtomicUsize::new(0), bytes: AtomicUsize::new(0) })
     }
+
+    /// Whether no decision is queued.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.decisions.load(Ordering::Relaxed) == 0
+    }
 }
 
 /// The capacity that one queued decision occupies. It is released on drop.

@@ -28,8 +28,20 @@ use probe::Probe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trial::Trial;
+
+/// The maximum length of a plan's failure in the status, in characters.
+const MAX_MESSAGE: usize = 1024;
+
+/// The candidate of a running controller.
+#[derive(Default)]
+struct TrialSlot {
+    current: RwLock<Option<Arc<Trial>>>,
+    /// Asks the controller to reconcile the existing objects, which a promotion would hand to the candidate at once.
+    resync: watch::Sender<()>,
+}
 
 /// A linked revision.
 #[derive(Clone)]
@@ -49,7 +61,7 @@ struct WasmController {
     active: Option<Linked>,
     /// The memory limit of an instance in bytes.
     memory: usize,
-    trial: Arc<RwLock<Option<Arc<Trial>>>>,
+    trial: Arc<TrialSlot>,
 }
 
 /// An instance, with its plugin's health and its memory use.
@@ -66,7 +78,7 @@ struct LoadedController {
 struct WasmInstance {
     active: Option<LoadedController>,
     canary: Option<LoadedController>,
-    trial: Arc<RwLock<Option<Arc<Trial>>>>,
+    trial: Arc<TrialSlot>,
 }
 
 /// Converts a failure to the controller manager's type.
@@ -130,6 +142,7 @@ impl LoadedController {
             }
             Err(error) => {
                 let keys = trial::describe_keys(request);
+                self.slot.plugin().log_error(&format!("{}: {error}", keys.as_deref().unwrap_or("a call")));
                 if request.len() > ORDINARY_BYTES * items.max(1) {
                     self.health.count_oversized(error, keys.as_deref());
                 } else {
@@ -188,6 +201,33 @@ impl ControllerPlugin for WasmController {
         }
     }
 
+    fn plan_failed(&self, key: &str, message: &str) {
+        let trial = self.trial.current.read().clone();
+        let canary = trial.as_ref().filter(|trial| !trial.is_shadow() && trial.candidate.decides(key));
+        let Some(linked) = canary.map(|trial| &trial.linked).or(self.active.as_ref()) else { return };
+
+        linked.plugin.log_error(&format!("{key}: {message}"));
+        // Built-in controllers meet quotas and policies all the time, and report that on the object.
+        if !linked.is_builtin {
+            let message = message.chars().take(MAX_MESSAGE).collect();
+            linked.health.count(&PluginError::PlanFailed { message }, Some(key));
+        }
+    }
+
+    fn set_degraded(&self, is_degraded: bool) {
+        if let Some(active) = self.active.as_ref().filter(|active| !active.is_builtin) {
+            active.health.set_degraded(is_degraded);
+        }
+    }
+
+    fn resync_requests(&self) -> Option<watch::Receiver<()>> {
+        Some(self.trial.resync.subscribe())
+    }
+
+    fn has_resync_capacity(&self) -> bool {
+        self.trial.current.read().as_ref().is_none_or(|trial| trial.has_capacity())
+    }
+
     fn is_broken(&self) -> bool {
         self.active.as_ref().is_some_and(|active| active.health.is_open())
     }
@@ -232,7 +272,7 @@ impl WasmInstance {
 
 impl ControllerInstance for WasmInstance {
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginFailure> {
-        let trial = self.trial.read().clone();
+        let trial = self.trial.current.read().clone();
         let answer = match trial {
             None => {
                 self.canary = None;
@@ -242,7 +282,11 @@ impl ControllerInstance for WasmInstance {
                 let began = Instant::now();
                 let answer = self.decide(request, items);
                 if let Ok(answer) = &answer {
-                    trial.watch(request, answer, began.elapsed());
+                    let seed = self.active.as_ref().and_then(|active| active.slot.last_seed());
+                    // A controller that starts reconciles all objects at once, which can overrun its shadow.
+                    if !trial.watch(request, answer, seed, began.elapsed()) && trial.take_first_drop() {
+                        self.trial.resync.send_replace(());
+                    }
                 }
                 answer
             }
@@ -308,7 +352,7 @@ fn spec(
     active: Option<&ActivePlugin>,
     described: &ActivePlugin,
     declaration: Declaration,
-    trial: Arc<RwLock<Option<Arc<Trial>>>>,
+    trial: Arc<TrialSlot>,
 ) -> Result<ControllerSpec, LinkError> {
     let manifest = described.manifest();
     let active = active.map(|a| Linked::new(runtime, a, &declaration)).transpose()?;
@@ -342,13 +386,13 @@ struct Running {
     revision: u64,
     /// The declaration by which its requests are built.
     declaration: Declaration,
-    trial: Arc<RwLock<Option<Arc<Trial>>>>,
+    trial: Arc<TrialSlot>,
 }
 
 impl Running {
     /// Starts a trial of the candidate, unless it is already running.
     fn start_trial(&self, runtime: &Runtime, object: &str, candidate: Option<&Arc<Candidate>>) {
-        let same = match (&*self.trial.read(), candidate) {
+        let same = match (&*self.trial.current.read(), candidate) {
             (Some(trial), Some(candidate)) => Arc::ptr_eq(&trial.candidate, candidate),
             (None, None) => true,
             _ => false,
@@ -364,7 +408,11 @@ impl Running {
             })
             .ok()
         });
-        *self.trial.write() = trial.map(Arc::new);
+        let is_shadow = trial.as_ref().is_some_and(Trial::is_shadow);
+        *self.trial.current.write() = trial.map(Arc::new);
+        if is_shadow {
+            self.trial.resync.send_replace(());
+        }
     }
 }
 

@@ -39,6 +39,8 @@ pub(crate) struct Report {
     pub(crate) last: Option<(&'static str, String)>,
     /// Whether calls are refused at the moment.
     pub(crate) open: bool,
+    /// Whether a controller keeps failing on real objects and makes no progress. It is still called.
+    pub(crate) degraded: bool,
 }
 
 /// The health of a revision, shared by its adapter and the manager.
@@ -191,6 +193,12 @@ impl Health {
     /// Whether calls are refused at the moment.
     pub(crate) fn is_open(&self) -> bool {
         self.open.load(Ordering::Acquire)
+    }
+
+    /// Sets [`Report::degraded`].
+    pub(crate) fn set_degraded(&self, is_degraded: bool) {
+        self.state.lock().report.degraded = is_degraded;
+        self.changed.notify_one();
     }
 
     /// Asks the adapter to time one call with ordinary input, so that [`Health::latency`] has one that no client chose.

@@ -4,7 +4,7 @@ use crate::Report;
 use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
 use jiff::Timestamp;
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::json::pointer::{list, text};
 use orlop_device_report::{Kind, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -33,6 +33,15 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                     "{status} and `orlop plugin logs {name}` show more; apply a fixed version, or roll back: `orlop plugin rollback {name}`"
                 ),
             ),
+            "Degraded"
+                if list(plugin, "/status/conditions").iter().any(|it| it["reason"] == "NoProgress") =>
+            {
+                (
+                    Warning,
+                    "plugin-degraded",
+                    format!("`orlop plugin logs {name}` shows the objects that fail"),
+                )
+            }
             "Refused" => (
                 Warning,
                 "plugin-refused",

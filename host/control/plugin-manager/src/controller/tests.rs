@@ -1,6 +1,7 @@
 //! Tests of permission intersection and of controller candidates.
 
 mod hostile;
+mod running;
 
 use super::*;
 use crate::comparison::Mode;

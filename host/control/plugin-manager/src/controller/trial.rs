@@ -4,10 +4,11 @@ use super::Linked;
 use crate::backlog::{Backlog, BacklogPermit};
 use crate::comparison::{Candidate, Example, Mode};
 use orlop_apimachinery::raw;
-use orlop_plugin::PluginError;
+use orlop_plugin::{PluginError, Seed};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,7 @@ const BYTES: usize = 32 << 20;
 struct Decided {
     request: Vec<u8>,
     answer: Vec<u8>,
+    seed: Option<Seed>,
     took: Duration,
     permit: BacklogPermit,
 }
@@ -30,6 +32,7 @@ pub(super) struct Trial {
     pub(super) linked: Linked,
     shadow: Option<SyncSender<Decided>>,
     load: Arc<Backlog>,
+    has_dropped: AtomicBool,
 }
 
 impl Trial {
@@ -46,24 +49,41 @@ impl Trial {
                 Some(sender)
             }
         };
-        Ok(Self { candidate, linked, shadow, load: Backlog::new(QUEUE, BYTES) })
+        Ok(Self {
+            candidate,
+            linked,
+            shadow,
+            load: Backlog::new(QUEUE, BYTES),
+            has_dropped: AtomicBool::new(false),
+        })
     }
 
     pub(super) const fn is_shadow(&self) -> bool {
         self.shadow.is_some()
     }
 
-    /// Queues a decision for the shadow without waiting.
-    pub(super) fn watch(&self, request: &[u8], answer: &[u8], took: Duration) {
-        let Some(shadow) = &self.shadow else { return };
+    /// Whether the shadow has caught up with the active revision.
+    pub(super) fn has_capacity(&self) -> bool {
+        self.load.is_empty()
+    }
+
+    /// Returns `true` only once.
+    pub(super) fn take_first_drop(&self) -> bool {
+        !self.has_dropped.swap(true, Ordering::Relaxed)
+    }
+
+    /// Queues a decision for the shadow without waiting. Returns `false` if it was dropped.
+    pub(super) fn watch(&self, request: &[u8], answer: &[u8], seed: Option<Seed>, took: Duration) -> bool {
+        let Some(shadow) = &self.shadow else { return false };
         let permit = BacklogPermit::take(&self.load, request.len().saturating_add(answer.len()));
         let sent = permit.is_some_and(|permit| {
-            let decided = Decided { request: request.to_vec(), answer: answer.to_vec(), took, permit };
+            let decided = Decided { request: request.to_vec(), answer: answer.to_vec(), seed, took, permit };
             shadow.try_send(decided).is_ok()
         });
         if !sent {
             self.candidate.comparison.dropped();
         }
+        sent
     }
 }
 
@@ -73,6 +93,7 @@ fn serve(candidate: &Candidate, linked: &Linked, inbox: &Receiver<Decided>) {
         drop(decided.permit);
         let began = Instant::now();
         let keys = keys(&decided.request);
+        loaded.slot.repeat_seed(decided.seed);
         let Ok(answer) = loaded.reconcile(&decided.request, keys.len()) else { continue };
         let comparison = &candidate.comparison;
         comparison.active.add(decided.took);

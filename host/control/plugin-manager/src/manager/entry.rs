@@ -278,6 +278,13 @@ impl Entry {
                 && standing.state == State::Active
             {
                 standing.message = format!("last failure: {reason}: {message}");
+                if report.degraded {
+                    standing.state = State::Degraded;
+                    standing.reason = "NoProgress";
+                    standing
+                        .message
+                        .insert_str(0, "objects keep failing, and no plan completes its writes; ");
+                }
             }
         }
         standing.standby_revision = if self.agreed.number() > 0 { self.fallback } else { 0 };

@@ -46,7 +46,8 @@ pub(crate) enum State {
     Canary,
     /// The requested revision is active.
     Active,
-    /// The requested revision is active, but a master cannot load it or has another policy for it.
+    /// The requested revision is active, but a master cannot load it or has another policy for it, or it is a
+    /// controller that makes no progress.
     Degraded,
     /// The requested revision is a controller that cannot start until the API serves its resources.
     Waiting,
@@ -271,6 +272,8 @@ impl PluginStatus {
             return self.own.without_metrics() == other.own.without_metrics();
         }
 
+        // A controller retries its failing keys many times a second.
+        let is_retrying = |s: &Self| s.failures > 0 && s.kind == Kind::Controller.as_str();
         let bare = |s: &Self| Self {
             own: s.own.without_metrics(),
             is_outdated: false,
@@ -278,8 +281,10 @@ impl PluginStatus {
             canary: Value::Null,
             message: match s.state {
                 State::Shadow | State::Canary => String::new(),
+                _ if is_retrying(s) => String::new(),
                 _ => s.message.clone(),
             },
+            failures: if is_retrying(s) { 1 } else { s.failures },
             ..s.clone()
         };
         bare(self) == bare(other)

@@ -134,6 +134,11 @@ pub(super) async fn wait(
                     eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
                     return Ok(Verdict::Failure);
                 }
+                // The controller runs, and recovers once its permissions or its objects are fixed.
+                "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) => {
+                    println!("plugin.orlop.dev/{name} is active, but degraded: {message}");
+                    return Ok(Verdict::Success);
+                }
                 "Degraded" => {
                     eprintln!("error: plugin.orlop.dev/{name} is degraded: {message}");
                     return Ok(Verdict::Failure);

@@ -23,11 +23,12 @@ const BAD: [(&str, &str, &str, &str); 8] = [
 ];
 
 /// Returns the text at 1024.
-const ANSWER: &str = "(i32.store8 (i32.const 64) (i32.const 0)) (i32.store (i32.const 68) (i32.const 1024))
+pub(super) const ANSWER: &str =
+    "(i32.store8 (i32.const 64) (i32.const 0)) (i32.store (i32.const 68) (i32.const 1024))
     (i32.store (i32.const 72) (global.get $length)) (i32.const 64)";
 
 /// A controller `publisher` that watches what the earlier build watches.
-fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePlugin> {
+pub(super) fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePlugin> {
     let length = text.replace('\\', "").len();
     let module = format!(
         r#"(module
@@ -54,7 +55,7 @@ fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePlugin> {
     revision(runtime.compile(&module).unwrap(), b"{}".to_vec())
 }
 
-fn runtime() -> Runtime {
+pub(super) fn runtime() -> Runtime {
     Runtime::new(&orlop_plugin::RuntimeOptions::default()).unwrap()
 }
 
