@@ -19,6 +19,8 @@ const SHARE: u32 = 4;
 const MAX_DEBT: Duration = Duration::from_secs(1);
 /// A cycle that takes longer marks its class as slow.
 const SLOW_CYCLE: Duration = Duration::from_millis(50);
+/// Plugins receive a larger pod as soon as it is placed.
+const LARGE_POD_BYTES: usize = 64 << 10;
 /// The time for postponed changes in each round.
 const BACKLOG_SLICE: Duration = Duration::from_millis(20);
 
@@ -99,6 +101,11 @@ impl Fairness {
             Changed::Surrounding(kind) => {
                 engine.surrounding(*kind, namespace, name, object.map(Arc::as_ref), now)
             }
+        }
+
+        // Otherwise the next pod of any namespace would pay for this.
+        if *kind == Changed::Pod && object.is_some_and(|pod| pod.size() > LARGE_POD_BYTES) {
+            engine.sync_placed_pods(now);
         }
         self.charge(namespace, began.elapsed());
     }

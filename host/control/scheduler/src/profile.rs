@@ -170,6 +170,13 @@ impl Profile {
         events
     }
 
+    /// Updates the mirrors that have placed pods. A plugin that fails backs off as usual.
+    pub(crate) fn sync_placed_pods(&mut self, table: &NodeTable, now: Instant) {
+        for loaded in self.plugins.iter_mut().filter(|p| !p.descriptor.placed_pod_fields.is_empty()) {
+            _ = loaded.sync_objects(table, now).and_then(|_| loaded.sync_mirror(table, now));
+        }
+    }
+
     /// Returns the class definition of a pod. Pods are in the same class if the pointers are equal.
     #[must_use]
     pub fn define(&mut self, pod: &Value) -> Arc<ClassDef> {

@@ -37,6 +37,13 @@ impl Engine {
         self.recheck(now);
     }
 
+    /// Sends the placed pods to the plugins that read them, instead of before their next call.
+    pub(crate) fn sync_placed_pods(&mut self, now: Instant) {
+        for profile in &mut self.profiles {
+            profile.sync_placed_pods(&self.table, now);
+        }
+    }
+
     pub(super) fn update_watches(&mut self) {
         let watches = self.watches();
         self.table.objects_mut().retain(&watches);
