@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX, SERVICE_ACCOUNT_PREFIX};
+use orlop_client::ApiError;
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::write::{Op, Write};
 use orlop_controller_manager::plan::ignored;
@@ -49,7 +50,7 @@ pub fn user_info(name: &str) -> UserInfo {
 #[async_trait]
 pub(crate) trait Access: Send + Sync + 'static {
     /// Whether `user` may `verb` objects of `gvr` in all namespaces.
-    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> bool;
+    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> Result<bool, ApiError>;
 }
 
 /// Allows nothing, so that only `spec.grants` apply.
@@ -59,8 +60,8 @@ pub(crate) struct GrantsOnly;
 #[cfg(test)]
 #[async_trait]
 impl Access for GrantsOnly {
-    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> bool {
-        false
+    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> Result<bool, ApiError> {
+        Ok(false)
     }
 }
 
@@ -153,7 +154,12 @@ pub(crate) async fn check_reads(
     for gvr in shown(manifest)? {
         for verb in ["list", "watch"] {
             let granted = grants.iter().any(|g| g.allows(verb, &gvr.group, &gvr.resource, ""));
-            if !granted && !access.allows(&user, verb, &gvr).await {
+            if !granted
+                && !access
+                    .allows(&user, verb, &gvr)
+                    .await
+                    .map_err(|error| StageError::Review(Box::new(error)))?
+            {
                 return Err(StageError::Forbidden {
                     object: object.to_owned(),
                     user: user.name,
@@ -252,10 +258,10 @@ mod tests {
         struct Role;
         #[async_trait]
         impl Access for Role {
-            async fn allows(&self, user: &UserInfo, _verb: &str, gvr: &Gvr) -> bool {
-                user.name == "system:plugin:mine"
+            async fn allows(&self, user: &UserInfo, _verb: &str, gvr: &Gvr) -> Result<bool, ApiError> {
+                Ok(user.name == "system:plugin:mine"
                     && user.in_group("system:plugins")
-                    && gvr.resource == "deployments"
+                    && gvr.resource == "deployments")
             }
         }
         assert!(check_reads(&Role, "mine", &manifest, &[]).await.is_ok());

@@ -95,6 +95,9 @@ pub(crate) enum StageError {
         resource = .gvr.resource
     )]
     Forbidden { object: String, user: String, verb: &'static str, gvr: Box<Gvr> },
+    /// The permissions could not be checked. That is no denial, so a running revision keeps running.
+    #[error("cannot check the plugin's permissions: {0}")]
+    Review(Box<orlop_client::ApiError>),
     /// `spec.revision` names a revision that does not exist or belongs to another plugin.
     #[error("spec.revision: there is no PluginRevision \"{name}\" that belongs to this plugin")]
     RevisionNotFound {
@@ -133,6 +136,7 @@ impl StageError {
             Self::Digest { .. } => "DigestMismatch",
             Self::Signature(_) => "SignatureRefused",
             Self::Forbidden { .. } => FORBIDDEN,
+            Self::Review(_) => "ReviewFailed",
             Self::RevisionNotFound { .. } => "RevisionNotFound",
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
             Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
@@ -151,6 +155,7 @@ impl StageError {
             self,
             Self::Fetch(_)
                 | Self::Forbidden { .. }
+                | Self::Review(_)
                 | Self::RevisionNotFound { .. }
                 | Self::Rollout(RolloutError::SecondPlanner { .. })
         )

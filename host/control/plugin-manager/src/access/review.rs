@@ -3,7 +3,7 @@
 use super::Access;
 use async_trait::async_trait;
 use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Reviews {
 
 #[async_trait]
 impl Access for Reviews {
-    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> bool {
+    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> Result<bool, ApiError> {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SubjectAccessReview",
@@ -33,12 +33,7 @@ impl Access for Reviews {
             },
         });
         let at = ResourceRef::new(&REVIEWS, "", "");
-        match self.0.create(at, review.to_string().into(), &WriteOptions::default()).await {
-            Ok(answer) => answer.to_value().pointer("/status/allowed").and_then(Value::as_bool) == Some(true),
-            Err(error) => {
-                tracing::warn!(user = user.name, %error, "failed to check a plugin's read permissions");
-                false
-            }
-        }
+        let answer = self.0.create(at, review.to_string().into(), &WriteOptions::default()).await?;
+        Ok(answer.to_value().pointer("/status/allowed").and_then(Value::as_bool) == Some(true))
     }
 }

@@ -62,8 +62,12 @@ impl PluginManager {
             each.collect()
         };
         for (name, plugin) in all {
-            if let Err(error) = self.check_allowed(&plugin).await {
-                self.ban(session, &name, &plugin, &error);
+            match self.check_allowed(&plugin).await {
+                Ok(()) => {}
+                Err(error @ StageError::Review(_)) => {
+                    tracing::warn!(plugin = name, %error, "the plugin keeps running")
+                }
+                Err(error) => self.ban(session, &name, &plugin, &error),
             }
         }
         self.entries.lock().values_mut().for_each(super::Entry::check_latency);

@@ -231,6 +231,11 @@ impl Entry {
         self.loaded_kind().or(self.observed.kind)
     }
 
+    /// Whether masters other than the leader call the plugin. If not, a former leader's breaker never closes again.
+    pub(super) fn is_called_on_followers(&self) -> bool {
+        matches!(self.kind(), Some(Kind::Admission | Kind::Cloud))
+    }
+
     /// Why the active revision is too slow.
     pub(super) fn violation(&self) -> Option<&str> {
         let active = self.active.as_ref()?;

@@ -83,17 +83,20 @@ impl PluginManager {
     /// Why the active revision must be rolled back, according to this master or another live one.
     fn rollback_cause(&self, entry: &Entry) -> Option<RollbackCause> {
         entry.rollback_cause.clone().or_else(|| {
-            self.peers(&entry.observed).iter().filter(|peer| peer.is_live).find_map(|peer| {
-                let report = peer.running(entry.agreed.number())?;
-                let cause = report
-                    .rollback_cause
-                    .as_ref()
-                    .filter(|_| report.observed_generation == entry.generation)?;
-                Some(RollbackCause {
-                    message: format!("{} (on master {})", cause.message, peer.name),
-                    ..*cause
+            self.peers(&entry.observed)
+                .iter()
+                .filter(|peer| peer.is_live && entry.is_called_on_followers())
+                .find_map(|peer| {
+                    let report = peer.running(entry.agreed.number())?;
+                    let cause = report
+                        .rollback_cause
+                        .as_ref()
+                        .filter(|_| report.observed_generation == entry.generation)?;
+                    Some(RollbackCause {
+                        message: format!("{} (on master {})", cause.message, peer.name),
+                        ..*cause
+                    })
                 })
-            })
         })
     }
 

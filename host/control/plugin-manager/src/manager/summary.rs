@@ -249,7 +249,7 @@ fn deviation(
     if report.active_revision.unwrap_or(0) != number && !(is_builtin && is_own_build) {
         return Some((Deviation::Loading, format!("has not loaded revision {number} ({})", report.message)));
     }
-    if report.state == State::Suspended.as_str() {
+    if report.state == State::Suspended.as_str() && entry.is_called_on_followers() {
         return Some((Deviation::Suspended, format!("reports: {}", report.message)));
     }
 

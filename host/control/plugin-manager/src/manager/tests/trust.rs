@@ -7,8 +7,8 @@ use crate::object::pack;
 use async_trait::async_trait;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::UserInfo;
+use orlop_client::ApiError;
 use orlop_plugin::Digest;
-use std::sync::atomic::AtomicBool;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_record_does_not_become_a_built_in_plugin() {
@@ -144,29 +144,36 @@ async fn an_unsigned_standby_does_not_take_over() {
     cluster.stop().await;
 }
 
-/// A role that can be taken away.
-struct Role(AtomicBool);
+/// A role that can be taken away. With `None`, the review fails.
+struct Role(Mutex<Option<bool>>);
 
 #[async_trait]
 impl Access for Role {
-    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> bool {
-        self.0.load(Ordering::Relaxed)
+    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> Result<bool, ApiError> {
+        self.0.lock().ok_or_else(|| ApiError::Transport { message: "timeout".to_owned() })
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plugin_that_loses_its_read_permission_is_stopped() {
-    let role = Arc::new(Role(AtomicBool::new(true)));
+    let role = Arc::new(Role(Mutex::new(Some(true))));
     let cluster = Cluster::start_with(used_api(), builtins(), role.clone()).await;
     let context = r#""context": [{"name": "all", "apiVersion": "v1", "resource": "secrets"}], "rules""#;
     let manifest = admission::manifest("Mine").replace("\"rules\"", context);
     cluster.put("mine", &admission::build(&manifest, "", "(i32.const 32)", admission::ALLOW));
     cluster.active_revision("mine", 1).await;
-    role.0.store(false, Ordering::Relaxed);
+
+    // A policy change checks the permissions at once.
+    *role.0.lock() = None;
+    cluster.set_policy("limits: {deadlineMilliseconds: 40}");
+    cluster.await_message("mine", "cannot check the plugin's permissions").await;
+    assert!(cluster.active("mine").is_some(), "a failed review is no denial");
+
+    *role.0.lock() = Some(false);
     eventually("it is out", || cluster.active("mine").is_none()).await.unwrap();
     cluster.until("mine", "Refused").await;
     assert_eq!(cluster.status("mine", "conditions")[0]["reason"], "Forbidden");
-    role.0.store(true, Ordering::Relaxed);
+    *role.0.lock() = Some(true);
     cluster.active_revision("mine", 1).await;
     cluster.stop().await;
 }
