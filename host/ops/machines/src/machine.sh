@@ -298,6 +298,6 @@ clean() {
         rm -rf /etc/orlop
     fi
     rm -rf $own $log /run/orlop-keep.pid /run/orlop-node.pid
-    [ "$data" != /var/lib/orlop ] || rm -f /var/lib/kubelet/device-plugins/kubelet.sock
+    [ "$data" != /var/lib/orlop ] || rm -f /var/lib/kubelet/device-plugins/kubelet.sock /var/lib/kubelet/pod-resources/kubelet.sock
     find /var/lib/kubelet /run/orlop -depth -type d -empty -delete 2>/dev/null || true
 }
