@@ -122,7 +122,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
         Ok(backup(&m, "restore-volumes @/volumes --replace", true, "restored").ok())
     })?;
     let files = sh(&m, 1, "cd $(ls -d volumes/pvc-* | head -1); grep -r ''")?;
-    ensure!(files == "FIXTURE", "{files}");
+    ensure!(files == "file:hello\n", "{files}");
     Ok(())
 }
 

@@ -202,7 +202,8 @@ impl Frozen {
 
     pub(super) fn timeout(limit: Duration) -> io::Error {
         let message = format!(
-            "it needs a freeze of more than {limit:?}; increase the PVC's annotation orlop.dev/backup-freeze"
+            "it needs a freeze of more than {}s; increase the PVC's annotation orlop.dev/backup-freeze",
+            limit.as_secs()
         );
         io::Error::new(io::ErrorKind::TimedOut, message)
     }
