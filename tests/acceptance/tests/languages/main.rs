@@ -132,6 +132,29 @@ fn output_and_exceptions_reach_the_author_in_every_language() -> Result<()> {
     Ok(())
 }
 
+/// The engine's own generator is seeded during the build, so it would ignore the host's seed, which here is the digest.
+#[test]
+fn random_numbers_in_javascript_come_from_the_host() -> Result<()> {
+    let parent = tempfile::tempdir()?;
+    let directory = parent.path().join(new(parent.path(), "js", "controller")?);
+    let tools = toolchains::node(&directory)?;
+    let source = fs::read_to_string(directory.join("plugin.js"))?;
+    let logging = source.replace("reconcile(request) {", "reconcile(request) { console.log(Math.random());");
+    fs::write(directory.join("plugin.js"), logging)?;
+    works(&directory, Some(&tools), &["build"])?;
+
+    let test = || capture(&mut plugin(&directory, None, &["test", "--log"])?);
+    let first = test()?;
+    ensure!(first.success && first.stderr == test()?.stderr, "{first:?}");
+
+    let module = directory.join("target/orlop/my-js-controller.wasm");
+    let custom_section = b"\x00\x02\x01x".to_vec();
+    fs::write(&module, [fs::read(&module)?, custom_section].concat())?;
+    let second = test()?;
+    ensure!(second.success && second.stderr != first.stderr, "{second:?}");
+    Ok(())
+}
+
 #[test]
 fn templates_in_go_build_and_pass_their_tests() -> Result<()> {
     let parent = tempfile::tempdir()?;
