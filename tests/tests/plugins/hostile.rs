@@ -144,7 +144,7 @@ fn hostile_controllers_are_rolled_back_without_blocking_others() -> Result<()> {
         (*what, clerk(ONE, first), words)
     });
     let answers = [
-        ("babbles", "no plans", "expected ident"),
+        ("babbles", "no plans", "expected `{`"),
         ("has no plan for its key", r#"{"plans": []}"#, "0 plans for 1 keys"),
         ("makes more than there can be", many.as_str(), "more than 100000 writes"),
     ];

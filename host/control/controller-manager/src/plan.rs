@@ -182,7 +182,7 @@ mod tests {
         assert_eq!((plans.len(), plans[1].after_milliseconds), (2, Some(5)));
         assert!(refused(r#"{"plans": []}"#).contains("0 plans for 1 keys"));
         assert!(refused(r#"{"plans": {}}"#).contains("expected `[`"));
-        assert!(refused("plans").contains("expected value"));
+        assert!(refused("plans").contains("expected `{`"));
     }
 
     #[test]
