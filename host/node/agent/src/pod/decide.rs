@@ -147,15 +147,17 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
             kill_by(c, at, stop.deadline, KillReason::PodEnds, plan);
         }
     }
-    // Sidecars stop after all containers that may use them, in reverse order.
+    // Sidecars stop after all containers that may use them, in reverse order. After the deadline they stop together,
+    // because quotas no longer count the pod.
     if !mains_live {
-        let last = m
+        let count = if now < stop.deadline { 1 } else { usize::MAX };
+        let sidecars = m
             .containers
             .iter()
             .enumerate()
             .rev()
-            .find(|(_, c)| c.role == Role::Sidecar && (c.is_live() || c.op.is_some()));
-        if let Some((at, c)) = last {
+            .filter(|(_, c)| c.role == Role::Sidecar && (c.is_live() || c.op.is_some()));
+        for (at, c) in sidecars.take(count) {
             kill_by(c, at, stop.deadline.max(after(now, 2)), KillReason::PodEnds, plan);
         }
     }

@@ -222,6 +222,19 @@ fn termination_happens_in_order() {
 }
 
 #[test]
+fn sidecars_stop_together_after_the_grace_period() {
+    let sidecars = ["s", "t"].map(|name| json!({"name": name, "image": "i", "restartPolicy": "Always"}));
+    let mut m = prepared(two(json!({"initContainers": sidecars})));
+    put(&mut m, 0, State::Running, 0);
+    put(&mut m, 1, State::Running, 0);
+    m.stop = Some(Stop { kind: StopKind::Deleted, deadline: at(30) });
+
+    let kill = |index, deadline| Action::Kill { at: index, deadline, why: KillReason::PodEnds };
+    assert_eq!(decide(&m, at(0)).actions, [kill(1, at(30))]);
+    assert_eq!(decide(&m, at(30)).actions, [kill(1, at(32)), kill(0, at(32))]);
+}
+
+#[test]
 fn deadlines_and_hooks() {
     let mut m = prepared(json!({"activeDeadlineSeconds": 60, "containers": [{"name": "a", "image": "i"}]}));
     m.start_time = Some(at(0));
