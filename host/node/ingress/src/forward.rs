@@ -9,6 +9,7 @@ use crate::access::Verdict;
 use crate::backends::{Backend, Protocol};
 use crate::balance;
 use crate::http1::Stream;
+use crate::pattern::Throttled;
 use crate::policy::ACME_CHALLENGE;
 use crate::pool::{Connection, Endpoint, SendError};
 use crate::request_line::percent_encoded;
@@ -55,6 +56,10 @@ const TOO_LARGE: Refusal = Refusal(StatusCode::PAYLOAD_TOO_LARGE, "the request b
 const NO_BACKEND: Refusal =
     Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route has no valid backend Service\n");
 const NO_ENDPOINT: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n");
+const THROTTLED: Refusal = Refusal(
+    StatusCode::SERVICE_UNAVAILABLE,
+    "the regular expressions of this host take too long; simplify them\n",
+);
 const BAD_GATEWAY: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the endpoint did not respond\n");
 const GATEWAY_TIMEOUT: Refusal =
     Refusal(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n");
@@ -85,7 +90,7 @@ struct Routed<'a> {
     begun: Instant,
 }
 
-fn route<'a>(
+async fn route<'a>(
     table: &'a Table,
     client: &Client,
     request: &Parts,
@@ -104,7 +109,14 @@ fn route<'a>(
         .ok_or(MALFORMED)?;
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
     let port = table.ports.get(&client.origin.port).filter(|port| port.is_tls == client.origin.is_https);
-    let route = port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
+    let port = port.ok_or(NO_ROUTE)?;
+
+    let mut found = port.find(&host, &path, request);
+    if let Err(Throttled(until)) = found {
+        tokio::time::sleep_until(until.into()).await;
+        found = port.find(&host, &path, request);
+    }
+    let route = found.map_err(|_| THROTTLED)?.ok_or(NO_ROUTE)?;
     Ok((route, authority, path.into_owned()))
 }
 
@@ -119,8 +131,9 @@ pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> H
         .logs
         .then(|| (request.method.clone(), percent_encoded(request.uri.path()).into_owned()));
     // The route is copied, so that a request that waits for long does not keep an old table in memory.
-    let found =
-        route(&table, &client, &request).map(|(route, authority, path)| (route.clone(), authority, path));
+    let found = route(&table, &client, &request)
+        .await
+        .map(|(route, authority, path)| (route.clone(), authority, path));
     drop(table);
     let (answer, counts, host) = match found {
         Ok((route, authority, path)) => {

@@ -1,12 +1,17 @@
 //! Regular expressions in paths, and `rewrite-target`.
 
 mod cache;
+mod meter;
 
 pub(crate) use cache::Patterns;
+pub(crate) use meter::Throttled;
 
 use crate::template::{COMPONENT, Context, Template};
 use fancy_regex::{BytesMode, Regex, RegexBuilder};
+use meter::{Meter, Slot};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
+use std::sync::Arc;
+use std::time::Instant;
 
 const MAX_PATTERN_BYTES: usize = 1024;
 const MAX_COMPILED_BYTES: usize = 256 << 10;
@@ -37,22 +42,61 @@ pub(crate) fn decode(path: &str) -> Vec<u8> {
     decoded
 }
 
-pub(crate) struct Pattern(Regex);
+fn build(text: &str) -> Option<Arc<Regex>> {
+    let mut builder = RegexBuilder::new(text);
+    builder.bytes_mode(BytesMode::Ascii).backtrack_limit(MAX_BACKTRACKS);
+    builder.delegate_size_limit(MAX_COMPILED_BYTES).delegate_dfa_size_limit(MAX_COMPILED_BYTES);
+    builder.build().ok().map(Arc::new)
+}
+
+pub(crate) struct Pattern {
+    text: Box<str>,
+    compiled: Arc<Slot>,
+    meter: Arc<Meter>,
+}
 
 impl Pattern {
-    fn compile(text: &str) -> Option<Self> {
-        if text.len() > MAX_PATTERN_BYTES {
-            return None;
-        }
-        let mut builder = RegexBuilder::new(text);
-        builder.bytes_mode(BytesMode::Ascii).backtrack_limit(MAX_BACKTRACKS);
-        builder.delegate_size_limit(MAX_COMPILED_BYTES).delegate_dfa_size_limit(MAX_COMPILED_BYTES);
-        builder.build().ok().map(Self)
+    fn compile(text: &str, meter: &Arc<Meter>) -> Option<Self> {
+        Some(Self {
+            text: text.into(),
+            compiled: Arc::new(Slot::new(Some(build(text)?))),
+            meter: meter.clone(),
+        })
+    }
+
+    /// Fails if a request must wait before it uses this expression.
+    pub(crate) fn check_share(&self) -> Result<(), Throttled> {
+        self.meter.check(Instant::now)
     }
 
     /// `None` if deciding would take too long.
     pub(crate) fn matches(&self, input: &[u8]) -> Option<bool> {
-        (input.len() <= MAX_INPUT_BYTES).then(|| self.0.is_match(input).ok())?
+        (input.len() <= MAX_INPUT_BYTES).then(|| self.run(|regex| regex.is_match(input).ok()))?
+    }
+
+    /// Charges a search to the namespace.
+    fn run<T>(&self, search: impl FnOnce(&Regex) -> Option<T>) -> Option<T> {
+        let compiled = self.compiled.load();
+        let regex = match &*compiled {
+            Some(regex) => regex,
+            None => &self.recompile()?,
+        };
+
+        let began = Instant::now();
+        let found = search(regex);
+        let took = began.elapsed();
+
+        self.meter.charge_time(began, took);
+        self.meter.charge_growth(&self.compiled, took);
+        found
+    }
+
+    fn recompile(&self) -> Option<Arc<Regex>> {
+        let began = Instant::now();
+        let regex = build(&self.text);
+        self.compiled.store(regex.clone());
+        self.meter.charge_time(began, began.elapsed());
+        regex
     }
 }
 
@@ -87,7 +131,7 @@ impl Rewrite {
         query: Option<&str>,
     ) -> Option<String> {
         let decoded = Some(decode(path)).filter(|decoded| decoded.len() <= MAX_INPUT_BYTES)?;
-        let captures = pattern.0.captures(decoded.as_slice()).ok()??;
+        let captures = pattern.run(|regex| regex.captures(decoded.as_slice()).ok()?)?;
         let expand = |template: &Template, set: &'static AsciiSet| {
             template.expand_with_captures(context, &|group| {
                 captures

@@ -6,7 +6,7 @@ use crate::certificates::Certificate;
 use crate::filters::Filters;
 use crate::forward::{MALFORMED, NO_ROUTE, Refusal};
 use crate::metrics::RouteMetrics;
-use crate::pattern::{Pattern, decode};
+use crate::pattern::{Pattern, Throttled, decode};
 use crate::policy::Policy;
 use crate::settings::Settings;
 use crate::template::Context;
@@ -28,12 +28,15 @@ pub(crate) struct Table {
 
 impl Table {
     /// Returns the Ingress rule that matches a path and has exactly this host, which may be a wildcard or empty.
-    pub(crate) fn ingress_rule(&self, host: &str, path: &str) -> Option<&Route> {
-        let (routes, path) =
-            (self.ports.get(&80)?.routes.0.get(host.trim_start_matches('*'))?, Path::new(path));
-        routes
-            .iter()
-            .find(|route| route.when.listener.is_none() && !route.when.is_default && route.covers(&path))
+    pub(crate) fn ingress_rule(&self, host: &str, path: &str) -> Result<Option<&Route>, Throttled> {
+        let routes = self.ports.get(&80).and_then(|port| port.routes.0.get(host.trim_start_matches('*')));
+        let path = Path::new(path);
+        for route in routes.into_iter().flatten() {
+            if route.when.listener.is_none() && !route.when.is_default && route.try_covers(&path)? {
+                return Ok(Some(route));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -248,6 +251,22 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Fails if matching or serving the path needs an expression of a throttled namespace.
+    fn try_covers(&self, path: &Path<'_>) -> Result<bool, Throttled> {
+        if let Syntax::Regex(pattern) = &self.when.syntax {
+            pattern.check_share()?;
+        }
+        if !self.covers(path) {
+            return Ok(false);
+        }
+
+        if let Some(pattern) = self.action.canary.get().and_then(|(canary, _)| canary.header_pattern.as_ref())
+        {
+            pattern.check_share()?;
+        }
+        Ok(true)
+    }
+
     fn covers(&self, path: &Path<'_>) -> bool {
         match (&self.action.spellings, &self.when.syntax) {
             (None, _) => self.when.covers_path(path),
@@ -320,26 +339,27 @@ impl Port {
 
     /// Finds the route for a request. Among HTTPRoutes, only those of the listener with the most specific hostname are
     /// considered.
-    pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Route> {
+    pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Result<Option<&Route>, Throttled> {
         let listener = self.listeners.of(host).next().map(|(_, hostname)| hostname);
         let path = Path::new(path);
         let fitting = self.routes.of(host).filter(|(labels, route)| {
             let when = &route.when;
             (when.listener.is_none() || when.listener.as_ref() == listener)
                 && (*labels <= 1 || !when.one_label)
-                && route.covers(&path)
-                && when.matches_request(request)
         });
         let mut default: Option<&Route> = None;
         for (_, route) in fitting {
+            if !route.try_covers(&path)? || !route.when.matches_request(request) {
+                continue;
+            }
             match default {
                 _ if route.when.is_default => default = default.or(Some(route)),
                 // A host's default backend yields only to the broader rules of its own namespace.
                 Some(default) if default.source.namespace() != route.source.namespace() => {}
-                _ => return Some(route),
+                _ => return Ok(Some(route)),
             }
         }
-        default
+        Ok(default)
     }
 }
 
@@ -391,7 +411,7 @@ mod tests {
             assert!(port.add(host, route.clone()).is_none() && port.add(host, route).is_some());
         }
         let request = http::Request::new(()).into_parts().0;
-        let found = |host, path| port.find(host, path, &request).unwrap().action.backends[0].0;
+        let found = |host, path| port.find(host, path, &request).unwrap().unwrap().action.backends[0].0;
         assert_eq!(
             ["/aaa", "/aaa/", "/aaa/bbb/c", "/aaa/bbbx", "/aaax"].map(|path| found("a.test", path)),
             [3, 1, 2, 1, 4]

@@ -101,8 +101,11 @@ impl External {
         let (path, query) =
             target.split_once('?').map_or((target.as_str(), None), |(path, query)| (path, Some(query)));
         let path = normalize(path)?;
-        let route =
-            if is_same_host { served.table.load().ingress_rule(&action.host, &path).cloned() } else { None };
+        let route = if is_same_host {
+            served.table.load().ingress_rule(&action.host, &path).ok()?.cloned()
+        } else {
+            None
+        };
         let remote;
         let backend = match (&route, &self.server) {
             (Some(route), _) => {

@@ -3,7 +3,7 @@
 //! The budget is charged with an estimate before an expression is compiled. The result depends only on the objects, so
 //! all nodes agree on which expressions fit.
 
-use super::{MAX_PATTERN_BYTES, Pattern};
+use super::{MAX_PATTERN_BYTES, Meter, Pattern};
 use fancy_regex::Expr;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -51,6 +51,7 @@ struct Entry {
 struct Namespace {
     entries: HashMap<String, Entry>,
     bytes: usize,
+    meter: Arc<Meter>,
 }
 
 /// The expressions of the table that is being built, and of the previous one.
@@ -62,7 +63,10 @@ pub(crate) struct Patterns {
 
 impl Patterns {
     pub(crate) fn get(&mut self, namespace: &str, text: &str) -> Result<Arc<Pattern>, PatternError> {
-        let current = self.current.entry(namespace.to_owned()).or_default();
+        let current = self.current.entry(namespace.to_owned()).or_insert_with(|| {
+            let meter = self.previous.get(namespace).map(|previous| previous.meter.clone());
+            Namespace { meter: meter.unwrap_or_default(), ..Namespace::default() }
+        });
         if let Some(entry) = current.entries.get(text) {
             return entry.compiled.clone();
         }
@@ -71,7 +75,7 @@ impl Patterns {
         }
 
         let previous = self.previous.get_mut(namespace).and_then(|previous| previous.entries.remove(text));
-        let entry = previous.unwrap_or_else(|| compile(text));
+        let entry = previous.unwrap_or_else(|| compile(text, &current.meter));
         let compiled = entry.compiled.clone();
         current.bytes += entry.bytes;
         current.entries.insert(text.to_owned(), entry);
@@ -90,12 +94,13 @@ impl Patterns {
 }
 
 /// A failed attempt is charged too, because it takes as long.
-fn compile(text: &str) -> Entry {
+fn compile(text: &str, meter: &Arc<Meter>) -> Entry {
     let tree = (text.len() <= MAX_PATTERN_BYTES).then(|| Expr::parse_tree(text).ok()).flatten();
     match tree.map(|tree| estimate(&tree.expr)).filter(|bytes| *bytes <= MAX_ESTIMATE) {
-        Some(bytes) => {
-            Entry { bytes, compiled: Pattern::compile(text).map(Arc::new).ok_or(PatternError::Invalid) }
-        }
+        Some(bytes) => Entry {
+            bytes,
+            compiled: Pattern::compile(text, meter).map(Arc::new).ok_or(PatternError::Invalid),
+        },
         None => Entry { bytes: AUTOMATON_BYTES, compiled: Err(PatternError::Invalid) },
     }
 }
@@ -160,6 +165,8 @@ mod tests {
 
     #[test]
     fn thousands_of_ordinary_paths_fit() {
-        assert!(3000 * compile("(?i)^/api/v[0-9]+/customers(/|$)(.*)").bytes < NAMESPACE_BUDGET);
+        assert!(
+            3000 * compile("(?i)^/api/v[0-9]+/customers(/|$)(.*)", &Arc::default()).bytes < NAMESPACE_BUDGET
+        );
     }
 }

@@ -9,7 +9,7 @@ impl Built {
     /// Returns the `namespace/name` of the object that serves a URL on port 80, or `403` or `404`.
     fn serves(&self, url: &str) -> String {
         let (host, path) = url.split_at(url.find('/').unwrap());
-        match self.0.ports[&80].find(host, path, &http::Request::new(()).into_parts().0) {
+        match self.0.ports[&80].find(host, path, &http::Request::new(()).into_parts().0).unwrap() {
             None => "404".to_owned(),
             Some(route) if route.action.is_closed => "403".to_owned(),
             Some(route) => format!("{}/{}", route.source.namespace(), route.source.name()),
