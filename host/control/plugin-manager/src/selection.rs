@@ -1,8 +1,8 @@
 //! `spec.namespaceSelector` and `spec.objectSelector`, with the meaning that they have for Kubernetes' webhooks.
 
 use crate::object::SpecError;
-use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::Selector;
+use orlop_apimachinery::{Object, raw};
 use serde_json::Value;
 
 /// The default selects everything.
@@ -49,5 +49,32 @@ impl Selection {
         self.namespace
             .as_ref()
             .is_none_or(|selector| selector.matches_value(&namespace["metadata"]["labels"]))
+    }
+
+    /// The same for a Namespace's JSON. Only its labels are parsed, because release 0.1.0 could store `managedFields`
+    /// that are too deep for the parser. Unreadable labels count as a match.
+    pub(crate) fn takes_stored_namespace(&self, stored: &[u8]) -> bool {
+        let labels = raw::at(stored, &["metadata", "labels"]).unwrap_or(b"null");
+        let Ok(labels) = serde_json::from_slice::<Value>(labels) else { return true };
+        self.namespace.as_ref().is_none_or(|selector| selector.matches_value(&labels))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_deeply_nested_namespace_is_selected_by_its_labels() {
+        let selection = Selection::new(Some(&json!({ "matchLabels": { "checked": "yes" } })), None).unwrap();
+        let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
+
+        for (value, expected) in [("yes", true), ("no", false)] {
+            let stored =
+                format!(r#"{{"metadata":{{"labels":{{"checked":"{value}"}},"managedFields":{deep}}}}}"#);
+            assert_eq!(selection.takes_stored_namespace(stored.as_bytes()), expected);
+        }
+        assert!(!selection.takes_stored_namespace(b"null"));
     }
 }

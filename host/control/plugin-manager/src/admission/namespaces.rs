@@ -56,9 +56,6 @@ fn takes(link: &Link, request: &AdmissionRequest, stored: &[u8]) -> bool {
         Some(itself) if is_namespace(request) && request.subresource.is_empty() => {
             link.selection.takes_namespace(itself)
         }
-        _ => {
-            request.namespace.is_empty()
-                || link.selection.takes_namespace(&serde_json::from_slice(stored).unwrap_or_default())
-        }
+        _ => request.namespace.is_empty() || link.selection.takes_stored_namespace(stored),
     }
 }
