@@ -281,7 +281,12 @@ impl ControllerInstance for WasmInstance {
             Some(trial) if trial.is_shadow() => {
                 let began = Instant::now();
                 let answer = self.decide(request, items);
-                if let Ok(answer) = &answer {
+
+                // Otherwise the repair of a degraded controller would be compared on no object that matters.
+                let is_degraded =
+                    || self.active.as_ref().is_some_and(|active| active.health.report().degraded);
+                let failed = || (items == 1 && is_degraded()).then_some(trial::FAILED);
+                if let Some(answer) = answer.as_deref().ok().or_else(failed) {
                     let seed = self.active.as_ref().and_then(|active| active.slot.last_seed());
                     // A controller that starts reconciles all objects at once, which can overrun its shadow.
                     if !trial.watch(request, answer, seed, began.elapsed()) && trial.take_first_drop() {

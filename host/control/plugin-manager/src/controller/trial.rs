@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 const QUEUE: usize = 32;
 /// The maximum size of the queued requests and responses in bytes.
 const BYTES: usize = 32 << 20;
+/// Stands for the response of an active revision that has failed on one key.
+pub(super) const FAILED: &[u8] = br#"{"plans":[{"error":"the plugin failed"}]}"#;
 
 /// A request and the active revision's response.
 struct Decided {

@@ -43,6 +43,11 @@ fn start(runtime: &Runtime, plugin: &ActivePlugin, namespaces: u64) -> Cluster {
     Cluster { api, manager, running, _stop: cancel.drop_guard() }
 }
 
+fn crashing() -> String {
+    // Only the probe begins with something other than `{"now":1`.
+    format!("(if (i32.eq (i32.load8_u offset=7 (local.get 0)) (i32.const 49)) (then unreachable)) {ANSWER}")
+}
+
 fn planning(runtime: &Runtime, plan: &Value, body: &str) -> Arc<ActivePlugin> {
     hostile(runtime, &json!({ "plans": [plan] }).to_string().replace('"', "\\\""), body)
 }
@@ -55,10 +60,7 @@ async fn failed_and_refused_plans_degrade_a_controller_but_do_not_suspend_it() {
         orlop_apimachinery::patch::merge_patch(&mut write, &fields);
         json!({ "writes": [write] })
     };
-    // Only the probe begins with something other than `{"now":1`.
-    let crashes = format!(
-        "(if (i32.eq (i32.load8_u offset=7 (local.get 0)) (i32.const 49)) (then unreachable)) {ANSWER}"
-    );
+    let crashes = crashing();
 
     for (plan, body, words) in [
         (json!({}), crashes.as_str(), "trapped"),
@@ -89,4 +91,17 @@ async fn a_shadow_is_compared_on_more_existing_objects_than_its_queue_holds() {
     let candidate = Arc::new(Candidate { plugin, mode: Mode::Shadow, comparison: Arc::default(), serial: 0 });
     cluster.running.start_trial(&runtime, "publisher", Some(&candidate));
     eventually("all objects differ", || candidate.comparison.numbers().different >= 100).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_shadow_is_compared_on_the_objects_that_crash_a_degraded_controller() {
+    let runtime = runtime();
+    let active = planning(&runtime, &json!({}), &crashing());
+    let cluster = start(&runtime, &active, 10);
+    eventually("it is degraded", || active.health.report().degraded).await.unwrap();
+
+    let plugin = planning(&runtime, &json!({}), ANSWER);
+    let candidate = Arc::new(Candidate { plugin, mode: Mode::Shadow, comparison: Arc::default(), serial: 0 });
+    cluster.running.start_trial(&runtime, "publisher", Some(&candidate));
+    eventually("an object differs", || candidate.comparison.numbers().different > 0).await.unwrap();
 }
