@@ -279,7 +279,8 @@ impl PluginManager {
         };
         let (cache, following) = informer.start(cancel.clone());
         let discovering = self.discovery.follow(client.clone(), &self.changed, cancel.clone());
-        let (revision_store, recording) = RevisionStore::new(client.clone(), cancel.clone());
+        let (revision_store, recording) =
+            RevisionStore::new(client.clone(), self.changed.clone(), cancel.clone());
         let (staging, fallback_not_before) = (JoinSet::new(), JoinSet::new());
         let source = EventSource { component: report::MANAGER.to_owned(), host: String::new() };
         let (events, writing_events) = EventRecorder::new(client.clone(), source);
@@ -461,7 +462,9 @@ impl PluginManager {
     /// Whether this is the unmodified object of a built-in plugin, which the embedded module fully describes.
     fn is_unchanged(&self, object: &Object) -> bool {
         let spec = PluginSpec::of(object);
-        spec.is_ok_and(|s| s.is_enabled() && s.content() == PluginSpec::builtin(object.name()))
+        spec.is_ok_and(|s| {
+            s.is_enabled() && s.rollout.is_none() && s.content() == PluginSpec::builtin(object.name())
+        })
     }
 
     /// Forgets a plugin whose object was replaced by another with the same name. A built-in plugin's name always keeps

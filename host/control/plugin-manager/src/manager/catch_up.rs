@@ -92,14 +92,10 @@ impl PluginManager {
         let number = attempt.number;
         session.revision_store.fetch(&name, number).await;
 
-        let Some((mut spec, kept)) = self.recorded(session, object, number).await else {
+        let Some((spec, kept)) = self.recorded(session, object, number).await else {
             let error = StageError::RevisionNotFound { name: revisions::name(&name, number) };
             return self.finish_catch_up(CaughtUp { name, attempt, is_requested: false, result: Err(error) });
         };
-        if spec.is_builtin() {
-            // Another release may have recorded it.
-            spec.digest.clear();
-        }
         let is_requested = PluginSpec::of(object).is_ok_and(|requested| match requested.pinned() {
             Some(pinned) => pinned == number,
             None => session.revision_store.is_same(&name, object.uid(), number, &requested),

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// `pluginrevisions.orlop.dev`
@@ -57,14 +58,20 @@ pub(super) struct RevisionStore {
 }
 
 impl RevisionStore {
-    /// Returns the store, and the future that watches the objects.
+    /// Returns the store, and the future that watches the objects and notifies `changed` when one comes or goes.
     pub(super) fn new(
         client: Arc<dyn ApiClient>,
+        changed: Arc<Notify>,
         cancel: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let informer = Informer::new(client.clone(), REVISIONS.clone(), ListOptions::default())
             .with_index(INDEX, Box::new(|o: &Object| vec![plugin_of(o)]))
-            .with_index(BY_DIGEST, Box::new(|o: &Object| digest_of(o).into_iter().collect()));
+            .with_index(BY_DIGEST, Box::new(|o: &Object| digest_of(o).into_iter().collect()))
+            .with_handler(Box::new(move |delta| {
+                if delta.old.is_none() || delta.new.is_none() {
+                    changed.notify_one();
+                }
+            }));
         let (cache, following) = informer.start(cancel);
         (Self { client, cache, made: Mutex::default(), told: Mutex::default() }, following)
     }
@@ -120,9 +127,14 @@ impl RevisionStore {
             }
         }
         let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
-        let spec_of = PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
+        let mut spec_of =
+            PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
         spec_of.check().ok()?;
-        // A built-in module is only ever taken from the binary.
+
+        // A built-in module is only ever taken from the binary, although another release may have recorded it.
+        if spec_of.is_builtin() {
+            spec_of.digest.clear();
+        }
         let module = spec.get("module").and_then(Value::as_str);
         let module = module.filter(|m| !m.is_empty() && !spec_of.is_builtin());
         let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
@@ -174,9 +186,7 @@ impl RevisionStore {
 
     /// Returns the number of the revision with these facts, creating it if necessary.
     pub(super) async fn record(&self, plugin: &Object, facts: &Facts) -> Result<u64, ApiError> {
-        let body = body(plugin.name(), facts);
-        let labels = content_labels(&body);
-        let [content, _] = &labels;
+        let labels = content_labels(&body(plugin.name(), facts));
         for _ in 0..MAX_ATTEMPTS {
             let all = self.all(plugin.name());
             if let Some(number) = labelled(&all, plugin.uid(), &labels) {
@@ -184,40 +194,60 @@ impl RevisionStore {
             }
             let last = all.iter().rfind(|(_, o)| is_owned(o, plugin.uid())).map_or(0, |(number, _)| *number);
             let Some(number) = (last + 1..MAX_NUMBER).find(|n| !all.contains_key(n)) else { break };
-            let name = name(plugin.name(), number);
-            let mut spec = body.clone();
-            spec["revision"] = json!(number);
-            if let Some(module) = &facts.packed {
-                spec["module"] = json!(module);
-            }
-            let object = json!({
-                "apiVersion": "orlop.dev/v1",
-                "kind": "PluginRevision",
-                "metadata": {
-                    "name": name,
-                    "labels": { CONTENT: content },
-                    "ownerReferences": [{
-                        "apiVersion": "orlop.dev/v1", "kind": "Plugin", "name": plugin.name(),
-                        "uid": plugin.uid(), "controller": true, "blockOwnerDeletion": true,
-                    }],
-                },
-                "spec": spec,
-            });
-            let at = ResourceRef::new(&REVISIONS, "", "");
-            match self.client.create(at, object.to_string().into(), &options()).await {
-                // Another master created it, and it is not cached yet.
-                Err(error) if error.is(Reason::AlreadyExists) => {
-                    let made = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await?;
-                    self.made.lock().insert(name, made);
-                }
-                made => {
-                    self.made.lock().insert(name, made?);
-                    return Ok(number);
-                }
+            if self.create(plugin, facts, number).await? {
+                return Ok(number);
             }
         }
         let taken = Status::already_exists(&REVISIONS, &name(plugin.name(), 0));
         Err(taken.into())
+    }
+
+    /// Creates revision `number` again if it was deleted. Other masters identify and load a revision by that object.
+    pub(super) async fn recreate(&self, plugin: &Object, facts: &Facts, number: u64) -> Result<(), ApiError> {
+        if !plugin.is_being_deleted() && !self.all(plugin.name()).contains_key(&number) {
+            self.create(plugin, facts, number).await?;
+            self.told.lock().remove(plugin.name());
+        }
+        Ok(())
+    }
+
+    /// Creates revision `number`. Returns `false` if its name is taken.
+    async fn create(&self, plugin: &Object, facts: &Facts, number: u64) -> Result<bool, ApiError> {
+        let name = name(plugin.name(), number);
+        let mut spec = body(plugin.name(), facts);
+        let [content, _] = content_labels(&spec);
+        spec["revision"] = json!(number);
+        if let Some(module) = &facts.packed {
+            spec["module"] = json!(module);
+        }
+
+        let object = json!({
+            "apiVersion": "orlop.dev/v1",
+            "kind": "PluginRevision",
+            "metadata": {
+                "name": name,
+                "labels": { CONTENT: content },
+                "ownerReferences": [{
+                    "apiVersion": "orlop.dev/v1", "kind": "Plugin", "name": plugin.name(),
+                    "uid": plugin.uid(), "controller": true, "blockOwnerDeletion": true,
+                }],
+            },
+            "spec": spec,
+        });
+
+        let at = ResourceRef::new(&REVISIONS, "", "");
+        match self.client.create(at, object.to_string().into(), &options()).await {
+            // Another master created it, and it is not cached yet.
+            Err(error) if error.is(Reason::AlreadyExists) => {
+                let made = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await?;
+                self.made.lock().insert(name, made);
+                Ok(false)
+            }
+            made => {
+                self.made.lock().insert(name, made?);
+                Ok(true)
+            }
+        }
     }
 
     /// Removes the oldest revisions beyond `keep`, except those in `used`.

@@ -227,13 +227,21 @@ impl PluginManager {
             .lock()
             .get(name)
             .is_some_and(|e| e.active.is_some() && e.staged.as_deref() == Some(fingerprint));
-        if runs_already && abandoned.is_none() {
+        let same = spec.pinned().is_none() && session.revision_store.is_same(name, uid, active, spec);
+        if runs_already && abandoned.is_none() && (same || spec.rollout.is_none()) {
             return false;
         }
-        let same = spec.pinned().is_none() && session.revision_store.is_same(name, uid, active, spec);
+
         let restored = self.restore(session, object, active, abandoned.is_some()).await;
         if restored && same && abandoned.is_none() {
-            self.with_entry(name, |entry| entry.staged = Some(fingerprint.to_owned()));
+            self.with_entry(name, |entry| {
+                entry.staged = Some(fingerprint.to_owned());
+                // After an upgrade, this release's module gets its own revision, which replaces the recorded one.
+                if let Some(embedded) = entry.active.as_ref().filter(|active| active.builtin) {
+                    embedded.number.store(0, std::sync::atomic::Ordering::Relaxed);
+                    entry.decision = None;
+                }
+            });
             return true;
         }
         if abandoned.is_some()
@@ -379,6 +387,16 @@ impl PluginManager {
 
     async fn record_one(&self, session: &Session, name: &str) -> Result<(), orlop_client::ApiError> {
         let Some(object) = session.cache.get("", name) else { return Ok(()) };
+        let running = self.entries.lock().get(name).and_then(|entry| {
+            entry
+                .active
+                .clone()
+                .filter(|active| entry.leads && *entry.uid == *object.uid() && entry.is_agreed(active))
+        });
+        if let Some(active) = running {
+            session.revision_store.recreate(&object, &active.facts, active.number()).await?;
+        }
+
         let (unrecorded, rejected) = {
             let entries = self.entries.lock();
             let Some(entry) = entries.get(name) else { return Ok(()) };

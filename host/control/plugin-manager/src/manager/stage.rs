@@ -195,6 +195,7 @@ impl Stager {
     ) -> Option<(u64, Fetched)> {
         let module = match module {
             Some(module) => Some(module),
+            None if recorded.is_builtin() => recorded.source.fetch(self.builtins).await.ok(),
             None => self.modules.recall(recorded).await,
         };
         module.map(|module| (number, module))

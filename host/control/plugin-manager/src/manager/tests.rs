@@ -10,6 +10,7 @@ mod rollback;
 mod rollouts;
 mod states;
 mod trust;
+mod upgrades;
 
 use super::*;
 use crate::policy;

@@ -219,3 +219,21 @@ async fn rollouts_failures_and_rollbacks_cover_all_masters() {
     let is_named = || first.status("mine", "conditions").to_string().contains("master m2 reports: suspended");
     eventually("m2 is named", is_named).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_can_join_after_the_active_revision_was_deleted() {
+    let first = leader().await;
+    for (number, verdict) in [(1, admission::ALLOW), (2, admission::DENY)] {
+        first.put("mine", &admission::plugin("Mine", verdict));
+        first.active_revision("mine", number).await;
+    }
+
+    for name in ["mine-1", "mine-2"] {
+        let at = ResourceRef::new(&revisions::REVISIONS, "", name);
+        first.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
+    }
+    eventually("it is recreated", || first.revision("mine-2")["status"]["stage"] == "Active").await.unwrap();
+
+    let second = join(&first.api, "m2").await;
+    assert!(second.ask("shop").await.contains(DENIED));
+}

@@ -36,7 +36,7 @@ async fn a_forged_record_does_not_become_a_built_in_plugin() {
     assert_eq!(cluster.active("good").unwrap().digest(), before);
     make(8, &uid, builtin.clone());
     pin(8);
-    cluster.await_message("good", "but spec.digest requires").await;
+    cluster.active_revision("good", 8).await;
     assert_eq!(cluster.active("good").unwrap().digest(), before);
 
     // Code that is recorded as a user's runs as a user's.
