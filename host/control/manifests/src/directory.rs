@@ -129,7 +129,7 @@ impl Contents {
     /// Returns the manifests of all valid files, and an error for each other file. Blocks.
     pub(crate) fn parse(&self) -> (Vec<Manifest>, Vec<String>) {
         let (mut manifests, mut errors) = (Vec::new(), self.errors.clone());
-        let being_written = LazyCell::new(crate::writers::open_files);
+        let being_written = LazyCell::new(orlop_policy_file::writers::open_files);
 
         for path in self.files.keys() {
             let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy();

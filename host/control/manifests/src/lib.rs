@@ -13,7 +13,6 @@ mod manifest;
 mod prune;
 mod retention;
 mod sync;
-mod writers;
 
 use directory::Contents;
 use orlop_client::ApiClient;

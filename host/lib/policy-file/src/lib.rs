@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod tests;
+pub mod writers;
 
 use orlop_apimachinery::ErrorChain;
 use parking_lot::Mutex;
@@ -147,7 +148,12 @@ impl PolicyFile {
 
     fn read(&self) -> Result<Contents, ReadError> {
         if let Some(text) = read_text(self.path.as_deref())? {
-            return Ok(Contents::Present(text));
+            let contents = Contents::Present(text);
+            let is_new = contents != self.state.lock().loaded;
+            if is_new && let Some(path) = &self.path {
+                ensure_closed(path)?;
+            }
+            return Ok(contents);
         }
         if let Some((text, _)) = &self.state.lock().unsaved {
             return Ok(Contents::Remembered(text.clone()));
@@ -164,6 +170,15 @@ impl PolicyFile {
         };
         state.unsaved = write_changed(copy, text).err().map(|error| (text.clone(), error));
     }
+}
+
+/// The first part of a policy can be valid, and lack its restrictions.
+fn ensure_closed(path: &Path) -> Result<(), ReadError> {
+    if path.canonicalize().is_ok_and(|path| writers::open_files().contains(&path)) {
+        let source = io::Error::other("a process still has it open for writing");
+        return Err(ReadError { path: path.to_owned(), source });
+    }
+    Ok(())
 }
 
 fn read_text(path: Option<&Path>) -> Result<Option<String>, ReadError> {

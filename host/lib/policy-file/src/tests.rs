@@ -86,3 +86,18 @@ fn a_version_that_cannot_be_copied_is_remembered() {
     assert_eq!(reload(&file).unwrap(), "strict");
     assert!(file.copy().unwrap().exists());
 }
+
+#[test]
+fn a_file_is_not_loaded_until_its_writer_has_closed_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("policy.yaml");
+    let file = PolicyFile::new(path.clone());
+
+    let mut writer = fs::File::create(path).unwrap();
+    io::Write::write_all(&mut writer, b"lax").unwrap();
+    reload(&file).unwrap_err();
+    assert!(file.problem().unwrap().contains("open for writing"));
+
+    drop(writer);
+    assert_eq!(reload(&file).unwrap(), "lax");
+}

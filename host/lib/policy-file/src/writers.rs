@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 const OWNER_WRITE: u32 = 0o200;
 
 /// Returns the canonical paths that processes of this host have open for writing. Blocks, but accesses only `/proc`.
-pub(crate) fn open_files() -> BTreeSet<PathBuf> {
+#[must_use]
+pub fn open_files() -> BTreeSet<PathBuf> {
     // Processes end and close files during the scan, so errors are expected.
     let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
 
