@@ -12,7 +12,7 @@ use orlop_pki::Keyring;
 use orlop_raft::{Backup, RaftStore};
 use orlop_store::Store;
 use serde_json::{Value, json};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::Cursor;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ pub struct MasterFiles {
     pub cluster: Vec<u8>,
     /// See [`ENCRYPTION`].
     pub encryption: Option<PathBuf>,
-    /// See [`POLICIES`].
-    pub policies: Option<PathBuf>,
+    /// See [`POLICIES`]. A file in a later directory replaces one of the same name.
+    pub policies: Vec<PathBuf>,
     /// See [`MODULES`].
     pub modules: PathBuf,
     /// Its admin kubeconfig, which is used to reach the nodes and is not exported.
@@ -167,17 +167,12 @@ impl Exporter {
         let keys = orlop_pki::shared_files(&own.pki)?;
         files.extend(keys.into_iter().map(|(name, key)| (format!("{PKI}/{name}"), text(key.into_bytes()))));
         files.extend(own.encryption.clone().map(|file| (ENCRYPTION.to_owned(), Content::Path(file))));
-        for (name, directory) in [(POLICIES, own.policies.as_ref()), (MODULES, Some(&own.modules))] {
-            let Some(directory) = directory.filter(|directory| directory.exists()) else { continue };
-            for entry in std::fs::read_dir(directory)
-                .map_err(|source| ExportError::Read { path: directory.clone(), source })?
-            {
-                let entry = entry?;
-                let name = format!("{name}/{}", entry.file_name().to_string_lossy());
-                if is_safe_name(&name) && entry.path().is_file() {
-                    files.push_back((name, Content::Path(entry.path())));
-                }
-            }
+        for (name, directories) in
+            [(POLICIES, own.policies.as_slice()), (MODULES, std::slice::from_ref(&own.modules))]
+        {
+            files.extend(
+                list_files(name, directories)?.into_iter().map(|(name, path)| (name, Content::Path(path))),
+            );
         }
         let manifest = Manifest {
             format: FORMAT,
@@ -214,6 +209,22 @@ impl Exporter {
     }
 }
 
+/// Returns the files of the directories by their names in a backup. The last file of each name is used.
+fn list_files(prefix: &str, directories: &[PathBuf]) -> Result<BTreeMap<String, PathBuf>, ExportError> {
+    let mut files = BTreeMap::new();
+    for directory in directories.iter().filter(|directory| directory.exists()) {
+        let unreadable = |source| ExportError::Read { path: directory.clone(), source };
+        for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+            let entry = entry?;
+            let name = format!("{prefix}/{}", entry.file_name().to_string_lossy());
+            if is_safe_name(&name) && entry.path().is_file() {
+                files.insert(name, entry.path());
+            }
+        }
+    }
+    Ok(files)
+}
+
 #[async_trait]
 impl Source for Exporter {
     fn client(&self) -> Result<HttpsClient, BackupError> {
@@ -226,5 +237,26 @@ impl Source for Exporter {
         self.answer(request.to_string().as_bytes())
             .await
             .map_err(|status| orlop_client::ApiError::Status(status).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_valid_policies_replace_missing_and_invalid_ones() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        for file in ["given/grants", "given/invalid", "last/invalid", "last/missing"].map(at) {
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "").unwrap();
+        }
+
+        let files = list_files(POLICIES, &["unmounted", "given", "last"].map(at)).unwrap();
+        assert_eq!(
+            Vec::from_iter(files.into_values()),
+            ["given/grants", "last/invalid", "last/missing"].map(at)
+        );
     }
 }

@@ -15,7 +15,13 @@ pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<E
         pki: layout.pki(),
         cluster: master.cluster.encode()?,
         encryption: master.args.store.encryption_provider_config.clone(),
-        policies: master.args.policies.clone(),
+        // The copies are what is in effect while a file is missing or invalid.
+        policies: master
+            .args
+            .policies
+            .iter()
+            .flat_map(|given| [given.clone(), layout.policy_copies()])
+            .collect(),
         modules: layout.plugin_modules(),
         kubeconfig: layout.kubeconfig(),
     };
