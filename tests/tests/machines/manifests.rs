@@ -22,6 +22,25 @@ spec:
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
 ";
 
+/// Its preferred version cannot be listed, because the webhook does not exist.
+const UNCONVERTIBLE: &str = "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: gadgets.example.org}
+spec:
+  group: example.org
+  scope: Cluster
+  names: {plural: gadgets, kind: Gadget}
+  versions:
+  - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+  - {name: v2, served: true, storage: false, schema: {openAPIV3Schema: {type: object}}}
+  conversion:
+    strategy: Webhook
+    webhook: {conversionReviewVersions: [v1], clientConfig: {service: {namespace: default, name: absent}}}
+---
+{apiVersion: example.org/v1, kind: Gadget, metadata: {name: g}}
+";
+
 fn map(name: &str) -> String {
     format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}, labels: {{from: file}}}}}}\n---\n")
 }
@@ -87,6 +106,12 @@ fn manifests_are_applied_updated_and_pruned() -> Result<()> {
 
     m.kubectl(0, &["annotate", "-n", "app", "widgets.example.com", "w", "orlop.dev/prune=true"])?;
     m.wait_for(0, &["namespaces", "--field-selector=metadata.name=app"], "{.items}", "[]")?;
+
+    // A broken conversion webhook does not stop the pruning of other objects.
+    fs::write(first.join("gadgets.yaml"), map("unrelated") + UNCONVERTIBLE)?;
+    m.wait_for(0, &["gadgets.v1.example.org", "g"], "{.metadata.name}", "g")?;
+    fs::write(first.join("gadgets.yaml"), UNCONVERTIBLE)?;
+    maps(&m, "existing last")?;
 
     // An empty directory in place of the old one, as after an unmount or a restore, prunes nothing.
     fs::rename(&first, first.with_extension("away"))?;

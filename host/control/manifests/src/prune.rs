@@ -4,6 +4,7 @@ use crate::directory::Contents;
 use crate::inventory::{ObjectId, Sources};
 use crate::manifest::{PRUNE, SOURCE};
 use crate::retention::{Graph, Live, Retention};
+use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, Propagation, ResourceRef};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -81,7 +82,8 @@ impl Pruner<'_> {
     /// Returns the object, unless it is gone, no manifest created it, or the user has chosen to keep it.
     async fn get_managed(&self, id: &ObjectId) -> Result<Option<Live>, PruneError> {
         let Some(at) = self.locate(id) else { return Ok(None) };
-        let object = match self.client.get(at).await {
+        let get = |gvr| self.client.get(ResourceRef::new(gvr, &id.2, &id.3));
+        let object = match self.in_any_version(at.gvr, get).await {
             Err(error) if error.is_not_found() => return Ok(None),
             object => object.map_err(|source| PruneError::Read { what: id.to_string(), source })?,
         };
@@ -94,6 +96,7 @@ impl Pruner<'_> {
 
     /// Lists everything that a deletion could cascade to, except Events.
     async fn list_all(&self) -> Result<Vec<Live>, PruneError> {
+        let options = ListOptions::default();
         let mut all = Vec::new();
         for ApiResource { gvr, gvk, verbs, preferred, .. } in self.resources {
             let can = |verb: &str| verbs.iter().any(|it| it == verb);
@@ -102,7 +105,7 @@ impl Pruner<'_> {
                 continue;
             }
 
-            let list = self.client.list(gvr, &ListOptions::default()).await;
+            let list = self.in_any_version(gvr, |gvr| self.client.list(gvr, &options)).await;
             for object in
                 list.map_err(|source| PruneError::Read { what: gvr.resource.to_string(), source })?.items
             {
@@ -116,6 +119,25 @@ impl Pruner<'_> {
             }
         }
         Ok(all)
+    }
+
+    /// While a conversion webhook is down, only the stored version can be read.
+    async fn in_any_version<'a, T, F>(
+        &'a self,
+        preferred: &'a Gvr,
+        read: impl Fn(&'a Gvr) -> F,
+    ) -> Result<T, ApiError>
+    where
+        F: Future<Output = Result<T, ApiError>>,
+    {
+        let mut result = read(preferred).await;
+        for other in self.resources {
+            let is_same = other.gvr.group == preferred.group && other.gvr.resource == preferred.resource;
+            if result.is_err() && is_same && !other.preferred {
+                result = read(&other.gvr).await.or(result);
+            }
+        }
+        result
     }
 
     async fn delete(&self, Live { id, object }: &Live) -> Result<(), ApiError> {

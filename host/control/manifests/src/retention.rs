@@ -49,6 +49,8 @@ pub(crate) enum Retention {
     SourceUnavailable,
     #[error("may hold data or enforce a policy")]
     Kind,
+    #[error("serves no version, so its objects cannot be checked")]
+    NotServed,
     #[error("has data that no manifest wrote")]
     ForeignData,
     #[error("has the annotation {PRUNE} with a value other than \"true\"")]
@@ -174,6 +176,10 @@ impl<'a> Graph<'a> {
             found.extend(self.all.iter().filter(|live| live.object.namespace() == of.object.name()));
         } else if of.is_crd() {
             let crd = of.parse()?;
+            if !items(&crd, "/spec/versions").any(|version| version["served"] == true) {
+                return Err(Retention::NotServed.into());
+            }
+
             let group = text(&crd, "/spec/group");
             found.extend(self.all.iter().filter(|live| live.is(group, text(&crd, "/spec/names/kind"))));
         }

@@ -71,8 +71,11 @@ fn an_opt_in_does_not_cover_the_contents_of_a_namespace_or_crd() {
 
     let mut crd = annotated(PRUNE, "true");
     crd["spec"] = json!({"group": "example.com", "names": {"kind": "Widget"}});
-    let crd = live("apiextensions.k8s.io/CustomResourceDefinition//widgets.example.com", crd);
-    assert!(verdict(&crd, &all, &[]).contains("Widget other/w"));
+    for (served, visible, reason) in [(true, &all[..], "Widget other/w"), (false, &[], "serves no version")] {
+        crd["spec"]["versions"] = json!([{"served": served}]);
+        let crd = live("apiextensions.k8s.io/CustomResourceDefinition//widgets.example.com", crd.clone());
+        assert!(verdict(&crd, visible, &[]).contains(reason));
+    }
 }
 
 #[test]
