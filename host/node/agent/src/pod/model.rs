@@ -484,6 +484,11 @@ impl PodModel {
     pub(crate) fn restart_policy(&self) -> &str {
         self.spec().restart_policy.as_deref().unwrap_or("Always")
     }
+
+    /// Whether a container runs, or is being started.
+    pub(crate) fn has_live_containers(&self) -> bool {
+        self.containers.iter().any(|c| c.is_live() || c.op == Some(Op::Starting))
+    }
 }
 
 /// The spec, or an empty one.

@@ -452,7 +452,7 @@ pub(crate) fn pod_status(
     };
     let (mut init, mut main) = (group(Role::is_init), group(|role| role == Role::Main));
     let ephemeral = group(|role| role == Role::Ephemeral);
-    if m.stop.is_some() && matches!(phase, Phase::Succeeded | Phase::Failed) {
+    if m.stop.is_some() && !m.has_live_containers() && matches!(phase, Phase::Succeeded | Phase::Failed) {
         terminate(m.containers.iter().any(|c| c.role.is_init()), &mut init, &mut main);
     }
     let host_network = m.spec().host_network == Some(true);

@@ -435,3 +435,24 @@ async fn a_force_deleted_pod_loses_its_grace_period() {
         c.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_pod_is_not_terminal_while_a_sidecar_runs() {
+    let mut c = Cluster::new();
+    let mut spec = one();
+    spec["restartPolicy"] = json!("Never");
+    spec["initContainers"] = json!([{"name": "s", "image": "busybox:1", "restartPolicy": "Always"}]);
+    c.start();
+    c.runtime.hold_stops(true);
+    c.create("job", spec);
+    c.until_ready("job").await;
+
+    c.runtime.exit(&c.runtime.running("c")[0], 0);
+    let pod = c.until("job", "it is not ready", |p| !ready(p)).await;
+    assert_eq!(pod["status"]["phase"], "Running");
+    assert!(pod["status"]["initContainerStatuses"][0]["state"]["running"].is_object());
+
+    c.runtime.hold_stops(false);
+    c.until("job", "it has succeeded", |p| p["status"]["phase"] == "Succeeded").await;
+    c.stop().await;
+}

@@ -59,10 +59,11 @@ impl Worker {
         }
     }
 
-    /// Withholds a terminal phase until the claims are unprepared, because it makes their devices available to others.
+    /// Withholds a terminal phase until all containers have stopped and the claims are unprepared, because it releases
+    /// the pod's quota, resources and devices.
     pub(super) fn withhold_terminal_phase(&self, status: &mut PodStatus, known: Option<&PodStatus>) {
         let is_terminal = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
-        if is_terminal && !self.model.claims.are_released() {
+        if is_terminal && (self.model.has_live_containers() || !self.model.claims.are_released()) {
             status.phase = Some(known.and_then(|s| s.phase.clone()).unwrap_or_else(|| "Pending".to_owned()));
             status.reason = known.and_then(|s| s.reason.clone());
             status.message = known.and_then(|s| s.message.clone());
