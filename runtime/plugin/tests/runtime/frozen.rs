@@ -112,3 +112,16 @@ fn a_version_1_controller_plugin_runs() {
     assert_eq!((&write["op"], &write["namespace"]), (&json!("create"), &json!("shop")), "{answer}");
     assert_eq!(write["body"]["data"]["ca.crt"], certificate);
 }
+
+#[test]
+fn a_released_plugin_reads_an_object_with_the_reserved_key() {
+    let free_form = json!({orlop_apimachinery::raw::RESERVED_KEY: "x"});
+
+    let mut slot = Slot::new(link::<AdmissionWorld>("namespace-lifecycle", json!({})).unwrap());
+    let namespace = json!({"metadata": {"name": "shop"}, "spec": free_form, "status": {"phase": "Active"}});
+    assert!(slot.mutate(&[request(json!({}), vec![namespace])]).unwrap()[0].allowed);
+
+    let mut instance = link::<SchedulerWorld>("node-name", json!({})).unwrap().instantiate().unwrap();
+    let pod = json!({"spec": {"nodeName": "b", "volumes": [free_form]}});
+    assert_eq!(instance.prepare(1, pod.to_string().as_bytes()).unwrap().unwrap().flags, prepared::SKIP_SCORE);
+}
