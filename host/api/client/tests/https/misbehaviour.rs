@@ -187,7 +187,7 @@ async fn broken_watches_end_with_an_error() {
     })
     .await;
     let client = client(&pki, &[odd.address], |_| {});
-    for words in ["middle of an event", "invalid watch stream", "expected value", "", "longer than"] {
+    for words in ["middle of an event", "invalid watch stream", "expected `{`", "", "longer than"] {
         let events = client.watch(&CONFIG_MAPS, &WatchOptions::default()).await.unwrap();
         let events: Vec<_> = events.collect().await;
         let error = events.iter().find_map(|event| event.as_ref().err()).map(ToString::to_string);

@@ -155,7 +155,8 @@ fn a_user_plugin_writes_only_what_its_manifest_requests() {
         ..Record::new(health)
     };
     let write = |op: &str, resource: &str, subresource: &str| {
-        json!({ "op": op, "apiVersion": "v1", "resource": resource, "subresource": subresource, "name": "a" })
+        let body = (op == "create").then(|| json!({}));
+        json!({ "op": op, "apiVersion": "v1", "resource": resource, "subresource": subresource, "name": "a", "body": body })
             .to_string()
             .into_bytes()
     };
