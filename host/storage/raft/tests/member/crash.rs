@@ -116,10 +116,11 @@ async fn no_acknowledged_write_is_lost() {
                 found == n || found == n + 1,
                 "round {round}: writer {writer} has {found}, acknowledged {n}"
             );
+            let stored = kv.map_or(0, |kv| kv.mod_revision);
             if found == n && n > 0 {
-                assert_eq!(kv.unwrap().mod_revision, revision, "the same revision as was acknowledged");
+                assert_eq!(stored, revision, "the same revision as was acknowledged");
             }
-            acknowledged.insert(writer, (found, revision));
+            acknowledged.insert(writer, (found, stored));
         }
         running.close().await;
     }
