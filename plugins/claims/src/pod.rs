@@ -41,9 +41,7 @@ impl PodClaims {
         let mut names = BTreeSet::new();
         for item in items(&computed["resourceClaims"]) {
             this.is_incomplete |= item.get("name").is_none();
-            let key = item["name"]
-                .as_str()
-                .filter(|name| names.insert(*name)).map(qualified);
+            let key = item["name"].as_str().filter(|name| names.insert(*name)).map(qualified);
             this.claims.extend(key.map(|key| (key.into(), item.get("pod").is_some())));
         }
         Some(this)

@@ -16,7 +16,9 @@ mod selectors;
 
 pub use allocator::{Allocator, Candidate, Cause, Solution, Unsatisfied};
 pub use classes::{Classes, Demand, DemandError};
-pub use inventory::{Changed, Hold, Inventory, Located, NodeRef, Pool, PoolId, PoolProblem, is_self_contained, pinned_node};
+pub use inventory::{
+    Changed, Hold, Inventory, Located, NodeRef, Pool, PoolId, PoolProblem, is_self_contained, pinned_node,
+};
 pub use selectors::{Selector, SelectorError, Selectors};
 
 /// The API group and version of the types.

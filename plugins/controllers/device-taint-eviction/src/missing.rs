@@ -22,7 +22,8 @@ pub(crate) fn warnings(slices: &[Object<Value>], claims: &[Object<Value>]) -> Ve
         let node = pinned_node(&claim.status["allocation"]["nodeSelector"]).unwrap_or_default();
         for result in items(&claim.status["allocation"]["devices"]["results"]) {
             let [driver, pool, device] = ["driver", "pool", "device"].map(|key| text(&result[key]));
-            let devices = pools.entry((driver, pool, node)).or_insert_with(|| published(slices, result, node));
+            let devices =
+                pools.entry((driver, pool, node)).or_insert_with(|| published(slices, result, node));
             if devices.as_ref().is_none_or(|devices| devices.contains(device)) {
                 continue;
             }

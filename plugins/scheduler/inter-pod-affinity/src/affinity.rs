@@ -55,7 +55,14 @@ impl InterPodAffinity {
                 let mut matters = Vec::new();
                 for (at, group) in self.groups.iter_mut().enumerate() {
                     let Some(group) = group else { continue };
-                    if group.match_entry(number, &entry, &self.args, &self.node_keys, &self.mirror, &mut self.topology) {
+                    if group.match_entry(
+                        number,
+                        &entry,
+                        &self.args,
+                        &self.node_keys,
+                        &self.mirror,
+                        &mut self.topology,
+                    ) {
                         matters.push(at);
                     }
                 }
@@ -189,7 +196,14 @@ impl InterPodAffinity {
         let entries_with_terms = self.entries_with_terms.iter().copied().filter(|_| !has_terms);
         for number in all.chain(entries_with_terms) {
             let Some(entry) = self.entries.get(number as usize) else { continue };
-            if !group.match_entry(number, entry, &self.args, &self.node_keys, &self.mirror, &mut self.topology) {
+            if !group.match_entry(
+                number,
+                entry,
+                &self.args,
+                &self.node_keys,
+                &self.mirror,
+                &mut self.topology,
+            ) {
                 continue;
             }
             for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
@@ -207,7 +221,7 @@ impl BatchPlugin for InterPodAffinity {
             args: Args::parse(args)?,
             mirror: Mirror::default(),
             topology: Topology::default(),
-node_keys: NodeKeys::default(),
+            node_keys: NodeKeys::default(),
             entries: Vec::new(),
             entries_with_terms: Vec::new(),
             placed: BTreeMap::new(),
@@ -224,7 +238,7 @@ node_keys: NodeKeys::default(),
         let pods = delta.take_dictionary(dictionary::PODS);
         if full {
             self.topology.clear();
-self.node_keys = NodeKeys::default();
+            self.node_keys = NodeKeys::default();
             self.entries.clear();
             self.selected_keys.clear();
             self.entries_with_terms.clear();

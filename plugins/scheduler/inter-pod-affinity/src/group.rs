@@ -80,8 +80,10 @@ impl Group {
         let mut has_skipped_terms = false;
         let mut note = |purpose: Purpose, term: &Term, weight: i64| {
             if node_keys.contains(&term.topology_key) {
-moves.push((purpose, topology.track(mirror, &term.topology_key), weight));
-} else { has_skipped_terms = true; }
+                moves.push((purpose, topology.track(mirror, &term.topology_key), weight));
+            } else {
+                has_skipped_terms = true;
+            }
         };
         if ours.attract(&placed.subject) {
             ours.affinity.iter().for_each(|term| note(Purpose::Affinity, term, 1));

@@ -136,7 +136,8 @@ fn a_slice_of_another_node_neither_takes_nor_redefines_a_device() {
             f.post(CLAIMS, &claim(name)).await.ok();
             let share = format!("00000000-0000-0000-0000-{name:0>12}");
             let mut status = allocation(json!({"device": "gpu", "shareID": share}));
-            status["allocation"]["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"] = json!([node]);
+            status["allocation"]["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"] =
+                json!([node]);
             assert_eq!(write(&f.server, &admin, name, status).await.is_ok(), fits, "{name}");
         }
     });

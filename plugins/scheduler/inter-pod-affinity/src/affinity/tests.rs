@@ -299,7 +299,8 @@ fn classes_share_a_group_until_a_term_selects_the_label_that_differs() {
 fn a_term_is_skipped_until_a_node_has_its_topology_key() {
     let terms: Vec<_> = (0..2_000).map(|number| term(&format!("k{number}"), "web")).collect();
     let mut cluster = with(&[(0, pod("db", &required("podAntiAffinity", &terms)))]);
-    let mut bench: Bench<InterPodAffinity> = Bench::in_cluster(&json!({}), &mut cluster, &plain("web")).unwrap();
+    let mut bench: Bench<InterPodAffinity> =
+        Bench::in_cluster(&json!({}), &mut cluster, &plain("web")).unwrap();
     assert!(bench.plugin.group_of(1).unwrap().prepared().skip_filter);
 
     cluster.label(0, &[("k7", "x")]);
