@@ -201,7 +201,7 @@ impl Isolation {
         self.accounts.is_empty() && self.experiment.is_none()
     }
 
-    /// Whether an input is sent whole, whoever owns it.
+    /// Whether an input is sent whole, regardless of its owner.
     pub(crate) fn ignores(&self, json: &[u8]) -> bool {
         json.len() <= LARGE && self.is_idle()
     }

@@ -147,7 +147,7 @@ impl Pin {
         teardown::remove_tree(&self.target)?;
         subpath::bind(&self.volume, &self.sub, &self.target)?;
 
-        // Whoever unmounts the copy, such as an earlier release after a rollback, must not affect the original.
+        // Unmounting the copy, as an earlier release does after a rollback, must not affect the original.
         if self.propagation != MountPropagation::Bidirectional {
             layout::set_propagation(&self.target, MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
         }

@@ -167,7 +167,7 @@ async fn a_plugin_that_loses_its_read_permission_is_stopped() {
     *role.0.lock() = None;
     cluster.set_policy("limits: {deadlineMilliseconds: 40}");
     cluster.await_message("mine", "cannot check the plugin's permissions").await;
-    assert!(cluster.active("mine").is_some(), "a failed review is no denial");
+    assert!(cluster.active("mine").is_some(), "a failed review must not deny");
 
     *role.0.lock() = Some(false);
     eventually("it is out", || cluster.active("mine").is_none()).await.unwrap();
