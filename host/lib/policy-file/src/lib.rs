@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod tests;
+pub mod truncation;
 pub mod writers;
 
 use orlop_apimachinery::ErrorChain;
@@ -51,6 +52,8 @@ struct State {
     /// What was last loaded or rejected.
     loaded: Contents,
     rejection: Option<String>,
+    /// Whether this process has run without the file.
+    was_absent: bool,
     /// Different contents, and when they were first seen.
     pending: Option<(Contents, Instant)>,
     /// A valid version that could not be copied yet, and why.
@@ -82,6 +85,12 @@ impl PolicyFile {
         self.copy.clone()
     }
 
+    /// Whether the file was missing when it was last loaded, so that its last valid version was used.
+    #[must_use]
+    pub fn is_remembered(&self) -> bool {
+        matches!(self.state.lock().loaded, Contents::Remembered(_))
+    }
+
     /// Passes the text to `apply`, or `None` if the built-in policy applies.
     ///
     /// # Errors
@@ -100,6 +109,7 @@ impl PolicyFile {
         });
 
         let mut state = self.state.lock();
+        state.was_absent |= loaded == Contents::Absent;
         state.loaded = loaded;
         state.rejection = result.as_ref().err().map(|error| ErrorChain(error).to_string());
         self.save(&mut state);
@@ -140,25 +150,42 @@ impl PolicyFile {
         let copy = self.copy.as_ref()?.display();
         if matches!(state.loaded, Contents::Remembered(_)) {
             return Some(format!(
-                "{path} is missing, so its last valid version applies; to use the built-in policy, also delete {copy}"
+                "{path} is missing, but its last valid version still has an effect; to use the built-in policy, also delete {copy}"
             ));
         }
         state.unsaved.as_ref().map(|(_, error)| format!("cannot copy {path} to {copy}: {error}"))
     }
 
     fn read(&self) -> Result<Contents, ReadError> {
-        if let Some(text) = read_text(self.path.as_deref())? {
-            let contents = Contents::Present(text);
-            let is_new = contents != self.state.lock().loaded;
-            if is_new && let Some(path) = &self.path {
-                ensure_closed(path)?;
-            }
-            return Ok(contents);
+        let Some(text) = read_text(self.path.as_deref())? else {
+            return Ok(self.last_valid()?.map_or(Contents::Absent, Contents::Remembered));
+        };
+
+        let is_known = matches!(&self.state.lock().loaded, Contents::Present(loaded) if *loaded == text);
+        if !is_known && let Some(path) = &self.path {
+            self.ensure_complete(path, &text).map_err(|source| ReadError { path: path.clone(), source })?;
         }
+        Ok(Contents::Present(text))
+    }
+
+    fn last_valid(&self) -> Result<Option<String>, ReadError> {
         if let Some((text, _)) = &self.state.lock().unsaved {
-            return Ok(Contents::Remembered(text.clone()));
+            return Ok(Some(text.clone()));
         }
-        Ok(read_text(self.copy.as_deref())?.map_or(Contents::Absent, Contents::Remembered))
+        read_text(self.copy.as_deref())
+    }
+
+    /// The first part of a policy can be valid, and lack its restrictions.
+    fn ensure_complete(&self, path: &Path, text: &str) -> io::Result<()> {
+        // A damaged copy must not block the file that replaces it.
+        let last_valid = self.last_valid().ok().flatten();
+        let previous = last_valid.as_deref().or(self.state.lock().was_absent.then_some(""));
+        truncation::check(text.as_bytes(), previous.map(str::as_bytes)).map_err(io::Error::other)?;
+
+        if path.canonicalize().is_ok_and(|path| writers::open_files().contains(&path)) {
+            return Err(io::Error::other("a process still has it open for writing"));
+        }
+        Ok(())
     }
 
     fn save(&self, state: &mut State) {
@@ -170,15 +197,6 @@ impl PolicyFile {
         };
         state.unsaved = write_changed(copy, text).err().map(|error| (text.clone(), error));
     }
-}
-
-/// The first part of a policy can be valid, and lack its restrictions.
-fn ensure_closed(path: &Path) -> Result<(), ReadError> {
-    if path.canonicalize().is_ok_and(|path| writers::open_files().contains(&path)) {
-        let source = io::Error::other("a process still has it open for writing");
-        return Err(ReadError { path: path.to_owned(), source });
-    }
-    Ok(())
 }
 
 fn read_text(path: Option<&Path>) -> Result<Option<String>, ReadError> {

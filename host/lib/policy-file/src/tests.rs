@@ -101,3 +101,21 @@ fn a_file_is_not_loaded_until_its_writer_has_closed_it() {
     drop(writer);
     assert_eq!(reload(&file).unwrap(), "lax");
 }
+
+#[test]
+fn an_aborted_copy_does_not_replace_the_last_valid_version() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("policy.yaml");
+    let copy = directory.path().join("copy.yaml");
+    let file = PolicyFile::with_copy(path.clone(), copy.clone());
+    fs::write(&path, "lax\nstrict\n").unwrap();
+    load(&file).unwrap();
+
+    fs::write(&path, "lax\nstr").unwrap();
+    reload(&file).unwrap_err();
+    assert!(file.problem().unwrap().contains("cut off"));
+    load(&PolicyFile::with_copy(path.clone(), copy)).unwrap_err();
+
+    fs::remove_file(path).unwrap();
+    assert_eq!(reload(&file).unwrap(), "lax\nstrict\n");
+}

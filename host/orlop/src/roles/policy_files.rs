@@ -26,13 +26,14 @@ pub(super) struct PolicyFiles {
 impl PolicyFiles {
     pub(super) fn new(directory: Option<&Path>, layout: &Layout) -> Self {
         let Some(directory) = directory else { return Self::default() };
-        let restricting =
-            |name| PolicyFile::with_copy(directory.join(name), layout.policy_copies().join(name));
+        let file = |name: &str, copy: &str| {
+            PolicyFile::with_copy(directory.join(name), layout.policy_copies().join(copy))
+        };
         Self {
-            // This file only grants, and its removal must withdraw the grants.
-            authorization: PolicyFile::new(directory.join("authorization.yaml")),
-            plugins: restricting("plugins.yaml"),
-            scheduler: restricting("scheduler.yaml"),
+            // Under the file's own name, a backup would bring back the grants of a deleted file.
+            authorization: file("authorization.yaml", "last-authorization.yaml"),
+            plugins: file("plugins.yaml", "plugins.yaml"),
+            scheduler: file("scheduler.yaml", "scheduler.yaml"),
         }
     }
 

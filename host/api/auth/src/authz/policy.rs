@@ -49,7 +49,7 @@ struct Document {
     spec: Policy,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Policy {
     user: String,
@@ -63,9 +63,17 @@ struct Policy {
     readonly: bool,
 }
 
+#[derive(Default)]
+struct Grants {
+    policies: Vec<Policy>,
+    /// The last version of a file that is missing. It grants nothing, but a request must match it too, so that the
+    /// built-in policies do not restore what the file had withheld.
+    limit: Option<Vec<Policy>>,
+}
+
 /// The current policies, which are reloaded when their file changes.
 pub struct Policies {
-    active: ArcSwap<Vec<Policy>>,
+    active: ArcSwap<Grants>,
     file: PolicyFile,
 }
 
@@ -92,12 +100,21 @@ impl Policies {
     /// [`PolicyError`]
     pub fn reload(&self) -> Result<(), PolicyError> {
         let policies = self.file.load(|text| parse(text.unwrap_or(BUILT_IN)))?;
-        self.active.store(Arc::new(policies));
+        let grants = if self.file.is_remembered() {
+            Grants { policies: parse(BUILT_IN)?, limit: Some(policies) }
+        } else {
+            Grants { policies, limit: None }
+        };
+
+        self.active.store(Arc::new(grants));
         Ok(())
     }
 
     pub(super) fn authorize(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
-        if self.active.load().iter().any(|p| p.subject(user) && p.allows(attributes)) {
+        let grants = self.active.load();
+        let allow = |policies: &[Policy]| policies.iter().any(|p| p.subject(user) && p.allows(attributes));
+
+        if allow(&grants.policies) && grants.limit.as_deref().is_none_or(allow) {
             Decision::Allow(String::new())
         } else {
             Decision::NoOpinion(String::new())
@@ -107,7 +124,7 @@ impl Policies {
     pub(super) fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Value>, Vec<Value>) {
         let mut resources = Vec::new();
         let mut paths = Vec::new();
-        for policy in self.active.load().iter().filter(|p| p.subject(user)) {
+        for policy in self.active.load().of_user(user) {
             let verbs = if policy.readonly { json!(["get", "list", "watch"]) } else { json!(["*"]) };
             if !policy.resource.is_empty() && matches(&policy.namespace, namespace) {
                 resources.push(json!({
@@ -120,6 +137,26 @@ impl Policies {
         }
         (resources, paths)
     }
+}
+
+impl Grants {
+    /// Returns what the user may do.
+    fn of_user(&self, user: &UserInfo) -> Vec<Policy> {
+        let own = self.policies.iter().filter(|policy| policy.subject(user));
+        let Some(limit) = &self.limit else { return own.cloned().collect() };
+
+        let limits: Vec<&Policy> = limit.iter().filter(|policy| policy.subject(user)).collect();
+        own.flat_map(|policy| limits.iter().filter_map(move |limit| policy.intersection(limit))).collect()
+    }
+}
+
+/// Returns the pattern that the other one covers. A final `*` stands for any text.
+fn narrower(a: &str, b: &str) -> Option<String> {
+    let covers = |wide: &str, narrow: &str| {
+        let prefix = wide.strip_suffix('*');
+        wide == narrow || prefix.is_some_and(|prefix| narrow.starts_with(prefix))
+    };
+    if covers(a, b) { Some(b.to_owned()) } else { covers(b, a).then(|| a.to_owned()) }
 }
 
 fn parse(text: &str) -> Result<Vec<Policy>, PolicyError> {
@@ -170,6 +207,22 @@ impl Policy {
             (None, None) => false,
             (a, b) => a.unwrap_or(true) && b.unwrap_or(true),
         }
+    }
+
+    /// Returns the requests that both policies allow, without a subject.
+    fn intersection(&self, other: &Self) -> Option<Self> {
+        let mut both = Self { readonly: self.readonly || other.readonly, ..Self::default() };
+        if let Some(path) = narrower(&self.non_resource_path, &other.non_resource_path) {
+            both.non_resource_path = path;
+        }
+
+        if let Some(api_group) = narrower(&self.api_group, &other.api_group)
+            && let Some(resource) = narrower(&self.resource, &other.resource)
+            && let Some(namespace) = narrower(&self.namespace, &other.namespace)
+        {
+            both = Self { api_group, resource, namespace, ..both };
+        }
+        (!both.resource.is_empty() || !both.non_resource_path.is_empty()).then_some(both)
     }
 
     /// Returns the subject if it is a broad one and the policy gives it control of the cluster.
@@ -294,5 +347,38 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         policies.reload().unwrap();
         assert!(!may("b"));
+    }
+
+    #[test]
+    fn a_deleted_file_grants_nothing_and_restores_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("authorization.yaml");
+        let open = || Policies::load(PolicyFile::with_copy(path.clone(), directory.path().join("copy")));
+        let header = "---\napiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec:";
+        let text = format!(
+            "{header} {{user: ann, resource: pods}}\n{header} {{user: 'system:kube-proxy', resource: pods}}\n"
+        );
+        std::fs::write(&path, text).unwrap();
+        let running = open().unwrap();
+
+        std::fs::remove_file(&path).unwrap();
+        running.reload().unwrap();
+        for policies in [running, open().unwrap()] {
+            let may = |user: &str, verb: &'static str, resource: &'static str| {
+                let attributes = Attributes { verb, resource, ..Attributes::default() };
+                let user = UserInfo::new(user, Vec::<String>::new());
+                matches!(policies.authorize(&user, &attributes), Decision::Allow(_))
+            };
+            assert!(!may("ann", "get", "pods"));
+            assert!(!may("system:kube-proxy", "get", "secrets"));
+            assert!(!may("system:kube-proxy", "delete", "pods"));
+            assert!(may("system:kube-proxy", "get", "pods"));
+
+            let (resources, paths) =
+                policies.rules(&UserInfo::new("system:kube-proxy", Vec::<String>::new()), "");
+            let pods = json!({"verbs": ["get", "list", "watch"], "apiGroups": [""], "resources": ["pods"]});
+            assert_eq!(resources, [pods]);
+            assert!(paths.is_empty());
+        }
     }
 }

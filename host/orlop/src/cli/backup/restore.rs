@@ -39,8 +39,14 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     // With this record, a start after an interruption fails instead of creating a cluster or keys.
     copy_if_absent(&backup.path(CLUSTER), &layout.cluster())?;
     // A new host has an empty --policies directory, which must not lift the cluster's restrictions.
-    for name in ["plugins.yaml", "scheduler.yaml"] {
-        copy_if_absent(&backup.path(POLICIES).join(name), &layout.policy_copies().join(name))?;
+    for (name, copy) in [
+        ("plugins.yaml", "plugins.yaml"),
+        ("scheduler.yaml", "scheduler.yaml"),
+        ("last-authorization.yaml", "last-authorization.yaml"),
+        // Backups of 0.2.0 have only the file itself.
+        ("authorization.yaml", "last-authorization.yaml"),
+    ] {
+        copy_if_absent(&backup.path(POLICIES).join(name), &layout.policy_copies().join(copy))?;
     }
 
     restore(&backup.path(SNAPSHOT), layout, REVISION_BUMP)?;
