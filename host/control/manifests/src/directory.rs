@@ -1,6 +1,7 @@
 //! Reads the directory of manifests.
 
 use crate::manifest::{self, Manifest};
+use orlop_policy_file::truncation;
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -42,6 +43,25 @@ pub(crate) struct Contents {
     /// What could not be listed.
     errors: Vec<String>,
     root: PathBuf,
+}
+
+/// The last complete version of each file, by which an aborted copy is recognized. `None` before the first pass.
+#[derive(Clone, Default)]
+pub(crate) struct Versions(Option<BTreeMap<PathBuf, Arc<[u8]>>>);
+
+impl Versions {
+    /// Reads a file, and records it unless it is incomplete.
+    fn read(&self, path: &Path, next: &mut BTreeMap<PathBuf, Arc<[u8]>>) -> io::Result<Arc<[u8]>> {
+        let bytes: Arc<[u8]> = read_file(path)?.into();
+        let previous = self.0.as_ref().map(|all| all.get(path).map_or(b"".as_slice(), |it| &**it));
+        truncation::check(&bytes, previous).map_err(io::Error::other)?;
+
+        // A copy starts by emptying its target.
+        if !bytes.is_empty() {
+            next.insert(path.to_owned(), bytes.clone());
+        }
+        Ok(bytes)
+    }
 }
 
 /// Lists the files. Blocks.
@@ -127,9 +147,11 @@ impl Contents {
     }
 
     /// Returns the manifests of all valid files, and an error for each other file. Blocks.
-    pub(crate) fn parse(&self) -> (Vec<Manifest>, Vec<String>) {
+    pub(crate) fn parse(&self, versions: &mut Versions) -> (Vec<Manifest>, Vec<String>) {
         let (mut manifests, mut errors) = (Vec::new(), self.errors.clone());
         let being_written = LazyCell::new(orlop_policy_file::writers::open_files);
+        let mut next = versions.0.clone().unwrap_or_default();
+        next.retain(|path, _| self.files.contains_key(path));
 
         for path in self.files.keys() {
             let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy();
@@ -138,12 +160,14 @@ impl Contents {
                 continue;
             }
 
-            match read_file(path).map(|bytes| manifest::parse(&name, &bytes)) {
+            match versions.read(path, &mut next).map(|bytes| manifest::parse(&name, &bytes)) {
                 Ok(Ok(found)) => manifests.extend(found),
                 Ok(Err(error)) => errors.push(format!("{name}: {error}")),
                 Err(error) => errors.push(format!("{name}: {error}")),
             }
         }
+
+        versions.0 = Some(next);
         (manifests, errors)
     }
 }
@@ -166,7 +190,7 @@ mod tests {
         }
         fs::write(root.path().join("bad.json"), "{").unwrap();
         std::os::unix::fs::symlink("gone", root.path().join("link.yaml")).unwrap();
-        let (manifests, errors) = read(root.path()).parse();
+        let (manifests, errors) = read(root.path()).parse(&mut Versions::default());
         assert_eq!(manifests.iter().map(|it| &*it.file).collect::<Vec<_>>(), ["a.yaml", "b/z.yaml", "c.yml"]);
         assert!(
             errors.len() == 2 && errors[0].contains("link.yaml") && errors[1].starts_with("bad.json: "),
@@ -223,9 +247,28 @@ mod tests {
         let _reader = File::open(&path).unwrap();
         let writer = File::options().append(true).open(&path).unwrap();
 
-        let (manifests, errors) = read(root.path()).parse();
+        let (manifests, errors) = read(root.path()).parse(&mut Versions::default());
         assert!(manifests.is_empty() && errors[0].contains("open for writing"));
         drop(writer);
-        assert_eq!(read(root.path()).parse().0.len(), 1);
+        assert_eq!(read(root.path()).parse(&mut Versions::default()).0.len(), 1);
+    }
+
+    #[test]
+    fn an_aborted_copy_is_not_applied() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("a.yaml");
+        let mut versions = Versions::default();
+        let complete = format!("{}data:\n  limit: many\n", map("a"));
+        fs::write(&path, &complete).unwrap();
+        assert_eq!(read(root.path()).parse(&mut versions).0.len(), 1);
+
+        fs::write(&path, complete.trim_end_matches("ny\n")).unwrap();
+        for _ in 0..2 {
+            let (manifests, errors) = read(root.path()).parse(&mut versions);
+            assert!(manifests.is_empty() && errors[0].contains("cut off"));
+        }
+
+        fs::write(&path, map("a")).unwrap();
+        assert_eq!(read(root.path()).parse(&mut versions).0.len(), 1);
     }
 }

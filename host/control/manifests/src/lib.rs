@@ -14,7 +14,7 @@ mod prune;
 mod retention;
 mod sync;
 
-use directory::Contents;
+use directory::{Contents, Versions};
 use orlop_client::ApiClient;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,6 +29,7 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Follows `directory` for the master called `master`, until the future is dropped.
 pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf) {
     let mut seen = Arc::new(Contents::default());
+    let mut versions = Versions::default();
     let mut last = sync::Outcome::default();
     let mut due = None;
     let mut backoff = POLL_INTERVAL;
@@ -44,7 +45,7 @@ pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf)
             due = Some(Instant::now());
             backoff = POLL_INTERVAL;
         } else if due.is_some_and(|due| due <= Instant::now()) {
-            let outcome = sync::sync(&*client, &master, &seen, last.applied.take()).await;
+            let outcome = sync::sync(&*client, &master, &seen, &mut versions, last.applied.take()).await;
             for error in outcome.errors.iter().filter(|error| !last.errors.contains(error)) {
                 tracing::warn!(directory = %directory.display(), error, "cannot apply the cluster manifests, retrying");
             }

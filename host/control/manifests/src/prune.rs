@@ -91,7 +91,7 @@ impl Pruner<'_> {
         let is_managed = object.annotation(SOURCE).is_some()
             && object.annotation(PRUNE).as_deref() != Some("false")
             && !object.is_being_deleted();
-        Ok(is_managed.then(|| Live { id: id.clone(), object }))
+        Ok(is_managed.then(|| Live { id: id.clone(), resource: at.gvr.resource.to_string(), object }))
     }
 
     /// Lists everything that a deletion could cascade to, except Events.
@@ -115,7 +115,7 @@ impl Pruner<'_> {
                     object.namespace().into(),
                     object.name().into(),
                 );
-                all.push(Live { id, object });
+                all.push(Live { id, resource: gvr.resource.to_string(), object });
             }
         }
         Ok(all)
@@ -140,7 +140,7 @@ impl Pruner<'_> {
         result
     }
 
-    async fn delete(&self, Live { id, object }: &Live) -> Result<(), ApiError> {
+    async fn delete(&self, Live { id, object, .. }: &Live) -> Result<(), ApiError> {
         let Some(at) = self.locate(id) else { return Ok(()) };
         let options = DeleteOptions {
             uid: object.uid().to_owned(),

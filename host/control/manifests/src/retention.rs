@@ -5,8 +5,8 @@ mod tests;
 
 use crate::inventory::ObjectId;
 use crate::manifest::{FIELD_MANAGER, PRUNE, SOURCE};
-use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::{items, text};
+use orlop_apimachinery::{Gvk, Gvr, Object};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,6 +68,8 @@ pub(crate) enum Retention {
 /// An object in the cluster.
 pub(crate) struct Live {
     pub(crate) id: ObjectId,
+    /// The plural name of its type.
+    pub(crate) resource: String,
     pub(crate) object: Arc<Object>,
 }
 
@@ -120,7 +122,7 @@ pub(crate) struct Graph<'a> {
     owned: BTreeMap<&'a str, Vec<&'a Live>>,
     /// The objects that a directory lists, or may list when it is available again.
     listed: &'a BTreeSet<ObjectId>,
-    /// The removed objects on which a webhook or an admission policy depends.
+    /// The removed objects on which a webhook, an admission policy or a plugin depends.
     needed_by: BTreeMap<&'a ObjectId, &'a ObjectId>,
 }
 
@@ -137,8 +139,9 @@ impl<'a> Graph<'a> {
                 graph.owned.entry(&owner.uid).or_default().push(live);
             }
 
-            if live.id.0 == "admissionregistration.k8s.io" || live.is_crd() {
-                let needed = dependencies(&live.parse()?, removed);
+            if live.id.0 == "admissionregistration.k8s.io" || live.is_crd() || live.is("orlop.dev", "Plugin")
+            {
+                let needed = dependencies(&live.parse()?, all, removed)?;
                 graph.needed_by.extend(needed.into_iter().map(|id| (id, &live.id)));
             }
         }
@@ -187,9 +190,13 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Returns the objects without which a webhook or a policy binding would admit everything, or nothing. An object with
-/// the prune annotation is decided by that alone.
-fn dependencies<'a>(policy: &Value, removed: &'a [Live]) -> Vec<&'a ObjectId> {
+/// Returns the objects without which a webhook, a policy binding or a plugin would admit everything, or nothing. An
+/// object with the prune annotation is decided by that alone.
+fn dependencies<'a>(
+    policy: &Value,
+    all: &[Live],
+    removed: &'a [Live],
+) -> Result<Vec<&'a ObjectId>, Box<Retention>> {
     let webhooks = items(policy, "/webhooks").chain(policy.pointer("/spec/conversion/webhook"));
     let services: Vec<&Live> = webhooks
         .map(|webhook| &webhook["clientConfig"]["service"])
@@ -209,14 +216,55 @@ fn dependencies<'a>(policy: &Value, removed: &'a [Live]) -> Vec<&'a ObjectId> {
                 || service.object.annotation(SOURCE) == live.object.annotation(SOURCE)
         })
     };
+    let kinds = parameter_kinds(policy, all)?;
     let is_parameter = |live: &Live| {
         let matches = |field, actual| ["", actual].contains(&text(policy, field));
         policy["spec"]["paramRef"].is_object()
-            && live.is("", "ConfigMap")
+            && (live.is("", "ConfigMap") || kinds.iter().any(|it| live.is(&it.group, &it.kind)))
             && matches("/spec/paramRef/namespace", live.object.namespace())
             && matches("/spec/paramRef/name", live.object.name())
     };
 
-    let needed = removed.iter().filter(|live| serves(live) || is_parameter(live));
-    needed.filter(|live| live.object.annotation(PRUNE).is_none()).map(|live| &live.id).collect()
+    let needed =
+        removed.iter().filter(|live| serves(live) || is_parameter(live) || is_plugin_input(policy, live));
+    Ok(needed.filter(|live| live.object.annotation(PRUNE).is_none()).map(|live| &live.id).collect())
+}
+
+/// Returns the `paramKind` of the policies that a binding may refer to.
+fn parameter_kinds(binding: &Value, all: &[Live]) -> Result<Vec<Gvk>, Box<Retention>> {
+    let Some(name) = binding["spec"]["policyName"].as_str() else { return Ok(Vec::new()) };
+
+    let mut kinds = Vec::new();
+    for live in all.iter().filter(|it| it.id.0 == "admissionregistration.k8s.io" && it.id.3 == name) {
+        let policy = live.parse()?;
+        let api_version = text(&policy, "/spec/paramKind/apiVersion");
+        kinds.push(Gvk::from_api_version(api_version, text(&policy, "/spec/paramKind/kind")));
+    }
+    Ok(kinds)
+}
+
+/// Whether a custom plugin may read its policy from the object: a ConfigMap, or an object that it looks up by name.
+fn is_plugin_input(plugin: &Value, live: &Live) -> bool {
+    let status = &plugin["status"];
+    let is_builtin = plugin["spec"]["source"]["builtin"].is_string() && status["needs"].is_null();
+    if is_builtin || !matches!(text(status, "/kind"), "admission" | "scheduler") {
+        return false;
+    }
+
+    let is_config_map = live.is("", "ConfigMap");
+    let is_context = items(status, "/admission/context").any(|context| {
+        let gvr = Gvr::from_api_version(text(context, "/apiVersion"), text(context, "/resource"));
+        let may_be_named = |name: &str| name.contains('{') || name == live.object.name();
+        *gvr.group == *live.id.0
+            && *gvr.resource == *live.resource
+            && context["objectName"].as_str().map_or(is_config_map, may_be_named)
+    });
+
+    // Only the permissions are recorded for a candidate, for a scheduler plugin, and by release 0.2.0.
+    let has_context = status["admission"]["context"].is_array()
+        && status["admission"]["revision"] == status["activeRevision"]
+        && status["candidateRevision"].is_null();
+    let reads_config_maps =
+        items(status, "/needs").any(|rule| items(rule, "/resources").any(|it| *it == "configmaps"));
+    is_context || !has_context && is_config_map && reads_config_maps
 }

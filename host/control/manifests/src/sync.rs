@@ -1,6 +1,6 @@
 //! One pass over the directory: applies all manifests, then prunes.
 
-use crate::directory::Contents;
+use crate::directory::{Contents, Versions};
 use crate::inventory::{Inventory, InventoryError, ObjectId, Sources};
 use crate::manifest::{FIELD_MANAGER, Manifest, SOURCE};
 use crate::prune::{PruneError, Pruner, Remaining};
@@ -34,12 +34,13 @@ pub(crate) async fn sync(
     client: &dyn ApiClient,
     master: &str,
     contents: &Arc<Contents>,
+    versions: &mut Versions,
     applied: Option<Sources>,
 ) -> Outcome {
     let mut outcome = Outcome { applied, ..Outcome::default() };
     let published = async {
         let mut inventory = Inventory::open(client, master).await?;
-        let mut pass = Pass { client, contents, inventory: &mut inventory, outcome: &mut outcome };
+        let mut pass = Pass { client, contents, versions, inventory: &mut inventory, outcome: &mut outcome };
         if let Err(error) = pass.run().await {
             outcome.errors.push(ErrorChain(&error).to_string());
         }
@@ -55,6 +56,7 @@ pub(crate) async fn sync(
 struct Pass<'a, 'i> {
     client: &'a dyn ApiClient,
     contents: &'a Arc<Contents>,
+    versions: &'a mut Versions,
     inventory: &'a mut Inventory<'i>,
     outcome: &'a mut Outcome,
 }
@@ -83,8 +85,15 @@ impl Pass<'_, '_> {
 
     async fn apply_all(&mut self, resources: &[ApiResource]) -> Result<(), InventoryError> {
         let contents = self.contents.clone();
-        let parsed = tokio::task::spawn_blocking(move || contents.parse()).await;
-        let (manifests, mut errors) = parsed.unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
+        let mut versions = self.versions.clone();
+        let parsing = tokio::task::spawn_blocking(move || (contents.parse(&mut versions), versions));
+        let (manifests, mut errors) = match parsing.await {
+            Ok((parsed, versions)) => {
+                *self.versions = versions;
+                parsed
+            }
+            Err(error) => (Vec::new(), vec![error.to_string()]),
+        };
 
         let targets = resolve(manifests, resources, &mut errors);
         let wanted =

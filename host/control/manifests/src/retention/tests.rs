@@ -8,7 +8,8 @@ fn live(id: &str, mut object: Value) -> Live {
         object["metadata"][field] = value.into();
     }
     let id = ObjectId(parts[0].into(), parts[1].into(), parts[2].into(), parts[3].into());
-    Live { id, object: Arc::new(Object::from_value(&object).unwrap()) }
+    let resource = format!("{}s", parts[1].to_lowercase());
+    Live { id, resource, object: Arc::new(Object::from_value(&object).unwrap()) }
 }
 
 fn annotated(key: &str, value: &str) -> Value {
@@ -110,4 +111,47 @@ fn the_server_of_a_webhook_and_the_parameters_of_a_policy_are_kept() {
     let pruned: Vec<_> =
         removed.iter().filter(|it| graph.check(it).is_ok()).map(|it| it.object.name()).collect();
     assert_eq!(pruned, ["unrelated"]);
+}
+
+/// Returns the names of the objects that are pruned beside these policies.
+fn pruned_beside(policies: &[Live]) -> Vec<String> {
+    let removed =
+        ["/ConfigMap/shop/limits", "/ConfigMap/shop/other", "rbac.authorization.k8s.io/Role/shop/role"]
+            .map(|id| live(id, json!({})));
+    let listed = BTreeSet::new();
+    let graph = Graph::new(policies, &listed, &removed).unwrap();
+    removed.iter().filter(|it| graph.check(it).is_ok()).map(|it| it.object.name().to_owned()).collect()
+}
+
+#[test]
+fn a_parameter_of_any_kind_is_kept() {
+    let kind = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"});
+    let binding = json!({"spec": {"policyName": "p", "paramRef": {"name": "role"}}});
+    let policies = [
+        live(
+            "admissionregistration.k8s.io/ValidatingAdmissionPolicy//p",
+            json!({"spec": {"paramKind": kind}}),
+        ),
+        live("admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding//b", binding),
+    ];
+    assert_eq!(pruned_beside(&policies), ["limits", "other"]);
+}
+
+#[test]
+fn the_context_of_a_custom_plugin_is_kept() {
+    let pruned = |context: Value| {
+        let status = json!({"kind": "admission", "needs": [{"resources": ["configmaps"]}], "activeRevision": 1,
+            "admission": {"revision": 1, "context": context}});
+        pruned_beside(&[live("orlop.dev/Plugin//p", json!({"status": status}))])
+    };
+    let maps = |name: Value| json!([{"apiVersion": "v1", "resource": "configmaps", "objectName": name}]);
+    let role =
+        json!([{"apiVersion": "rbac.authorization.k8s.io/v1", "resource": "roles", "objectName": "role"}]);
+
+    assert_eq!(pruned(maps("limits".into())), ["other", "role"]);
+    assert_eq!(pruned(maps("{name}".into())), ["role"]);
+    assert_eq!(pruned(maps(Value::Null)), ["role"]);
+    assert_eq!(pruned(role), ["limits", "other"]);
+    // Release 0.2.0 records no context.
+    assert_eq!(pruned(Value::Null), ["role"]);
 }
