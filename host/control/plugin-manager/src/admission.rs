@@ -17,6 +17,7 @@ mod mutations;
 mod namespaces;
 mod probe;
 mod queue;
+mod shares;
 mod trial;
 mod wire;
 mod worker;
@@ -224,13 +225,23 @@ impl Admission for PluginAdmission {
             known.push(memo::validated(&chain, request, &prefetched));
             contexts.push(prefetched);
         }
-        if known.iter().all(Option::is_some) {
-            return rejections.apply(known.into_iter().flatten().collect());
+
+        let verdicts = if known.iter().all(Option::is_some) {
+            known.into_iter().flatten().collect()
+        } else {
+            let cases = requests.iter_mut().map(lend).zip(contexts);
+            let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
+            let done = self.ask(Phase::Validate, chain.clone(), cases.collect()).await;
+            restore(requests, done)
+        };
+
+        let mut verdicts = rejections.apply(verdicts);
+        for (request, verdict) in requests.iter().zip(&mut verdicts) {
+            if verdict.denied.is_none() {
+                verdict.denied = self.context.charge(&chain, request).err();
+            }
         }
-        let cases = requests.iter_mut().map(lend).zip(contexts);
-        let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
-        let done = self.ask(Phase::Validate, chain, cases.collect()).await;
-        rejections.apply(restore(requests, done))
+        verdicts
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::memo::Memo;
 use super::probe::KnownGood;
+use super::shares::SharedList;
 use super::trial::Trial;
 use crate::policy::PluginPolicy;
 use crate::selection::Selection;
@@ -20,6 +21,7 @@ pub(super) struct Chain {
     set: Arc<PluginSet>,
     policy: Option<Arc<PluginPolicy>>,
     links: Vec<Arc<Link>>,
+    shared_lists: Vec<SharedList>,
 }
 
 /// One plugin in the chain.
@@ -57,7 +59,7 @@ impl Chain {
             (policy.calls(plugin.name(), plugin.builtin) || set.enabled_elsewhere.contains(&plugin.object))
                 && !policy.admission.iter().any(|n| n == plugin.name())
         });
-        let links = listed
+        let links: Vec<Arc<Link>> = listed
             .chain(unlisted)
             .filter_map(|(plugin, idle)| {
                 let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
@@ -67,16 +69,28 @@ impl Chain {
                 Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, plugin, previous)? }))
             })
             .collect();
-        Self { set, policy: Some(policy), links }
+
+        let active = links.iter().filter(|link| !link.idle);
+        let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
+        Self { set, policy: Some(policy), links, shared_lists }
     }
 
     pub(super) fn is_of(&self, set: &Arc<PluginSet>, policy: &Arc<PluginPolicy>) -> bool {
         Arc::ptr_eq(&self.set, set) && self.policy.as_ref().is_some_and(|p| Arc::ptr_eq(p, policy))
     }
 
-    /// Whether any plugin may match such requests. Scopes are checked later.
+    /// Whether any plugin may match such requests, or they may add to a shared list. Scopes are checked later.
     pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
         self.links.iter().any(|link| link.handles(operation, gvr, subresource))
+            || self.fills_shared_list(operation, gvr)
+    }
+
+    pub(super) fn fills_shared_list(&self, operation: Operation, gvr: &Gvr) -> bool {
+        self.shared_lists.iter().any(|list| list.grows_by(operation, gvr))
+    }
+
+    pub(super) fn shared_lists(&self) -> &[SharedList] {
+        &self.shared_lists
     }
 
     pub(super) fn links(&self) -> &[Arc<Link>] {

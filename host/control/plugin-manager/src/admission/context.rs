@@ -2,8 +2,9 @@
 
 use super::chain::Chain;
 use super::namespaces;
+use super::shares::{Growth, Usage};
 use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, ResourceRef};
 use orlop_plugin::PluginError;
@@ -125,6 +126,8 @@ pub(super) type Prefetched = BTreeMap<(Place, usize), (Option<String>, Fetched)>
 struct Watched {
     cache: Cache,
     cancel: CancellationToken,
+    /// Only for a resource that a plugin lists in all namespaces.
+    usage: Option<Arc<Mutex<Usage>>>,
 }
 
 pub(super) struct ContextSource {
@@ -163,13 +166,16 @@ impl ContextSource {
         let links = chain.links().iter().chain(candidates);
         let declared = links
             .flat_map(|l| l.manifest().into_iter().flat_map(|m| &m.context).chain(namespaces::wanted(l)));
-        self.keep(declared.filter(|context| context.only_for.is_empty()).map(gvr).collect());
+        let shared: HashSet<Gvr> = chain.shared_lists().iter().map(|list| list.gvr.clone()).collect();
+        let cached = declared.filter(|context| context.only_for.is_empty()).map(gvr);
+        self.keep(cached.chain(shared.iter().cloned()).collect(), &shared);
     }
 
-    fn keep(&self, wanted: HashSet<Gvr>) {
+    /// Also counts the usage of the `shared` resources.
+    fn keep(&self, wanted: HashSet<Gvr>, shared: &HashSet<Gvr>) {
         let mut caches = self.caches.lock();
         caches.retain(|gvr, followed| {
-            let stays = wanted.contains(gvr);
+            let stays = wanted.contains(gvr) && followed.usage.is_some() == shared.contains(gvr);
             if !stays {
                 followed.cancel.cancel();
             }
@@ -179,16 +185,38 @@ impl ContextSource {
             if caches.contains_key(&gvr) {
                 continue;
             }
-            let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
+            let mut informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
                 .with_index(
                     INDEX,
                     Box::new(|o: &Object| vec![o.namespace().to_owned(), ALL_NAMESPACES.to_owned()]),
                 );
+            let usage = shared.contains(&gvr).then(Arc::<Mutex<Usage>>::default);
+            if let Some(usage) = usage.clone() {
+                informer = informer.with_handler(Box::new(move |delta| usage.lock().observe(delta)));
+            }
+
             let cancel = self.cancel.child_token();
             let (cache, run) = informer.start(cancel.clone());
             self.tasks.spawn_on(run, &self.handle);
-            caches.insert(gvr, Watched { cache, cancel });
+            caches.insert(gvr, Watched { cache, cancel, usage });
         }
+    }
+
+    /// Charges a write to its namespace's share of the lists that contain the object, or returns its denial.
+    pub(super) fn charge(&self, chain: &Chain, request: &AdmissionRequest) -> Result<(), Box<Status>> {
+        if !chain.fills_shared_list(request.operation, &request.gvr) {
+            return Ok(());
+        }
+        let Some(growth) = Growth::from_request(request) else { return Ok(()) };
+
+        for list in chain.shared_lists().iter().filter(|list| list.grows_by(request.operation, &request.gvr))
+        {
+            let usage = self.caches.lock().get(&list.gvr).and_then(|watched| watched.usage.clone());
+            if let Some(usage) = usage {
+                usage.lock().charge(list, &growth, Instant::now())?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the versions of the caches behind these objects, or `None` if one has not synced yet.
@@ -378,7 +406,7 @@ fn array(items: &[Arc<Object>], limit: usize) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use orlop_apimachinery::{Reason, Status};
+    use orlop_apimachinery::Reason;
     use serde_json::json;
 
     #[test]
@@ -415,14 +443,14 @@ mod tests {
         let client = orlop_testkit::MemoryApi::new().client();
         let source = ContextSource::new(client, tasks.clone(), cancel.clone(), Handle::current());
         let (quotas, limits) = (Gvr::new("", "v1", "quotas"), Gvr::new("", "v1", "limitranges"));
-        source.keep(HashSet::from([quotas.clone(), limits.clone()]));
+        source.keep(HashSet::from([quotas.clone(), limits.clone()]), &HashSet::new());
         assert_eq!(tasks.len(), 2);
-        source.keep(HashSet::from([limits.clone()]));
+        source.keep(HashSet::from([limits.clone()]), &HashSet::new());
         orlop_testkit::eventually("one informer ends", || tasks.len() == 1).await.unwrap();
         assert!(source.caches.lock().contains_key(&limits));
-        source.keep(HashSet::from([limits, quotas]));
+        source.keep(HashSet::from([limits, quotas]), &HashSet::new());
         assert_eq!(tasks.len(), 2);
-        source.keep(HashSet::new());
+        source.keep(HashSet::new(), &HashSet::new());
         orlop_testkit::eventually("all end", || tasks.is_empty()).await.unwrap();
         assert!(!cancel.is_cancelled());
     }

@@ -32,6 +32,10 @@ impl Snapshot {
     ) -> Option<Self> {
         let (set, policy) = (admission.sets.borrow().clone(), admission.policy.borrow().clone());
         let chain = admission.chain();
+        if chain.fills_shared_list(operation, gvr) {
+            return None;
+        }
+
         let asked = chain.links().iter().filter(|link| link.handles(operation, gvr, subresource));
         let mut declared = Vec::new();
         let mut links = Vec::new();

@@ -241,3 +241,46 @@ async fn a_cluster_wide_context_has_the_objects_of_other_namespaces() {
     assert!(denied(&fixture.ask("web").await).contains("denied by an admission plugin"));
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_namespace_cannot_fill_a_cluster_wide_context() {
+    let services = Gvr::new("", "v1", "services");
+    let wasm = declaring("It", admission::ALLOW, |admission| {
+        admission["context"] =
+            json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
+    });
+    let (fixture, _contexts) = fixture(wasm, "{It: {failurePolicy: Ignore}}").await;
+
+    // The plugin checks only pods.
+    assert!(fixture.door.handles(Operation::Update, &services, ""));
+    assert!(fixture.door.grounds(Operation::Create, &services, "").is_none());
+
+    let service = |namespace: &str, name: &str, size: usize| json!({ "metadata": { "namespace": namespace, "name": name }, "spec": "x".repeat(size) });
+    let write = async |object: Value, old: Option<Value>| {
+        let mut request = create(object["metadata"]["namespace"].as_str().unwrap(), anybody());
+        request.gvr = services.clone();
+        request.object = Some(object);
+        if let Some(old) = old {
+            request.operation = Operation::Update;
+            request.old_object = Some(Arc::new(Object::from_value(&old).unwrap()));
+        }
+        denied(&fixture.door.validate(&mut [request]).await[0]).to_owned()
+    };
+
+    // The capacity is 400 KiB. Admitted writes count before they are stored.
+    assert_eq!(write(service("greedy", "a", 100_000), None).await, "");
+    let denial = write(service("greedy", "b", 100_000), None).await;
+    assert!(denial.contains("namespace \"greedy\" would use"), "{denial}");
+    assert_eq!(write(service("shop", "a", 50_000), None).await, "");
+
+    // So do objects that were stored without admission. They can still shrink.
+    let large = service("earlier", "a", 500_000);
+    fixture.api.put(&services, large.clone()).unwrap();
+    while write(service("earlier", "b", 1), None).await.is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert_ne!(write(service("earlier", "a", 500_001), Some(large.clone())).await, "");
+    assert_eq!(write(service("earlier", "a", 400_000), Some(large)).await, "");
+    assert_eq!(write(service("small", "a", 1000), None).await, "");
+    fixture.cancel.cancel();
+}

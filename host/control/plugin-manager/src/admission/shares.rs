@@ -1,0 +1,227 @@
+//! Charges a context that lists the objects of all namespaces to the namespaces that fill it.
+//!
+//! A plugin must receive the whole list, and fails for everybody once that is too large. So the write that would make
+//! a namespace exceed its share is denied instead, whether or not the plugin checks that write.
+
+use super::chain::{Link, NODES, is_namespace};
+use super::failure::Role;
+use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::Delta;
+use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_plugin::manifest::admission::ContextObject;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// What each JSON value costs in addition to its text. Many small values are the most expensive input for a parser.
+const VALUE_COST: usize = 16;
+/// The memory that a plugin needs to parse one byte.
+const MEMORY_PER_BYTE: usize = 16;
+/// The bytes that an interpreted language parses in a millisecond.
+const BYTES_PER_MILLISECOND: usize = 4096;
+/// A namespace always has this fraction of the capacity, whatever the others hold.
+const MIN_SHARE_DIVISOR: usize = 128;
+/// How long an admitted write counts if it never reaches the cache. Longer than a request can last.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// A plugin's context with the objects of all namespaces.
+pub(super) struct SharedList {
+    pub(super) gvr: Gvr,
+    plugin: String,
+    /// The total cost that the plugin can handle.
+    capacity: usize,
+    /// See [`ContextObject::most`].
+    max_items: Option<usize>,
+}
+
+/// The growth that one write causes.
+pub(super) struct Growth {
+    key: Key,
+    /// The cost of the new object, and how much of it is new.
+    cost: usize,
+    added: usize,
+    dry_run: bool,
+}
+
+/// A namespace and a name.
+type Key = (String, String);
+
+/// The cost of one resource's objects, including writes that were admitted but are not cached yet.
+#[derive(Default)]
+pub(super) struct Usage {
+    total: usize,
+    by_namespace: HashMap<String, usize>,
+    /// The added cost, and when it expires.
+    reserved: HashMap<Key, (usize, Instant)>,
+    expiries: VecDeque<(Instant, Key)>,
+}
+
+const fn is_shared(context: &ContextObject) -> bool {
+    context.cluster_scoped && context.object_name.is_none()
+}
+
+fn cost(json: &[u8]) -> usize {
+    let values = json.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
+    json.len() + VALUE_COST * values
+}
+
+impl SharedList {
+    /// Returns the lists of a plugin's active revision. They divide its limits equally.
+    pub(super) fn of_plugin(link: &Link) -> Vec<Self> {
+        let declared = link.manifest().into_iter().flat_map(|manifest| &manifest.context);
+        let shared: Vec<&ContextObject> = declared.filter(|context| is_shared(context)).collect();
+
+        let milliseconds = usize::try_from(link.active.options.deadline.as_millis()).unwrap_or(usize::MAX);
+        let capacity =
+            (link.memory() / MEMORY_PER_BYTE).min(milliseconds.saturating_mul(BYTES_PER_MILLISECOND));
+
+        let lists = shared.iter().map(|context| Self {
+            gvr: Gvr::from_api_version(&context.api_version, &context.resource),
+            plugin: link.active.name().to_owned(),
+            capacity: capacity / shared.len(),
+            max_items: context.most,
+        });
+        lists.collect()
+    }
+
+    /// Whether such a request can add to the list.
+    pub(super) fn grows_by(&self, operation: Operation, gvr: &Gvr) -> bool {
+        matches!(operation, Operation::Create | Operation::Update)
+            && self.gvr.group == gvr.group
+            && self.gvr.resource == gvr.resource
+    }
+}
+
+impl Growth {
+    /// Returns `None` if the request adds nothing, or is not charged because the cluster depends on it.
+    pub(super) fn from_request(request: &AdmissionRequest) -> Option<Self> {
+        let user = &request.user;
+        let is_system =
+            user.in_group(NODES) || user.in_group("system:masters") || user.name.starts_with("system:kube-");
+        // A subresource without an old object, such as an eviction, stores nothing.
+        let is_free_subresource =
+            !request.subresource.is_empty() && (is_system || request.old_object.is_none());
+        if request.namespace.is_empty()
+            || is_namespace(request)
+            || is_free_subresource
+            || Role::of(request) != Role::Ordinary
+        {
+            return None;
+        }
+
+        let object = request.object.as_ref()?;
+        let new = cost(object.to_string().as_bytes());
+        let old = request.old_object.as_ref().map_or(0, |old| cost(&old.bytes()));
+        let name =
+            object["metadata"]["name"].as_str().filter(|name| !name.is_empty()).unwrap_or(&request.uid);
+
+        (new > old).then(|| Self {
+            key: (request.namespace.clone(), name.to_owned()),
+            cost: new,
+            added: new - old,
+            dry_run: request.dry_run,
+        })
+    }
+}
+
+impl Usage {
+    /// Records a change in the cache.
+    pub(super) fn observe(&mut self, delta: &Delta) {
+        let Some(object) = delta.latest() else { return };
+        let cost_of = |object: Option<&Arc<Object>>| object.map_or(0, |object| cost(&object.bytes()));
+
+        self.release(&(object.namespace().to_owned(), object.name().to_owned()));
+        self.change(object.namespace(), cost_of(delta.old.as_ref()), cost_of(delta.new.as_ref()));
+    }
+
+    /// Reserves room for a write, or returns its denial.
+    pub(super) fn charge(
+        &mut self,
+        list: &SharedList,
+        growth: &Growth,
+        now: Instant,
+    ) -> Result<(), Box<Status>> {
+        self.expire(now);
+
+        // Only one of several concurrent writes to an object succeeds.
+        let (namespace, name) = &growth.key;
+        let reserved = self.reserved.get(&growth.key).map_or(0, |(added, _)| *added);
+        let added = growth.added.saturating_sub(reserved);
+        let own = self.by_namespace.get(namespace).copied().unwrap_or(0) + added;
+
+        // The share shrinks as the list fills, so the largest namespaces are stopped first and room remains.
+        let free = list.capacity.saturating_sub(self.total + added);
+        let share = (free / 2).max(list.capacity / MIN_SHARE_DIVISOR);
+        let fits_anyway =
+            list.max_items.is_some_and(|items| growth.cost.saturating_mul(items) <= list.capacity);
+        if own > share && !fits_anyway {
+            let message = format!(
+                "the admission plugin \"{}\" reads the {} of all namespaces, and namespace \"{namespace}\" would use \
+                 {own} bytes of its share of {share}; delete some, or ask an administrator to raise the plugin's limits",
+                list.plugin, list.gvr.resource
+            );
+            return Err(Box::new(Status::forbidden(&list.gvr, name, &message)));
+        }
+
+        if !growth.dry_run {
+            let expiry = now + RESERVATION_TIMEOUT;
+            self.change(namespace, 0, added);
+            self.reserved.insert(growth.key.clone(), (reserved + added, expiry));
+            self.expiries.push_back((expiry, growth.key.clone()));
+        }
+        Ok(())
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while let Some((_, key)) = self.expiries.pop_front_if(|(expiry, _)| *expiry <= now) {
+            if self.reserved.get(&key).is_some_and(|(_, expiry)| *expiry <= now) {
+                self.release(&key);
+            }
+        }
+    }
+
+    fn release(&mut self, key: &Key) {
+        if let Some((added, _)) = self.reserved.remove(key) {
+            self.change(&key.0, added, 0);
+        }
+    }
+
+    fn change(&mut self, namespace: &str, removed: usize, added: usize) {
+        self.total = (self.total + added).saturating_sub(removed);
+
+        let own = self.by_namespace.entry(namespace.to_owned()).or_default();
+        *own = (*own + added).saturating_sub(removed);
+        if *own == 0 {
+            self.by_namespace.remove(namespace);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_write_counts_until_it_is_cached_or_has_expired() {
+        let gvr = Gvr::new("", "v1", "services");
+        let list = SharedList { gvr, plugin: "It".into(), capacity: 3000, max_items: None };
+        let growth =
+            |name: &str| Growth { key: ("a".into(), name.into()), cost: 600, added: 600, dry_run: false };
+        let mut usage = Usage::default();
+        let now = Instant::now();
+
+        usage.charge(&list, &growth("one"), now).unwrap();
+        usage.charge(&list, &growth("one"), now).unwrap();
+        usage.charge(&list, &growth("two"), now).unwrap_err();
+        usage.charge(&list, &growth("two"), now + RESERVATION_TIMEOUT).unwrap();
+
+        let object = Object::from_value(&json!({ "metadata": { "namespace": "a", "name": "two" } })).unwrap();
+        let object = Arc::new(object);
+        usage.observe(&Delta { old: None, new: Some(object.clone()) });
+        assert_eq!(usage.total, cost(&object.bytes()));
+
+        usage.observe(&Delta { old: Some(object), new: None });
+        assert!(usage.total == 0 && usage.by_namespace.is_empty());
+    }
+}
