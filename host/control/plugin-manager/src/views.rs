@@ -76,7 +76,7 @@ impl View {
     }
 
     pub(crate) fn pod<'a>(&self, pod: &'a [u8]) -> Cow<'a, [u8]> {
-        self.pod.as_ref().map_or(Cow::Borrowed(pod), |projection| project(projection, pod).into())
+        self.pod.as_ref().map_or(Cow::Borrowed(pod), |projection| projection.narrow(pod).into())
     }
 
     pub(crate) fn placement<'a>(&self, placement: &'a Placement) -> Cow<'a, Placement> {
@@ -92,7 +92,7 @@ impl View {
         }
         let narrow = |change: &ObjectChange| match self.objects.get(change.watch as usize) {
             Some(Some(projection)) if !change.object.is_empty() => {
-                ObjectChange { object: project(projection, &change.object).into(), ..change.clone() }
+                ObjectChange { object: projection.narrow(&change.object).into(), ..change.clone() }
             }
             _ => change.clone(),
         };
@@ -119,15 +119,11 @@ impl View {
             let dictionaries = delta.to_mut().dictionaries.iter_mut();
             let of_pods = dictionaries.filter(|entries| entries.dictionary as usize == dictionary::PODS + 1);
             for entry in of_pods.flat_map(|entries| &mut entries.entries) {
-                *entry = String::from_utf8_lossy(&project(projection, entry.as_bytes())).into_owned();
+                *entry = String::from_utf8_lossy(&projection.narrow(entry.as_bytes())).into_owned();
             }
         }
         delta
     }
-}
-
-fn project(projection: &Projection, json: &[u8]) -> Vec<u8> {
-    projection.text(&serde_json::from_slice(json).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -185,5 +181,14 @@ mod tests {
         let received: Value = serde_json::from_slice(&narrowed[0].object).unwrap();
         assert_eq!(received, json!({ "metadata": { "name": "c" }, "data": { "a": "1" } }));
         assert_eq!(narrowed[1], changes[1], "a deletion stays empty");
+    }
+
+    #[test]
+    fn a_field_that_is_too_deep_to_parse_does_not_hide_the_others() {
+        let own = descriptor(&[], "spec.priority", &[]);
+        let shared = widen(&own, &descriptor(&[], "metadata", &[]));
+        let pod = format!(r#"{{"metadata":{}{},"spec":{{"priority":7}}}}"#, "[".repeat(200), "]".repeat(200));
+
+        assert_eq!(*View::new(&own, &shared).pod(pod.as_bytes()), *br#"{"spec":{"priority":7}}"#);
     }
 }

@@ -71,7 +71,8 @@ impl Projection {
     }
 
     /// Like [`Self::text`], from the text of a wider projection.
-    pub(crate) fn narrow(&self, wider: &[u8]) -> Vec<u8> {
+    #[must_use]
+    pub fn narrow(&self, wider: &[u8]) -> Vec<u8> {
         self.written(wider)
     }
 
