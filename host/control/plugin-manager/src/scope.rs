@@ -1,7 +1,9 @@
 //! `status.admission`: the requests that an admission plugin checks, for masters that do not have its module.
 
+use crate::object::PluginSpec;
 use crate::set::ActivePlugin;
-use orlop_plugin::manifest::admission::Rule;
+use orlop_plugin::Digest;
+use orlop_plugin::manifest::admission::{AdmissionManifest, ContextObject, Rule};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::time::Instant;
@@ -18,23 +20,48 @@ pub(crate) struct Scope {
     pub(crate) object_selector: Option<Value>,
     /// The revision's `spec.failurePolicy`.
     pub(crate) failure_policy: Option<String>,
+    /// What the plugin reads, which `--cluster-manifests` must not prune.
+    #[serde(default)]
+    pub(crate) context: Vec<ContextObject>,
 }
 
 impl Scope {
     /// Returns `None` for other kinds of plugins.
     pub(crate) fn from_plugin(plugin: &ActivePlugin) -> Option<Self> {
         let manifest = plugin.manifest().admission.as_ref()?;
-        let spec = &plugin.facts.spec;
-        let rules = manifest.rules.iter().map(|rule| Rule { omit: Default::default(), ..rule.clone() });
+        Some(Self::new(plugin.number(), &plugin.facts.spec, Some(manifest)))
+    }
 
-        Some(Self {
-            revision: plugin.number(),
-            rules: rules.collect(),
-            nodes_only: manifest.nodes_only,
+    /// Derives the scope from a `PluginRevision`. Without its module, only the selectors narrow the scope.
+    pub(crate) fn from_record(revision: u64, spec: &PluginSpec, module: Option<&[u8]>) -> Self {
+        let module = module.filter(|module| Digest::of(module).to_string() == spec.digest);
+        let manifest = module.and_then(|module| orlop_plugin::manifest_of(module).ok()?.admission);
+        Self::new(revision, spec, manifest.as_ref())
+    }
+
+    fn new(revision: u64, spec: &PluginSpec, manifest: Option<&AdmissionManifest>) -> Self {
+        let rules = match manifest {
+            Some(manifest) => {
+                manifest.rules.iter().map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect()
+            }
+            None => vec![Rule {
+                operations: vec!["*".to_owned()],
+                api_groups: vec!["*".to_owned()],
+                resources: vec!["*/*".to_owned()],
+                scope: "*".to_owned(),
+                omit: Default::default(),
+            }],
+        };
+
+        Self {
+            revision,
+            rules,
+            nodes_only: manifest.is_some_and(|manifest| manifest.nodes_only),
             namespace_selector: spec.namespace_selector.clone(),
             object_selector: spec.object_selector.clone(),
             failure_policy: spec.failure_policy.clone(),
-        })
+            context: manifest.map(|manifest| manifest.context.clone()).unwrap_or_default(),
+        }
     }
 }
 

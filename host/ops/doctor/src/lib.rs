@@ -45,9 +45,36 @@ pub struct Target {
     pub client: Option<Result<orlop_client::HttpsClient, Box<dyn std::error::Error + Send + Sync>>>,
 }
 
+/// Returns `None` if the note is missing, or is unreadable, which is reported.
+fn read_note<N: Note>(target: &Target, report: &mut Report) -> Option<N> {
+    let path = target.data.join(N::FILE);
+    N::read_file(&path).inspect_err(|error| note_unreadable(target, &path, error, report)).ok()?
+}
+
+fn read_cluster_record(target: &Target, report: &mut Report) -> Option<serde_json::Value> {
+    let path = target.data.join("cluster.json");
+    let record = match std::fs::read(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        bytes => bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+    };
+    record.inspect_err(|error| note_unreadable(target, &path, error, report)).ok()
+}
+
+fn note_unreadable(
+    target: &Target,
+    path: &std::path::Path,
+    error: &dyn std::fmt::Display,
+    report: &mut Report,
+) {
+    if target.is_node {
+        report.not_examined.push(format!("what depends on {}, which is unreadable: {error}", path.display()));
+    }
+}
+
 /// Runs all checks that are possible from this host.
 pub async fn examine(target: &Target) -> Report {
-    let (mut report, run) = (Report::default(), Run::read(&target.data).unwrap_or_default());
+    let mut report = Report::default();
+    let run: Run = read_note(target, &mut report).unwrap_or_default();
     if target.is_node {
         machine::examine(target, &run, &mut report);
     } else {
@@ -69,15 +96,14 @@ pub async fn examine(target: &Target) -> Report {
         cluster::store(direct.iter().chain([client]), &mut report).await;
     }
     if let Some(api) = run.api {
-        let rollback = Revision::read(&target.data).and_then(|note| note.rollback);
+        let rollback = read_note::<Revision>(target, &mut report).and_then(|note| note.rollback);
         store::rolled_back(rollback, jiff::Timestamp::now(), &mut report);
-        if let Some(mut members) = Members::read(&target.data) {
+        if let Some(mut members) = read_note::<Members>(target, &mut report) {
             // A stopped master's note about disk space is stale.
             members.voters.iter_mut().for_each(|member| member.lacks_room &= target.runs);
             masters::examine(&members.voters, api.port(), matches!(client, Some(Ok(_))), &mut report).await;
         }
-    } else if let Ok(bytes) = std::fs::read(target.data.join("cluster.json")) {
-        let known: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    } else if let Some(known) = read_cluster_record(target, &mut report) {
         let urls = |key: &str| -> Vec<&str> {
             known[key].as_array().into_iter().flatten().filter_map(|url| url.as_str()).collect()
         };
@@ -108,4 +134,32 @@ pub async fn examine(target: &Target) -> Report {
     }
     report.findings.sort_by_key(|finding| finding.severity);
     report
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_record_is_reported_and_a_missing_one_is_not() {
+        let data = tempfile::tempdir().unwrap();
+        let target = Target {
+            data: data.path().to_owned(),
+            is_node: true,
+            runs: false,
+            kubeconfig: None,
+            client: None,
+        };
+
+        for expected in [0, 2] {
+            let mut report = Report::default();
+            assert!(read_note::<Members>(&target, &mut report).is_none());
+            assert!(read_cluster_record(&target, &mut report).is_none());
+            assert_eq!(report.not_examined.len(), expected);
+
+            for file in [Members::FILE, "cluster.json"] {
+                std::fs::write(data.path().join(file), "{").unwrap();
+            }
+        }
+    }
 }

@@ -4,7 +4,7 @@ use crate::Report;
 use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
 use jiff::Timestamp;
-use orlop_apimachinery::json::pointer::{list, text};
+use orlop_apimachinery::json::pointer::text;
 use orlop_device_report::{Kind, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -25,6 +25,15 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             (text(plugin, "/metadata/name"), text(plugin, "/status/state"), text(plugin, "/status/message"));
         let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
         plugin_masters(plugin, &subject, report);
+
+        // The state can be that of a newer revision, such as a shadow.
+        let progress = condition(plugin, "Progressing");
+        if progress["status"] == "False" {
+            let cause = if state == "Degraded" { message } else { text(progress, "/message") };
+            let remedy = format!("`orlop plugin logs {name}` shows the objects that fail");
+            report.warning("plugin-degraded", &subject, &format!("Degraded: {cause}"), &remedy);
+        }
+
         let (severity, code, remedy) = match state {
             "Suspended" => (
                 Error,
@@ -33,15 +42,6 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                     "{status} and `orlop plugin logs {name}` show more; apply a fixed version, or roll back: `orlop plugin rollback {name}`"
                 ),
             ),
-            "Degraded"
-                if list(plugin, "/status/conditions").iter().any(|it| it["reason"] == "NoProgress") =>
-            {
-                (
-                    Warning,
-                    "plugin-degraded",
-                    format!("`orlop plugin logs {name}` shows the objects that fail"),
-                )
-            }
             "Refused" => (
                 Warning,
                 "plugin-refused",
@@ -359,6 +359,16 @@ mod tests {
 
         assert_eq!(report.findings.len(), 1);
         assert!(report.findings[0].cause.contains("master m2"));
+    }
+
+    #[test]
+    fn a_controller_without_progress_is_reported_in_any_state() {
+        let stuck = json!({"type": "Progressing", "status": "False", "message": "objects keep failing"});
+        for state in ["Degraded", "Shadow", "Canary", "Refused"] {
+            let mut report = Report::default();
+            plugins(&[json!({"status": {"state": state, "conditions": [stuck]}})], &mut report);
+            assert!(report.has("plugin-degraded"), "{state}");
+        }
     }
 
     #[test]

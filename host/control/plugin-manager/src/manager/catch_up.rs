@@ -7,9 +7,11 @@ use super::report::PluginStatus;
 use super::stage::Refusal;
 use super::{PluginManager, Session, revisions};
 use crate::object::{PluginSpec, StageError};
+use crate::scope::Scope;
 use crate::set::ActivePlugin;
 use futures::FutureExt;
 use orlop_apimachinery::Object;
+use orlop_plugin::Kind;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -56,6 +58,12 @@ impl Entry {
         self.last_load_error.as_ref().filter(|error| error.number == self.agreed.number() && self.is_behind())
     }
 
+    /// Whether revision `number` is of a built-in plugin, whose module refuses the recorded settings.
+    pub(super) fn rejects_own_record(&self, number: u64) -> bool {
+        self.builtin_revision == number
+            && self.last_load_error.as_ref().is_some_and(|error| error.number == number)
+    }
+
     fn attempt(&self) -> Attempt {
         Attempt { uid: self.uid.clone(), number: self.agreed.number(), fingerprint: self.staged.clone() }
     }
@@ -100,6 +108,14 @@ impl PluginManager {
             Some(pinned) => pinned == number,
             None => session.revision_store.is_same(&name, object.uid(), number, &requested),
         });
+
+        if self
+            .with_entry(&name, |entry| entry.agreed.scope.is_none() && entry.kind() == Some(Kind::Admission))
+        {
+            let module = kept.as_ref().map(|(_, kept)| kept.module.as_slice());
+            let scope = Scope::from_record(number, &spec, module);
+            self.with_entry(&name, |entry| entry.recorded_scope = Some(scope));
+        }
 
         let (mut request, progress) = self.request(&name, spec, kept, self.next_serial());
         request.number = number;

@@ -72,9 +72,15 @@ impl PluginManager {
             return None;
         }
 
+        // Release 0.2.0 records no scope, so it then comes from another master or from the revision itself.
+        let reported = observed.reports.iter().filter_map(|report| report.admission.as_ref());
+        let recorded =
+            entry.filter(|entry| entry.uid == observed.uid).and_then(|entry| entry.recorded_scope.as_ref());
+        let scope =
+            agreed.scope.as_ref().or_else(|| reported.chain(recorded).find(|scope| scope.revision == number));
+
         let error = entry.and_then(Entry::load_error);
-        let declared =
-            agreed.scope.as_ref().and_then(|scope| parse_failure_policy(scope.failure_policy.as_deref()?));
+        let declared = scope.and_then(|scope| parse_failure_policy(scope.failure_policy.as_deref()?));
         let is_mandatory_here = policy.calls(&observed.plugin, observed.wants_builtin)
             && policy.failure_policy(&observed.plugin, declared) == FailurePolicy::Fail
             && !error.is_some_and(|error| error.is_ban);
@@ -93,7 +99,7 @@ impl PluginManager {
                 "master {} has not loaded the active revision {number}; see `orlop plugin status {name}`",
                 self.identity
             ),
-            scope: agreed.scope.clone(),
+            scope: scope.cloned(),
             deadline: error.is_none().then_some(deadline),
         })
     }
@@ -101,7 +107,9 @@ impl PluginManager {
 
 /// Whether this master runs revision `number`, or its own build of that revision.
 fn enforces(entry: &Entry, observed: &Observed, number: u64) -> bool {
-    let is_builtin = observed.wants_builtin || entry.builtin_revision == number;
+    // After a failure to load the revision, the built-in plugin has its defaults or earlier settings.
+    let is_builtin =
+        (observed.wants_builtin || entry.builtin_revision == number) && entry.load_error().is_none();
     entry.active.as_ref().is_some_and(|active| {
         active.number() == number && entry.uid == observed.uid || active.builtin && is_builtin
     })

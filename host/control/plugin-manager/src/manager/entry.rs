@@ -11,6 +11,7 @@ use crate::latency::Snapshot;
 use crate::names::Names;
 use crate::object::FORBIDDEN;
 use crate::rollout::Rollout;
+use crate::scope::Scope;
 use crate::set::{ActivePlugin, Facts};
 use orlop_plugin::Kind;
 use serde_json::{Value, json};
@@ -53,6 +54,8 @@ pub(super) struct Entry {
     /// The attempt in progress to load the agreed revision.
     pub(super) catching_up: Option<Attempt>,
     pub(super) last_load_error: Option<LoadError>,
+    /// What the record of a revision that this master tried to load shows of its scope.
+    pub(super) recorded_scope: Option<Scope>,
     /// The revision that was active at startup if it is an embedded module, or 0.
     pub(super) builtin_revision: u64,
     /// Why the active revision does not work on this master.
@@ -275,6 +278,7 @@ impl Entry {
             standing.active_revision = active.number();
             standing.kind = active.manifest().kind.as_str();
             standing.plugin = active.name().to_owned();
+            standing.makes_no_progress = report.degraded && !report.open;
             if report.open {
                 standing.suspend(report.last);
             } else if let Some(violation) = self.violation().filter(|_| standing.state == State::Active) {
@@ -286,9 +290,7 @@ impl Entry {
                 if report.degraded {
                     standing.state = State::Degraded;
                     standing.reason = "NoProgress";
-                    standing
-                        .message
-                        .insert_str(0, "objects keep failing, and no plan completes its writes; ");
+                    standing.message = format!("{}; {}", super::report::NO_PROGRESS, standing.message);
                 }
             }
         }

@@ -52,6 +52,9 @@ pub(crate) struct MasterReport {
     pub(super) policy: Option<AdmissionSettings>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) candidate: Option<CandidateReport>,
+    /// The scope of its active revision, while `status.admission` lacks that because release 0.2.0 leads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) admission: Option<Scope>,
 }
 
 /// Why an active revision must be rolled back.

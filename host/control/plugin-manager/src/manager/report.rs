@@ -79,6 +79,8 @@ impl State {
     }
 }
 
+pub(super) const NO_PROGRESS: &str = "objects keep failing, and no plan completes its writes";
+
 /// The status of a plugin.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PluginStatus {
@@ -108,6 +110,8 @@ pub(crate) struct PluginStatus {
     pub(crate) unserved: String,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
+    /// Whether the active revision is a controller whose plans keep failing, whatever the state of a newer one.
+    pub(crate) makes_no_progress: bool,
     /// The profiles that enable it, or `None` while the scheduler does not know it.
     pub(crate) profiles: Option<Vec<String>>,
     /// The permissions that its newest revision needs.
@@ -556,6 +560,9 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     }
     if let Some((deviation, message)) = &standing.deviation {
         all.push(("MastersAgree", "False", deviation.reason(), message.clone()));
+    }
+    if standing.makes_no_progress {
+        all.push(("Progressing", "False", "NoProgress", NO_PROGRESS.to_owned()));
     }
     if let Some(why) = &standing.weakened {
         all.push(("Enforcing", "False", "Weakened", why.clone()));

@@ -11,6 +11,7 @@ use crate::names::Names;
 use crate::object::{PluginSpec, StageError};
 use crate::set::ActivePlugin;
 use orlop_apimachinery::Object;
+use orlop_plugin::Kind;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -246,7 +247,11 @@ impl PluginManager {
         }
         if abandoned.is_some()
             && self.builtins.iter().any(|(n, _)| *n == name)
-            && self.entries.lock().get(name).is_none_or(|e| e.active.is_none())
+            && self
+                .entries
+                .lock()
+                .get(name)
+                .is_none_or(|e| e.active.is_none() && !e.rejects_own_record(active))
         {
             let (serial, task) = self.begin(name, PluginSpec::builtin(name), None, generation, true);
             let result = task.await;
@@ -297,7 +302,13 @@ impl PluginManager {
         };
         if let Err(refusal) = &result {
             self.with_entry(name, |entry| {
-                entry.last_load_error = Some(LoadError::new(number, &refusal.error))
+                entry.last_load_error = Some(LoadError::new(number, &refusal.error));
+
+                // The defaults must not stand in for the recorded settings. An admission plugin keeps them for the
+                // requests that are exempt, and the others are rejected.
+                if entry.rejects_own_record(number) {
+                    entry.active.take_if(|defaults| defaults.manifest().kind != Kind::Admission);
+                }
             });
         }
         let restored = result.is_ok();

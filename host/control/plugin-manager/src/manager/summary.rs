@@ -5,6 +5,7 @@ use super::entry::{Entry, Rolling};
 use super::observed::{AdmissionSettings, CandidateReport, MasterReport, Peer};
 use super::report::{PluginStatus, State};
 use crate::comparison::{EXAMPLES, Mode};
+use crate::scope::Scope;
 use crate::set::FailurePolicy;
 use orlop_plugin::{Digest, Kind};
 
@@ -111,6 +112,11 @@ impl PluginManager {
             config_hash: Digest::of(&active.options.config).hex().chars().take(4).collect(),
         });
 
+        let is_unrecorded = !status.leads && entry.agreed.scope.is_none();
+        let scope = admission
+            .filter(|active| is_unrecorded && !active.builtin)
+            .and_then(|active| Scope::from_plugin(active));
+
         // The leader measures the time. Without it, an idle follower has nothing to write.
         let mut candidate = entry.candidate.as_ref().map(Rolling::report);
         if let Some(candidate) = &mut candidate {
@@ -130,6 +136,7 @@ impl PluginManager {
             rollback_cause: entry.rollback_cause.clone(),
             policy,
             candidate,
+            admission: scope,
         }
     }
 

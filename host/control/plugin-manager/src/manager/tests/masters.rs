@@ -237,3 +237,36 @@ async fn a_master_can_join_after_the_active_revision_was_deleted() {
     let second = join(&first.api, "m2").await;
     assert!(second.ask("shop").await.contains(DENIED));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_scope_of_a_missing_plugin_is_known_while_release_0_2_0_leads() {
+    let first = leader().await;
+    let api = first.api.clone();
+    let second = join(&api, "m2").await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, large("Mine", admission::DENY)).unwrap();
+    let selector = json!({ "matchLabels": { "checked": "yes" } });
+    first.apply("mine", json!({ "source": { "file": file.path() }, "namespaceSelector": selector }));
+    first.active_revision("mine", 1).await;
+    second.until_running(1).await;
+    drop(file);
+
+    // The Lease stays with m1, which records no scope.
+    first.stop().await;
+    api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["admission"] = Value::Null);
+    let third = join(&api, "m3").await;
+    let resources = || {
+        let set = third.manager.sets().borrow().clone();
+        let scope = set.awaited.get("mine")?.scope.as_ref()?;
+        Some(scope.rules[0].resources.join(","))
+    };
+    eventually("m2 reports the rules", || resources().as_deref() == Some("pods")).await.unwrap();
+
+    // Without such a master, the PluginRevision has at least the selectors.
+    second.stop().await;
+    api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["masters"] = json!([]));
+    eventually("the record applies", || resources().as_deref() == Some("*/*")).await.unwrap();
+    assert_eq!(third.ask("default").await, "");
+    assert!(third.ask("unknown").await.contains("has not loaded the active revision"));
+    third.stop().await;
+}

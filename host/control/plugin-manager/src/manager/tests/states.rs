@@ -113,3 +113,18 @@ async fn a_shadow_may_read_other_fields_and_starts_with_an_empty_report() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shadow_does_not_hide_that_a_controller_makes_no_progress() {
+    let cluster = Cluster::start_with(used_api(), builtins(), Arc::new(Gate::default())).await;
+    cluster.api.serve(vec![MemoryApi::describe(&CONFIG_MAPS, "ConfigMap", true)]);
+    cluster.put("clerk", &controller::clerk(controller::ONE, ""));
+    cluster.active_revision("clerk", 1).await;
+    cluster.active("clerk").unwrap().health.set_degraded(true);
+
+    let source = inline(&controller::clerk(controller::ONE, "(nop)"));
+    cluster.apply("clerk", json!({ "source": source, "rollout": { "shadow": { "minimumRequests": 1000 } } }));
+    cluster.until("clerk", "Shadow").await;
+    assert_eq!(cluster.condition("clerk", "Progressing"), "False");
+    cluster.stop().await;
+}
