@@ -20,6 +20,8 @@ pub struct PodClaims {
     pub(crate) is_incomplete: bool,
     /// The claim for its extended resources, which is needed only on some nodes.
     pub extended: Option<(Arc<str>, ExtendedClaim)>,
+    /// Why that claim cannot be decoded.
+    pub(crate) error: Option<String>,
 }
 
 impl PodClaims {
@@ -29,15 +31,18 @@ impl PodClaims {
         let computed = &pod["computed"];
         let claimant = computed.get("claimant")?;
         let qualified = |name: &str| format!("{}/{name}", text(&claimant["namespace"]));
-        let extended =
-            computed.get("extendedResourceClaim").and_then(|it| ExtendedClaim::deserialize(it).ok());
         let mut this = Self {
             name: qualified(text(&claimant["name"])),
             uid: text(&claimant["uid"]).to_owned(),
             is_bound: flag(&claimant["bound"]),
-            extended: extended.map(|claim| (qualified(&claim.name).into(), claim)),
             ..Self::default()
         };
+
+        match Option::<ExtendedClaim>::deserialize(&computed["extendedResourceClaim"]) {
+            Ok(claim) => this.extended = claim.map(|claim| (qualified(&claim.name).into(), claim)),
+            Err(error) => this.error = Some(error.to_string()),
+        }
+
         let mut names = BTreeSet::new();
         for item in items(&computed["resourceClaims"]) {
             this.is_incomplete |= item.get("name").is_none();

@@ -7,10 +7,11 @@ pub use placing::Assigned;
 
 use crate::claims::{Claim, Claims};
 use crate::pod::PodClaims;
+use orlop_devices::api::{DeviceClass, ResourceClaim, ResourceSliceSpec};
 use orlop_devices::{Changed, Classes, Demand, Selectors};
 use orlop_sdk::scheduler::{Delta, Mirror, Node, ObjectChange, column, dictionary};
-use orlop_sdk::serde::Deserialize;
-use orlop_sdk::serde_json;
+use orlop_sdk::serde::de::DeserializeOwned;
+use orlop_sdk::serde_json::{self, Value};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -25,6 +26,15 @@ struct Row {
     /// Those that have claims.
     pods: Vec<Arc<PodClaims>>,
     version: u64,
+}
+
+fn decode<T: DeserializeOwned>(json: &Value, unreadable: fn(&Value, &serde_json::Error) -> T) -> T {
+    T::deserialize(json).unwrap_or_else(|error| unreadable(json, &error))
+}
+
+#[expect(clippy::expect_used, reason = "after the trap, the host isolates the pod")]
+fn parse_placed(entry: &str) -> Value {
+    serde_json::from_str(entry).expect("a placed pod is not valid JSON")
 }
 
 /// See the crate.
@@ -63,7 +73,7 @@ impl Tracker {
             self.pods.truncate(new.first as usize);
             self.pods.extend(new.entries.iter().map(|entry| {
                 let entry = Some(entry).filter(|entry| entry.contains("\"claimant\""))?;
-                PodClaims::of(&serde_json::from_str(entry).ok()?).map(Arc::new)
+                PodClaims::of(&parse_placed(entry)).map(Arc::new)
             }));
         }
         self.dirty.extend(delta.rows.iter().map(|slot| *slot as usize));
@@ -74,7 +84,7 @@ impl Tracker {
         self.dirty.insert(slot);
     }
 
-    /// Applies changes of the watched objects. An object that cannot be decoded counts as deleted.
+    /// Applies changes of the watched objects. One that cannot be decoded stops only the pods that need it.
     pub fn objects(&mut self, full: bool, changes: Vec<ObjectChange>) {
         let mut affects_all = full;
         if full {
@@ -84,11 +94,9 @@ impl Tracker {
         for ObjectChange { watch, namespace, name, object } in changes {
             match watch {
                 CLAIMS => self.claims.update(&format!("{namespace}/{name}").into(), |entry| {
-                    let new = object.and_then(|it| {
-                        Some(Claim {
-                            object: Deserialize::deserialize(&it).ok()?,
-                            spec: it["spec"].to_string().into(),
-                        })
+                    let new = object.map(|it| Claim {
+                        object: decode(&it, ResourceClaim::unreadable),
+                        spec: it["spec"].to_string().into(),
                     });
                     if let (Some(old), Some(new)) = (&entry.claim, &new)
                         && old.spec != new.spec
@@ -98,12 +106,12 @@ impl Tracker {
                     entry.claim = new;
                 }),
                 SLICES => {
-                    let spec = object.and_then(|it| Deserialize::deserialize(&it["spec"]).ok());
+                    let spec = object.map(|it| decode(&it["spec"], ResourceSliceSpec::unreadable));
                     self.claims.inventory.set_slice(&name, spec);
                 }
                 CLASSES => {
                     affects_all |=
-                        self.classes.set(&name, object.and_then(|it| serde_json::from_value(it).ok()))
+                        self.classes.set(&name, object.map(|it| decode(&it, DeviceClass::unreadable)));
                 }
                 _ => {}
             }

@@ -80,15 +80,19 @@ pub struct Topology {
 
 impl Submission {
     /// Returns the name of a pod's QueuedJob and its submission, or `None` if it is not queued.
-    #[must_use]
-    pub fn of(pod: &Object) -> Option<(&str, Self)> {
+    ///
+    /// # Errors
+    /// The pod is queued, but its annotation cannot be decoded.
+    pub fn of(pod: &Object) -> Result<Option<(&str, Self)>, serde_json::Error> {
         #[derive(Deserialize)]
         struct Annotations {
             #[serde(rename = "orlop.dev/submission")]
-            submission: String,
+            submission: Option<String>,
         }
-        let job = pod.label(JOB_LABEL)?;
-        let annotations: Annotations = serde_json::from_slice(&pod.written("metadata.annotations")?).ok()?;
-        Some((job, serde_json::from_str(&annotations.submission).ok()?))
+        let Some(job) = pod.label(JOB_LABEL) else { return Ok(None) };
+        let Some(annotations) = pod.written("metadata.annotations") else { return Ok(None) };
+
+        let annotations: Annotations = serde_json::from_slice(&annotations)?;
+        annotations.submission.map(|json| Ok((job, serde_json::from_str(&json)?))).transpose()
     }
 }

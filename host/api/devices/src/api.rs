@@ -28,6 +28,9 @@ pub struct ResourceSliceSpec {
     pub per_device_node_selection: bool,
     pub devices: Vec<Device>,
     pub shared_counters: Vec<CounterSet>,
+    /// See [`Self::unreadable`].
+    #[serde(skip)]
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -130,6 +133,9 @@ pub struct Counter {
 pub struct DeviceClass {
     pub metadata: Metadata,
     pub spec: DeviceClassSpec,
+    /// See [`Self::unreadable`].
+    #[serde(skip)]
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -186,6 +192,9 @@ pub struct OwnerReference {
 pub struct ResourceClaim {
     pub metadata: Metadata,
     pub status: ResourceClaimStatus,
+    /// Why no pod can use it: see [`Self::unreadable`].
+    #[serde(skip)]
+    pub error: Option<String>,
 }
 
 impl ResourceClaim {

@@ -17,6 +17,9 @@ pub enum DemandError {
     /// A request names an unknown class.
     #[error("request {request}: device class {class} does not exist")]
     NoClass { request: String, class: String },
+    /// A request names a class that cannot be decoded. The operator must correct it.
+    #[error("device class {class} cannot be read: {error}")]
+    UnreadableClass { class: String, error: String },
     /// A selector does not compile.
     #[error("{origin}: {error}")]
     Selector { origin: String, error: SelectorError },
@@ -122,6 +125,7 @@ impl Classes {
         let selecting = self
             .all
             .iter()
+            .filter(|(_, class)| class.error.is_none())
             .filter(|(_, class)| class.spec.selectors.iter().all(|it| matches(&it.cel.expression)));
         selecting.map(|(name, _)| name.clone()).collect()
     }
@@ -161,6 +165,10 @@ impl Classes {
         let Some(class) = self.all.get(class_name).cloned() else {
             return Err(DemandError::NoClass { request: name, class: class_name.clone() });
         };
+        if let Some(error) = &class.error {
+            return Err(DemandError::UnreadableClass { class: class_name.clone(), error: error.clone() });
+        }
+
         let mut selectors = Vec::new();
         for (kind, owner, list) in
             [("class", class_name, &class.spec.selectors), ("request", &name, &request.selectors)]

@@ -6,7 +6,7 @@ pub use publishers::{is_self_contained, pinned_node};
 
 use crate::api::{AllocationResult, CounterSet, Device, DeviceNodeSelector, Quantities, ResourceSliceSpec};
 use orlop_apimachinery::Quantity;
-use publishers::Publishers;
+use publishers::{Publishers, SliceCounts};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ pub enum PoolProblem {
     /// The driver has not published all slices of the current generation.
     #[error("it has {present} of {expected} ResourceSlices")]
     Incomplete { present: usize, expected: i64 },
+    #[error("ResourceSlice {slice} cannot be read: {error}")]
+    Unreadable { slice: String, error: String },
     #[error("duplicate device name {0}")]
     DuplicateDevice(String),
     #[error("duplicate counter set name {0}")]
@@ -147,20 +149,32 @@ impl Pool {
         self.current().flat_map(|slice| &slice.shared_counters)
     }
 
-    /// Must be called after its slices have changed.
-    fn refresh(&mut self) {
+    /// Must be called after its slices have changed. `counts` includes the slices of other publishers.
+    fn refresh(&mut self, counts: &SliceCounts) {
         self.generation = self.slices.values().map(|slice| slice.pool.generation).max().unwrap_or(0);
-        self.problem = self.check().err();
+        self.problem = self.check_slices(counts).and_then(|()| self.check_devices()).err();
         let nodes: BTreeSet<&str> = self.devices().map(|it| it.node_name().unwrap_or_default()).collect();
         self.nodes = nodes.into_iter().map(str::to_owned).collect();
     }
 
-    fn check(&self) -> Result<(), PoolProblem> {
-        let present = self.current().count();
-        let mut counts = self.current().map(|slice| slice.pool.resource_slice_count);
-        if let Some(expected) = counts.find(|count| usize::try_from(*count) != Ok(present)) {
-            return Err(PoolProblem::Incomplete { present, expected });
+    fn check_slices(&self, counts: &SliceCounts) -> Result<(), PoolProblem> {
+        let own = self.current().count();
+        for (name, slice) in self.slices.iter().filter(|(_, it)| it.pool.generation == self.generation) {
+            if let Some(error) = &slice.error {
+                return Err(PoolProblem::Unreadable { slice: name.clone(), error: error.clone() });
+            }
+
+            // Other publishers can complete a pool, but their surplus slices do not invalidate it.
+            let expected = slice.pool.resource_slice_count;
+            let present = counts.get(&(self.generation, expected)).map_or(own, |all| own.max(*all));
+            if !usize::try_from(expected).is_ok_and(|expected| (own..=present).contains(&expected)) {
+                return Err(PoolProblem::Incomplete { present, expected });
+            }
         }
+        Ok(())
+    }
+
+    fn check_devices(&self) -> Result<(), PoolProblem> {
         let mut sets = BTreeMap::new();
         if let Some(set) = self.counter_sets().find(|set| sets.insert(set.name.as_str(), *set).is_some()) {
             return Err(PoolProblem::DuplicateCounterSet(set.name.clone()));

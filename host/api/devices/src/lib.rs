@@ -13,6 +13,7 @@ mod classes;
 pub mod extended;
 mod inventory;
 mod selectors;
+mod unreadable;
 
 pub use allocator::{Allocator, Candidate, Cause, Solution, Unsatisfied};
 pub use classes::{Classes, Demand, DemandError};

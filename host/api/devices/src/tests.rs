@@ -216,3 +216,45 @@ fn a_pool_can_span_nodes() {
     cluster.publish("counters", &json!({"nodeName": "other", "devices": [{"name": "d1"}]}));
     assert_eq!(cluster.take(&one(&json!({}))), "d0");
 }
+
+#[test]
+fn a_node_cannot_replace_break_or_use_up_a_pool_that_spans_other_nodes() {
+    let counters = json!([{"name": "gpu", "counters": {"slices": {"value": "1"}}}]);
+    let device = json!({"name": "d0", "consumesCounters": counters});
+
+    for (generation, count) in [(0, 3), (0, 4), (99, 3)] {
+        for content in [json!({"devices": [device]}), json!({"sharedCounters": counters}), json!({})] {
+            let mut cluster = Cluster::new([]);
+            let pool = json!({"pool": {"resourceSliceCount": 3}});
+            cluster.publish("devices", &with(json!({"devices": [device]}), &pool));
+            cluster.publish("counters", &with(json!({"sharedCounters": counters}), &pool));
+            assert!(cluster.take(&one(&json!({}))).ends_with("it has 2 of 3 ResourceSlices"));
+            cluster.publish("peer", &with(json!({"nodeName": "peer", "devices": [{"name": "d1"}]}), &pool));
+
+            let pool = json!({"generation": generation, "resourceSliceCount": count});
+            cluster.publish("a", &with(json!({"nodeName": "other", "pool": pool}), &content));
+            assert_eq!(cluster.take(&one(&json!({}))), "d0");
+            assert!(cluster.allocate(&one(&json!({}))).is_err());
+        }
+    }
+}
+
+#[test]
+fn devices_can_consume_the_counters_of_another_publisher() {
+    let device = json!({"consumesCounters": [{"counterSet": "gpu", "counters": {"slices": {"value": "3"}}}]});
+    let mut cluster = Cluster::new([device.clone(), device]);
+    let counters = json!([{"name": "gpu", "counters": {"slices": {"value": "4"}}}]);
+    cluster.publish("counters", &json!({"nodeName": "other", "sharedCounters": counters}));
+
+    assert_eq!(cluster.take(&one(&json!({}))), "d0");
+    assert_eq!(cluster.take(&one(&json!({}))), "request r: matching devices are in use");
+}
+
+#[test]
+fn a_node_cannot_offer_a_namesake_of_a_network_device() {
+    let mut cluster = Cluster::new([json!({})]);
+    let elsewhere = json!({"nodeName": null, "perDeviceNodeSelection": true, "pool": {"resourceSliceCount": 1},
+        "devices": [{"name": "d0", "nodeName": "other"}]});
+    cluster.publish("network", &elsewhere);
+    assert!(cluster.take(&one(&json!({}))).ends_with("duplicate device name d0"));
+}

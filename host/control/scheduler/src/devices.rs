@@ -12,8 +12,9 @@ use accounting::{Accounts, Wanted};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
 use orlop_devices::Classes;
-use orlop_devices::api::ResourceClaim;
+use orlop_devices::api::{DeviceClass, ResourceClaim};
 use orlop_devices::extended::ExtendedClaim;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -44,6 +45,13 @@ impl Claimant {
     }
 }
 
+fn parse<T: DeserializeOwned>(object: &Object, unreadable: fn(&Value, &serde_json::Error) -> T) -> T {
+    object.parse().unwrap_or_else(|error| {
+        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot read a DRA object");
+        unreadable(&object.to_value(), &error)
+    })
+}
+
 /// See the module.
 #[derive(Default)]
 pub struct Devices {
@@ -58,7 +66,8 @@ pub struct Devices {
 impl Devices {
     /// Records a change of a DeviceClass, and returns whether it matters.
     pub fn set_class(&mut self, name: &str, object: Option<&Object>) -> bool {
-        let is_changed = self.classes.set(name, object.and_then(|object| object.parse().ok()));
+        let class = object.map(|object| parse(object, DeviceClass::unreadable));
+        let is_changed = self.classes.set(name, class);
         if is_changed {
             self.accounts.classes_changed();
         }
@@ -72,7 +81,7 @@ impl Devices {
             self.claims.remove(&key);
             return users;
         };
-        let protected = object.parse::<ResourceClaim>().ok().filter(ResourceClaim::is_protected);
+        let protected = Some(parse(object, ResourceClaim::unreadable)).filter(ResourceClaim::is_protected);
         let reserved_for =
             protected.into_iter().flat_map(|it| it.status.reserved_for).map(|it| it.uid).collect();
         let spec = object.part("spec").as_deref().unwrap_or_default().into();

@@ -5,7 +5,7 @@ use crate::pod;
 use crate::snapshot::Snapshot;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::{Object, resources};
-use orlop_devices::api::{DeviceRequestAllocationResult, ResourceClaim};
+use orlop_devices::api::{DeviceRequestAllocationResult, ResourceClaim, ResourceSliceSpec};
 use orlop_devices::{Allocator, Inventory, NodeRef};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -85,21 +85,27 @@ impl<'s> Cluster<'s> {
             missing: HashSet::new(),
         };
         for slice in &snapshot.slices.items {
-            this.inventory.set_slice(slice.name(), field(slice, "spec"));
+            let spec = slice.written("spec").map(|json| {
+                serde_json::from_slice(&json)
+                    .unwrap_or_else(|error| ResourceSliceSpec::unreadable(&slice.to_value()["spec"], &error))
+            });
+            this.inventory.set_slice(slice.name(), spec);
         }
         for object in &snapshot.claims.items {
             let key = format!("{}/{}", object.namespace(), object.name());
-            let parsed: ResourceClaim = object.parse().unwrap_or_default();
+            let parsed =
+                object.parse().unwrap_or_else(|error| ResourceClaim::unreadable(&object.to_value(), &error));
             if let Some(allocation) = &parsed.status.allocation {
                 this.inventory.hold(&key.as_str().into(), allocation, false);
             }
             this.claims.insert(key, Claim { object, parsed });
         }
+        let devices = this.inventory.pools().flat_map(|(_, pool)| pool.devices());
+        let published: HashSet<String> = devices.map(|located| located.id()).collect();
         // The device of an incomplete pool may be in a slice that is yet to come.
         for (id, pool) in this.inventory.pools().filter(|(_, pool)| pool.problem().is_none()) {
-            let published: HashSet<&String> = pool.devices().map(|it| &it.device.name).collect();
-            let is_missing = |name: &&String| snapshot.slices.is_complete() && !published.contains(name);
-            this.missing.extend(pool.holds().keys().filter(is_missing).map(|name| format!("{id}/{name}")));
+            let held = pool.holds().keys().map(|name| format!("{id}/{name}"));
+            this.missing.extend(held.filter(|id| snapshot.slices.is_complete() && !published.contains(id)));
         }
         for pod in &this.pods {
             let Some(node) = this.nodes.get_mut(text(pod, "/spec/nodeName")) else { continue };

@@ -226,7 +226,7 @@ fn overlapped(cluster: &Cluster<'_>) -> HashSet<String> {
     overlapped
 }
 
-/// Reports the pools that cannot be used, or that have lost allocated devices.
+/// Reports the pools that cannot be used, or that have lost allocated devices, and the claims that cannot be read.
 pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem> {
     let mut missing: HashMap<(&str, &str), BTreeSet<&str>> = HashMap::new();
     for device in devices.iter().filter(|device| device.state == State::Missing) {
@@ -246,5 +246,14 @@ pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem
         };
         Some(Problem::new(format!("device pool {id}"), diagnosis))
     });
-    problems.collect()
+
+    // Each part of a pool that spans nodes can have the same problem.
+    let mut problems: Vec<_> = problems.collect();
+    problems.dedup_by(|a, b| a.subject == b.subject && a.cause == b.cause);
+
+    problems.extend(cluster.claims.iter().filter_map(|(key, claim)| {
+        let cause = format!("it cannot be read: {}", claim.parsed.error.as_ref()?);
+        Some(Problem::new(format!("ResourceClaim {key}"), (Kind::Unreadable, cause)))
+    }));
+    problems
 }

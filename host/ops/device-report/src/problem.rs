@@ -38,6 +38,8 @@ pub enum Kind {
     NoClass,
     /// The ResourceClaim or its template does not exist.
     NoClaim,
+    /// A ResourceClaim or DeviceClass cannot be decoded.
+    Unreadable,
 }
 
 impl Kind {
@@ -101,6 +103,10 @@ impl Kind {
                 "device-claim-missing",
                 "create it in the pod's namespace, or fix its name in the pod's `spec.resourceClaims`",
             ),
+            Self::Unreadable => (
+                "device-object-unreadable",
+                "correct the object, or delete it and create it again; a claim keeps its devices until then",
+            ),
         }
     }
 }
@@ -133,6 +139,7 @@ impl From<&DemandError> for Kind {
     fn from(error: &DemandError) -> Self {
         match error {
             DemandError::NoClass { .. } => Self::NoClass,
+            DemandError::UnreadableClass { .. } => Self::Unreadable,
             DemandError::Selector { .. } => Self::Selector,
             DemandError::Invalid(_) | DemandError::TooManyDevices(_) => Self::TooFew,
         }

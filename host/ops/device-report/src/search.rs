@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Node};
 use crate::extended::{self, Amounts};
 use crate::problem::{Diagnosis, Kind};
 use crate::snapshot::Snapshot;
+use orlop_devices::api::DeviceClass;
 use orlop_devices::extended::ExtendedClaim;
 use orlop_devices::{Classes, Demand};
 use serde_json::Value;
@@ -27,7 +28,9 @@ impl Search {
     pub(crate) fn new(snapshot: &Snapshot) -> Self {
         let mut classes = Classes::default();
         for class in &snapshot.classes.items {
-            classes.set(class.name(), class.parse().ok());
+            let parsed =
+                class.parse().unwrap_or_else(|error| DeviceClass::unreadable(&class.to_value(), &error));
+            classes.set(class.name(), Some(parsed));
         }
         Self { classes, results: HashMap::new(), spent: 0 }
     }

@@ -112,6 +112,15 @@ fn a_claim_is_explained_by_the_closest_node() {
 }
 
 #[test]
+fn an_unreadable_claim_keeps_its_device_and_is_reported() {
+    let unreadable = holder("rivals/x", &["d"], &json!({"consumedCapacity": 1}));
+    let report = Report::of_cluster(&snapshot(&[slice(1, json!([{"name": "d"}])), unreadable]));
+
+    assert_eq!(states(&report), [State::Allocated]);
+    assert_eq!(Vec::from_iter(report.problems.iter().map(|it| it.kind)), [Kind::Unreadable]);
+}
+
+#[test]
 fn an_extended_resource_comes_from_a_device_plugin_or_a_class() {
     let class = || object("DeviceClass", "backing", json!({"extendedResourceName": GPU}), json!({}));
     let mut finished = requester("rivals/x", "d", 1);

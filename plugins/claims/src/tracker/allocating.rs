@@ -23,6 +23,9 @@ impl Tracker {
     /// # Errors
     /// Why the pod must wait, in Kubernetes' words.
     pub fn check(&self, pod: &PodClaims) -> Result<(), String> {
+        if let Some(error) = &pod.error {
+            return Err(format!("pod {:?}: its extended resources cannot be read: {error}", pod.name));
+        }
         if pod.is_incomplete {
             return Err(format!("pod {:?}: ResourceClaim not created yet", pod.name));
         }
@@ -31,7 +34,9 @@ impl Tracker {
         for (key, is_own) in pod.claims.iter().map(|(key, is_own)| (key, *is_own)).chain(extended) {
             let claim =
                 &self.claim(key).ok_or_else(|| format!("could not find ResourceClaim {key:?}"))?.object;
-            if claim.metadata.deletion_timestamp.is_some() {
+            if let Some(error) = &claim.error {
+                return Err(format!("ResourceClaim {key} cannot be read: {error}"));
+            } else if claim.metadata.deletion_timestamp.is_some() {
                 let name = key.split_once('/').map_or("", |(_, name)| name);
                 return Err(format!("resourceclaim {name:?} is being deleted"));
             } else if is_own && !claim.is_owned_by(&pod.uid) {

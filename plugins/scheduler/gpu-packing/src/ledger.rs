@@ -55,7 +55,8 @@ impl Ledger {
         for new in delta.take_dictionary(dictionary::PODS) {
             self.pods.truncate(new.first as usize);
             self.pods.extend(new.entries.iter().map(|entry| {
-                let pod: Value = serde_json::from_str(entry).unwrap_or_default();
+                #[expect(clippy::expect_used, reason = "after the trap, the host isolates the pod")]
+                let pod: Value = serde_json::from_str(entry).expect("a placed pod is not valid JSON");
                 let request = Request::of(&pod).unwrap_or_else(|_| Request::of_resources(&pod));
                 PlacedPod { request, device: request::device(&pod) }
             }));

@@ -147,7 +147,8 @@ impl Pod {
         if raw::at(json, &["spec", "affinity"]).is_none() {
             return Self { subject, terms: Terms::default() };
         }
-        let pod = serde_json::from_slice(json).unwrap_or_default();
+        #[expect(clippy::expect_used, reason = "after the trap, the host isolates the pod")]
+        let pod = serde_json::from_slice(json).expect("a placed pod is not valid JSON");
         let terms = Terms {
             affinity: required(&pod, "podAffinity").flatten().collect(),
             anti_affinity: required(&pod, "podAntiAffinity").flatten().collect(),

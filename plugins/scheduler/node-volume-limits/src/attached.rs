@@ -184,7 +184,9 @@ impl Attached {
         }
         for DictionaryDelta { first, entries, .. } in dictionaries {
             self.entries.truncate(first as usize);
-            let decode = |entry: &String| PodVolumes::of(&from_str(entry).unwrap_or_default());
+            #[expect(clippy::expect_used, reason = "after the trap, the host isolates the pod")]
+            let decode =
+                |entry: &String| PodVolumes::of(&from_str(entry).expect("a placed pod is not valid JSON"));
             self.entries.extend(entries.iter().map(decode));
         }
     }

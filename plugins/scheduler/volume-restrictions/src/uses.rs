@@ -38,7 +38,8 @@ impl Uses {
         for DictionaryDelta { first, entries, .. } in dictionaries {
             self.entries.truncate(first as usize);
             self.entries.extend(entries.iter().map(|entry| {
-                let pod: Value = from_str(entry).unwrap_or_default();
+                #[expect(clippy::expect_used, reason = "after the trap, the host isolates the pod")]
+                let pod: Value = from_str(entry).expect("a placed pod is not valid JSON");
                 Entry { claims: claims_of(&pod), disks: Disk::of(&pod) }
             }));
         }

@@ -121,12 +121,21 @@ fn a_device_is_held_until_its_claim_is_deallocated_or_deleted() {
 
 #[test]
 fn a_slice_of_another_node_neither_takes_nor_redefines_a_device() {
+    check_slice_of_another_node(1);
+}
+
+#[test]
+fn a_slice_of_another_node_does_not_change_a_pool_that_spans_nodes() {
+    check_slice_of_another_node(2);
+}
+
+fn check_slice_of_another_node(slices_in_pool: u32) {
     run(async {
         let f = start().await;
         let admin = UserInfo::master("admin");
         for (node, generation) in [("n2", 99), ("n1", 1)] {
             let spec = json!({"driver": "d.io", "nodeName": node,
-                "pool": {"name": "p", "generation": generation, "resourceSliceCount": 1},
+                "pool": {"name": "p", "generation": generation, "resourceSliceCount": slices_in_pool},
                 "devices": [{"name": "gpu", "allowMultipleAllocations": node == "n2"}]});
             let slice = json!({"metadata": {"name": node}, "spec": spec});
             f.post("/apis/resource.k8s.io/v1/resourceslices", &slice).await.ok();

@@ -59,10 +59,20 @@ impl Job {
     }
 }
 
+/// Keeps the hold of a job that cannot be decoded. Its status is rebuilt from the pods.
+fn read_job(object: &Object) -> QueuedJob {
+    object.parse().unwrap_or_else(|error| {
+        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot read a QueuedJob");
+        let mut job = QueuedJob::default();
+        job.spec.hold = object.written("spec.hold").is_some_and(|hold| *hold != *b"false");
+        job
+    })
+}
+
 impl Batch {
     /// Handles a change of a QueuedJob.
     pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
-        let stored = object.map(|object| object.parse::<QueuedJob>().unwrap_or_default());
+        let stored = object.map(read_job);
         let job = match (self.jobs.contains_key(&key), &stored) {
             (false, None) => return,
             _ => self.jobs.entry(key.clone()).or_default(),
@@ -408,5 +418,20 @@ impl Batch {
         let groups = self.jobs.get(key).map(|job| job.groups.clone()).unwrap_or_default();
         groups.into_iter().for_each(|id| self.review(id));
         self.publish_job(key, true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_unreadable_job_keeps_its_hold() {
+        for hold in [true, false] {
+            let job =
+                json!({"metadata": {"name": "j"}, "spec": {"hold": hold}, "status": {"phase": "Unknown"}});
+            assert_eq!(read_job(&Object::from_value(&job).unwrap()).spec.hold, hold);
+        }
     }
 }

@@ -82,7 +82,9 @@ impl Ledger {
         if self.names.contains_key(name) {
             return None;
         }
-        let record = object.parse::<QueueUsage>().ok()?.usage;
+        let parsed = object.parse::<QueueUsage>();
+        let record =
+            parsed.inspect_err(|error| tracing::warn!(name, %error, "cannot read a QueueUsage")).ok()?.usage;
         let key = (record.queue, record.user);
         if record_name(&key) != name {
             return None;

@@ -5,7 +5,8 @@
 //! too, so that a planner's totals never rule out a group that fits.
 
 use super::Devices;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Object, raw};
+use orlop_devices::MAX_RESULTS;
 use orlop_devices::api::{ResourceClaimSpec, ResourceSliceSpec};
 use orlop_devices::extended::IMPLICIT_PREFIX;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,6 +29,16 @@ fn add(totals: &mut Wanted, class: &str, count: Count, sign: i64) {
     if *total == Count::default() {
         totals.remove(class);
     }
+}
+
+/// Returns the classes of a claim whose spec cannot be decoded. It may have the most devices possible of each.
+fn named_classes(spec: &[u8]) -> BTreeSet<&str> {
+    let requests = raw::at(spec, &["devices", "requests"]).into_iter().flat_map(raw::items);
+    let alternatives = requests.flat_map(|request| {
+        let listed = raw::member(request, "firstAvailable").into_iter().flat_map(raw::items);
+        listed.chain(raw::member(request, "exactly"))
+    });
+    alternatives.filter_map(|it| raw::string(raw::member(it, "deviceClassName")?)).collect()
 }
 
 #[derive(Default)]
@@ -95,7 +106,13 @@ impl Devices {
         for (claim, is_own) in
             pod.claims.iter().filter_map(|(key, is_own)| Some((self.claims.get(key)?, *is_own)))
         {
-            let spec: ResourceClaimSpec = serde_json::from_slice(&claim.spec).unwrap_or_default();
+            let Ok(spec) = serde_json::from_slice::<ResourceClaimSpec>(&claim.spec) else {
+                let all = MAX_RESULTS as i64;
+                for class in named_classes(&claim.spec) {
+                    add(&mut wanted, class, Count { all, inexact: all }, 1);
+                }
+                continue;
+            };
             for request in &spec.devices.requests {
                 let is_exact =
                     is_own && request.exactly.as_ref().is_some_and(|it| it.exact_count().is_some());
@@ -129,7 +146,13 @@ impl Devices {
         let Accounts { slices, uncounted, published, .. } = &mut self.accounts;
         for name in std::mem::take(uncounted) {
             let Some((spec, counted)) = slices.get_mut(&name) else { continue };
-            let spec: ResourceSliceSpec = serde_json::from_slice(spec).unwrap_or_default();
+            let spec: ResourceSliceSpec = match serde_json::from_slice(spec) {
+                Ok(spec) => spec,
+                Err(error) => {
+                    tracing::warn!(name, %error, "cannot read a ResourceSlice; its devices cannot be allocated");
+                    continue;
+                }
+            };
             for device in &spec.devices {
                 let one = Count { all: 1, inexact: device.allow_multiple_allocations.into() };
                 for class in self.classes.of_device(&spec.driver, device) {
@@ -148,5 +171,27 @@ impl Devices {
             }
         }
         capacity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_unreadable_claim_counts_with_the_most_devices_of_its_classes() {
+        let mut devices = Devices::default();
+        let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "x.io/gpu"}});
+        devices.set_class("gpu", Some(&Object::from_value(&class).unwrap()));
+
+        let request = json!({"exactly": {"deviceClassName": "gpu", "allocationMode": "Unknown"}});
+        let claim = json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": [request]}}});
+        devices.set_claim(("ns".into(), "c".into()), Some(&Object::from_value(&claim).unwrap()));
+
+        let mut pod = json!({"metadata": {"namespace": "ns", "name": "p", "uid": "p"},
+            "computed": {"resourceClaims": [{"name": "c"}]}});
+        devices.complete(&Object::from_value(&pod).unwrap(), &mut pod);
+        assert_eq!(devices.requests("p", false, |_| false), [("x.io/gpu".to_owned(), 32)].into());
     }
 }

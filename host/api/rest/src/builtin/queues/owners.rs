@@ -88,8 +88,10 @@ impl Owners {
         let parse = |(row, owner): &(Row, Arc<Object>)| {
             let subject = Subject::of(row);
             if subject == Some(Subject::Pod) {
-                let stamp = Submission::of(owner).map(|(_, submission)| submission);
-                let (queue, user) = stamp.map(|it| (it.queue, it.user)).unzip();
+                let stamp = Submission::of(owner).map_err(|error| {
+                    Status::internal(format!("cannot read the queue of pod {}: {error}", owner.name()))
+                })?;
+                let (queue, user) = stamp.map(|(_, it)| (it.queue, it.user)).unzip();
                 return Ok(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": owner.name(),
                     "labels": {QUEUE_LABEL: queue}, "annotations": {SUBMITTER_ANNOTATION: user}}}));
             }

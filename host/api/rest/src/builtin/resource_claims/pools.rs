@@ -1,6 +1,7 @@
 //! An index of the published devices and the claims that hold them, which decides whether another allocation fits.
 
-use orlop_apimachinery::Quantity;
+use orlop_apimachinery::json::{flag, items, text};
+use orlop_apimachinery::{Object, Quantity};
 use orlop_cacher::cache::Entry;
 use orlop_devices::api::ResourcePool;
 use orlop_devices::{is_self_contained, pinned_node};
@@ -42,6 +43,21 @@ struct AllocatedDevices {
 }
 
 impl Allocation {
+    /// Holds the whole of each device that the JSON names.
+    fn unreadable(json: &Value) -> Self {
+        let results = items(&json["devices"]["results"]).map(|result| Allocated {
+            driver: text(&result["driver"]).into(),
+            pool: text(&result["pool"]).into(),
+            device: text(&result["device"]).into(),
+            admin_access: flag(&result["adminAccess"]),
+            ..Allocated::default()
+        });
+        Self {
+            devices: AllocatedDevices { results: results.collect() },
+            node_selector: json["nodeSelector"].clone(),
+        }
+    }
+
     /// Returns the results that hold a device. Admin access holds none.
     pub(super) fn into_held(self) -> impl Iterator<Item = Allocated> {
         let node = pinned_node(&self.node_selector).map(Name::from);
@@ -60,10 +76,36 @@ struct Slice {
     shared_counters: Vec<CounterSet>,
 }
 
+impl Slice {
+    /// Has the devices that the JSON names. None of them can be allocated.
+    fn unreadable(json: &Value) -> Self {
+        let devices = items(&json["devices"]).map(|device| Device {
+            name: text(&device["name"]).into(),
+            is_unreadable: true,
+            ..Device::default()
+        });
+        let pool = ResourcePool {
+            name: text(&json["pool"]["name"]).to_owned(),
+            generation: json["pool"]["generation"].as_i64().unwrap_or(i64::MAX),
+            resource_slice_count: json["pool"]["resourceSliceCount"].as_i64().unwrap_or(1),
+        };
+
+        Self {
+            driver: text(&json["driver"]).into(),
+            node_name: text(&json["nodeName"]).into(),
+            pool,
+            devices: devices.collect(),
+            shared_counters: Vec::new(),
+        }
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Device {
     name: Name,
+    #[serde(skip)]
+    is_unreadable: bool,
     allow_multiple_allocations: bool,
     capacity: BTreeMap<Name, Amount>,
     consumes_counters: Vec<CounterSet>,
@@ -95,6 +137,8 @@ pub(super) struct Unavailable {
 enum Shortage {
     #[error("is already allocated")]
     Device,
+    #[error("is in a ResourceSlice that cannot be read")]
+    Unreadable,
     #[error("does not have enough of the capacity {0:?} left")]
     Capacity(Name),
     #[error("needs more of the counter {counter:?} than the counter set {set:?} has left")]
@@ -119,9 +163,7 @@ impl Pool {
     fn view<'a>(&'a self, result: &'a Allocated) -> View<'a> {
         let publishers = [""].into_iter().chain(result.node.as_deref());
         let mut views = publishers.map(|publisher| View { pool: self, publisher: Some(publisher) });
-        let separate = views.find(|view| {
-            view.device(&result.device).is_some() && is_self_contained(view.slices().map(|slice| &slice.pool))
-        });
+        let separate = views.find(|view| view.device(&result.device).is_some() && view.is_independent());
         separate.unwrap_or(View { pool: self, publisher: None })
     }
 }
@@ -138,6 +180,14 @@ impl<'a> View<'a> {
     fn slices(self) -> impl Iterator<Item = &'a Slice> + Clone {
         let slices = self.pool.slices.values().rev();
         slices.filter(move |slice| self.publisher.is_none_or(|node| *slice.node_name == *node))
+    }
+
+    /// Whether the slices are a whole pool, or a part whose devices consume exactly its own counter sets.
+    fn is_independent(self) -> bool {
+        let defined = self.slices().flat_map(|slice| &slice.shared_counters);
+        let consumed = self.slices().flat_map(|slice| &slice.devices).flat_map(|it| &it.consumes_counters);
+        is_self_contained(self.slices().map(|slice| &slice.pool))
+            || BTreeSet::from_iter(defined.map(|set| &set.name)) == consumed.map(|set| &set.name).collect()
     }
 
     /// Returns the newest definition of a device. Older generations count while the driver is replacing its slices.
@@ -168,6 +218,9 @@ impl<'a> View<'a> {
             return Err(Shortage::Device);
         }
         let Some(device) = device else { return Ok(()) };
+        if device.is_unreadable {
+            return Err(Shortage::Unreadable);
+        }
         for (name, capacity) in &device.capacity {
             let consumed = |result: &Allocated| result.consumed_capacity.get(name).copied();
             if !sum(wanted.clone().filter_map(consumed)).is_zero()
@@ -233,7 +286,7 @@ impl Pools {
     }
 
     pub(super) fn claim_changed(&mut self, claim: &str, old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
-        let (old, new) = changed::<Allocation>("status.allocation", old, new);
+        let (old, new) = changed("status.allocation", old, new, Allocation::unreadable);
         for result in old.into_iter().flat_map(Allocation::into_held) {
             self.remove_from(&result.driver, &result.pool, |pool| {
                 let mut holders = pool.holders.remove(&result.device).unwrap_or_default();
@@ -248,7 +301,7 @@ impl Pools {
     }
 
     pub(super) fn slice_changed(&mut self, name: &str, old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
-        let (old, new) = changed::<Slice>("spec", old, new);
+        let (old, new) = changed("spec", old, new, Slice::unreadable);
         if let Some(old) = old {
             self.remove_from(&old.driver, &old.pool.name, |pool| {
                 pool.slices.remove(&(old.pool.generation, name.into()));
@@ -291,11 +344,20 @@ fn changed<T: serde::de::DeserializeOwned>(
     path: &str,
     old: Option<&Arc<Entry>>,
     new: Option<&Arc<Entry>>,
+    unreadable: fn(&Value) -> T,
 ) -> (Option<T>, Option<T>) {
-    let [old, new] = [old, new].map(|entry| entry?.object().written(path));
-    let parse = |json: bytes::Bytes| {
-        let parsed = serde_json::from_slice(&json);
-        parsed.inspect_err(|error| tracing::error!(path, %error, "cannot read the devices of an object")).ok()
+    let [old, new] = [old, new].map(|entry| entry.map(|entry| entry.object()));
+    if old.and_then(|object| object.written(path)) == new.and_then(|object| object.written(path)) {
+        return (None, None);
+    }
+
+    let parse = |object: &Object| {
+        let parsed = serde_json::from_slice(&object.written(path)?).unwrap_or_else(|error| {
+            let namespace = object.namespace();
+            tracing::error!(namespace, name = object.name(), %error, "cannot read the devices of an object");
+            unreadable(path.split('.').fold(&object.to_value(), |value, field| &value[field]))
+        });
+        Some(parsed)
     };
-    if old == new { (None, None) } else { (old.and_then(parse), new.and_then(parse)) }
+    (old.and_then(|object| parse(object)), new.and_then(|object| parse(object)))
 }

@@ -8,6 +8,7 @@ use orlop_devices::api::{Device, DeviceCapacity};
 use orlop_sdk::scheduler::{MAX_OFFERED, OfferedDevice};
 use serde::Deserialize;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 /// The largest offer, in bytes. A device has at most 32 attributes.
@@ -81,8 +82,10 @@ fn matches(selector: &Selector, offered: &OfferedDevice, budget: &mut u64) -> bo
         .capacity
         .iter()
         .map(|(name, it)| (name.clone(), DeviceCapacity { value: *it, request_policy: None }));
+    let Ok(attributes) = Option::<BTreeMap<_, _>>::deserialize(&offered.attributes) else { return false };
+
     let mut device = Device::default();
-    device.attributes = Deserialize::deserialize(&offered.attributes).unwrap_or_default();
+    device.attributes = attributes.unwrap_or_default();
     device.capacity = capacity.collect();
     device.allow_multiple_allocations = offered.allow_multiple_allocations;
     selector.matches(&offered.driver, &device, budget) == Ok(true)

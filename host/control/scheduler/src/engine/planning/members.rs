@@ -38,7 +38,7 @@ impl Engine {
     /// Whether a pod waits for a planner instead of in the scheduling queue.
     pub(in crate::engine) fn is_queued(&self, uid: &Uid, pod: &Object) -> bool {
         pod.label(JOB_LABEL).is_some()
-            && (self.batch.members.contains_key(uid) || Submission::of(pod).is_some())
+            && (self.batch.members.contains_key(uid) || !matches!(Submission::of(pod), Ok(None)))
     }
 
     /// Ends [`Self::publish_batch`]'s pause, once all stored objects have arrived. `ended` has the queued pods that have
@@ -49,7 +49,7 @@ impl Engine {
         self.batch.refresh(time);
         for pod in ended.iter().filter(|pod| !self.pods.contains_key(pod.uid())) {
             let status = status_of(pod);
-            if let (Some((_, submission)), Some(from), Some(to)) =
+            if let (Ok(Some((_, submission))), Some(from), Some(to)) =
                 (Submission::of(pod), bound_at(&status), ended_at(&status))
             {
                 let footprint = PodFacts::from_object(pod).footprint(&mut self.table);
@@ -89,7 +89,17 @@ impl Engine {
         }
         let since = || bound_at(&status_of(&pod.object)).unwrap_or(time).min(time);
         let Some(member) = self.batch.members.get(uid) else {
-            let Some((job, submission)) = Submission::of(&pod.object) else { return };
+            let (job, submission) = match Submission::of(&pod.object) {
+                Ok(Some(found)) => found,
+                Err(error) if pod.state == State::Waiting => {
+                    let message = format!(
+                        "its annotation {} cannot be read: {error}",
+                        orlop_batch::SUBMISSION_ANNOTATION
+                    );
+                    return self.condition(uid, "SchedulerError", message.into());
+                }
+                Ok(None) | Err(_) => return,
+            };
             let created = parse_time(&pod.object.meta().creation_timestamp).unwrap_or(time);
             let never = pod.object.written("spec.preemptionPolicy").as_deref() == Some(b"\"Never\"");
             let mut member =
