@@ -6,6 +6,7 @@ use orlop_scheduler::framework::{
     Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// The destination of recorded calls.
 pub trait Sink: Send {
@@ -91,6 +92,10 @@ impl SchedulerPlugin for Tap {
 
     fn blame(&mut self) {
         self.inner.blame();
+    }
+
+    fn take_longest_call(&mut self) -> Duration {
+        self.inner.take_longest_call()
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {

@@ -39,6 +39,7 @@ pub use crate::table::NodeUsage;
 use crate::table::{Footprint, NodeFacts, NodeTable, Slot};
 use crate::unread::UnreadFields;
 use hints::Hints;
+pub use isolated::{SlowPlugin, Step};
 use orlop_apimachinery::Object;
 use placing::{Moves, Placing};
 use siblings::Siblings;
@@ -223,14 +224,15 @@ impl Engine {
         self.queue.throttle(namespaces);
     }
 
-    /// Returns the namespace of the pod that the last cycle tried to schedule. If that was slow, events requeue such pods
+    /// Returns the pod that the last cycle tried to schedule. If that was slow, events requeue such pods
     /// without evaluating them, so that the time is spent in their own cycles.
-    pub fn finish_attempt(&mut self, was_slow: bool) -> Option<Arc<str>> {
-        let pod = self.pods.get(&self.attempted.take()?)?;
+    pub fn finish_attempt(&mut self, was_slow: bool) -> Option<Step> {
+        let uid = self.attempted.take()?;
+        let pod = self.pods.get(&uid)?;
         if let Some((_, def)) = pod.class.as_ref().filter(|_| was_slow) {
             def.known.is_slow.store(true, Ordering::Relaxed);
         }
-        Some(pod.key.0.clone())
+        Some(Step { namespace: pod.key.0.clone(), pod: Some(uid) })
     }
 
     /// Replaces the profiles. Open classes are dropped, but no pod is lost or moved. Pods that wait for a plugin return

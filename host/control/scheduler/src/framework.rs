@@ -608,6 +608,11 @@ pub trait SchedulerPlugin: Send {
     /// The last failure was not caused by one pod. Only such failures lead to a rollback or suspension.
     fn blame(&mut self) {}
 
+    /// Returns the duration of the longest call since this was last asked, or zero if calls are not measured.
+    fn take_longest_call(&mut self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Starts over with a fresh instance, with the same arguments.
     fn reset(&mut self) -> Result<(), PluginError>;
 

@@ -24,7 +24,7 @@ use std::time::Instant;
 type Key = (Box<str>, Box<str>);
 
 /// A changed object and its current state, or `None` if it was deleted.
-type Change = (Key, Option<Arc<Object>>);
+pub(crate) type Change = (Key, Option<Arc<Object>>);
 
 /// The latest state of changed objects, in the order in which they first changed.
 #[derive(Default)]

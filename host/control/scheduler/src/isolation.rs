@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Pods and claims above this size, as a plugin receives them, count towards [`MAX_LARGE_BYTES`].
 const LARGE: usize = 16 << 10;
 /// The total size of the large inputs of one namespace that a plugin receives.
-const MAX_LARGE_BYTES: usize = 8 << 20;
+pub(crate) const MAX_LARGE_BYTES: usize = 8 << 20;
 /// The maximum number of an owner's isolated inputs that have an Event.
 const MAX_REPORTED: usize = 100;
 /// How often to check whether an isolation can end.
@@ -173,7 +173,7 @@ impl Notice {
 }
 
 /// One step of a search.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Experiment {
     pub(crate) hidden: HashSet<u64>,
     /// What the plugin receives in place of each hidden pod.

@@ -51,8 +51,12 @@ impl WatchKey {
         if self.resource == "resourceslices" {
             return Some(Owner::Node(raw::string(&object.written("spec.nodeName")?)?.into()));
         }
-        let is_operators = !self.namespace.is_empty() || matches!(object.namespace(), "" | "kube-system");
-        (!is_operators).then(|| Owner::Namespace(object.namespace().into()))
+        self.is_tenant(object.namespace()).then(|| Owner::Namespace(object.namespace().into()))
+    }
+
+    /// Whether its objects in this namespace are not the operator's.
+    pub(crate) fn is_tenant(&self, namespace: &str) -> bool {
+        self.namespace.is_empty() && !matches!(namespace, "" | "kube-system")
     }
 }
 

@@ -478,17 +478,10 @@ fn apply_batch(engine: &mut Engine, fairness: &mut Fairness, mut batch: Batch) {
         }
     }
     for watch in std::mem::take(&mut batch.begun) {
+        fairness.forget_watch(&watch);
         engine.watch_begun(&watch);
     }
-    let watched = batch.watched();
-    for (watch, changes) in &watched {
-        for ((namespace, name), object) in changes {
-            engine.watched(watch, namespace, name, object.clone());
-        }
-    }
-    if !watched.is_empty() {
-        engine.objects_changed(now);
-    }
+    fairness.submit_watched(engine, batch.watched(), now);
     for ((_, name), object) in batch.nodes() {
         engine.node(&name, object.as_deref());
     }

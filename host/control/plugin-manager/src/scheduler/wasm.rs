@@ -70,6 +70,7 @@ pub struct WasmPlugin {
     silent: SkipCache,
     required: bool,
     supervisor: Box<dyn Supervisor>,
+    longest_call: Duration,
 }
 
 impl WasmPlugin {
@@ -105,7 +106,16 @@ impl WasmPlugin {
         let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
         let silent = SkipCache::new(if supervisor.remembers() { major } else { 0 });
         let failure = "the plugin has not been started".to_owned();
-        Ok(Self { descriptor, plugin, instance: None, failure, silent, required, supervisor })
+        Ok(Self {
+            descriptor,
+            plugin,
+            instance: None,
+            failure,
+            silent,
+            required,
+            supervisor,
+            longest_call: Duration::ZERO,
+        })
     }
 
     /// Records a failure and frees the instance's memory immediately.
@@ -126,8 +136,10 @@ impl WasmPlugin {
         };
         let began = Instant::now();
         let answer = f(instance);
-        self.supervisor.took(began.elapsed());
+        let took = began.elapsed();
+        self.supervisor.took(took);
         let answer = answer.map_err(|error| self.fail(&error))?;
+        self.longest_call = self.longest_call.max(took);
         self.weigh();
         Ok(answer)
     }
@@ -195,6 +207,10 @@ impl SchedulerPlugin for WasmPlugin {
 
     fn blame(&mut self) {
         self.supervisor.blame();
+    }
+
+    fn take_longest_call(&mut self) -> Duration {
+        std::mem::take(&mut self.longest_call)
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {

@@ -30,11 +30,16 @@ impl Engine {
 
     /// Sends watched objects to the plugins and requeues the pods that this may help.
     pub fn objects_changed(&mut self, now: Instant) {
+        self.sync_objects(now);
+        self.recheck(now);
+    }
+
+    /// The part of [`Self::objects_changed`] whose cost depends on the objects.
+    pub(crate) fn sync_objects(&mut self, now: Instant) {
         for profile in &mut self.profiles {
             let events = profile.sync_objects(&self.table, now);
             self.hints.note(events);
         }
-        self.recheck(now);
     }
 
     /// Sends the placed pods to the plugins that read them, instead of before their next call.

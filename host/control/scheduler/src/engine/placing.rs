@@ -122,6 +122,12 @@ impl Placing {
         self.records.get(uid).is_some_and(|record| !record.is_binding())
     }
 
+    /// Whether a pod that is not being bound yet would lose its place if this plugin were restarted.
+    pub(super) fn depends_on(&self, profile: usize, plugin: usize) -> bool {
+        let mut waiting = self.records.values().filter(|record| !record.is_binding());
+        waiting.any(|record| record.profile == profile && record.plugins.contains(&plugin))
+    }
+
     /// Pods that wait for a plugin.
     pub(super) fn waiting(&self) -> usize {
         self.deadlines.len()

@@ -16,7 +16,7 @@ use std::sync::{Arc, LazyLock};
 const CLASS: u32 = u32::MAX;
 const NAME: &str = "orlop-probe";
 
-static ORDINARY_POD: LazyLock<Arc<Value>> = LazyLock::new(|| {
+pub(super) static ORDINARY_POD: LazyLock<Arc<Value>> = LazyLock::new(|| {
     let requests = json!({"cpu": "10m", "memory": "16Mi"});
     let pod = json!({
         "apiVersion": "v1",

@@ -1,8 +1,9 @@
 //! Decides whether a failure is charged to a pending pod, to a placed pod or watched object, or to the plugin.
 
 use super::loaded::Loaded;
-use super::search::{Outcome, Search, Symptom};
-use super::{Failed, Profile};
+use super::probe::ORDINARY_POD;
+use super::search::{Outcome, Search, Slowness, Symptom};
+use super::{ClassDef, Failed, Profile};
 use crate::framework::{Hooks, PluginError};
 use crate::isolation::{Input, Notice, Owner};
 use crate::table::NodeTable;
@@ -16,6 +17,8 @@ const PROBE_VALIDITY: Duration = Duration::from_secs(10);
 const SEARCH_PAUSE: Duration = Duration::from_secs(60);
 /// A failure on a larger class, in bytes of its key, is always charged to that class.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
+/// A longer call of a plugin is slow.
+const SLOW_CALL: Duration = Duration::from_millis(50);
 
 impl Loaded {
     /// Records a failure of a call about the class with this key. If the plugin still handles an ordinary pod, and no
@@ -55,11 +58,10 @@ impl Loaded {
             return false;
         }
 
-        let mut outcomes = self
-            .probe_pods()
-            .into_iter()
-            .rev()
-            .map(|pod| Search { loaded: self, table, symptom, pod: &pod, error, now }.run());
+        let mut outcomes =
+            self.probe_pods().into_iter().rev().map(|pod| {
+                Search { loaded: self, table, symptom, pod: &pod, error, slowness: None, now }.run()
+            });
         let outcome = outcomes.find(|outcome| *outcome != Outcome::Unrelated);
         // The old instance also held open classes and past pods, which users control.
         self.is_recovered = outcome == Some(Outcome::Isolated)
@@ -82,7 +84,9 @@ impl Loaded {
             return false;
         }
 
-        let outcome = Search { loaded: self, table, symptom: Symptom::OnePod, pod: &pod, error, now }.run();
+        let outcome =
+            Search { loaded: self, table, symptom: Symptom::OnePod, pod: &pod, error, slowness: None, now }
+                .run();
         if outcome == Outcome::Inconclusive {
             self.search_pauses.insert(namespace.to_owned(), now + SEARCH_PAUSE);
         }
@@ -151,6 +155,36 @@ pub(super) fn must_repeat(
 }
 
 impl Profile {
+    /// Returns the positions of the plugins that have made a slow call since this was last asked.
+    pub(crate) fn take_slow_plugins(&mut self) -> Vec<usize> {
+        let is_slow = |loaded: &mut Loaded| loaded.enabled.plugin.take_longest_call() > SLOW_CALL;
+        self.plugins.iter_mut().enumerate().filter_map(|(at, loaded)| is_slow(loaded).then_some(at)).collect()
+    }
+
+    /// Isolates the inputs of other namespaces that make a plugin slow for a class of this one. Without a class, it
+    /// isolates the namespace's own inputs that are slow to deliver. Returns whether there are any.
+    pub(crate) fn isolate_slow_inputs(
+        &mut self,
+        plugin: usize,
+        namespace: &str,
+        class: Option<&ClassDef>,
+        table: &NodeTable,
+        now: Instant,
+    ) -> bool {
+        let Some(loaded) = self.plugins.get_mut(plugin).filter(|loaded| !loaded.is_resting()) else {
+            return false;
+        };
+        let (symptom, pod) = match class {
+            Some(class) if class.key.len() > MAX_SEARCHED_BYTES => return false,
+            Some(class) => (Symptom::OnePod, &class.pod),
+            None => (Symptom::Sync, &*ORDINARY_POD),
+        };
+
+        let slowness = Some(Slowness { namespace, limit: SLOW_CALL });
+        let search = Search { loaded, table, symptom, pod, error: &PluginError::Deadline, slowness, now };
+        search.run() == Outcome::Isolated
+    }
+
     /// Returns the isolations since the last call, with the names of their plugins.
     pub(crate) fn take_notices(&mut self) -> Vec<(String, Notice)> {
         let mut all = Vec::new();

@@ -1,17 +1,17 @@
-//! Finds the placed pods and watched objects that make a plugin fail, and isolates them.
+//! Finds the placed pods and watched objects that make a plugin fail or slow, and isolates them.
 //!
 //! Each step starts a fresh instance without some of these inputs. The search first finds the owner, beginning with the
 //! one that has the most data, and then that owner's inputs.
 
 use super::loaded::Loaded;
 use crate::framework::PluginError;
-use crate::isolation::{Experiment, Form, Input, Owner, SizeRule};
+use crate::isolation::{Experiment, Form, Input, MAX_LARGE_BYTES, Owner, SizeRule};
 use crate::table::NodeTable;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Ordinary inputs are smaller than this.
 const ORDINARY_BYTES: usize = 2 << 10;
@@ -21,6 +21,10 @@ const HEAVY_BYTES: usize = 256 << 10;
 const MAX_STRIKES: u32 = 8;
 /// A plugin is at fault itself if it fails on the inputs of more owners than this, and of most owners.
 const MAX_OWNERS: usize = 3;
+/// Smaller inputs are not blamed for making a plugin slow together, because any large cluster does that.
+const MIN_SLOW_BYTES: usize = 4 << 10;
+/// Inputs make a plugin slow only if a call takes this many times as long as without them.
+const MIN_SLOWDOWN: u32 = 4;
 
 /// The calls that have failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +49,14 @@ pub(super) enum Outcome {
     Inconclusive,
 }
 
+/// Makes a search treat slow calls as failures.
+pub(super) struct Slowness<'a> {
+    /// The namespace that was charged for the time.
+    pub(super) namespace: &'a str,
+    /// A longer call fails a step.
+    pub(super) limit: Duration,
+}
+
 pub(super) struct Search<'a> {
     pub(super) loaded: &'a mut Loaded,
     pub(super) table: &'a NodeTable,
@@ -52,6 +64,7 @@ pub(super) struct Search<'a> {
     /// The pod that the plugin must handle.
     pub(super) pod: &'a Value,
     pub(super) error: &'a PluginError,
+    pub(super) slowness: Option<Slowness<'a>>,
     pub(super) now: Instant,
 }
 
@@ -79,6 +92,12 @@ impl Search<'_> {
         if self.symptom == Symptom::OnePod {
             let min_bytes = if self.error.is_exhaustion() { self.pod_bytes() / 2 } else { 0 };
             inputs.retain(|input| input.bytes >= min_bytes && matches!(input.owner, Owner::Namespace(_)));
+        }
+
+        if let Some(slowness) = &self.slowness {
+            // A delivery has only that namespace's objects. A pod that its own namespace slows down harms nobody else.
+            let charged = Owner::Namespace(slowness.namespace.into());
+            inputs.retain(|input| (input.owner == charged) == (self.symptom == Symptom::Sync));
         }
 
         let mut weights: BTreeMap<Owner, usize> = BTreeMap::new();
@@ -109,13 +128,13 @@ impl Search<'_> {
             owners.push(start..start + inputs.len());
         }
 
+        let max_guilty = if self.slowness.is_some() { MAX_OWNERS } else { MAX_OWNERS.max(owners.len() / 2) };
         let mut unexamined = owners.len();
         let mut guilty = 0;
         while let Some(at) = last_failing(unexamined, |at| self.passes_without(&suspects[..owners[at].start]))
         {
             guilty += 1;
-            if guilty > MAX_OWNERS.max(owners.len() / 2) || !self.examine_inputs(suspects, owners[at].clone())
-            {
+            if guilty > max_guilty || !self.examine_inputs(suspects, owners[at].clone()) {
                 return Outcome::Inconclusive;
             }
             unexamined = at;
@@ -128,11 +147,19 @@ impl Search<'_> {
         let hidden = &suspects[..range.start];
         let own = &suspects[range];
         let Some(Input { owner, .. }) = own.first() else { return false };
-        self.loaded.state.isolation.account(owner).failure = Some((self.now, self.error.to_string()));
+        let message = match &self.slowness {
+            Some(slowness) => format!("a call takes more than {} ms", slowness.limit.as_millis()),
+            None => self.error.to_string(),
+        };
+        self.loaded.state.isolation.account(owner).failure = Some((self.now, message));
 
         let unusual: usize = own.iter().filter(|it| self.is_unusual(it)).map(|it| it.bytes).sum();
         if self.error.is_exhaustion() && unusual >= HEAVY_BYTES {
-            return self.isolate_by_size(hidden, own, self.min_rule_bytes());
+            let is_isolated = self.isolate_by_size(hidden, own, self.min_rule_bytes(own));
+            // One small input can be slow too.
+            if is_isolated || self.slowness.is_none() {
+                return is_isolated;
+            }
         }
 
         let mut unexamined = own.len();
@@ -142,7 +169,7 @@ impl Search<'_> {
             let culprit = &own[at];
             if self.passes_without(suspects.iter().filter(|input| input.id != culprit.id)) {
                 // It is harmless alone, so the total is the cause.
-                return self.isolate_by_size(hidden, own, self.min_rule_bytes());
+                return self.isolate_by_size(hidden, own, self.min_rule_bytes(own));
             }
 
             let account = self.loaded.state.isolation.account(owner);
@@ -162,9 +189,18 @@ impl Search<'_> {
         true
     }
 
-    /// Returns the size below which inputs are not blamed for their total.
-    fn min_rule_bytes(&self) -> usize {
-        if self.symptom == Symptom::OnePod { ORDINARY_BYTES.max(2 * self.pod_bytes()) } else { 0 }
+    /// Returns the size below which the inputs of an owner are not blamed for their total.
+    fn min_rule_bytes(&self, own: &[Input]) -> usize {
+        let floor = if self.slowness.is_some() { MIN_SLOW_BYTES } else { 0 };
+        if self.symptom != Symptom::OnePod {
+            return floor;
+        }
+
+        // Small inputs can fill the memory so far that only the pods that need some of it fail.
+        let fills_memory = matches!(self.error, PluginError::MemoryLimit)
+            && self.pod_bytes() <= ORDINARY_BYTES
+            && own.iter().map(|input| input.bytes).sum::<usize>() > MAX_LARGE_BYTES;
+        if fills_memory { 0 } else { floor.max(ORDINARY_BYTES).max(2 * self.pod_bytes()) }
     }
 
     /// Isolates ever smaller inputs of one owner, down to `floor`, and returns whether the plugin then passes.
@@ -195,22 +231,36 @@ impl Search<'_> {
         let mut placed = json!({"spec": {"nodeName": "orlop-probe"}, "computed": {"namespaceLabels": {}}});
         orlop_apimachinery::patch::merge_patch(&mut placed, self.pod);
         let substitute = Some(self.loaded.state.placed_fields().text(&placed));
-        self.passes(Experiment { hidden: suspects.iter().map(|input| input.id).collect(), substitute })
+        let experiment = Experiment { hidden: suspects.iter().map(|input| input.id).collect(), substitute };
+        let Some(baseline) = self.measure(experiment) else { return false };
+
+        if let Some(slowness) = &mut self.slowness {
+            slowness.limit = slowness.limit.max(MIN_SLOWDOWN * baseline);
+        }
+        true
     }
 
     fn passes_without<'i>(&mut self, hidden: impl IntoIterator<Item = &'i Input>) -> bool {
-        self.passes(Experiment {
-            hidden: hidden.into_iter().map(|input| input.id).collect(),
-            substitute: None,
-        })
+        let experiment =
+            Experiment { hidden: hidden.into_iter().map(|input| input.id).collect(), substitute: None };
+        let Some(limit) = self.slowness.as_ref().map(|slowness| slowness.limit) else {
+            return self.measure(experiment).is_some();
+        };
+
+        // A busy host can delay any single call.
+        (0..2).any(|_| self.measure(experiment.clone()).is_some_and(|longest| longest <= limit))
     }
 
-    fn passes(&mut self, experiment: Experiment) -> bool {
+    /// Returns the longest call of a fresh instance, or `None` if one fails.
+    fn measure(&mut self, experiment: Experiment) -> Option<Duration> {
+        self.loaded.enabled.plugin.take_longest_call();
         self.loaded.state.isolation.experiment = Some(experiment);
         let pod = Some(self.pod).filter(|_| self.symptom != Symptom::Sync);
         let result = self.loaded.try_fresh(pod, self.table);
         self.loaded.state.isolation.experiment = None;
-        result.is_ok()
+
+        let longest = self.loaded.enabled.plugin.take_longest_call();
+        result.is_ok().then_some(longest)
     }
 }
 

@@ -1,7 +1,8 @@
-//! A plugin's failure on placed pods or watched objects affects only their namespace.
+//! A plugin's failure or slowness on placed pods or watched objects affects only their namespace.
 
 use crate::scripted::{object, on, run, summarize};
 use crate::world::{World, plugins};
+use orlop_scheduler::engine::Step;
 use orlop_scheduler::framework::{
     Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale, Synced,
 };
@@ -19,18 +20,29 @@ struct Faulty {
     fault: Fault,
     pods: String,
     objects: String,
+    longest_call: Duration,
 }
 
 impl Faulty {
-    fn check(&self, pod: &[u8]) -> Result<(), PluginError> {
-        (self.fault)(&format!("{}{}", self.pods, self.objects), str::from_utf8(pod).unwrap())
-            .map_or(Ok(()), Err)
+    fn check(&mut self, pod: &[u8]) -> Result<(), PluginError> {
+        let inputs = format!("{}{}", self.pods, self.objects);
+        let pod = str::from_utf8(pod).unwrap();
+
+        // Each of these words in an input adds to the duration of a call.
+        let for_pod = 20 * inputs.matches("sluggish").count() + 500 * pod.matches("sluggish").count();
+        let millis = if pod.is_empty() { 100 * inputs.matches("bulky").count() } else { for_pod };
+        self.longest_call = self.longest_call.max(Duration::from_millis(millis as u64));
+
+        (self.fault)(&inputs, pod).map_or(Ok(()), Err)
     }
 }
 
 impl SchedulerPlugin for Faulty {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
+    }
+    fn take_longest_call(&mut self) -> Duration {
+        std::mem::take(&mut self.longest_call)
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         self.pods.clear();
@@ -89,6 +101,7 @@ fn world(fault: Fault) -> World {
         fault,
         pods: String::new(),
         objects: String::new(),
+        longest_call: Duration::ZERO,
     })));
 
     let mut world = World::new(all, &["a", "b"]);
@@ -182,6 +195,94 @@ fn ordinary_pods_are_not_isolated_for_the_fault_of_the_plugin_or_of_a_pending_po
     }
 }
 
+/// Does what the scheduling thread does after slow steps.
+fn search_slow(world: &mut World, namespace: &str, pod: Option<&str>) -> Vec<String> {
+    let plugins = world.engine.take_slow_plugins();
+    assert_eq!(plugins.len(), 1);
+
+    let step = Step { namespace: namespace.into(), pod: pod.map(Into::into) };
+    world.engine.isolate_slow_inputs(&plugins, &step, world.now);
+    summarize(&run(&mut world.engine, world.now))
+}
+
+/// A pod on node `b` with this value in a label.
+fn labelled(name: &str, value: &str) -> Value {
+    let mut pod = on(pod("tenant", name), "b");
+    pod["metadata"]["labels"]["x"] = json!(value);
+    pod
+}
+
+#[test]
+fn placed_pods_that_slow_down_another_namespace_are_isolated() {
+    let large = format!("sluggish sluggish{}", " ".repeat(5000));
+    let cases = [
+        (vec![labelled("db", &"sluggish".repeat(5))], vec!["isolate db"]),
+        (vec![labelled("db", &large), labelled("x", &large)], vec!["isolate db", "isolate x"]),
+    ];
+    for (placed, expected) in cases {
+        let mut world = world(|_, _| None);
+        for pod in &placed {
+            submit(&mut world, pod);
+        }
+        submit(&mut world, &pod("neighbour", "first"));
+        assert_eq!(search_slow(&mut world, "neighbour", Some("first")), expected);
+
+        assert_eq!(submit(&mut world, &near("neighbour", "web", &json!({"app": "db"}))), ["bind web to b"]);
+        assert!(world.engine.take_slow_plugins().is_empty());
+    }
+}
+
+#[test]
+fn nothing_is_isolated_for_a_slow_pod_or_for_the_number_of_ordinary_pods() {
+    // The number of placed pods, the value of their label, and the pending pod.
+    let cases = [
+        (10, "sluggish".to_owned(), pod("neighbour", "web")),
+        (1, "sluggish".repeat(5), pod("neighbour", "sluggish")),
+        (1, "sluggish".repeat(5), pod("tenant", "own")),
+    ];
+    for (count, value, pending) in cases {
+        let mut world = world(|_, _| None);
+        for number in 0..count {
+            submit(&mut world, &labelled(&format!("db-{number}"), &value));
+        }
+        submit(&mut world, &pending);
+
+        let pending = object(&pending);
+        assert!(search_slow(&mut world, pending.namespace(), Some(pending.uid())).is_empty());
+    }
+}
+
+#[test]
+fn an_object_that_is_slow_to_deliver_is_isolated() {
+    let mut world = world(|_, _| None);
+    set(&mut world, "configmaps", "tenant/good", json!({"data": {"a": "b"}}));
+    set(&mut world, "configmaps", "tenant/bad", json!({"data": {"a": "bulky"}}));
+    assert_eq!(search_slow(&mut world, "tenant", None), ["isolate bad"]);
+}
+
+#[test]
+fn small_objects_that_fill_the_memory_do_not_stop_a_neighbour() {
+    let faults: [Fault; 2] = [
+        |inputs, _| (inputs.len() > 9_000_000).then_some(PluginError::MemoryLimit),
+        |inputs, pod| {
+            (inputs.len() > 9_000_000 && pod.contains("neighbour")).then_some(PluginError::MemoryLimit)
+        },
+    ];
+    for fault in faults {
+        let mut world = world(fault);
+        let watch = world.engine.watches().into_iter().find(|watch| watch.resource == "configmaps").unwrap();
+        for name in (0..6000).map(|number| format!("small-{number}")) {
+            let small =
+                json!({"metadata": {"namespace": "tenant", "name": name}, "data": {"a": "x".repeat(1500)}});
+            world.engine.watched(&watch, "tenant", &name, Some(object(&small)));
+        }
+        world.engine.objects_changed(world.now);
+
+        let actions = submit(&mut world, &near("neighbour", "web", &json!({"app": "ordinary-0"})));
+        assert_eq!(actions[0], "bind web to a");
+    }
+}
+
 #[test]
 fn an_isolated_object_holds_back_only_its_namespace_until_it_is_corrected() {
     let mut world = world(|inputs, _| trap(inputs.contains("poison")));
@@ -230,4 +331,50 @@ fn claims_over_the_budget_of_their_namespace_keep_their_devices() {
     world.now += Duration::from_secs(11);
     let actions = set(&mut world, "resourceclaims", "tenant/first", Value::Null).concat();
     assert!(actions.contains("write second"), "{actions}");
+}
+
+/// Creates a claim for one device of a class, and submits a pod that uses it.
+fn claim_device(world: &mut World, name: &str, class: &str, status: &Value) -> String {
+    let requests = json!([{"name": "r", "exactly": {"deviceClassName": class}}]);
+    let claim = json!({"spec": {"devices": {"requests": requests}}, "status": status});
+    set(world, "resourceclaims", &format!("tenant/{name}"), claim);
+
+    let mut pod = pod("tenant", name);
+    pod["spec"]["resourceClaims"] = json!([{"name": "c", "resourceClaimName": name}]);
+    submit(world, &pod).concat()
+}
+
+#[test]
+fn an_unreadable_claim_slice_or_class_stops_only_the_pods_that_need_it() {
+    let mut world = World::new(plugins(&[]), &["a"]);
+    let slice = |pool: &str, generation: i64, devices: Value| {
+        let pool = json!({"name": pool, "generation": generation, "resourceSliceCount": 1});
+        json!({"spec": {"driver": "d", "nodeName": "a", "pool": pool, "devices": devices}})
+    };
+    set(&mut world, "resourceslices", "/p", slice("p", 1, json!([{"name": "taken"}, {"name": "free"}])));
+    set(&mut world, "resourceslices", "/old", slice("a", 1, json!([{"name": "outdated"}])));
+    set(&mut world, "resourceslices", "/new", slice("a", 2, json!([{"name": "new", "capacity": 1}])));
+    set(&mut world, "deviceclasses", "/any", json!({"spec": {}}));
+    set(&mut world, "deviceclasses", "/broken", json!({"spec": {"selectors": 1}}));
+
+    let result = json!({"driver": "d", "pool": "p", "device": "taken", "consumedCapacity": 1});
+    let actions =
+        claim_device(&mut world, "x", "any", &json!({"allocation": {"devices": {"results": [result]}}}));
+    assert!(actions.contains("ResourceClaim tenant/x cannot be read"), "{actions}");
+
+    let actions = claim_device(&mut world, "y", "broken", &json!({}));
+    assert!(actions.contains("device class broken cannot be read"), "{actions}");
+
+    let actions = claim_device(&mut world, "z", "any", &json!({}));
+    assert!(actions.contains(r#""device":"free""#), "{actions}");
+}
+
+#[test]
+fn a_pod_with_an_unreadable_submission_does_not_bypass_its_queue() {
+    let mut queued = pod("tenant", "queued");
+    queued["metadata"]["labels"][orlop_batch::JOB_LABEL] = json!("job");
+    queued["metadata"]["annotations"][orlop_batch::SUBMISSION_ANNOTATION] = json!("{");
+
+    let actions = submit(&mut World::new(plugins(&[]), &["a"]), &queued);
+    assert!(matches!(&actions[..], [only] if only.contains("cannot be read")), "{actions:?}");
 }

@@ -17,7 +17,7 @@ use orlop_scheduler::framework::{
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A class that the candidate decides about.
 struct Class {
@@ -245,6 +245,10 @@ impl SchedulerPlugin for Canary {
 
     fn blame(&mut self) {
         self.active.blame();
+    }
+
+    fn take_longest_call(&mut self) -> Duration {
+        self.active.take_longest_call()
     }
 
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {

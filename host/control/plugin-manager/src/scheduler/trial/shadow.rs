@@ -224,6 +224,10 @@ impl SchedulerPlugin for Shadow {
         self.active.blame();
     }
 
+    fn take_longest_call(&mut self) -> Duration {
+        self.active.take_longest_call()
+    }
+
     fn names(&mut self, rows: &[u32], name: &dyn Fn(u32) -> Option<Arc<str>>) {
         if self.follows(false) || self.sync_state == SyncState::Resuming {
             let names: Vec<_> = rows.iter().map(|slot| (*slot, name(*slot))).collect();

@@ -171,3 +171,11 @@ fn a_user_plugin_writes_only_what_its_manifest_requests() {
     }
     assert!(record.refuses(b"{").unwrap().contains("malformed"));
 }
+
+#[test]
+fn the_longest_call_is_reported_once() {
+    let (mut plugin, _) = open(&fixture(r#"{"hooks": ["filter"]}"#, &[]));
+    plugin.release(1).unwrap();
+    assert!(!plugin.take_longest_call().is_zero());
+    assert!(plugin.take_longest_call().is_zero());
+}
