@@ -10,6 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::env;
 
 /// The number of random fields in the main tier.
@@ -58,14 +59,22 @@ fn no_list_or_map_of_a_tenant_blocks_a_neighbours_pod() -> Result<()> {
         "status": {"allocatable": {"cpu": "8", "memory": "8Gi", "pods": "110"}}});
     api.send("POST", "/api/v1/nodes", &node)?;
 
+    let seed = env::var("ORLOP_SEED").map_or(Ok(1), |seed| seed.parse())?;
+    let prefix = env::var("ORLOP_GROW").ok();
     let mut targets = writable_fields(&api, &samples)?;
+    targets.shuffle(&mut StdRng::seed_from_u64(seed));
+    targets.retain(|target| prefix.as_ref().is_none_or(|prefix| target.to_string().starts_with(prefix)));
+
+    // Each field of a pod spec is grown in the template of only one type, which the seed chooses.
+    let mut in_templates = HashSet::new();
+    targets.retain(|target| {
+        let names =
+            target.in_template().map(|fields| Vec::from_iter(fields.iter().map(|it| it.name.to_string())));
+        names.is_none_or(|names| in_templates.insert(names))
+    });
     check_samples(&api, &samples, &targets)?;
 
-    let seed = env::var("ORLOP_SEED").map_or(Ok(1), |seed| seed.parse())?;
-    targets.shuffle(&mut StdRng::seed_from_u64(seed));
-    if let Ok(prefix) = env::var("ORLOP_GROW") {
-        targets.retain(|target| target.to_string().starts_with(&prefix));
-    } else {
+    if prefix.is_none() {
         targets.sort_by_key(|target| target.to_string() != ANTI_AFFINITY);
         targets.truncate(1 + SAMPLE);
     }

@@ -49,6 +49,12 @@ impl Target {
         found
     }
 
+    /// Returns its path in a pod, if it is in the pod spec of a workload's template.
+    pub(super) fn in_template(&self) -> Option<&[&'static Field]> {
+        let names = self.path.iter().map(|field| &*field.name);
+        names.take(3).eq(["spec", "template", "spec"]).then(|| &self.path[2..])
+    }
+
     pub(super) fn collection(&self) -> String {
         let gvr = &self.row.gvr;
         let root = if gvr.group.is_empty() { "api".to_owned() } else { format!("apis/{}", gvr.group) };
@@ -105,18 +111,15 @@ impl Samples {
     }
 
     pub(super) fn grown(&self, target: &Target, count: usize) -> Value {
-        let mut path = target.row.kind.to_string();
-        let mut object = lookup(&self.values, &path, 0).unwrap_or_default();
-        object["metadata"]["generateName"] = "grown-".into();
-
-        // Patches apply to all fields below theirs.
-        for field in &target.path {
-            path = format!("{path}.{}", field.name);
-            if let Some(patch) = lookup(&self.patches, &path, 0) {
-                orlop_apimachinery::patch::merge_patch(&mut object, &patch);
+        let mut object = match target.in_template() {
+            Some(fields) => {
+                let mut workload = self.build(&target.row.kind, &[], 0);
+                let spec = self.build("Pod", fields, count)["spec"].take();
+                orlop_apimachinery::patch::merge_patch(&mut workload["spec"]["template"]["spec"], &spec);
+                workload
             }
-        }
-        self.grow(&mut object, &target.row.kind, &target.path, count);
+            None => self.build(&target.row.kind, &target.path, count),
+        };
 
         // A workload's selector must match its template.
         let selector = &object["spec"]["selector"];
@@ -125,6 +128,22 @@ impl Samples {
         {
             orlop_apimachinery::patch::merge_patch(own, &labels);
         }
+        object
+    }
+
+    fn build(&self, kind: &str, fields: &[&Field], count: usize) -> Value {
+        let mut path = kind.to_owned();
+        let mut object = lookup(&self.values, &path, 0).unwrap_or_default();
+        object["metadata"]["generateName"] = "grown-".into();
+
+        // Patches apply to all fields below theirs.
+        for field in fields {
+            path = format!("{path}.{}", field.name);
+            if let Some(patch) = lookup(&self.patches, &path, 0) {
+                orlop_apimachinery::patch::merge_patch(&mut object, &patch);
+            }
+        }
+        self.grow(&mut object, kind, fields, count);
         object
     }
 
