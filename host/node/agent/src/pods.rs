@@ -11,6 +11,7 @@ use crate::api::{PODS, delete_pod};
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::dra::Dra;
+use crate::events::{Severity, Subject};
 use crate::health::Health;
 use crate::pod::actions::containers::Containers;
 use crate::pod::backoff;
@@ -100,7 +101,7 @@ pub(crate) struct Pods {
 /// What [`Pods`] remembers between two rounds.
 #[derive(Default)]
 pub(crate) struct SyncState {
-    /// The pods that the runtime had when the agent started, by UID.
+    /// The pods that the runtime had when the agent started and that have no worker yet, by UID.
     recovered: HashMap<Box<str>, Recovered>,
     /// The pods from the checkpoint, which are used until the API server responds.
     checkpointed: HashMap<PodKey, Arc<Object>>,
@@ -275,7 +276,17 @@ impl Pods {
                 None => drop(self.state.recorded.remove(key)),
             }
         }
-        object.and_then(|object| parse(&object))
+
+        let object = object?;
+        let parsed = parse(&object);
+        if parsed.is_none() {
+            let pod = Pod { metadata: metadata(&key.0, &key.1, object.uid()), ..Pod::default() };
+            let message = "The node cannot decode this pod, and leaves its containers and volumes as they are; \
+                           see the node's log";
+            let subject = Subject::pod(&pod, object.uid(), None);
+            self.worker_deps.recorder.record(subject, Severity::Warning, "FailedValidation", message);
+        }
+        parsed
     }
 
     async fn reconcile(&mut self, key: &PodKey) {
@@ -307,6 +318,11 @@ impl Pods {
                 handle.gone();
                 waits |= handle.is_static;
             }
+        }
+        if self.state.swept {
+            self.terminate_orphans(|found_uid, found| {
+                *found.namespace == *key.0 && *found.name == *key.1 && Some(found_uid) != uid.as_deref()
+            });
         }
         self.state.done.retain(|done, k| k != key || Some(done) == uid.as_ref());
         let Some((uid, is_static, update)) = wanted else { return };
@@ -442,7 +458,6 @@ impl Pods {
 
     /// Once both sources have been read, removes the pods in the runtime and on disk that neither source has.
     async fn sweep(&mut self) {
-        self.state.swept = true;
         self.state.checkpointed.clear();
         let mut keys: HashSet<PodKey> =
             self.cache.list().iter().map(|o| (o.namespace().into(), o.name().into())).collect();
@@ -455,19 +470,34 @@ impl Pods {
             self.reconcile(&key).await;
         }
         self.recover_claim_holders();
-        for (uid, found) in std::mem::take(&mut self.state.recovered) {
+        self.state.swept = true;
+
+        // A pod that cannot be decoded has no worker, but is not an orphan until it is deleted.
+        let mut in_api = HashSet::new();
+        for pod in self.cache.list().iter().filter(|pod| !pod.is_being_deleted()) {
+            in_api.insert(pod.uid().to_owned());
+            if self.registry.get(pod.uid()).is_none() && self.config.pod_dir(pod.uid()).exists() {
+                let found = self.state.recovered.entry(pod.uid().into()).or_default();
+                pod.namespace().clone_into(&mut found.namespace);
+                pod.name().clone_into(&mut found.name);
+            }
+        }
+
+        self.terminate_orphans(|uid, _| !in_api.contains(uid));
+        self.sweep_directories(&in_api).await;
+    }
+
+    /// Starts workers that stop and remove the selected pods among those that were found at startup.
+    fn terminate_orphans(&mut self, is_orphan: impl Fn(&str, &Recovered) -> bool) {
+        let orphans: Vec<_> = self.state.recovered.extract_if(|uid, found| is_orphan(uid, found)).collect();
+        for (uid, found) in orphans {
             tracing::info!(namespace = found.namespace, name = found.name, %uid, "terminating an orphaned pod");
             let names: HashSet<&String> =
                 found.runtime_state.containers.iter().map(|(name, _)| name).collect();
             let containers =
                 names.into_iter().map(|n| Container { name: n.clone(), ..Container::default() }).collect();
             let pod = Pod {
-                metadata: ObjectMeta {
-                    name: Some(found.name),
-                    namespace: Some(found.namespace),
-                    uid: Some(uid.to_string()),
-                    ..ObjectMeta::default()
-                },
+                metadata: metadata(&found.namespace, &found.name, &uid),
                 spec: Some(PodSpec {
                     containers,
                     termination_grace_period_seconds: found.grace,
@@ -478,7 +508,6 @@ impl Pods {
             let update = Update { pod: Arc::new(pod), api: None };
             self.spawn(&uid, false, update, found.runtime_state, None).gone();
         }
-        self.sweep_directories().await;
     }
 
     /// Treats a deleted pod of which only prepared claims remain as an orphan, whose worker unprepares them.
@@ -495,7 +524,7 @@ impl Pods {
     }
 
     /// Removes the pod directories that a crash has left behind.
-    async fn sweep_directories(&self) {
+    async fn sweep_directories(&self, in_api: &HashSet<String>) {
         let config = &self.config;
         let directories = [
             (config.root_dir.join("pods"), false),
@@ -507,7 +536,7 @@ impl Pods {
             while let Ok(Some(entry)) = entries.next_entry().await {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 let uid = if of_uid { name.rsplit('_').next().unwrap_or_default() } else { &name };
-                if self.registry.get(uid).is_some() {
+                if self.registry.get(uid).is_some() || in_api.contains(uid) {
                     continue;
                 }
                 let remove = if of_uid { logs::layout::remove } else { volumes::layout::remove };
@@ -517,6 +546,15 @@ impl Pods {
                 }
             }
         }
+    }
+}
+
+fn metadata(namespace: &str, name: &str, uid: &str) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(name.to_owned()),
+        namespace: Some(namespace.to_owned()),
+        uid: Some(uid.to_owned()),
+        ..ObjectMeta::default()
     }
 }
 

@@ -93,6 +93,11 @@ impl Cluster {
         self.client().delete(at, &DeleteOptions::default()).await.unwrap();
     }
 
+    pub(crate) async fn force_delete(&self, name: &str) {
+        let options = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
+        self.client().delete(ResourceRef::new(&PODS, "default", name), &options).await.unwrap();
+    }
+
     /// Waits until `holds` is true for the pod.
     pub(crate) async fn until(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let result = eventually(what, || self.pod(name).is_some_and(|p| holds(&p))).await;

@@ -456,3 +456,41 @@ async fn a_pod_is_not_terminal_while_a_sidecar_runs() {
     c.until("job", "it has succeeded", |p| p["status"]["phase"] == "Succeeded").await;
     c.stop().await;
 }
+
+#[tokio::test]
+async fn a_pod_that_cannot_be_decoded_at_startup_is_kept_until_it_is_deleted() {
+    let mut c = Cluster::new();
+    c.start();
+    let mut uids = Vec::new();
+    for name in ["fixed", "deleted", "orphan"] {
+        let containers = json!([{"name": name, "image": "busybox:1"}]);
+        uids.push(
+            c.create(name, json!({"containers": containers, "volumes": [{"name": "v", "emptyDir": {}}]})),
+        );
+        c.until_ready(name).await;
+    }
+    c.stop().await;
+
+    let directory = |index: usize| c.config.pod_dir(&uids[index]);
+    let [fixed, deleted, orphan] = [0, 1, 2].map(directory);
+    let before = c.runtime.running("fixed");
+    for name in ["fixed", "deleted"] {
+        c.api.modify(&PODS, "default", name, |pod| pod["spec"]["priority"] = json!("high")).unwrap();
+    }
+    c.force_delete("orphan").await;
+    c.start();
+    eventually("the orphan is removed", || !orphan.exists()).await.unwrap();
+    c.until_event("FailedValidation", "cannot decode").await;
+    assert!(fixed.exists() && deleted.exists());
+    assert_eq!(c.runtime.running("deleted").len(), 1);
+
+    c.api.modify(&PODS, "default", "fixed", |pod| pod["spec"]["priority"] = json!(1)).unwrap();
+    c.force_delete("deleted").await;
+    eventually("the deleted pod is removed", || !deleted.exists()).await.unwrap();
+    assert!(c.runtime.running("deleted").is_empty());
+    assert_eq!(c.runtime.running("fixed"), before);
+
+    c.runtime.exit(&before[0], 1);
+    c.until("fixed", "it is adopted", |pod| pod["status"]["containerStatuses"][0]["restartCount"] == 1).await;
+    c.stop().await;
+}
