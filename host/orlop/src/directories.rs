@@ -18,12 +18,20 @@ impl Layout {
     /// # Errors
     /// If it cannot be created, or its disk is not mounted.
     pub(crate) fn new(data: &Path) -> Result<Self> {
-        crate::fstab::ensure_mounted(data)?;
+        Self::ensure_mounted(data)?;
 
         let context = || format!("cannot use the data directory {}", data.display());
         orlop_durable::create_dir_all(data, 0o777).with_context(context)?;
         fs::set_permissions(data, fs::Permissions::from_mode(0o700)).with_context(context)?;
         Self::existing(data)
+    }
+
+    /// Fails if `data` has no keys because its disk is not mounted, so that it would pass for that of a new node.
+    pub(crate) fn ensure_mounted(data: &Path) -> Result<()> {
+        if data.join("pki").exists() {
+            return Ok(());
+        }
+        orlop_node::fstab::ensure_mounted(data).context("cannot use the data directory")
     }
 
     /// Returns the layout of an existing data directory.

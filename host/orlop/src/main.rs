@@ -11,7 +11,6 @@ mod codes;
 mod directories;
 mod driver;
 mod embedded;
-mod fstab;
 mod image_service;
 mod rejoin;
 mod requirements;

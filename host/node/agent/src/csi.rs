@@ -102,6 +102,17 @@ impl Csi {
             .any(|it| it.driver == driver && it.handle == handle && it.published_in == self.boot)
     }
 
+    /// Returns the UIDs of the other pods that have the same volume mounted. A pod that was removed does not count,
+    /// even if the driver has failed to unpublish its volume.
+    pub(crate) fn other_users(&self, own: &Publication) -> Vec<String> {
+        let uses = self.uses.lock();
+        uses.values()
+            .filter(|it| it.driver == own.driver && it.handle == own.handle && it.published_in == self.boot)
+            .filter(|it| it.pod != own.pod && self.config.pod_dir(&it.pod).exists())
+            .map(|it| it.pod.clone())
+            .collect()
+    }
+
     fn file(&self, used: &Publication) -> PathBuf {
         self.config.root_dir.join("csi").join(digest(&used.target))
     }

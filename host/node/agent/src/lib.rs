@@ -23,6 +23,7 @@ mod devices;
 mod dra;
 mod events;
 mod eviction;
+pub mod fstab;
 mod health;
 mod histogram;
 mod host_facts;

@@ -37,13 +37,14 @@ use crate::events::{Recorder, Severity, Subject};
 use crate::objects::{FIRST_READ_TIMEOUT, Objects, REFRESH_TIMEOUT};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
+use crate::registry::Registry;
 use crate::tokens::Tokens;
 use error::{SetupError, VolumeError};
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use kind::{Context, Identity, Step};
 use mounted::{Access, Mounted, Place};
 use orlop_apimachinery::ErrorChain;
-use orlop_client::ApiClient;
+use orlop_client::{ApiClient, Cache};
 use orlop_container::cri::ImageSpec;
 use std::collections::BTreeMap;
 use std::io;
@@ -73,6 +74,9 @@ pub(crate) struct VolumeSet {
     tokens: Tokens,
     recorder: Recorder,
     csi: Arc<Csi>,
+    registry: Arc<Registry>,
+    /// The pods of this node in the API.
+    pods: Cache,
 }
 
 /// Returns whether the content or size of any volume depends on API objects.
@@ -169,8 +173,10 @@ impl VolumeSet {
         client: Arc<dyn ApiClient>,
         recorder: Recorder,
         csi: Arc<Csi>,
+        registry: Arc<Registry>,
+        pods: Cache,
     ) -> Self {
-        Self { config, objects, tokens: Tokens::new(client.clone()), client, recorder, csi }
+        Self { config, objects, tokens: Tokens::new(client.clone()), client, recorder, csi, registry, pods }
     }
 
     fn warn(&self, pod: &Pod, uid: &str, reason: &str, message: String) {

@@ -93,7 +93,7 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
         ),
     );
     let data = &args.directories.data_dir;
-    if let Err(error) = crate::fstab::ensure_mounted(data) {
+    if let Err(error) = crate::directories::Layout::ensure_mounted(data) {
         report.require("data disk", false, &format!("{error:#}"));
     }
     if let Some(disk) = data.ancestors().find_map(|directory| nix::sys::statfs::statfs(directory).ok()) {

@@ -70,8 +70,12 @@ fn check_creation(args: &ServerArgs, layout: &Layout) -> Result<()> {
         )));
     }
 
-    let mut volumes = std::fs::read_dir(layout.data().join("volumes")).into_iter().flatten().flatten();
-    if volumes.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"pvc-")) {
+    let volumes = match std::fs::read_dir(layout.data().join("volumes")).and_then(Iterator::collect) {
+        Ok(volumes) => volumes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::<std::fs::DirEntry>::new(),
+        Err(error) => bail!("cannot check {data}/volumes for the volumes of a cluster: {error}"),
+    };
+    if volumes.iter().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"pvc-")) {
         bail!(Code::StoreMissing.error(format!(
             "{data} has the volumes of a cluster, but no store. Run `orlop rejoin` or `orlop backup restore`. To create \
              a new cluster instead, move {data}/volumes away"

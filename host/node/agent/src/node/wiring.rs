@@ -123,6 +123,8 @@ pub(super) async fn start(
         client.clone(),
         recorder.clone(),
         csi.clone(),
+        registry.clone(),
+        pod_cache.clone(),
     ));
     let images = Arc::new(ImagePuller {
         runtime: runtime.clone(),

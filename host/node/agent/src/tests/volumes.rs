@@ -5,7 +5,7 @@ use crate::api::{CLAIMS, VOLUMES};
 use crate::volumes::memory;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
-use orlop_apimachinery::local_path::CREATE_ON;
+use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -156,5 +156,63 @@ async fn mount_options_apply_to_the_container_and_not_to_the_host() {
     );
     assert!(!statvfs(&data).unwrap().flags().intersects(added));
     c.until_event("UnsupportedMountOption", "discard").await;
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn no_volume_is_created_or_reported_as_removed_while_its_disk_is_not_mounted() {
+    let mut c = Cluster::new();
+    let point = c.dir.path().join("disk");
+    c.config.local_path_dir = point.join("volumes");
+    disk(&point, MsFlags::MS_SHARED);
+    c.start();
+    c.create("unrelated", one());
+    c.until_ready("unrelated").await;
+    c.stop().await;
+
+    nix::mount::umount2(&point, nix::mount::MntFlags::MNT_DETACH).unwrap();
+    let new = bind(&c, "new", &json!({CREATE_ON: "node-a"}));
+    bind(&c, "old", &json!({REMOVE_ON: "node-a"}));
+    let release = |volume: &mut Value| {
+        volume["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
+        volume["status"] = json!({"phase": "Released"});
+    };
+    c.api.modify(&VOLUMES, "", "old", release).unwrap();
+    c.start();
+    c.create("web", user_of("new"));
+    c.until_event("FailedMount", "is not mounted").await;
+    let status = || c.api.peek(&VOLUMES, "", "old").unwrap().to_value()["status"].to_string();
+    eventually("the removal fails", || status().contains("is not mounted")).await.unwrap();
+    assert!(!c.config.local_path_dir.exists());
+
+    disk(&point, MsFlags::MS_SHARED);
+    c.until_ready("web").await;
+    assert!(new.is_dir());
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn a_replacement_gets_its_fs_group_once_the_force_deleted_pod_has_stopped() {
+    let mut c = Cluster::new();
+    let data = bind(&c, "data", &json!({}));
+    fs::create_dir_all(&data).unwrap();
+    let with_group = |group: u32| {
+        let mut spec = user_of("data");
+        spec["securityContext"] = json!({"fsGroup": group});
+        spec
+    };
+    c.start();
+    c.create("db", with_group(999));
+    c.until_ready("db").await;
+
+    c.runtime.hold_stops(true);
+    c.force_delete("db").await;
+    c.create("db", with_group(2000));
+    c.until_event("FailedMount", "waiting for a terminating pod").await;
+    assert_eq!(data.metadata().unwrap().gid(), 999);
+
+    c.runtime.hold_stops(false);
+    c.until_ready("db").await;
+    assert_eq!(data.metadata().unwrap().gid(), 2000);
     c.stop().await;
 }

@@ -136,8 +136,9 @@ fn setup_lock(path: &Path) -> Arc<Mutex<()>> {
     locks.entry(path.to_owned()).or_default().clone()
 }
 
-/// Returns whether a pod other than that of `pod_dir` has set up a PVC at `path`. Blocks.
-pub(super) fn has_other_user(pod_dir: &Path, path: &Path) -> io::Result<bool> {
+/// Returns the UIDs of the pods, other than that of `pod_dir`, that have set up a PVC at `path`. Blocks.
+pub(super) fn other_users(pod_dir: &Path, path: &Path) -> io::Result<Vec<String>> {
+    let mut users = Vec::new();
     for pod in fs::read_dir(pod_dir.parent().ok_or(io::ErrorKind::InvalidInput)?)? {
         let pod = pod?.path();
         if pod == pod_dir {
@@ -150,10 +151,10 @@ pub(super) fn has_other_user(pod_dir: &Path, path: &Path) -> io::Result<bool> {
             records => records?,
         };
         if records.flatten().any(|record| fs::read_link(record.path()).is_ok_and(|used| used == path)) {
-            return Ok(true);
+            users.extend(pod.file_name().map(|uid| uid.to_string_lossy().into_owned()));
         }
     }
-    Ok(false)
+    Ok(users)
 }
 
 /// Returns the flags for bind mounts of the PVC with this record.

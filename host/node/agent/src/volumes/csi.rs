@@ -196,18 +196,21 @@ async fn publish(
                 && access_mode(cx).starts_with("ReadWriteOnce")
         }
     };
-    if gets_group
-        && is_new
-        && !readonly
-        && !driver.can(wire::VOLUME_MOUNT_GROUP)
-        && let Some(group) = Group::of(cx)
-    {
-        let applied = tokio::task::spawn_blocking(move || group.apply(request.target_path.as_ref())).await;
-        applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)?;
+    if gets_group && is_new && !readonly && !driver.can(wire::VOLUME_MOUNT_GROUP) {
+        apply_fs_group(cx, &used).await?;
     }
     used.published_in.clone_from(&csi.boot);
     csi.record(&used)?;
     Ok(used)
+}
+
+async fn apply_fs_group(cx: &Context<'_>, used: &Publication) -> Result<(), SetupError> {
+    let Some(group) = Group::of(cx) else { return Ok(()) };
+    let target = used.target.clone();
+    let other_users = cx.set.csi.other_users(used);
+
+    let applied = tokio::task::spawn_blocking(move || group.apply(target.as_ref(), other_users)).await;
+    applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)
 }
 
 /// Like [`publish`], for the disk of a cloud plugin.
@@ -246,11 +249,8 @@ async fn publish_disk(
             let fs_type = source.fs_type.as_deref().filter(|it| !it.is_empty()).unwrap_or("ext4");
             disks::mount(&device, target, fs_type, &cx.mount_options()).await.map_err(CsiError::from)?;
         }
-        if let Some(group) = Group::of(cx).filter(|_| !readonly) {
-            let target = target.to_owned();
-            let step = if has_other_user { Group::report_mismatch } else { Group::apply };
-            let applied = tokio::task::spawn_blocking(move || step(&group, target.as_ref())).await;
-            applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)?;
+        if !readonly {
+            apply_fs_group(cx, &used).await?;
         }
     }
     used.published_in.clone_from(&csi.boot);

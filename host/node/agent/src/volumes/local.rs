@@ -1,6 +1,6 @@
 //! `local`: a directory or block device on the node that outlives its pod.
 
-use super::claim::{has_other_user, is_device};
+use super::claim::{is_device, other_users};
 use super::kind::{Context, Kind, Prepared};
 use super::mount_options;
 use super::mounted::{Access, Place};
@@ -51,8 +51,7 @@ impl Kind for LocalVolumeSource {
             }
 
             match group {
-                Some(group) if has_other_user(&pod_dir, &path)? => group.report_mismatch(&path),
-                Some(group) => group.apply(&path),
+                Some(group) => group.apply(&path, other_users(&pod_dir, &path)?),
                 None => Ok(()),
             }
         };

@@ -6,6 +6,7 @@
 
 pub(crate) mod archive;
 mod directory;
+mod disk;
 mod export;
 pub(crate) mod freezer;
 
@@ -56,7 +57,7 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
     let Some(volume) = cx.bound.and_then(|bound| bound.object.as_deref()) else { return Ok(()) };
     let node = &cx.set.config.node_name;
     if volume.label(CREATE_ON) == Some(node) {
-        let is_limited = create(path, volume).await?;
+        let is_limited = create(&cx.set.config, path, volume).await?;
         // API servers of 0.1 deny this, which must not keep the pod from starting; `run` tries again.
         if let Err(error) = mark_created(cx.set.client.as_ref(), volume, is_limited).await {
             tracing::debug!(volume = volume.name(), %error, "cannot record yet that the directory exists");
@@ -69,7 +70,7 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
     if volume.label(CREATE_ON).is_none()
         && is_first_use(&cx.get(&PODS, cx.namespace(), pod_name(cx)).await?.to_value(), volume)
     {
-        return create(path, volume).await.map(drop);
+        return create(&cx.set.config, path, volume).await.map(drop);
     }
     Err(SetupError::DirectoryLost {
         path: path.to_owned(),
@@ -117,9 +118,11 @@ pub(super) fn has_provisioned_name(path: &Path) -> bool {
 }
 
 /// Creates a volume's directory unless it exists. Returns whether its size is enforced.
-async fn create(path: &Path, volume: &Object) -> Result<bool, SetupError> {
+async fn create(config: &Arc<NodeConfig>, path: &Path, volume: &Object) -> Result<bool, SetupError> {
+    let config = config.clone();
     let (owned, limit) = (path.to_owned(), directory::limit(volume));
     let work = move || {
+        disk::ensure_mounted(&config, &owned)?;
         directory::ensure(&owned, limit)
             .and_then(|()| Ok(limit.is_some() && orlop_quota::set_limit(&owned, limit)?))
     };
@@ -138,6 +141,13 @@ async fn mark_created(client: &dyn ApiClient, volume: &Object, is_limited: bool)
 
 /// Creates, resizes and removes directories, until `cancel`.
 pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
+    // This remembers the disk even if the node never creates another volume.
+    let own = config.clone();
+    let checked = tokio::task::spawn_blocking(move || disk::ensure_mounted(&own, &own.local_path_dir));
+    if let Ok(Err(error)) = checked.await {
+        tracing::warn!(%error, "local-path volumes cannot be created");
+    }
+
     let queue = WorkQueue::<String>::default();
     let follow = |label: &str| {
         let options =
@@ -174,13 +184,17 @@ pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, can
 
 /// Creates and records the directory of a new volume without waiting for a pod. This also records a directory that an agent
 /// of 0.1 has created, or that [`provide`] could not record. Applies the current size to an existing volume.
-async fn record(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) -> Result<(), ProvisionError> {
+async fn record(
+    config: &Arc<NodeConfig>,
+    client: &dyn ApiClient,
+    volume: &Object,
+) -> Result<(), ProvisionError> {
     let Some(path) = own_path(config, volume).filter(|_| volume.to_value()["status"]["phase"] != "Released")
     else {
         return Ok(());
     };
     if volume.label(CREATE_ON) == Some(&config.node_name) {
-        return Ok(mark_created(client, volume, create(&path, volume).await?).await?);
+        return Ok(mark_created(client, volume, create(config, &path, volume).await?).await?);
     }
     let Some(limit) = directory::limit(volume) else { return Ok(()) };
     match tokio::task::spawn_blocking(move || orlop_quota::set_limit(&path, Some(limit))).await? {
@@ -192,7 +206,11 @@ async fn record(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
 
 /// Removes the directory of a released volume and reports the result in the volume's status. Only its
 /// [`own_path`] is ever removed.
-async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) -> Result<(), ProvisionError> {
+async fn remove(
+    config: &Arc<NodeConfig>,
+    client: &dyn ApiClient,
+    volume: &Object,
+) -> Result<(), ProvisionError> {
     let value = volume.to_value();
     let path = own_path(config, volume);
     let is_due =
@@ -201,9 +219,12 @@ async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
         return Ok(());
     }
     let named = json::path::text(&value, &["spec", "local", "path"]).to_owned();
+    let config = config.clone();
     let removal = tokio::task::spawn_blocking(move || {
         if let Some(path) = path.filter(|path| !path.is_symlink()) {
-            directory::remove(&path).map_err(|source| ProvisionError::Remove { path: named, source })
+            disk::ensure_mounted(&config, &path)
+                .and_then(|()| directory::remove(&path))
+                .map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {
             Err(ProvisionError::Foreign { path: named })
         } else {

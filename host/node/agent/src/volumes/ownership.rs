@@ -4,13 +4,16 @@ use super::claim::is_device;
 use super::kind::Context;
 use crate::events::{Recorder, Severity, Subject};
 use crate::pod::model::spec_of;
+use crate::registry::Registry;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use orlop_client::Cache;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
+use std::sync::Arc;
 
 /// The maximum directory depth. Each level takes two file descriptors.
 const MAX_DEPTH: usize = 256;
@@ -21,6 +24,8 @@ pub(super) struct Group {
     volume: String,
     recorder: Recorder,
     pod: Subject,
+    registry: Arc<Registry>,
+    pods: Cache,
 }
 
 impl Group {
@@ -34,11 +39,50 @@ impl Group {
             volume: cx.name.to_owned(),
             recorder: cx.set.recorder.clone(),
             pod: Subject::pod(cx.pod, cx.uid, None),
+            registry: cx.set.registry.clone(),
+            pods: cx.set.pods.clone(),
         })
     }
 
-    /// Changes the ownership of the volume at `path`. Files that cannot be changed are reported in an Event. Blocks.
-    pub(super) fn apply(&self, path: &Path) -> io::Result<()> {
+    /// Changes the ownership of the volume at `path`, unless one of the pods with the UIDs `other_users` still runs. Blocks.
+    ///
+    /// # Errors
+    /// If the group must change and only terminating pods are in the way, so that the setup is tried again.
+    pub(super) fn apply(&self, path: &Path, mut other_users: Vec<String>) -> io::Result<()> {
+        other_users.retain(|uid| self.registry.get(uid).is_none_or(|pod| !pod.published().is_finished));
+        if other_users.is_empty() {
+            return self.change(path);
+        }
+
+        let actual = fs::metadata(path)?.gid();
+        if actual == self.gid {
+            return Ok(());
+        }
+        if self.are_terminating(&other_users) {
+            let message = format!(
+                "waiting for a terminating pod to stop before the group changes from {actual} to {}",
+                self.gid
+            );
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
+        }
+
+        let message = format!(
+            "Another pod uses volume {:?}, so it keeps group {actual} instead of fsGroup {}",
+            self.volume, self.gid
+        );
+        self.recorder.record(self.pod.clone(), Severity::Warning, "AlreadyMountedVolume", message);
+        Ok(())
+    }
+
+    /// The API cache has a pod's deletion before it has the replacement. The pod's worker may learn of it later.
+    fn are_terminating(&self, uids: &[String]) -> bool {
+        let is_synced = self.pods.resource_version() != 0;
+        let pods = self.pods.list();
+        is_synced && pods.iter().all(|pod| pod.is_being_deleted() || uids.iter().all(|uid| uid != pod.uid()))
+    }
+
+    /// Files that cannot be changed are reported in an Event.
+    fn change(&self, path: &Path) -> io::Result<()> {
         let meta = fs::metadata(path)?;
         if self.trusts_root && meta.gid() == self.gid && meta.mode() & 0o2770 == 0o2770 {
             return Ok(());
@@ -48,19 +92,6 @@ impl Group {
             let message =
                 format!("fsGroup was not applied to all files of volume {:?}: {error}", self.volume);
             self.recorder.record(self.pod.clone(), Severity::Warning, "FailedFSGroup", message);
-        }
-        Ok(())
-    }
-
-    /// Takes the place of [`Self::apply`] for a volume that another pod is using. Blocks.
-    pub(super) fn report_mismatch(&self, path: &Path) -> io::Result<()> {
-        let actual = fs::metadata(path)?.gid();
-        if actual != self.gid {
-            let message = format!(
-                "Another pod uses volume {:?}, so it keeps group {actual} instead of fsGroup {}",
-                self.volume, self.gid
-            );
-            self.recorder.record(self.pod.clone(), Severity::Warning, "AlreadyMountedVolume", message);
         }
         Ok(())
     }

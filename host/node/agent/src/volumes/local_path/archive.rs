@@ -3,7 +3,7 @@
 //! GNU tar extracts it, with its owners, hard links, holes and extended attributes.
 
 use super::freezer::Writers;
-use super::{directory, export, own_path};
+use super::{directory, disk, export, own_path};
 use crate::config::NodeConfig;
 use crate::registry::Registry;
 use orlop_apimachinery::Object;
@@ -113,6 +113,7 @@ pub(crate) fn restore(
     static STAGING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _guard = STAGING.try_lock_for(Duration::from_secs(5)).ok_or(ArchiveError::Busy)?;
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
+    disk::ensure_mounted(config, &path)?;
     check_target(&path, pods, replace)?;
     let (staging, limit) = (path.with_file_name(".restoring"), directory::limit(volume));
     directory::create_staging(&staging, limit)?;
