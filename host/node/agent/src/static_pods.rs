@@ -2,21 +2,21 @@
 //! manifests are stored in a second directory, so they survive a restart of the agent.
 //!
 //! A pod's UID is the hash of its manifest, path and node, so a changed file is a new pod. An invalid manifest is
-//! reported and skipped, and does not keep other pods from running.
+//! reported, and its last valid version keeps running. Only the removal of its file stops a pod.
 
+mod directory;
 pub(crate) mod url;
 
 use crate::config::NodeConfig;
 use crate::logs::follow::Watch;
 use crate::pod::model::{PodKey, spec_of};
+use directory::Directory;
 use k8s_openapi::api::core::v1::{Pod, Toleration};
-use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, HashMap};
-use std::ffi::OsStr;
-use std::io::{self, Read};
+use std::collections::HashMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -52,6 +52,8 @@ pub(crate) enum ManifestError {
     Read(#[from] io::Error),
     #[error("the manifest is larger than {MAX_BYTES} bytes")]
     TooLarge,
+    #[error("not a regular file")]
+    NotAFile,
     #[error("the manifest is empty")]
     Empty,
     #[error(transparent)]
@@ -225,25 +227,23 @@ pub(crate) async fn follow(
         cancel.cancelled().await;
         return;
     };
-    let mut errors: BTreeMap<PathBuf, String> = BTreeMap::new();
-    let (mut watch, mut found) = (None, HashMap::new());
-    let (mut more_faults, more) = (BTreeMap::new(), received(&config));
+    let more = received(&config);
     let more_watch = std::fs::create_dir_all(&more).and_then(|()| Watch::directory(&more)).ok();
+    let mut received_manifests = Directory::open(more, config.root_dir.join("last-valid-received.json"));
+    let mut local_manifests = Directory::open(dir.clone(), config.root_dir.join("last-valid-manifests.json"));
+    let mut watch = None;
     loop {
         if watch.is_none() {
             watch = Watch::directory(&dir).ok();
         }
-        match read(&dir, &config, &mut errors) {
-            Ok(now) => found = now,
-            Err(error) => {
-                tracing::warn!(%error, path = %dir.display(), "cannot read the static pod directory");
-                // The existing pods keep running.
-                watch = None;
-            }
-        }
+
         // Manifests in the local directory take precedence.
-        let mut all = read(&more, &config, &mut more_faults).unwrap_or_default();
-        all.extend(found.clone());
+        let mut all = received_manifests.read(&config);
+        all.extend(local_manifests.read(&config));
+        if local_manifests.is_unreadable() {
+            watch = None;
+        }
+
         let all = Arc::new(all);
         out.send_if_modified(|current| current.replace(all.clone()) != Some(all));
         let changed = async |watch: &Option<Watch>| match watch {
@@ -263,58 +263,6 @@ pub(crate) async fn follow(
             () = tokio::time::sleep(config.static_pod_rescan) => {}
         }
     }
-}
-
-fn read(
-    dir: &Path,
-    config: &NodeConfig,
-    errors: &mut BTreeMap<PathBuf, String>,
-) -> io::Result<HashMap<PodKey, StaticPod>> {
-    let mut paths: Vec<PathBuf> = std::fs::read_dir(dir)?.filter_map(|e| e.ok().map(|e| e.path())).collect();
-    paths.sort();
-    errors.retain(|path, _| paths.contains(path));
-    let mut found = HashMap::new();
-    for path in paths.into_iter().filter(|path| is_manifest(path)) {
-        let result = content(&path).and_then(|text| parse(&text, &path, config));
-        let error = match result {
-            Ok(Manifest { key, .. }) if found.contains_key(&key) => {
-                format!("another manifest already has the name {}/{}", key.0, key.1)
-            }
-            Ok(Manifest { key, pod, problems, mut warnings }) => {
-                found.insert(key, pod);
-                warnings.extend(Some(problems).filter(|problems| !problems.is_empty()));
-                if warnings.is_empty() {
-                    errors.remove(&path);
-                    continue;
-                }
-                warnings.join("; ")
-            }
-            Err(error) => ErrorChain(&error).to_string(),
-        };
-        // Log each problem once, not at every rescan.
-        if errors.get(&path) != Some(&error) {
-            tracing::warn!(path = %path.display(), error = error, "problem in a static pod manifest; correct or remove the file");
-            errors.insert(path, error);
-        }
-    }
-    Ok(found)
-}
-
-/// Checks the file name, because editors leave temporary and backup files behind.
-fn is_manifest(path: &Path) -> bool {
-    let hidden = path.file_name().is_some_and(|n| n.as_encoded_bytes().starts_with(b"."));
-    let known = |end: &OsStr| ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known));
-    !hidden && path.extension().is_some_and(known) && path.is_file()
-}
-
-fn content(path: &Path) -> Result<Vec<u8>, ManifestError> {
-    let mut text = Vec::new();
-    let file = std::fs::File::open(path)?;
-    file.take(MAX_BYTES + 1).read_to_end(&mut text)?;
-    if text.len() as u64 > MAX_BYTES {
-        return Err(ManifestError::TooLarge);
-    }
-    Ok(text)
 }
 
 #[cfg(test)]
@@ -376,8 +324,9 @@ mod tests {
         write("f.yaml", GOOD);
         write(".g.yaml", GOOD);
         write("h.txt", GOOD);
-        let mut errors = BTreeMap::new();
-        let found = read(dir.path(), &node("n"), &mut errors).unwrap();
+        let mut manifests = Directory::open(dir.path().to_owned(), dir.path().join(".record"));
+        let found = manifests.read(&node("n"));
+        let errors = manifests.errors;
         assert_eq!(found.len(), 1);
         let names: Vec<&str> = errors.keys().map(|p| p.file_name().unwrap().to_str().unwrap()).collect();
         assert_eq!(
@@ -401,13 +350,42 @@ mod tests {
         for (name, text) in &files {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let mut errors = BTreeMap::new();
-        let found = read(dir.path(), &node("n"), &mut errors).unwrap();
+        let mut manifests = Directory::open(dir.path().to_owned(), dir.path().join(".record"));
+        let found = manifests.read(&node("n"));
+        let errors = manifests.errors;
         let mut names: Vec<&str> = found.keys().map(|key| key.1.as_ref()).collect();
         names.sort_unstable();
         assert_eq!(names, ["a-n", "b-n", "c-n", "d-n"]);
         let said: Vec<&str> = errors.values().map(String::as_str).collect();
         assert_eq!(said, ["only the first document is used", "line 5: key \"kind\" already set in map"]);
+    }
+
+    #[test]
+    fn only_the_removal_of_its_file_stops_a_pod() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("manifests");
+        let file = dir.join("web.yaml");
+        let read_after_restart = || Directory::open(dir.clone(), root.path().join("record")).read(&node("n"));
+        std::fs::create_dir(&dir).unwrap();
+        std::fs::write(&file, GOOD).unwrap();
+        let pods = read_after_restart();
+        assert_eq!(pods.len(), 1);
+
+        for invalid in ["", "}{", "apiVersion: v1\nkind: Pod\n"] {
+            std::fs::write(&file, invalid).unwrap();
+            assert_eq!(read_after_restart(), pods, "{invalid:?}");
+        }
+
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(read_after_restart(), pods, "a missing directory");
+        std::fs::create_dir(&dir).unwrap();
+        std::os::unix::fs::symlink("missing", &file).unwrap();
+        assert_eq!(read_after_restart(), pods, "a dangling symlink");
+
+        std::fs::remove_file(&file).unwrap();
+        assert!(read_after_restart().is_empty());
+        std::fs::write(&file, "").unwrap();
+        assert!(read_after_restart().is_empty(), "a removed manifest is forgotten");
     }
 
     #[tokio::test]

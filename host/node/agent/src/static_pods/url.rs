@@ -29,6 +29,8 @@ enum UrlError {
     TooLarge,
     #[error(transparent)]
     Yaml(#[from] orlop_yaml::Error),
+    #[error("a list of pods needs the field items, which must be a list")]
+    Items,
     /// `position` counts from 1.
     #[error("pod {position}")]
     Pod {
@@ -106,9 +108,15 @@ fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
     for document in orlop_yaml::documents(text) {
         let (value, _) = document?.to_value()?;
         let is_list = matches!(value["kind"].as_str(), Some("PodList" | "List"));
-        for mut pod in
-            if is_list { value["items"].as_array().cloned().unwrap_or_default() } else { vec![value] }
-        {
+        let pods = match value.get("items") {
+            _ if !is_list => vec![value.clone()],
+            Some(Value::Array(items)) => items.clone(),
+            // Go writes an empty list like this.
+            Some(Value::Null) => Vec::new(),
+            _ => return Err(UrlError::Items),
+        };
+
+        for mut pod in pods {
             if let (true, Value::Object(fields)) = (is_list, &mut pod) {
                 fields.entry("apiVersion").or_insert(json!("v1"));
                 fields.entry("kind").or_insert(json!("Pod"));
@@ -135,4 +143,26 @@ fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
             files.iter().try_for_each(|(name, pod)| state_file::write_manifest(&directory.join(name), pod))
         })
         .map_err(|source| UrlError::Write { path: directory.clone(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_malformed_list_is_not_an_empty_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig::new("n", "192.0.2.1".parse().unwrap(), dir.path());
+        let count = || std::fs::read_dir(received(&config)).unwrap().count();
+        let pod = "{metadata: {name: web}, spec: {containers: [{name: c, image: busybox}]}}";
+        store(&config, format!("kind: PodList\nitems: [{pod}]").as_bytes()).unwrap();
+
+        for items in [format!("items: {pod}"), format!("itmes: [{pod}]")] {
+            assert!(store(&config, format!("kind: PodList\n{items}").as_bytes()).is_err());
+            assert_eq!(count(), 1);
+        }
+
+        store(&config, b"kind: PodList\nitems: []").unwrap();
+        assert_eq!(count(), 0);
+    }
 }
