@@ -21,5 +21,36 @@ stop_node() {
 # Whether $1 is a node's data directory.
 is_data() { [ -d "$1/pki" ]; }
 
-# Does not descend into other file systems that are mounted below it.
-delete_data() { rm -rf --one-file-system -- "$1"; }
+# Deletes $1, or only the link if it is one. A disk at $1 itself is emptied. File systems below it keep their files.
+delete_data() { delete_path delete_entries "$1"; }
+
+# Like `delete_data`, but a disk at $1 keeps its files too.
+delete_unless_mounted() { delete_path report_kept "$1"; }
+
+report_kept() { echo "The file system that is mounted at $1 is kept." >&2; }
+
+# Deletes $2, or calls $1 if it is a mount point. `rm --one-file-system` would enter a bind mount of the same disk, and
+# skip Btrfs subvolumes, so this relies on the mount table.
+delete_path() (
+    [ -e "$2" ] || [ -L "$2" ] || exit 0
+    parent=$(cd -P -- "$(dirname -- "$2")" && pwd) || exit
+    path=${parent%/}/$(basename -- "$2")
+
+    newline='
+'
+    points=$(cut -d ' ' -f 5 /proc/self/mountinfo) || exit
+    # The kernel writes a blank as \040, which printf knows as \0040.
+    points=$(printf '%b' "$(printf %s "$points" | sed 's/\\/\\0/g')") || exit
+
+    case $newline$points$newline in
+    *"$newline$path$newline"*) "$1" "$path" ;;
+    *"$newline$path/"*) delete_entries "$path" ;;
+    *) rm -rf -- "$path" ;;
+    esac
+)
+
+delete_entries() (
+    for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+        [ "$entry" = "$1/lost+found" ] || delete_unless_mounted "$entry" || exit
+    done
+)

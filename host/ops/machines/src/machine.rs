@@ -280,6 +280,37 @@ mod tests {
         assert_eq!(loss("holds=foreign\nentries=yes"), None);
     }
 
+    #[test]
+    fn deleting_data_never_enters_a_bind_mount() {
+        let script = r#"
+            data=$PWD/link program=/nonexistent
+            disable() { :; }
+            mkdir -p disk data/pki data/.hidden/deep data/volumes/pvc-1 && touch disk/file && ln -s data link
+            for point in data/share 'data/volumes/pvc-2' 'data/volumes/pvc-3/a 1\[b]'; do
+                mkdir -p "$point" && mount --bind disk "$point"
+            done
+            touch data/volumes/pvc-3/own
+            $0
+            find . -path './data/volumes/pvc-3/a*' -prune -o -mindepth 1 -print | LC_ALL=C sort | xargs
+        "#;
+        for command in ["delete_data data", "wipe"] {
+            let dir = tempfile::tempdir().unwrap();
+            let output = std::process::Command::new("unshare")
+                .args(["--mount", "sh", "-c", &format!("{LIBRARY}{script}"), command])
+                .current_dir(dir.path())
+                .output()
+                .unwrap();
+
+            assert!(output.status.success(), "{command}: {output:?}");
+            assert_eq!(
+                String::from_utf8_lossy(&output.stdout).trim(),
+                "./data ./data/share ./data/share/file ./data/volumes ./data/volumes/pvc-2 \
+                 ./data/volumes/pvc-2/file ./data/volumes/pvc-3 ./disk ./disk/file ./link",
+                "{command}"
+            );
+        }
+    }
+
     proptest::proptest! {
         #[test]
         fn facts_parser_never_panics(output in "((holds|ca|flags|version|x)=(master|[ -~]{0,20})\n){0,6}") {

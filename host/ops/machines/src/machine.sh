@@ -275,8 +275,11 @@ wipe() {
     [ "$(holds)" != foreign ] || return 0
     [ ! -x $program ] || $program reset --data-dir "$data"
     [ -d "$data" ] || return 0
+    # The store and the volumes may have their own disks. Other mounts are not Orlop's.
+    delete_data "$data/store"
+    [ -L "$data/volumes" ] || for one in "$data"/volumes/pvc-*; do delete_unless_mounted "$one"; done
     # The directory may be a symbolic link or a mount point.
-    (cd "$data" && for one in * .[!.]*; do [ "$one" = lost+found ] || delete_data "$one"; done)
+    delete_entries "$data"
     rmdir "$data" 2>/dev/null || true
 }
 
@@ -295,9 +298,9 @@ clean() {
         retain_files '' ''
         [ ! -f $env ] || sed -i '/^ORLOP_\(FLAGS\|TOKEN\|DATA_DIR\|EXISTING_CLUSTER\)=/d' $env
     else
-        rm -rf /etc/orlop
+        delete_unless_mounted /etc/orlop
     fi
     rm -rf $own $log /run/orlop-keep.pid /run/orlop-node.pid
     [ "$data" != /var/lib/orlop ] || rm -f /var/lib/kubelet/device-plugins/kubelet.sock /var/lib/kubelet/pod-resources/kubelet.sock
-    find /var/lib/kubelet /run/orlop -depth -type d -empty -delete 2>/dev/null || true
+    find /var/lib/kubelet /run/orlop -maxdepth 2 -depth -type d -empty -delete 2>/dev/null || true
 }
