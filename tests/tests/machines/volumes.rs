@@ -101,7 +101,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     // A backup without the volume does not replace the one that has it.
     m.kill(1)?;
     backup(&m, "create @/backups --volumes --keep 1", false, "volume default/data: not included")?;
-    ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 5);
+    ensure!(std::fs::read_dir(m.dir().join("backups"))?.count() == 4);
 
     // Its pod waits for a lost directory, which comes from the last backup that has it.
     m.restart(&[1])?;
@@ -159,5 +159,38 @@ fn a_live_sqlite_database_is_restored_with_the_commands_of_the_manual() -> Resul
         &format!("cd $(ls -d volumes/* | head -1); for db in *.db; do sqlite3 $db '{check}'; done"),
     )?;
     ensure!(result == "ok\n2000|0\n".repeat(2), "{result}");
+    Ok(())
+}
+
+#[test]
+fn a_tenant_does_not_stop_retention_and_damaged_backups_do_not_stop_a_restore() -> Result<()> {
+    let mut m = Machines::new(1, 0)?;
+    m.bootstrap()?;
+    m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
+    m.apply(0, &WORKLOAD.replace("nodeSelector: {kubernetes.io/hostname: worker-1}", ""))?;
+    m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
+    m.kubectl(0, &["delete", "pod/p"])?;
+    let backups = m.dir().join("backups").display().to_string();
+    let create = |contents: &str, keep: &str| {
+        sh(&m, 0, &format!("cd volumes/pvc-*; echo {contents} >file"))?;
+        m.orlop(0, &["backup", "create", &backups, "--volumes", "--keep", keep])
+    };
+
+    for contents in ["first", "second", "third", "fourth"] {
+        ensure!(create(contents, "4")?.success);
+    }
+    sh(&m, 0, &format!("cd {backups}; truncate -s -9 $(ls *.zst | tail -1) $(ls *-00000 | sed -n 3p)"))?;
+    let out = m.orlop(0, &["backup", "restore-volumes", &backups, "--replace"])?;
+    ensure!(out.success && out.stdout.contains("its latest copy is from"), "{out:?}");
+    ensure!(out.stderr.contains("trying an older backup") && out.stderr.contains("is damaged"), "{out:?}");
+    ensure!(sh(&m, 0, "rm -r volumes/*.until-*; cat volumes/pvc-*/file")?.trim() == "second");
+
+    ensure!(create("fifth", "4")?.success);
+    m.kubectl(0, &["annotate", "pvc", "data", "orlop.dev/backup-freeze=never"])?;
+    ensure!(!create("sixth", "1")?.success);
+    let out = create("seventh", "1")?;
+    ensure!(!out.success && out.stdout.contains("removed 1 older backups"), "{out:?}");
+    ensure!(m.orlop(0, &["backup", "restore-volumes", &backups, "--replace"])?.success);
+    ensure!(sh(&m, 0, "rm -r volumes/*.until-*; cat volumes/pvc-*/file")?.trim() == "fifth");
     Ok(())
 }

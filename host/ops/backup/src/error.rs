@@ -3,6 +3,7 @@
 use crate::archive::MAX_FILES;
 use crate::cipher::CipherError;
 use crate::location::LocationError;
+use crate::volumes::VolumeError;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -68,10 +69,10 @@ pub enum BackupError {
         /// The namespace and name of its PVC.
         claim: String,
         /// The cause.
-        source: crate::VolumeError,
+        source: VolumeError,
     },
     /// The backup was stored, but lacks these volumes.
-    #[error("the backup lacks a reliable copy of some volumes, so older backups were not removed: {0}")]
+    #[error("the backup lacks a reliable copy of some volumes, whose last reliable copies are kept: {0}")]
     Incomplete(String),
     /// A blocking task panicked or was cancelled.
     #[error(transparent)]
@@ -79,6 +80,30 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Returns whether a file of a backup is damaged or missing, so that only another backup can help. A wrong key and
+    /// a failure of the location or of the local disk are not damage.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Unpack { source: ArchiveError::Cipher(error), .. } => matches!(error, CipherError::Damaged),
+            Self::Unpack { source: ArchiveError::Io(error), .. } => error.raw_os_error().is_none(),
+            Self::Unpack { source, .. } => !matches!(
+                source,
+                ArchiveError::KeyRequired
+                    | ArchiveError::NotEncrypted
+                    | ArchiveError::LaterRelease(_)
+                    | ArchiveError::Create { .. }
+            ),
+            Self::Volume { source: VolumeError::Location(LocationError::Read { source, .. }), .. } => source
+                .downcast_ref::<io::Error>()
+                .is_some_and(|error| error.kind() == io::ErrorKind::NotFound),
+            Self::Volume { source: VolumeError::Damaged(_), .. } | Self::Verify(VerifyError::Volumes(_)) => {
+                true
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn write(directory: &Path) -> impl Fn(io::Error) -> Self {
         move |source| Self::Write { directory: directory.to_owned(), source }
     }

@@ -174,11 +174,7 @@ impl Location {
         let files = match &self.backend {
             Backend::Bucket(bucket) => bucket.list().await.map_err(Cause::from),
             Backend::Directory(directory) if matches!(directory.try_exists(), Ok(false)) => Ok(Vec::new()),
-            Backend::Directory(directory) => fs::read_dir(directory).map_err(Into::into).map(|all| {
-                let one =
-                    |it: fs::DirEntry| Some((it.file_name().into_string().ok()?, it.metadata().ok()?.len()));
-                all.flatten().filter_map(one).collect()
-            }),
+            Backend::Directory(directory) => list_directory(directory).map_err(Cause::from),
         };
         files.map_err(|source| LocationError::Read { path: self.to_string(), source })
     }
@@ -238,12 +234,17 @@ impl Location {
         removed.map_err(|source| LocationError::Remove { path: format!("{self}/{name}"), source })
     }
 
-    /// Removes the oldest backups of the same cluster as `newest` until `keep` are left. Never removes `newest`.
-    /// If `newest` has no volumes, the backups that have some are kept and not counted. Returns the number removed.
+    /// Removes the oldest backups of the same cluster as `newest` until `keep` are left. Never removes `newest`,
+    /// or those named in `spared`. If `newest` has no volumes, the backups that have some are kept and not counted. Returns the number removed.
     ///
     /// # Errors
     /// Fails if listing or deleting fails.
-    pub async fn prune(&self, newest: &Entry, keep: usize) -> Result<usize, LocationError> {
+    pub(crate) async fn prune(
+        &self,
+        newest: &Entry,
+        keep: usize,
+        spared: &HashSet<String>,
+    ) -> Result<usize, LocationError> {
         let mut others = self.list().await?;
         others.retain(|entry| entry.cluster == newest.cluster && entry.name != newest.name);
 
@@ -254,18 +255,36 @@ impl Location {
         others.retain(|entry| has_volumes || !with_volumes.contains(entry.name.as_str()));
 
         others.truncate((others.len() + 1).saturating_sub(keep.max(1)));
+        others.retain(|entry| !spared.contains(&entry.name));
         for entry in &others {
             self.remove(&entry.name).await?;
         }
         if let Some(last) = others.last().filter(|_| has_volumes) {
             // This includes what interrupted backups have left, but not a backup that is being taken.
             self.remove_volumes(|of| {
-                of.cluster == last.cluster && of.time <= last.time && of.name != newest.name
+                of.cluster == last.cluster
+                    && of.time <= last.time
+                    && of.name != newest.name
+                    && !spared.contains(&of.name)
             })
             .await?;
         }
         Ok(others.len())
     }
+}
+
+/// Fails instead of omitting a file, because what is removed depends on what is listed.
+fn list_directory(directory: &Path) -> std::io::Result<Vec<(String, u64)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        match entry.metadata() {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            metadata => files.push((name, metadata?.len())),
+        }
+    }
+    Ok(files)
 }
 
 #[cfg(test)]
@@ -285,7 +304,7 @@ mod tests {
         }
         // The backup that was just verified is kept, even if the clock was set back.
         let newest = Entry::named(&name("a", 2), 0).unwrap();
-        assert_eq!(Location::open(text).unwrap().prune(&newest, 2).await.unwrap(), 2);
+        assert_eq!(Location::open(text).unwrap().prune(&newest, 2, &HashSet::new()).await.unwrap(), 2);
         assert!(kept.iter().all(|file| dir.path().join(file).exists()));
         assert_eq!(
             fs::read_dir(text).unwrap().count(),
@@ -299,7 +318,7 @@ mod tests {
         // A backup without volumes replaces only its own kind.
         fs::write(dir.path().join(name("a", 5)), "").unwrap();
         let newest = Entry::named(&name("a", 6), 0).unwrap();
-        assert_eq!(Location::open(text).unwrap().prune(&newest, 1).await.unwrap(), 1);
+        assert_eq!(Location::open(text).unwrap().prune(&newest, 1, &HashSet::new()).await.unwrap(), 1);
         assert!(dir.path().join(name("a", 2) + ".volume-0-00000").exists());
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::error::BackupError;
 use crate::verify::MAX_LISTED;
-use crate::{Contents, Entry, Location, Secret, Source, take};
+use crate::{Contents, Entry, Location, Secret, Source, Volumes, take};
 use jiff::Timestamp;
 use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
@@ -75,18 +75,22 @@ impl Plan {
         std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
         let (entry, contents) =
             take(source, &self.location, self.secret.as_ref(), &self.work, self.volumes).await?;
-        if let Err(error) = contents.ensure_complete() {
-            tracing::error!(%error, "the scheduled backup is incomplete");
-            self.report_status(api, Some((&entry, &contents)), &error.to_string()).await;
-            return Ok(next(&entry));
+        let problem = contents.ensure_complete().err().map(|error| error.to_string());
+        match &problem {
+            Some(error) => tracing::error!(%error, "the scheduled backup is incomplete"),
+            None => tracing::info!(
+                name = entry.name,
+                objects = contents.objects,
+                "a backup was taken and verified"
+            ),
         }
-        tracing::info!(name = entry.name, objects = contents.objects, "a backup was taken and verified");
 
         // The bucket may not allow deletions.
-        if let Err(error) = self.location.prune(&entry, self.keep).await {
+        let volumes = Volumes { location: &self.location, secret: self.secret.as_ref(), work: &self.work };
+        if let Err(error) = volumes.prune(&entry, &contents.volumes, self.keep).await {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
-        self.report_status(api, Some((&entry, &contents)), "").await;
+        self.report_status(api, Some((&entry, &contents)), problem.as_deref().unwrap_or_default()).await;
         Ok(next(&entry))
     }
 

@@ -4,6 +4,7 @@
 //! That archive lists them in [`INDEX`]. Releases that do not know these files ignore them.
 
 mod export;
+mod retention;
 mod segments;
 
 use crate::archive;

@@ -163,11 +163,16 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
                 entry.name, contents.objects, entry.bytes
             );
             volumes::print(&contents.volumes);
-            contents.ensure_complete()?;
+
             if let Some(keep) = keep {
-                println!("removed {} older backups", location.prune(&entry, keep.into()).await?);
+                let data =
+                    Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
+                println!(
+                    "removed {} older backups",
+                    data.prune(&entry, &contents.volumes, keep.into()).await?
+                );
             }
-            Ok(())
+            Ok(contents.ensure_complete()?)
         }),
         BackupCommand::List { place } => block_on(async {
             let location = Location::open(&place)?;

@@ -44,13 +44,19 @@ impl Volumes<'_> {
         let file = File::open(self.location.get(&segment.file, copy.path()).await?)?;
         let (secret, segment) = (self.secret.cloned(), segment.clone());
         let read = tokio::task::spawn_blocking(move || {
+            // The key has opened the backup's archive, so it is not the cause of a failure.
+            let damaged = || VolumeError::Damaged(segment.file.clone());
             let plain = match &secret {
-                Some(secret) => cipher::decrypt(secret, file)?,
+                Some(secret) => cipher::decrypt(secret, file).map_err(|_| damaged())?,
                 None => Box::new(file),
             };
+
             let mut data = Vec::new();
-            plain.take(SEGMENT_BYTES as u64 + 1).read_to_end(&mut data)?;
-            if checksum(&data) == segment.sha256 { Ok(data) } else { Err(VolumeError::Damaged(segment.file)) }
+            match plain.take(SEGMENT_BYTES as u64 + 1).read_to_end(&mut data) {
+                Ok(_) if checksum(&data) == segment.sha256 => Ok(data),
+                Err(error) if error.raw_os_error().is_some() => Err(error.into()),
+                _ => Err(damaged()),
+            }
         });
         read.await.map_err(io::Error::from)?
     }
