@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod memory;
+pub mod mounts;
 pub mod netns;
 pub mod node_api;
 pub mod noise;

@@ -92,6 +92,8 @@ struct TestNode {
 impl TestNode {
     fn new() -> Self {
         assert!(nix::unistd::geteuid().is_root(), "these tests need root");
+        orlop_testkit::mounts::enter_shared_namespace().unwrap();
+
         let dir = tempfile::Builder::new().prefix("orlop-nd-").tempdir().unwrap();
         Self { dir, shim: shim(), api: MemoryApi::new(), runtime: None, agent: None }
     }

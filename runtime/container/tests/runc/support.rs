@@ -225,7 +225,10 @@ impl Fixture {
     /// Opens a driver and imports the test image.
     pub(crate) async fn new() -> Self {
         assert!(nix::unistd::geteuid().is_root(), "these tests need root");
+        orlop_testkit::mounts::enter_shared_namespace().unwrap();
+
         let directory = tempfile::Builder::new().prefix("orlop-rt-").tempdir().unwrap();
+        assert!(orlop_container::mount_table::is_shared(directory.path()).unwrap());
         let name = directory.path().file_name().unwrap().to_str().unwrap().to_owned();
         let config = config_in(directory.path(), &name);
         let runtime = RuncRuntime::open(config.clone()).await.unwrap();
