@@ -360,7 +360,7 @@ fn an_unreadable_claim_slice_or_class_stops_only_the_pods_that_need_it() {
     let result = json!({"driver": "d", "pool": "p", "device": "taken", "consumedCapacity": 1});
     let actions =
         claim_device(&mut world, "x", "any", &json!({"allocation": {"devices": {"results": [result]}}}));
-    assert!(actions.contains("ResourceClaim tenant/x cannot be read"), "{actions}");
+    assert_eq!(actions, "", "the pod is kept out of the queue");
 
     let actions = claim_device(&mut world, "y", "broken", &json!({}));
     assert!(actions.contains("device class broken cannot be read"), "{actions}");
