@@ -283,6 +283,14 @@ impl Object {
         self.find(names.next()?, names)
     }
 
+    /// Parses only the field at a dotted path. Like [`Self::to_value`], it loses nothing: the result is `null` only if
+    /// the field is absent or `null`.
+    #[must_use]
+    pub fn value_at(&self, path: &str) -> Value {
+        let Some(text) = self.written(path) else { return Value::Null };
+        serde_json::from_slice(&text).unwrap_or_else(|_| parse_levels(&text, MAX_LEVELS))
+    }
+
     fn find<'n>(&self, part: &str, mut below: impl Iterator<Item = &'n str>) -> Option<Bytes> {
         let mut text = self.bytes();
         let found = below.try_fold(self.part_in(&text, part)?, raw::member)?;
@@ -428,5 +436,16 @@ mod tests {
         assert_eq!(value["metadata"]["name"], "a");
         assert_eq!(value["spec"]["on"], true);
         assert_eq!(value["deep"].pointer(&"/0".repeat(99)), Some(&json!(nested(500))));
+    }
+
+    #[test]
+    fn a_value_that_is_too_deep_does_not_hide_its_siblings() {
+        let deep = format!("{}7{}", "[".repeat(599), "]".repeat(599));
+        let text = format!(r#"{{"metadata":{{"name":"a"}},"spec":{{"deep":{deep},"on":true}}}}"#);
+        let object = Object::from_json(text.into()).unwrap();
+
+        assert_eq!(object.value_at("spec")["on"], true);
+        assert_eq!(object.value_at("spec.on"), true);
+        assert_eq!(object.value_at("status"), Value::Null);
     }
 }

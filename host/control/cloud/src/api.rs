@@ -30,11 +30,6 @@ impl From<ApiError> for Incomplete {
     }
 }
 
-/// One field of an object, without reading the others.
-pub(crate) fn part(object: &Object, name: &str) -> Value {
-    object.part(name).and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
-}
-
 pub(crate) fn has_finalizer(object: &Object, finalizer: &str) -> bool {
     object.meta().finalizers.iter().any(|own| **own == *finalizer)
 }

@@ -212,7 +212,7 @@ pub(crate) fn has_any(object: &Object, paths: &[String]) -> bool {
 
 /// Returns one field of an object, if it is present.
 pub(crate) fn field(object: &Object, path: &str) -> Option<Value> {
-    serde_json::from_slice(&object.written(path)?).ok()
+    Some(object.value_at(path)).filter(|value| !value.is_null())
 }
 
 /// Returns one string field of an object, or an empty string if it is absent or not a string.
@@ -359,5 +359,14 @@ mod tests {
             let broken = Object::from_parts(broken.into(), ObjectMeta::default());
             assert_eq!(field(&broken, "a.b.c"), None);
         }
+    }
+
+    #[test]
+    fn a_value_that_is_too_deep_to_parse_does_not_hide_the_finalizers() {
+        let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
+        let text = format!(r#"{{"metadata":{{"finalizers":["a"],"managedFields":{deep},"name":"a"}}}}"#);
+        let object = Object::from_json(text.into()).unwrap();
+
+        assert_eq!(field(&object, "metadata").unwrap()["finalizers"], json!(["a"]));
     }
 }

@@ -85,7 +85,7 @@ pub(crate) struct Watches {
 
 /// Returns the address of a node if it is Ready.
 pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
-    let status: serde_json::Value = serde_json::from_slice(&node.part("status")?).ok()?;
+    let status = node.value_at("status");
     items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
     items(&status["addresses"]).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
 }

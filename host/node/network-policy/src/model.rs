@@ -148,13 +148,11 @@ struct RawBlock {
 #[serde(default)]
 struct RawPod {
     spec: RawPodSpec,
-    status: RawPodStatus,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct RawPodSpec {
-    host_network: bool,
     containers: Vec<RawContainer>,
     init_containers: Option<Vec<RawContainer>>,
 }
@@ -171,22 +169,6 @@ struct RawContainerPort {
     name: Option<Box<str>>,
     container_port: u16,
     protocol: Option<Protocol>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "camelCase")]
-struct RawPodStatus {
-    phase: String,
-    #[serde(rename = "podIP")]
-    pod_ip: String,
-    #[serde(rename = "podIPs")]
-    pod_ips: Option<Vec<RawAddress>>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct RawAddress {
-    ip: String,
 }
 
 impl RawPort {
@@ -265,31 +247,40 @@ pub(crate) fn policy(object: &Object) -> Policy {
 }
 
 /// Parses a pod. Returns `None` if it uses the host network or has terminated.
+///
+/// Policies apply to a pod even if its ports cannot be parsed. Rules for named ports then do not match it.
 pub(crate) fn pod(object: &Object) -> Option<Pod> {
-    let raw: RawPod = match object.parse() {
-        Ok(raw) => raw,
-        Err(error) => {
-            let (namespace, name) = (object.namespace(), object.name());
-            tracing::warn!(namespace, name, error = %ErrorChain(&error), "cannot parse a pod");
-            return None;
-        }
-    };
-    if raw.spec.host_network || matches!(raw.status.phase.as_str(), "Succeeded" | "Failed") {
+    let phase = object.value_at("status.phase");
+    if object.value_at("spec.hostNetwork") == true || phase == "Succeeded" || phase == "Failed" {
         return None;
     }
-    let addresses = raw.status.pod_ips.unwrap_or_default();
-    let mut addresses = addresses.iter().map(|address| &address.ip).chain([&raw.status.pod_ip]);
-    let containers = raw.spec.containers.into_iter().chain(raw.spec.init_containers.unwrap_or_default());
-    let ports = containers.flat_map(|container| container.ports.unwrap_or_default());
-    let ports = ports.filter_map(|port| {
-        let (protocol, number) = (port.protocol.unwrap_or_default(), port.container_port);
-        Some(NamedPort { name: port.name.filter(|name| !name.is_empty())?, protocol, number })
+
+    let all_ips = object.value_at("status.podIPs");
+    let first_ip = object.value_at("status.podIP");
+    let mut addresses = all_ips.as_array().into_iter().flatten().map(|entry| &entry["ip"]).chain([&first_ip]);
+
+    let ports = named_ports(object).unwrap_or_else(|error| {
+        let namespace = object.namespace();
+        tracing::warn!(namespace, name = object.name(), %error, "cannot parse the ports of a pod");
+        Vec::new()
     });
     Some(Pod {
         labels: object.meta().labels.clone(),
-        address: addresses.find_map(|address| address.parse().ok()),
-        ports: ports.collect(),
+        address: addresses.find_map(|address| address.as_str()?.parse().ok()),
+        ports,
     })
+}
+
+fn named_ports(pod: &Object) -> Result<Vec<NamedPort>, serde_json::Error> {
+    let spec = pod.parse::<RawPod>()?.spec;
+    let containers = spec.containers.into_iter().chain(spec.init_containers.unwrap_or_default());
+    let ports = containers.flat_map(|container| container.ports.unwrap_or_default());
+
+    let named = ports.filter_map(|port| {
+        let name = port.name.filter(|name| !name.is_empty())?;
+        Some(NamedPort { name, protocol: port.protocol.unwrap_or_default(), number: port.container_port })
+    });
+    Ok(named.collect())
 }
 
 #[cfg(test)]
@@ -377,5 +368,19 @@ mod tests {
         let block = json!({"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.01.0.0/16"]}});
         let policy = read(json!({"podSelector": {}, "ingress": [{"from": [block]}]}));
         assert_eq!(policy.ingress.unwrap()[0].peers, Some(vec![]));
+    }
+
+    #[test]
+    fn policies_apply_to_a_pod_whose_ports_cannot_be_parsed() {
+        let object = Object::from_value(&json!({
+            "metadata": {"name": "p", "namespace": "n", "labels": {"app": "db"}},
+            "spec": {"containers": [{"ports": [{"name": "sql", "containerPort": 70_000}]}]},
+            "status": {"podIP": "10.244.0.7"},
+        }));
+
+        let pod = pod(&object.unwrap()).unwrap();
+        assert_eq!(pod.address, Some(Ipv4Addr::new(10, 244, 0, 7)));
+        assert_eq!(pod.labels.len(), 1);
+        assert!(pod.ports.is_empty());
     }
 }

@@ -60,18 +60,6 @@ pub(crate) struct HostWatch {
 }
 
 #[derive(Deserialize, Default)]
-#[serde(default)]
-struct NodeStatus {
-    addresses: Vec<NodeAddress>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct NodeAddress {
-    address: String,
-}
-
-#[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct PodSpec {
     containers: Vec<Container>,
@@ -95,23 +83,21 @@ struct ContainerPort {
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Parts<Spec, Status> {
-    spec: Spec,
-    status: Status,
+struct Pod {
+    spec: PodSpec,
 }
 
 fn node_addresses(node: &Object) -> Vec<String> {
-    let parts: Parts<serde::de::IgnoredAny, NodeStatus> = node.parse().unwrap_or_default();
-    parts
-        .status
-        .addresses
-        .iter()
-        .filter_map(|it| Some(it.address.parse::<IpAddr>().ok()?.to_string()))
-        .collect()
+    let addresses = node.value_at("status.addresses");
+    let addresses = addresses.as_array().into_iter().flatten();
+    addresses.filter_map(|it| Some(it["address"].as_str()?.parse::<IpAddr>().ok()?.to_string())).collect()
 }
 
 fn host_ports(pod: &Object) -> impl Iterator<Item = Bound> + use<> {
-    let Parts::<PodSpec, serde::de::IgnoredAny> { spec, .. } = pod.parse().unwrap_or_default();
+    let Pod { spec } = pod.parse().unwrap_or_else(|error| {
+        tracing::warn!(namespace = pod.namespace(), name = pod.name(), %error, "cannot parse the host ports of a pod");
+        Pod::default()
+    });
     let ports = spec.containers.into_iter().chain(spec.init_containers).flat_map(|container| container.ports);
     ports.filter(|port| port.host_port != 0).map(|port| {
         (

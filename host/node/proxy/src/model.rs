@@ -302,9 +302,12 @@ pub fn service(object: &Object) -> Option<Service> {
 
 /// Returns the addresses that the cluster has assigned to a Service, even if this proxy has no rules for them.
 pub(crate) fn assigned_addresses(object: &Object) -> Vec<IpAddr> {
-    let RawService { spec, status } = object.parse().unwrap_or_default();
-    let balancers = status.load_balancer.ingress.iter().map(|ingress| &ingress.ip);
-    addresses(spec.cluster_ips.iter().chain([&spec.cluster_ip]).chain(balancers))
+    let spec = object.value_at("spec");
+    let balancers = object.value_at("status.loadBalancer.ingress");
+
+    let cluster_ips = spec["clusterIPs"].as_array().into_iter().flatten().chain([&spec["clusterIP"]]);
+    let balancer_ips = balancers.as_array().into_iter().flatten().map(|ingress| &ingress["ip"]);
+    cluster_ips.chain(balancer_ips).filter_map(|ip| ip.as_str()?.parse().ok()).collect()
 }
 
 /// Returns the Service that a slice belongs to, or `None` if there is none or it gets no rules.

@@ -267,7 +267,13 @@ impl Shared {
     fn on_node(&self, delta: &Delta, take_cidr: bool) {
         let Some(object) = &delta.new else { return };
         let zone = object.label(ZONE_LABEL).map(str::to_owned);
-        let raw: RawNode = object.parse().unwrap_or_default();
+        let raw: RawNode = match object.parse() {
+            Ok(raw) => raw,
+            Err(error) => {
+                tracing::warn!(name = object.name(), %error, "cannot parse the Node; keeping its previous settings");
+                return;
+            }
+        };
         let leaves = raw.spec.taints.iter().flatten().any(|t| t.key == TO_BE_DELETED);
         self.health.set_leaving(leaves || object.is_being_deleted());
         let cidr = Some(raw.spec.pod_cidr).filter(|c| !c.is_empty());

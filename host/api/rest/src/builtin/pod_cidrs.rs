@@ -39,7 +39,7 @@ pub(super) fn check(
     }
     let nodes = cache.require(target.row)?.all();
     for other in nodes.iter().map(|entry| entry.object()).filter(|other| other.name() != target.name) {
-        let spec = serde_json::from_slice(&other.part("spec").unwrap_or_default()).unwrap_or_default();
+        let spec = other.value_at("spec");
         for taken in pod_cidrs(&spec).into_iter().filter_map(|cidr| cidr.parse::<IpNet>().ok()) {
             if let Some(cidr) = added.iter().find(|cidr| cidr.contains(&taken) || taken.contains(*cidr)) {
                 return Err(forbidden(format!(

@@ -2,7 +2,7 @@
 
 use super::watches::INDEX;
 use super::{Key, Loops, RESYNC, Requeue};
-use crate::api::{POOLS, SERVICES, has_finalizer, part};
+use crate::api::{POOLS, SERVICES, has_finalizer};
 use crate::provider::{Incomplete, Ingress};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Gvr, Object};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 static EVENT_OBJECT: (&Gvr, &str) = (&SERVICES, "Service");
 
 fn ingress_of(service: &Object) -> Value {
-    part(service, "status")["loadBalancer"]["ingress"].take()
+    service.value_at("status")["loadBalancer"]["ingress"].take()
 }
 
 /// Returns the load balancer's name. A Service that is recreated under the same name gets a new one.
@@ -44,7 +44,7 @@ impl Loops {
     /// Whether this cloud serves the Service. One without a class is served if no other implementation owns it and no
     /// AddressPool would assign it an address.
     async fn is_wanted(&self, service: &Object) -> Result<bool, Incomplete> {
-        let spec = part(service, "spec");
+        let spec = service.value_at("spec");
         if spec["type"] != "LoadBalancer" || service.is_being_deleted() {
             return Ok(false);
         }
@@ -61,7 +61,7 @@ impl Loops {
     async fn ensure_balancer(&self, service: &Arc<Object>) -> Requeue {
         let service = self.api.set_finalizer(&SERVICES, service, &self.mark, true).await?;
         let (spec, mut annotations) =
-            (part(&service, "spec"), part(&service, "metadata")["annotations"].take());
+            (service.value_at("spec"), service.value_at("metadata")["annotations"].take());
         let port = |port: &Value| match port["nodePort"].as_u64() {
             Some(node_port) => {
                 Ok(json!({ "protocol": port["protocol"], "port": port["port"], "nodePort": node_port }))

@@ -2,7 +2,7 @@
 
 use super::Loops;
 use super::nodes::{DRAIN_TAINT, Node};
-use crate::api::{NODES, PODS, part};
+use crate::api::{NODES, PODS};
 use crate::provider::Incomplete;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::text;
@@ -12,8 +12,8 @@ use serde_json::json;
 /// DaemonSet pods and static pods would be recreated, and terminated pods need no eviction.
 fn needs_eviction(pod: &Object) -> bool {
     !pod.controller_ref().is_some_and(|owner| ["DaemonSet", "Node"].contains(&&*owner.kind))
-        && part(pod, "metadata")["annotations"]["kubernetes.io/config.mirror"].is_null()
-        && !["Succeeded", "Failed"].contains(&text(&part(pod, "status")["phase"]))
+        && pod.value_at("metadata")["annotations"]["kubernetes.io/config.mirror"].is_null()
+        && !["Succeeded", "Failed"].contains(&text(&pod.value_at("status")["phase"]))
 }
 
 impl Loops {

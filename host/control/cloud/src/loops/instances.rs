@@ -3,7 +3,7 @@
 
 use super::nodes::{CLOUD_LABEL, NOT_READY_POLL_INTERVAL, Node};
 use super::{Loops, Requeue};
-use crate::api::{INSTANCES, NODES, has_finalizer, part};
+use crate::api::{INSTANCES, NODES, has_finalizer};
 use crate::gateway::TOKEN;
 use crate::provider::{Incomplete, Machine, State};
 use orlop_apimachinery::json::{list, text};
@@ -25,7 +25,7 @@ struct Instance {
 
 impl Instance {
     fn of(object: Arc<Object>) -> Self {
-        Self { spec: part(&object, "spec"), status: part(&object, "status"), object }
+        Self { spec: object.value_at("spec"), status: object.value_at("status"), object }
     }
 
     fn id(&self) -> &str {
@@ -127,7 +127,9 @@ impl Loops {
             let alone = self.choosing.lock().await;
             let all = self.api.0.list(&INSTANCES, &ListOptions::default()).await?.items;
             taken.extend(
-                all.iter().map(|other| part(other, "status")["providerID"].take()).filter(Value::is_string),
+                all.iter()
+                    .map(|other| other.value_at("status")["providerID"].take())
+                    .filter(Value::is_string),
             );
             Some(alone)
         } else {

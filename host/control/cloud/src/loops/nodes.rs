@@ -2,7 +2,7 @@
 
 use super::watches::INDEX;
 use super::{Key, Loops, RESYNC, Requeue};
-use crate::api::{CLUSTER_CIDRS, NODES, part};
+use crate::api::{CLUSTER_CIDRS, NODES};
 use crate::provider::{Incomplete, Machine, State};
 use ipnet::Ipv4Net;
 use orlop_apimachinery::json::{list, text};
@@ -41,21 +41,15 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn of(node: &Object) -> Self {
-        #[derive(Default, serde::Deserialize)]
-        #[serde(default)]
-        struct Status {
-            conditions: Value,
-            addresses: Value,
-        }
-        let status: Status =
-            node.part("status").and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
-        let spec = part(node, "spec");
-        let internal = list(&status.addresses).iter().find(|one| one["type"] == "InternalIP");
+        let conditions = node.value_at("status.conditions");
+        let addresses = node.value_at("status.addresses");
+        let spec = node.value_at("spec");
+        let internal = list(&addresses).iter().find(|one| one["type"] == "InternalIP");
         let taints = list(&spec["taints"]).to_vec();
         Self {
             cloud: node.label(CLOUD_LABEL).unwrap_or_default().to_owned(),
             id: text(&spec["providerID"]).to_owned(),
-            is_ready: list(&status.conditions).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
+            is_ready: list(&conditions).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
             is_target: node.label(EXCLUDED).is_none()
                 && !taints.iter().any(|taint| taint["key"] == DRAIN_TAINT),
             pods: text(&spec["podCIDR"]).to_owned(),
@@ -106,7 +100,7 @@ impl Loops {
     /// Returns the patch that prepares a Node for this cloud's volumes, or null if none is needed.
     pub(super) fn volume_patch(&self, node: &Object) -> Value {
         let has_volumes = self.provider.cloud.features.contains(&Feature::Volumes);
-        if has_volumes && part(node, "metadata")["annotations"][ATTACH_ANNOTATION].is_null() {
+        if has_volumes && node.value_at("metadata")["annotations"][ATTACH_ANNOTATION].is_null() {
             return json!({ "metadata": { "annotations": { ATTACH_ANNOTATION: "true" } } });
         }
         Value::Null

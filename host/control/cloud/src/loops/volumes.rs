@@ -2,7 +2,7 @@
 
 use super::nodes::{CLOUD_LABEL, Node};
 use super::{Loops, Requeue};
-use crate::api::{ATTACHMENTS, CLAIMS, CLASSES, NODES, VOLUMES, has_finalizer, part};
+use crate::api::{ATTACHMENTS, CLAIMS, CLASSES, NODES, VOLUMES, has_finalizer};
 use crate::provider::{Attached, Disk, Incomplete};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::quantity::{Format, Quantity};
@@ -24,7 +24,7 @@ fn annotation(object: &Object, key: &str) -> String {
 /// Whether a claim waits for a volume of this provisioner.
 pub(super) fn waits_for(claim: &Object, provisioner: &str) -> bool {
     !claim.is_being_deleted()
-        && text(&part(claim, "spec")["volumeName"]).is_empty()
+        && text(&claim.value_at("spec")["volumeName"]).is_empty()
         && annotation(claim, "volume.kubernetes.io/storage-provisioner") == provisioner
 }
 
@@ -62,7 +62,7 @@ impl Loops {
             if waits_for(&claim, &self.domain) {
                 let made = self.make(&mut claim, &name).await;
                 self.report_failure(CLAIM, &claim, "ProvisioningFailed", made)?;
-            } else if has_finalizer(&claim, &self.mark) && part(&claim, "spec")["volumeName"] != name {
+            } else if has_finalizer(&claim, &self.mark) && claim.value_at("spec")["volumeName"] != name {
                 let deleted =
                     self.provider.call::<()>("deleteVolume", json!({ "name": name, "id": "" })).await;
                 self.report_failure(CLAIM, &claim, "VolumeFailedDelete", deleted)?;
@@ -73,7 +73,7 @@ impl Loops {
     }
 
     async fn make(&self, claim: &mut Arc<Object>, name: &str) -> Result<(), Incomplete> {
-        let spec = part(claim, "spec");
+        let spec = claim.value_at("spec");
         if let Some(why) = refusal(&spec) {
             return Err(Incomplete::Failed(why.to_owned()));
         }
@@ -142,13 +142,13 @@ impl Loops {
     pub(super) async fn volume(&self, name: &str) -> Requeue {
         let volume = self.api.get(&VOLUMES, "", name).await?;
         let Some(volume) = volume.filter(|it| has_finalizer(it, &self.mark)) else { return Ok(None) };
-        let (spec, status) = (part(&volume, "spec"), part(&volume, "status"));
+        let (spec, status) = (volume.value_at("spec"), volume.value_at("status"));
         let is_spent = status["phase"] == "Released" && spec["persistentVolumeReclaimPolicy"] == "Delete";
         if !is_spent && (!volume.is_being_deleted() || status["phase"] == "Bound") {
             return Ok(None);
         }
         let attachments = self.api.0.list(&ATTACHMENTS, &orlop_client::ListOptions::default()).await?.items;
-        if attachments.iter().any(|one| part(one, "spec")["source"]["persistentVolumeName"] == name) {
+        if attachments.iter().any(|one| one.value_at("spec")["source"]["persistentVolumeName"] == name) {
             return Err(Incomplete::Wait("the volume is still attached".to_owned()));
         }
         if is_spent {
@@ -180,21 +180,21 @@ impl Loops {
 
     /// Returns the provider's ID of an attachment's volume.
     async fn disk_of(&self, attachment: &Object) -> Result<Option<Value>, Incomplete> {
-        let spec = part(attachment, "spec");
+        let spec = attachment.value_at("spec");
         let volume = self.api.get(&VOLUMES, "", text(&spec["source"]["persistentVolumeName"])).await?;
-        let csi = volume.map(|volume| part(&volume, "spec")["csi"].take());
+        let csi = volume.map(|volume| volume.value_at("spec")["csi"].take());
         Ok(csi.filter(|csi| csi["driver"] == self.domain).map(|mut csi| csi["volumeHandle"].take()))
     }
 
     async fn attach(&self, attachment: &Arc<Object>) -> Result<(), Incomplete> {
-        if part(attachment, "status")["attached"] == true {
+        if attachment.value_at("status")["attached"] == true {
             return Ok(());
         }
         let id = self.disk_of(attachment).await?;
         let id = id.ok_or_else(|| {
             Incomplete::Failed("the attachment's PersistentVolume does not exist".to_owned())
         })?;
-        let instance = self.instance_of(text(&part(attachment, "spec")["nodeName"])).await?;
+        let instance = self.instance_of(text(&attachment.value_at("spec")["nodeName"])).await?;
         let mut noted = attachment.clone();
         if annotation(&noted, INSTANCE) != instance {
             let patch = json!({ "metadata": { "annotations": { INSTANCE: instance } } });

@@ -4,7 +4,6 @@ use super::nodes::{CLOUD_LABEL, Node};
 use super::{Key, volumes};
 use crate::api::{
     ATTACHMENTS, CLAIMS, GROUPS, INSTANCES, NODES, POOLS, SECRETS, SERVICES, SYSTEM, VOLUMES, has_finalizer,
-    part,
 };
 use crate::provider::Cloud;
 use crate::run::Options;
@@ -36,11 +35,11 @@ fn desired_state_changed(delta: &Delta) -> bool {
     let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return true };
     old.part("spec") != new.part("spec")
         || old.is_being_deleted() != new.is_being_deleted()
-        || part(old, "metadata")["annotations"] != part(new, "metadata")["annotations"]
+        || old.value_at("metadata")["annotations"] != new.value_at("metadata")["annotations"]
 }
 
 fn is_balanced(service: &Object) -> bool {
-    part(service, "spec")["type"] == "LoadBalancer"
+    service.value_at("spec")["type"] == "LoadBalancer"
 }
 
 impl Caches {
@@ -68,9 +67,9 @@ impl Caches {
         let name = cloud.name.clone();
         let instances = watch(
             &INSTANCES,
-            |instance| part(instance, "status")["nodeName"].as_str().map(str::to_owned),
+            |instance| instance.value_at("status")["nodeName"].as_str().map(str::to_owned),
             Box::new(move |queue, delta, instance| {
-                if desired_state_changed(delta) && part(instance, "spec")["cloud"] == *name {
+                if desired_state_changed(delta) && instance.value_at("spec")["cloud"] == *name {
                     queue.add(Key::Instance(instance.name().to_owned()));
                 }
             }),
@@ -155,7 +154,7 @@ impl Caches {
                 &VOLUMES,
                 |_| None,
                 Box::new(move |queue, _, volume| {
-                    if text(&part(volume, "spec")["csi"]["driver"]) == b {
+                    if text(&volume.value_at("spec")["csi"]["driver"]) == b {
                         queue.add(Key::Volume(volume.name().to_owned()));
                     }
                 }),
@@ -164,7 +163,7 @@ impl Caches {
                 &ATTACHMENTS,
                 |_| None,
                 Box::new(move |queue, delta, attachment| {
-                    if text(&part(attachment, "spec")["attacher"]) == c && desired_state_changed(delta) {
+                    if text(&attachment.value_at("spec")["attacher"]) == c && desired_state_changed(delta) {
                         queue.add(Key::Attachment(attachment.name().to_owned()));
                     }
                 }),

@@ -102,8 +102,7 @@ impl<'b> Binding<'b> {
     fn refusal(&self, target: &Target<'_>, pod: &Object) -> Option<Status> {
         let text = pod.bytes();
         let spec = |name| raw::member(pod.part_in(&text, "spec")?, name);
-        let assigned: String =
-            spec("nodeName").and_then(|name| serde_json::from_slice(name).ok()).unwrap_or_default();
+        let assigned = spec("nodeName").filter(|name| !matches!(*name, b"\"\"" | b"null"));
         let why = if !self.uid.is_empty() && self.uid != pod.uid() {
             format!(
                 "Precondition failed: UID in precondition: {}, UID in object meta: {}",
@@ -112,8 +111,8 @@ impl<'b> Binding<'b> {
             )
         } else if pod.is_being_deleted() {
             format!("pod {} is being deleted, cannot be assigned to a host", target.name)
-        } else if !assigned.is_empty() {
-            format!("pod {} is already assigned to node {assigned:?}", target.name)
+        } else if let Some(node) = assigned {
+            format!("pod {} is already assigned to node {}", target.name, String::from_utf8_lossy(node))
         } else if spec("schedulingGates").is_some_and(|gates| !matches!(gates, b"[]" | b"null")) {
             format!("pod {} has non-empty .spec.schedulingGates", target.name)
         } else {
@@ -135,8 +134,7 @@ impl<'b> Binding<'b> {
         let text = pod.bytes();
         let part = |name| pod.part_in(&text, name).unwrap_or(b"{}");
         let (metadata, spec) = (part("metadata"), part("spec"));
-        let mut status =
-            json!({"status": serde_json::from_slice::<Value>(part("status")).unwrap_or_default()});
+        let mut status = json!({"status": pod.value_at("status")});
         if let Some(status) = status.get_mut("status").and_then(Value::as_object_mut) {
             status.remove("nominatedNodeName");
         }
@@ -153,9 +151,9 @@ impl<'b> Binding<'b> {
             json!({"type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": since}),
         );
         let extended = |name, extra: Option<&Map<String, Value>>| {
-            let mut all: Map<String, Value> =
-                raw::member(metadata, name).and_then(|m| serde_json::from_slice(m).ok()).unwrap_or_default();
-            all.extend(extra?.iter().map(|(k, v)| (k.clone(), v.clone())));
+            let extra = extra?;
+            let mut all = pod.value_at(&format!("metadata.{name}")).as_object().cloned().unwrap_or_default();
+            all.extend(extra.iter().map(|(k, v)| (k.clone(), v.clone())));
             Some(Value::Object(all).to_string().into_bytes())
         };
         let mut labels = self.labels.cloned();
