@@ -99,7 +99,7 @@ impl Tallies {
 
 fn count(kind: &Kind, counts: &Mutex<Counts>, delta: &Delta) {
     let Some(object) = delta.latest() else { return };
-    let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(kind.health));
+    let [old, new] = [&delta.old, &delta.new].map(|state| state.as_deref().map(|object| kind.judge(object)));
     if old != new {
         counts.lock().change((object.namespace(), object.name()), old, new);
     }

@@ -2,8 +2,6 @@
 
 use orlop_apimachinery::{Gvr, Object, resources};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 /// Messages are truncated to this many characters.
 const MAX_MESSAGE_CHARS: usize = 240;
@@ -17,7 +15,21 @@ pub(super) struct Judged {
 pub(super) struct Kind {
     pub(super) gvr: Gvr,
     pub(super) namespaced: bool,
-    pub(super) health: fn(&Object) -> Judged,
+    health: fn(&Object, &Status) -> Judged,
+}
+
+impl Kind {
+    pub(super) fn judge(&self, object: &Object) -> Judged {
+        judge(self.health, object)
+    }
+}
+
+fn judge(health: fn(&Object, &Status) -> Judged, object: &Object) -> Judged {
+    let status = object.part("status").map_or(Ok(None), |text| serde_json::from_slice(&text));
+    match status {
+        Ok(status) => health(object, &status.unwrap_or_default()),
+        Err(error) => ill("Unreadable", &format!("cannot parse its status: {error}")),
+    }
 }
 
 pub(super) static KINDS: [Kind; 10] = [
@@ -32,14 +44,6 @@ pub(super) static KINDS: [Kind; 10] = [
     Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, health: plugin },
     Kind { gvr: Gvr::new("", "v1", "pods"), namespaced: true, health: pod },
 ];
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec {
-    r#type: String,
-    replicas: u64,
-    unschedulable: bool,
-}
 
 /// The status fields of all supported kinds.
 #[derive(Default, Deserialize)]
@@ -96,10 +100,6 @@ impl Status {
     }
 }
 
-fn part<T: DeserializeOwned + Default>(object: &Object, name: &str) -> T {
-    object.part(name).and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
-}
-
 const fn healthy(state: &'static str) -> Judged {
     Judged { state, problem: None }
 }
@@ -111,21 +111,19 @@ fn ill(state: &'static str, why: &str) -> Judged {
     }
 }
 
-fn node(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn node(object: &Object, status: &Status) -> Judged {
     if !status.is("Ready") {
         return ill("Not ready", status.condition("Ready").map_or("", |ready| &ready.message));
     }
     let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
     match pressures.into_iter().find(|pressure| status.is(pressure)) {
         Some(pressure) => ill("Under pressure", pressure),
-        None if part::<Spec>(object, "spec").unschedulable => healthy("Cordoned"),
+        None if object.value_at("spec.unschedulable") == true => healthy("Cordoned"),
         None => healthy("Ready"),
     }
 }
 
-fn pod(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn pod(object: &Object, status: &Status) -> Judged {
     let stuck = |container: &Container| {
         let reason = &container.state.waiting.as_ref()?.reason;
         let is_normal = matches!(&**reason, "" | "ContainerCreating" | "PodInitializing");
@@ -161,21 +159,18 @@ fn ready(ready: u64, wanted: u64) -> Judged {
     }
 }
 
-fn replicated(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn replicated(object: &Object, status: &Status) -> Judged {
     match status.condition("Progressing").filter(|condition| condition.status == "False") {
         Some(stalled) => ill("Stalled", &stalled.message),
-        None => ready(status.ready_replicas, part::<Spec>(object, "spec").replicas),
+        None => ready(status.ready_replicas, object.value_at("spec.replicas").as_u64().unwrap_or(0)),
     }
 }
 
-fn daemon_set(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn daemon_set(_: &Object, status: &Status) -> Judged {
     ready(status.number_ready, status.desired_number_scheduled)
 }
 
-fn job(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn job(_: &Object, status: &Status) -> Judged {
     let failure = ["Failed", "FailureTarget"].into_iter().find(|kind| status.is(kind));
     match failure.and_then(|kind| status.condition(kind)) {
         Some(failure) => ill("Failed", &failure.message),
@@ -187,24 +182,24 @@ fn job(object: &Object) -> Judged {
 }
 
 /// A full quota is not a problem by itself. A limit of zero forbids a resource, and does not make the quota full.
-fn quota(object: &Object) -> Judged {
-    let status: Value = part(object, "status");
+fn quota(object: &Object, _: &Status) -> Judged {
+    let status = object.value_at("status");
     let [hard, used] = ["hard", "used"].map(|field| resources::list(status.get(field)));
     let is_full =
         used.iter().any(|(name, used)| !used.is_zero() && hard.get(name).is_some_and(|hard| used >= hard));
     healthy(if is_full { "Full" } else { "Available" })
 }
 
-fn service(object: &Object) -> Judged {
-    let is_balanced = part::<Spec>(object, "spec").r#type == "LoadBalancer";
-    if is_balanced && part::<Status>(object, "status").load_balancer.ingress.is_empty() {
+fn service(object: &Object, status: &Status) -> Judged {
+    let is_balanced = object.value_at("spec.type") == "LoadBalancer";
+    if is_balanced && status.load_balancer.ingress.is_empty() {
         return ill("No address", "its load balancer has no address");
     }
     healthy("Ready")
 }
 
-fn claim(object: &Object) -> Judged {
-    match &*part::<Status>(object, "status").phase {
+fn claim(_: &Object, status: &Status) -> Judged {
+    match &*status.phase {
         "Bound" => healthy("Bound"),
         "Lost" => ill("Lost", "its volume no longer exists"),
         // The PVC may be waiting for its first pod. If there is a problem, that pod reports it.
@@ -212,8 +207,7 @@ fn claim(object: &Object) -> Judged {
     }
 }
 
-fn plugin(object: &Object) -> Judged {
-    let status: Status = part(object, "status");
+fn plugin(_: &Object, status: &Status) -> Judged {
     let named = |states: &[&'static str]| states.iter().copied().find(|state| *state == status.state);
     match named(&["Degraded", "Refused", "RolledBack", "Suspended"]) {
         Some(state) => ill(state, &status.message),
@@ -224,7 +218,7 @@ fn plugin(object: &Object) -> Judged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn objects_that_are_starting_are_not_problems() {
@@ -246,15 +240,14 @@ mod tests {
                 healthy("Running"),
             ),
             (json!({"phase": "Running"}), ill("Not ready", "")),
-            (json!({"phase": 7}), healthy("Pending")),
         ] {
             let object = Object::from_value(&json!({"metadata": {"name": "p"}, "status": status})).unwrap();
-            assert_eq!(pod(&object), wanted, "{status}");
+            assert_eq!(judge(pod, &object), wanted, "{status}");
         }
         for reason in ["Queued", "Unschedulable"] {
             let metadata = json!({"name": "p", "labels": {orlop_batch::JOB_LABEL: "train"}});
             let queued = json!({"metadata": metadata, "status": {"conditions": unplaced(reason)}});
-            assert_eq!(pod(&Object::from_value(&queued).unwrap()), healthy("Queued"));
+            assert_eq!(judge(pod, &Object::from_value(&queued).unwrap()), healthy("Queued"));
         }
     }
 
@@ -274,7 +267,7 @@ mod tests {
             (has("FailureTarget", "True"), ill("Failed", "why")),
             (has("Failed", "True"), ill("Failed", "why")),
         ] {
-            assert_eq!(job(&with_status(&status)), wanted, "{status}");
+            assert_eq!(judge(job, &with_status(&status)), wanted, "{status}");
         }
     }
 
@@ -284,7 +277,14 @@ mod tests {
             [("999m", "1", "Available"), ("1000m", "1", "Full"), ("0", "0", "Available")]
         {
             let status = json!({"used": {"cpu": used, "pods": "1"}, "hard": {"cpu": hard, "pods": "9"}});
-            assert_eq!(quota(&with_status(&status)), healthy(wanted), "{status}");
+            assert_eq!(judge(quota, &with_status(&status)), healthy(wanted), "{status}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_status_is_a_problem() {
+        let judged = judge(pod, &with_status(&json!({"phase": 7})));
+        assert_eq!(judged.state, "Unreadable");
+        assert!(judged.problem.unwrap().starts_with("cannot parse its status"));
     }
 }
