@@ -6,6 +6,8 @@ use regex::{Regex, RegexBuilder};
 
 /// Maximum size of a compiled pattern in bytes.
 pub(crate) const MAX_COMPILED_SIZE: usize = 1 << 20;
+/// The cache with which an ordinary pattern matches at full speed, in bytes.
+const MIN_CACHE_SIZE: usize = 16 << 10;
 /// Functions that take a pattern as their second argument.
 pub(crate) const MATCHERS: [&str; 3] = ["matches", "find", "findAll"];
 
@@ -46,7 +48,15 @@ pub fn compile_pattern(pattern: &str, size_limit: usize) -> Result<Regex, regex:
     if pattern_weight(pattern) > size_limit {
         return Err(regex::Error::CompiledTooBig(size_limit));
     }
-    RegexBuilder::new(&translate(pattern)).size_limit(size_limit).nest_limit(100).build()
+
+    // Matching fills a cache of states. By default it grows to 2 MiB however small the pattern is, which no budget
+    // would account for.
+    let cache_limit = crate::pattern_size::estimate(pattern).max(MIN_CACHE_SIZE);
+    RegexBuilder::new(&translate(pattern))
+        .size_limit(size_limit)
+        .dfa_size_limit(cache_limit)
+        .nest_limit(100)
+        .build()
 }
 
 /// The cost of parsing a pattern, or all patterns in a text, in bytes that count against a size limit.
