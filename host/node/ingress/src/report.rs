@@ -18,6 +18,8 @@ const MANAGER: &str = "orlop-ingress";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// The name of the Role and RoleBinding in each namespace that has Secrets that nodes need.
 const ROLE: &str = "system:orlop:ingress";
+/// The Events with one reason that an object gets. It can have thousands of rules, each with a problem.
+const MAX_WARNINGS: usize = 25;
 static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
 static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
@@ -30,6 +32,8 @@ pub(crate) struct Findings {
     /// The status of each Ingress that this controller serves.
     served: HashMap<Key, Value>,
     pub(crate) warnings: Vec<(Arc<Object>, &'static str, String)>,
+    /// The number of warnings for each object, by its address, and each reason.
+    warning_counts: HashMap<(usize, &'static str), usize>,
     objects: HashMap<(&'static Gvr, Key), Value>,
 }
 
@@ -44,7 +48,11 @@ impl Findings {
     }
 
     pub(crate) fn warn(&mut self, object: &Arc<Object>, reason: &'static str, message: String) {
-        self.warnings.push((object.clone(), reason, message));
+        let count = self.warning_counts.entry((Arc::as_ptr(object).addr(), reason)).or_default();
+        if *count < MAX_WARNINGS {
+            *count += 1;
+            self.warnings.push((object.clone(), reason, message));
+        }
     }
 
     fn keep(&mut self, gvr: &'static Gvr, (namespace, name): (&str, &str), mut object: Value) {
@@ -111,10 +119,9 @@ impl Findings {
 }
 
 pub(crate) fn warn(events: &EventRecorder, object: &Object, reason: &str, message: String) {
-    let value = object.to_value();
     let about = Reference {
-        api_version: text(&value["apiVersion"]).to_owned(),
-        kind: text(&value["kind"]).to_owned(),
+        api_version: text(&object.value_at("apiVersion")).to_owned(),
+        kind: text(&object.value_at("kind")).to_owned(),
         namespace: object.namespace().to_owned(),
         name: object.name().to_owned(),
         uid: object.uid().to_owned(),

@@ -73,7 +73,10 @@ impl Builder<'_> {
         if let Some(api) = watches.gateway_api.as_ref().filter(|api| api.is_known()) {
             self.gateways(api);
         }
-        self.table.ports.values().for_each(|port| shared_hosts::report(port, self.findings));
+        for port in self.table.ports.values_mut() {
+            port.sort();
+            shared_hosts::report(port, self.findings);
+        }
     }
 
     fn counts(&mut self, kind: &str, object: &Object) -> Arc<RouteMetrics> {

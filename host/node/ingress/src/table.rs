@@ -16,6 +16,7 @@ use percent_encoding::{percent_decode_str, percent_encode_byte};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::cmp::Reverse;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(crate) struct Port {
     pub(crate) routes: Hosts<Route>,
     /// The hostnames of the Gateway listeners on this port.
     pub(crate) listeners: Hosts<Arc<str>>,
+    /// The routes that were added since the last [`Port::sort`], to find duplicates.
+    pub(crate) added: HashMap<RouteKey, Route>,
 }
 
 /// Values by exact hostname, by `*.name`, or for all hosts. A wildcard is stored without its `*`.
@@ -71,6 +74,13 @@ impl<T> Hosts<T> {
         self.0
             .iter()
             .map(|(key, all)| (if key.starts_with('.') { format!("*{key}") } else { key.clone() }, &all[..]))
+    }
+
+    /// Returns the values of the wildcards that are broader than a host, most specific first.
+    pub(crate) fn wildcards_of(&self, host: &str) -> Vec<&[T]> {
+        let name = host.trim_start_matches("*.");
+        let suffixes = name.match_indices('.').filter_map(|(at, _)| name.get(at..));
+        suffixes.filter_map(|suffix| self.0.get(suffix).map(Vec::as_slice)).collect()
     }
 
     /// Returns the values that match a host, most specific first, each with the number of labels that its `*` matched.
@@ -200,14 +210,6 @@ impl Match {
         }
     }
 
-    /// Whether two routes compete for the same requests. The syntax of the path does not tell them apart.
-    fn is_same(&self, other: &Self) -> bool {
-        (&self.path, self.is_exact, &self.method, &self.headers, &self.query)
-            == (&other.path, other.is_exact, &other.method, &other.headers, &other.query)
-            && (self.one_label, self.is_default, &self.listener)
-                == (other.one_label, other.is_default, &other.listener)
-    }
-
     /// Returns whether a request matches the method, headers and query.
     fn matches_request(&self, request: &Parts) -> bool {
         let parameter = |name: &str| {
@@ -239,6 +241,29 @@ impl Match {
                 matches!(self.syntax, Syntax::Regex(_)).then_some(self.path.as_str()),
             )),
         )
+    }
+}
+
+/// Routes with the same key compete for the same requests. The syntax of the path does not tell them apart.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct RouteKey {
+    host: String,
+    path: String,
+    is_exact: bool,
+    method: Option<String>,
+    headers: Vec<(String, String)>,
+    query: Vec<(String, String)>,
+    one_label: bool,
+    is_default: bool,
+    listener: Option<Arc<str>>,
+}
+
+impl RouteKey {
+    fn new(host: &str, when: Match) -> Self {
+        let Match { path, syntax: _, is_exact, method, headers, query, one_label, is_default, listener } =
+            when;
+        let host = host.trim_start_matches('*').to_owned();
+        Self { host, path, is_exact, method, headers, query, one_label, is_default, listener }
     }
 }
 
@@ -326,15 +351,24 @@ pub(crate) struct Action {
 }
 
 impl Port {
-    /// Adds a route. If another route matches the same requests, returns that one instead.
+    /// Adds a route. If another route matches the same requests, returns that one instead. Call [`Self::sort`] after the
+    /// last route.
     pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Route> {
-        let routes = self.routes.at(host);
-        if let Some(earlier) = routes.iter().find(|other| other.when.is_same(&route.when)) {
-            return Some(earlier.clone());
+        match self.added.entry(RouteKey::new(host, route.when.clone())) {
+            Entry::Occupied(earlier) => Some(earlier.get().clone()),
+            Entry::Vacant(vacant) => {
+                self.routes.at(host).push(vacant.insert(route).clone());
+                None
+            }
         }
-        let position = routes.partition_point(|other| other.when.rank() <= route.when.rank());
-        routes.insert(position, route);
-        None
+    }
+
+    /// Orders each host's routes by precedence. Among equals, the one that was added first wins.
+    pub(crate) fn sort(&mut self) {
+        self.added = HashMap::new();
+        for routes in self.routes.0.values_mut() {
+            routes.sort_by(|a, b| a.when.rank().cmp(&b.when.rank()));
+        }
     }
 
     /// Finds the route for a request. Among HTTPRoutes, only those of the listener with the most specific hostname are
@@ -410,6 +444,7 @@ mod tests {
                 Route { when: Match { one_label: true, ..Match::path(path, is_exact) }, action, source };
             assert!(port.add(host, route.clone()).is_none() && port.add(host, route).is_some());
         }
+        port.sort();
         let request = http::Request::new(()).into_parts().0;
         let found = |host, path| port.find(host, path, &request).unwrap().unwrap().action.backends[0].0;
         assert_eq!(

@@ -4,24 +4,65 @@ use super::Builder;
 use super::annotations::{Foreign, classify};
 use super::ingress::{HTTP, rules};
 use super::nginx::Reader;
+use crate::table::Route;
 use crate::text;
 use orlop_apimachinery::Object;
 use serde_json::Value;
+use std::collections::HashMap;
 use std::sync::Arc;
 
+/// What a canary's rule must have in common with the main Ingress's.
+#[derive(PartialEq, Eq, Hash)]
+struct RuleKey {
+    namespace: String,
+    host: String,
+    path: String,
+    is_default: bool,
+}
+
 impl Builder<'_> {
-    pub(super) fn canary(&mut self, object: &Arc<Object>, ingress: &Value) {
+    /// Attaches the canaries, oldest first, to the rules that the table already has.
+    pub(super) fn canaries(&mut self, canaries: &[&(Arc<Object>, Value)]) {
+        if canaries.is_empty() {
+            return;
+        }
+
+        let mut main_rules = HashMap::new();
+        if let Some(port) = self.table.ports.get_mut(&HTTP) {
+            port.sort();
+            for (host, routes) in port.routes.iter() {
+                for route in routes {
+                    let key = RuleKey {
+                        namespace: route.source.namespace().to_owned(),
+                        host: host.clone(),
+                        path: route.action.path.clone(),
+                        is_default: route.when.is_default,
+                    };
+                    main_rules.entry(key).or_insert_with(|| route.clone());
+                }
+            }
+        }
+
+        for (object, ingress) in canaries {
+            self.canary(object, ingress, &main_rules);
+        }
+    }
+
+    fn canary(&mut self, object: &Arc<Object>, ingress: &Value, main_rules: &HashMap<RuleKey, Route>) {
         let annotations = &ingress["metadata"]["annotations"];
         let mut reader = Reader::new(annotations);
         reader.flag("canary");
         let canary = reader.canary(object.namespace(), self.patterns);
+
+        let mut agrees_with = HashMap::new();
         for rule in rules(&ingress["spec"]) {
-            let routes = self.table.ports.get_mut(&HTTP).map(|port| &*port.routes.at(rule.host));
-            let main = routes.into_iter().flatten().find(|route| {
-                route.source.namespace() == object.namespace()
-                    && (route.action.path.as_str(), route.when.is_default) == (rule.path, rule.is_default)
-            });
-            let Some(main) = main.cloned() else {
+            let key = RuleKey {
+                namespace: object.namespace().to_owned(),
+                host: rule.host.to_owned(),
+                path: rule.path.to_owned(),
+                is_default: rule.is_default,
+            };
+            let Some(main) = main_rules.get(&key) else {
                 let message = format!(
                     "no other Ingress in this namespace has the rule {}{}; the canary has no effect",
                     rule.host, rule.path
@@ -29,26 +70,12 @@ impl Builder<'_> {
                 self.findings.warn(object, "InvalidCanary", message);
                 continue;
             };
-            // The annotations of the main Ingress apply.
-            let inherited = &main.source.to_unmanaged_value()["metadata"]["annotations"];
-            let mut is_valid = reader.fatal.is_empty();
-            let own = annotations.as_object().into_iter().flatten();
-            for (key, value) in own.filter(|(key, value)| !reader.was_read(key) && inherited[*key] != **value)
-            {
-                let Some(foreign) = classify(key, text(value)) else { continue };
-                is_valid &= foreign == Foreign::Ignored;
-                let effect = if foreign == Foreign::Ignored {
-                    "it has no effect"
-                } else {
-                    "the canary gets no requests"
-                };
-                self.findings.warn(
-                    object,
-                    "InvalidCanary",
-                    format!("{key} differs from the main Ingress; {effect}"),
-                );
-            }
-            if is_valid
+
+            let agrees = *agrees_with
+                .entry(main.source.name())
+                .or_insert_with(|| self.check_inherited(object, annotations, &reader, &main.source));
+            if agrees
+                && reader.fatal.is_empty()
                 && let Some(backend) = self.ingress_backend(object, rule.backend, main.action.policy.protocol)
                 && main.action.canary.set((canary.clone(), backend)).is_err()
             {
@@ -57,8 +84,34 @@ impl Builder<'_> {
                 self.findings.warn(object, "InvalidCanary", message);
             }
         }
+
         for message in reader.ignored.into_iter().chain(reader.fatal) {
             self.findings.warn(object, "InvalidCanary", message);
         }
+    }
+
+    /// The annotations of the main Ingress apply. Reports those in which the canary differs, and returns whether it can
+    /// do without them.
+    fn check_inherited(
+        &mut self,
+        object: &Arc<Object>,
+        annotations: &Value,
+        reader: &Reader<'_>,
+        main: &Object,
+    ) -> bool {
+        let inherited = main.value_at("metadata.annotations");
+        let own = annotations.as_object().into_iter().flatten();
+
+        let mut agrees = true;
+        for (key, value) in own.filter(|(key, value)| !reader.was_read(key) && inherited[*key] != **value) {
+            let Some(foreign) = classify(key, text(value)) else { continue };
+            let is_harmless = foreign == Foreign::Ignored;
+            agrees &= is_harmless;
+
+            let effect = if is_harmless { "it has no effect" } else { "the canary gets no requests" };
+            let message = format!("{key} differs from the main Ingress; {effect}");
+            self.findings.warn(object, "InvalidCanary", message);
+        }
+        agrees
     }
 }

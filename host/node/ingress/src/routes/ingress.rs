@@ -136,9 +136,7 @@ impl Builder<'_> {
         for (object, ingress) in main.iter().copied() {
             self.ingress(object, ingress, &modes);
         }
-        for (object, ingress) in canaries {
-            self.canary(object, ingress);
-        }
+        self.canaries(&canaries);
         for (object, ingress) in &all {
             let balancer =
                 if self.addresses.is_empty() { json!({}) } else { json!({ "ingress": self.addresses }) };

@@ -4,39 +4,94 @@
 
 use super::age;
 use crate::report::Findings;
-use crate::table::{Port, Route};
+use crate::table::{Port, Route, Syntax};
+use std::collections::HashMap;
+
+/// How many rules are compared with those of one namespace, on one port. Its further rules are reported only as being on
+/// another namespace's host, which needs no comparison.
+const MAX_COMPARISONS: usize = 1 << 20;
+/// The comparisons that matching one regular expression counts as.
+const PATTERN_COST: usize = 1 << 10;
 
 pub(super) fn report(port: &Port, findings: &mut Findings) {
-    for (host, routes) in port.routes.iter().filter(|(host, _)| !host.is_empty()) {
-        let wildcards = || {
-            let broader = port.routes.of(&host).filter(|(labels, _)| *labels > 0).map(|(_, route)| route);
-            broader.filter(|route| !routes.as_ptr_range().contains(&std::ptr::from_ref(*route)))
-        };
+    // The order decides where a namespace's budget runs out, so it must be the same for each table.
+    let mut hosts: Vec<_> = port.routes.iter().filter(|(host, _)| !host.is_empty()).collect();
+    hosts.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+
+    let mut budgets = HashMap::new();
+    for (host, routes) in hosts {
+        let oldest = Oldest::of(routes);
+        let wildcards = port.routes.wildcards_of(&host);
+        let is_shared = routes.iter().any(|route| oldest.foreign_to(route).is_some());
+
         for (position, route) in routes.iter().enumerate() {
-            // If both are HTTPRoutes, their listener has allowed the sharing.
-            let is_foreign = |other: &&Route| {
-                other.source.namespace() != route.source.namespace()
-                    && (other.when.listener.is_none() || route.when.listener.is_none())
+            let outranked = if is_shared { &routes[position + 1..] } else { &[] };
+            let outranked = outranked.iter().chain(wildcards.iter().copied().flatten());
+            let budget = budgets.entry(route.source.namespace()).or_insert(MAX_COMPARISONS);
+
+            let path = format!("{host}{:/<1}", route.when.path);
+            let (other, message) = if let Some(loser) = first_displaced(route, outranked, budget) {
+                (loser, format!("{path} takes requests from {}", loser.action.counts.route))
+            } else if let Some(older) = oldest.foreign_to(route)
+                && age(&older.source) < age(&route.source)
+            {
+                (older, format!("{path} is on a host of the older {}", older.action.counts.route))
+            } else {
+                continue;
             };
-            let mut outranked = routes[position + 1..].iter().chain(wildcards()).filter(is_foreign);
-            let older = || {
-                let oldest = routes.iter().filter(is_foreign).min_by_key(|other| age(&other.source));
-                oldest.filter(|other| age(&other.source) < age(&route.source))
-            };
-            let (own, path) = (&route.action.counts.route, format!("{host}{:/<1}", route.when.path));
-            if let Some(loser) = outranked.find(|other| other.when.covers(&route.when.path)) {
-                let theirs = &loser.action.counts.route;
-                findings.warn(&route.source, "HostShared", format!("{path} takes requests from {theirs}"));
-                findings.warn(&loser.source, "HostShared", format!("requests for {path} go to {own}"));
-            } else if let Some(first) = older() {
-                let theirs = &first.action.counts.route;
-                findings.warn(
-                    &route.source,
-                    "HostShared",
-                    format!("{path} is on a host of the older {theirs}"),
-                );
-                findings.warn(&first.source, "HostShared", format!("requests for {path} go to {own}"));
-            }
+
+            let own = &route.action.counts.route;
+            findings.warn(&route.source, "HostShared", message);
+            findings.warn(&other.source, "HostShared", format!("requests for {path} go to {own}"));
         }
+    }
+}
+
+/// If both are HTTPRoutes, their listener has allowed the sharing.
+fn is_foreign(other: &Route, route: &Route) -> bool {
+    other.source.namespace() != route.source.namespace()
+        && (other.when.listener.is_none() || route.when.listener.is_none())
+}
+
+/// Returns the first rule of another namespace that would serve the path of `route`, unless the budget runs out.
+fn first_displaced<'r>(
+    route: &Route,
+    outranked: impl Iterator<Item = &'r Route>,
+    budget: &mut usize,
+) -> Option<&'r Route> {
+    for other in outranked {
+        let is_foreign = is_foreign(other, route);
+        let is_pattern = matches!(other.when.syntax, Syntax::Regex(_));
+        *budget = budget.checked_sub(if is_foreign && is_pattern { PATTERN_COST } else { 1 })?;
+
+        if is_foreign && other.when.covers(&route.when.path) {
+            return Some(other);
+        }
+    }
+    None
+}
+
+/// The rules of a host, oldest first, that can be the oldest foreign one of any rule: those of the two oldest namespaces,
+/// among all rules and among Ingresses.
+struct Oldest<'r>(Vec<&'r Route>);
+
+impl<'r> Oldest<'r> {
+    fn of(routes: &'r [Route]) -> Self {
+        let mut candidates = Vec::new();
+        for only_ingresses in [false, true] {
+            let all = || routes.iter().filter(|route| !only_ingresses || route.when.listener.is_none());
+            let Some(first) = all().min_by_key(|route| age(&route.source)) else { continue };
+
+            let others = all().filter(|route| route.source.namespace() != first.source.namespace());
+            candidates.push(first);
+            candidates.extend(others.min_by_key(|route| age(&route.source)));
+        }
+
+        candidates.sort_by_key(|route| age(&route.source));
+        Self(candidates)
+    }
+
+    fn foreign_to(&self, route: &Route) -> Option<&'r Route> {
+        self.0.iter().copied().find(|other| is_foreign(other, route))
     }
 }

@@ -274,3 +274,18 @@ async fn listeners_that_are_not_distinct_are_conflicted() {
     assert_eq!(found, [none, "True HostnameConflict", protocol, protocol, none]);
     assert!(!built.0.ports.contains_key(&81));
 }
+
+#[tokio::test]
+async fn thousands_of_rules_on_another_namespaces_host_cause_few_events() {
+    let mut large = ingress("b/large", "shop.test", "/");
+    large.1["spec"]["rules"][0]["http"]["paths"] =
+        (0..20_000).map(|n| json!({"path": format!("/p{n}"), "pathType": "Prefix"})).collect();
+    let built =
+        build(vec![ingress("a/shop", "shop.test", "/"), large, ingress("c/cart", "shop.test", "/c")]).await;
+
+    assert_eq!(built.serves("shop.test/p19999/x"), "b/large");
+    assert_eq!(built.serves("shop.test/other"), "a/shop");
+    assert_eq!(built.events("b", "HostShared").len(), 25);
+    assert_eq!(built.events("a", "HostShared").len(), 25);
+    assert_eq!(built.events("c", "HostShared"), ["shop.test/c takes requests from Ingress a/shop"]);
+}
