@@ -22,7 +22,10 @@ stop_node() {
 is_data() { [ -d "$1/pki" ]; }
 
 # Deletes $1, or only the link if it is one. A disk at $1 itself is emptied. File systems below it keep their files.
-delete_data() { delete_path delete_entries "$1"; }
+delete_data() {
+    [ ! -L "$1" ] || echo "$1 is a link. The keys and data in $(readlink -f -- "$1") are kept." >&2
+    delete_path delete_entries "$1"
+}
 
 # Like `delete_data`, but a disk at $1 keeps its files too.
 delete_unless_mounted() { delete_path report_kept "$1"; }

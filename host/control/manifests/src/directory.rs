@@ -1,16 +1,16 @@
 //! Reads the directory of manifests.
 
 use crate::manifest::{self, Manifest};
+use orlop_policy_file::directory::{DirectoryId, identify};
 use orlop_policy_file::truncation;
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 const MAX_FILE_SIZE: u64 = 32 << 20;
 const MAX_DEPTH: usize = 8;
@@ -20,10 +20,6 @@ const MAX_EMPTY_SIZE: u64 = 5;
 
 /// The inode, size and change time of a file.
 type Stamp = (u64, u64, i64, i64);
-
-/// The inode of a directory and its birth time, or its device if the file system has no birth times. It differs between
-/// a mount point and what is mounted there, and for a directory that is created again.
-type DirectoryId = (u64, u64);
 
 /// The file in which an object was last seen. The default is an unknown one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -72,12 +68,6 @@ pub(crate) fn read(root: &Path) -> Contents {
     }
     now.errors.sort();
     now
-}
-
-fn identify(directory: &Metadata) -> DirectoryId {
-    let birth = directory.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let nanoseconds = birth.and_then(|birth| u64::try_from(birth.as_nanos()).ok());
-    (directory.ino(), nanoseconds.unwrap_or(directory.dev()))
 }
 
 fn is_manifest(path: &Path) -> bool {

@@ -3,6 +3,7 @@
 //! Changes are detected by contents, because some tools preserve timestamps.
 #![forbid(unsafe_code)]
 
+pub mod directory;
 #[cfg(test)]
 mod tests;
 pub mod truncation;

@@ -5,6 +5,7 @@
 
 const BEGIN: &str = "# orlop:begin";
 const END: &str = "# orlop:end";
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// A full disk or a broken connection usually ends a copy at a multiple of this size.
 const BLOCK_SIZE: usize = 1024;
 
@@ -12,8 +13,11 @@ const BLOCK_SIZE: usize = 1024;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Truncated {
     /// It has the first marker, but not the second.
-    #[error("it is incomplete: it starts with `{BEGIN}`, but does not end with `{END}`")]
+    #[error("it is incomplete: it has `{BEGIN}`, but does not end with `{END}`")]
     MissingMarker,
+    /// It has only the second marker, which protects nothing.
+    #[error("it has `{END}`, but no line `{BEGIN}`; add that as its first line")]
+    MissingBegin,
     /// It has no markers, and ends as an aborted copy does.
     #[error("its last line looks cut off; copy the file again, or add a line break if it is complete")]
     PartialLine,
@@ -24,9 +28,15 @@ pub enum Truncated {
 /// # Errors
 /// [`Truncated`]
 pub fn check(text: &[u8], previous: Option<&[u8]>) -> Result<(), Truncated> {
-    if text.starts_with(BEGIN.as_bytes()) {
+    // An indented marker may be part of a value, such as a file in a ConfigMap.
+    let lines = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).split(|byte| *byte == b'\n');
+    let has = |marker: &str| lines.clone().any(|line| line.starts_with(marker.as_bytes()));
+    if has(BEGIN) {
         let is_complete = text.trim_ascii_end().ends_with(END.as_bytes());
         return if is_complete { Ok(()) } else { Err(Truncated::MissingMarker) };
+    }
+    if has(END) {
+        return Err(Truncated::MissingBegin);
     }
 
     // JSON and YAML's flow style have an end.
@@ -73,5 +83,17 @@ mod tests {
             assert_eq!(check(edit.as_bytes(), previous), Ok(()), "{edit}");
         }
         assert_eq!(check(b"b: 2", Some(b"b: 20".as_slice())), Ok(()));
+    }
+
+    #[test]
+    fn a_marker_counts_wherever_its_line_is() {
+        for header in ["\u{feff}", "---\n", "\r\n# Managed by a tool\r\n"] {
+            let cut = format!("{header}# orlop:begin\r\na: 1\r\n");
+            assert_eq!(check(cut.as_bytes(), None), Err(Truncated::MissingMarker), "{header:?}");
+            assert_eq!(check(format!("{cut}# orlop:end\r\n").as_bytes(), None), Ok(()), "{header:?}");
+        }
+
+        assert_eq!(check(b"a: 1\n# orlop:end\n", None), Err(Truncated::MissingBegin));
+        assert_eq!(check(b"file: |\n  # orlop:begin\n  # orlop:end\nb: 2\n", None), Ok(()));
     }
 }

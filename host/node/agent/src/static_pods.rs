@@ -8,17 +8,20 @@ mod directory;
 pub(crate) mod url;
 
 use crate::config::NodeConfig;
+use crate::events::{Recorder, Severity, Subject};
 use crate::logs::follow::Watch;
 use crate::pod::model::{PodKey, spec_of};
 use directory::Directory;
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
+use orlop_policy_file::truncation::Truncated;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -54,6 +57,10 @@ pub(crate) enum ManifestError {
     TooLarge,
     #[error("not a regular file")]
     NotAFile,
+    #[error(transparent)]
+    Truncated(#[from] Truncated),
+    #[error("a process still has it open for writing")]
+    BeingWritten,
     #[error("the manifest is empty")]
     Empty,
     #[error(transparent)]
@@ -216,9 +223,15 @@ pub(crate) fn mirror_of(static_pod: &StaticPod, node: &str, node_uid: &str) -> V
     value
 }
 
+/// How long a file must stay absent. Some editors rename a file before they write it again.
+const REMOVAL_DELAY: Duration = Duration::from_secs(1);
+/// How often a problem that persists gets another Event. `orlop doctor` reads those of the last ten minutes.
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
+
 /// Publishes the current static pods to `out` until `cancel`.
 pub(crate) async fn follow(
     config: Arc<NodeConfig>,
+    recorder: Recorder,
     out: watch::Sender<Option<Arc<HashMap<PodKey, StaticPod>>>>,
     cancel: CancellationToken,
 ) {
@@ -232,9 +245,14 @@ pub(crate) async fn follow(
     let mut received_manifests = Directory::open(more, config.root_dir.join("last-valid-received.json"));
     let mut local_manifests = Directory::open(dir.clone(), config.root_dir.join("last-valid-manifests.json"));
     let mut watch = None;
+    let mut reported = (Vec::new(), Instant::now());
     loop {
         if watch.is_none() {
             watch = Watch::directory(&dir).ok();
+        }
+
+        if local_manifests.has_removal() {
+            tokio::time::sleep(REMOVAL_DELAY).await;
         }
 
         // Manifests in the local directory take precedence.
@@ -242,6 +260,17 @@ pub(crate) async fn follow(
         all.extend(local_manifests.read(&config));
         if local_manifests.is_unreadable() {
             watch = None;
+        }
+
+        let problems =
+            local_manifests.errors.iter().map(|(path, error)| format!("{}: {error}", path.display()));
+        let problems: Vec<String> = problems.collect();
+        if problems != reported.0 || reported.1.elapsed() > REPORT_INTERVAL {
+            if !problems.is_empty() {
+                let node = Subject::node(&config.node_name);
+                recorder.record(node, Severity::Warning, "FailedValidation", problems.join(". "));
+            }
+            reported = (problems, Instant::now());
         }
 
         let all = Arc::new(all);
@@ -371,14 +400,18 @@ mod tests {
         let pods = read_after_restart();
         assert_eq!(pods.len(), 1);
 
-        for invalid in ["", "}{", "apiVersion: v1\nkind: Pod\n"] {
+        for invalid in ["", "}{", "apiVersion: v1\nkind: Pod\n", &format!("# orlop:begin\n{GOOD}")] {
             std::fs::write(&file, invalid).unwrap();
             assert_eq!(read_after_restart(), pods, "{invalid:?}");
         }
 
-        std::fs::remove_dir_all(&dir).unwrap();
+        std::fs::write(dir.join("a-copy.yaml"), GOOD).unwrap();
+        assert_eq!(read_after_restart(), pods, "a copy that sorts first");
+
+        std::fs::rename(&dir, root.path().join("aside")).unwrap();
         assert_eq!(read_after_restart(), pods, "a missing directory");
         std::fs::create_dir(&dir).unwrap();
+        assert_eq!(read_after_restart(), pods, "a new, empty directory");
         std::os::unix::fs::symlink("missing", &file).unwrap();
         assert_eq!(read_after_restart(), pods, "a dangling symlink");
 
@@ -396,7 +429,8 @@ mod tests {
         config.static_pod_rescan = std::time::Duration::from_secs(3600);
         let (tx, mut rx) = watch::channel(None);
         let cancel = CancellationToken::new();
-        let task = tokio::spawn(follow(Arc::new(config), tx, cancel.clone()));
+        let recorder = Recorder::new(crate::tests::Cluster::new().client(), "n", cancel.clone()).0;
+        let task = tokio::spawn(follow(Arc::new(config), recorder, tx, cancel.clone()));
         rx.wait_for(Option::is_some).await.unwrap();
         std::fs::write(dir.path().join("web.yaml"), GOOD).unwrap();
         rx.wait_for(|pods| pods.as_ref().is_some_and(|p| p.len() == 1)).await.unwrap();

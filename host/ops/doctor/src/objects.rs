@@ -201,6 +201,9 @@ pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
                 "policy-not-in-force",
                 "fix the file on that master; the previous configuration is still in effect",
             ),
+            "FailedValidation" if text(event, "/involvedObject/kind") == "Node" => {
+                ("static-pod-manifest", "correct or remove the manifest on that node")
+            }
             "DRADriverUnavailable" => Kind::DriverDown.advice(),
             "AddressInUse" => {
                 ("address-in-use", "remove the address from its AddressPool, or from that host")

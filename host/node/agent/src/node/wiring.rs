@@ -313,7 +313,7 @@ pub(super) async fn start(
     tasks.spawn(collector.run(cancel.clone()));
 
     // The sources of pods, and the node's status. Runtime events since the recovery are caught by a relist.
-    tasks.spawn(static_pods::follow(config.clone(), statics_tx, cancel.clone()));
+    tasks.spawn(static_pods::follow(config.clone(), recorder.clone(), statics_tx, cancel.clone()));
     tasks.spawn(RuntimeWatcher { runtime: runtime.clone(), registry }.run(cancel.clone()));
     tasks.spawn(pods.run());
     tasks.spawn(watch_pods);

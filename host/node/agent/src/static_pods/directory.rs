@@ -7,6 +7,8 @@ use crate::{fstab, state_file};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::ErrorChain;
+use orlop_policy_file::directory::{DirectoryId, identify};
+use orlop_policy_file::{truncation, writers};
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -19,6 +21,9 @@ use std::path::{Path, PathBuf};
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 struct LastValid {
     manifests: BTreeMap<PathBuf, String>,
+    /// The directory in which they were found.
+    #[serde(default)]
+    directory: Option<DirectoryId>,
 }
 
 pub(super) struct Directory {
@@ -42,16 +47,22 @@ impl Directory {
         self.errors.contains_key(&self.path)
     }
 
+    /// Whether a manifest has been removed since the last [`Self::read`].
+    pub(super) fn has_removal(&self) -> bool {
+        self.list()
+            .is_ok_and(|(paths, _)| self.last_valid.manifests.keys().any(|known| !paths.contains(known)))
+    }
+
     /// Returns the pods that should run.
     pub(super) fn read(&mut self, config: &NodeConfig) -> HashMap<PodKey, StaticPod> {
         let mut errors = BTreeMap::new();
-        let paths = self.list().unwrap_or_else(|error| {
+        let (paths, directory) = self.list().unwrap_or_else(|error| {
             errors.insert(self.path.clone(), format!("cannot read the directory: {error}"));
-            self.last_valid.manifests.keys().cloned().collect()
+            (self.last_valid.manifests.keys().cloned().collect(), self.last_valid.directory)
         });
 
         let mut pods = HashMap::new();
-        let mut valid = LastValid::default();
+        let mut valid = LastValid { directory, ..LastValid::default() };
         for path in paths {
             let mut problems = Vec::new();
             if let Some((text, manifest)) = self.load(&path, config, &mut problems) {
@@ -81,14 +92,26 @@ impl Directory {
         pods
     }
 
-    fn list(&self) -> io::Result<Vec<PathBuf>> {
+    fn list(&self) -> io::Result<(Vec<PathBuf>, Option<DirectoryId>)> {
         fstab::ensure_mounted(&self.path)?;
 
         let mut paths: Vec<PathBuf> =
             fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
         paths.retain(|path| is_manifest(path));
+
+        let directory = Some(identify(&fs::metadata(&self.path)?));
+        if paths.is_empty() && !self.last_valid.manifests.is_empty() && directory != self.last_valid.directory
+        {
+            return Err(io::Error::other(
+                "it was replaced by an empty one, or its disk is not mounted, so its pods keep running; \
+                 to stop them, create and then delete an empty .yaml file in it",
+            ));
+        }
+
+        // A copy of a manifest must not take the name of its running pod.
         paths.sort();
-        Ok(paths)
+        paths.sort_by_key(|path| !self.last_valid.manifests.contains_key(path));
+        Ok((paths, directory))
     }
 
     /// Returns the current version of a manifest if it is valid, or else its last valid one.
@@ -98,14 +121,14 @@ impl Directory {
         config: &NodeConfig,
         problems: &mut Vec<String>,
     ) -> Option<(Vec<u8>, Manifest)> {
+        let last_valid = self.last_valid.manifests.get(path).and_then(|text| STANDARD.decode(text).ok());
         let with_manifest = |text: Vec<u8>| parse(&text, path, config).map(|manifest| (text, manifest));
-        match content(path).and_then(with_manifest) {
+        match complete_content(path, last_valid.as_deref()).and_then(with_manifest) {
             Ok(current) => return Some(current),
             Err(error) => problems.push(ErrorChain(&error).to_string()),
         }
 
-        let text = STANDARD.decode(self.last_valid.manifests.get(path)?).ok()?;
-        let previous = with_manifest(text).ok()?;
+        let previous = with_manifest(last_valid?).ok()?;
         problems.push("its last valid version keeps running".to_owned());
         Some(previous)
     }
@@ -135,6 +158,20 @@ fn is_manifest(path: &Path) -> bool {
     let hidden = path.file_name().is_some_and(|n| n.as_encoded_bytes().starts_with(b"."));
     let known = |end: &OsStr| ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known));
     !hidden && path.extension().is_some_and(known) && !path.is_dir()
+}
+
+/// The first part of a manifest can be a valid pod without its volumes.
+fn complete_content(path: &Path, last_valid: Option<&[u8]>) -> Result<Vec<u8>, ManifestError> {
+    let text = content(path)?;
+    if last_valid == Some(&text) {
+        return Ok(text);
+    }
+
+    truncation::check(&text, last_valid)?;
+    if path.canonicalize().is_ok_and(|path| writers::open_files().contains(&path)) {
+        return Err(ManifestError::BeingWritten);
+    }
+    Ok(text)
 }
 
 fn content(path: &Path) -> Result<Vec<u8>, ManifestError> {

@@ -111,8 +111,8 @@ fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
         let pods = match value.get("items") {
             _ if !is_list => vec![value.clone()],
             Some(Value::Array(items)) => items.clone(),
-            // Go writes an empty list like this.
-            Some(Value::Null) => Vec::new(),
+            // Go writes an empty list like this. YAML that is cut off after `items:` has the same value, without the word.
+            Some(Value::Null) if !text.trim_ascii_end().ends_with(b"items:") => Vec::new(),
             _ => return Err(UrlError::Items),
         };
 
@@ -157,7 +157,7 @@ mod tests {
         let pod = "{metadata: {name: web}, spec: {containers: [{name: c, image: busybox}]}}";
         store(&config, format!("kind: PodList\nitems: [{pod}]").as_bytes()).unwrap();
 
-        for items in [format!("items: {pod}"), format!("itmes: [{pod}]")] {
+        for items in [format!("items: {pod}"), format!("itmes: [{pod}]"), "items:\n".to_owned()] {
             assert!(store(&config, format!("kind: PodList\n{items}").as_bytes()).is_err());
             assert_eq!(count(), 1);
         }
