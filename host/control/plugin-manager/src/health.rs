@@ -39,7 +39,8 @@ pub(crate) struct Report {
     pub(crate) last: Option<(&'static str, String)>,
     /// Whether calls are refused at the moment.
     pub(crate) open: bool,
-    /// Whether a controller keeps failing on real objects and makes no progress. It is still called.
+    /// Whether a controller keeps failing on real objects and makes no progress, or an admission plugin fails on
+    /// a list of all namespaces. It is still called.
     pub(crate) degraded: bool,
 }
 

@@ -1,13 +1,15 @@
 //! Probe requests, which distinguish a plugin that fails on one request from a plugin that fails on all.
 //!
-//! Their verdicts are discarded.
+//! Their verdicts are discarded. Their lists of all namespaces are empty, because a tenant could otherwise get a plugin
+//! rolled back or suspended with one object that it cannot handle.
 
+use super::shares::is_shared;
 use super::wire;
 use crate::health::PROBE_BYTES;
 use orlop_apimachinery::{Object, UserInfo};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::admission::Request;
-use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use serde_json::json;
 use std::sync::{Arc, OnceLock};
 
@@ -33,14 +35,31 @@ impl KnownGood {
     }
 
     /// Must be called after each successful call. A Secret is never kept beyond its request.
-    pub(super) fn handled(&self, phase: Phase, requests: &[Request]) {
+    pub(super) fn handled(&self, manifest: &AdmissionManifest, phase: Phase, requests: &[Request]) {
+        let is_suitable =
+            |request: &&Request| request.resource != "secrets" && own_size(manifest, request) <= PROBE_BYTES;
+
         if self.get(phase).is_none()
-            && let Some(request) =
-                requests.iter().find(|r| wire::size(r) <= PROBE_BYTES && r.resource != "secrets")
+            && let Some(request) = requests.iter().find(is_suitable)
         {
-            self.of(phase).get_or_init(|| request.clone());
+            self.of(phase).get_or_init(|| without_shared_lists(manifest, request.clone()));
         }
     }
+}
+
+/// Returns the size of a request without its lists of all namespaces.
+fn own_size(manifest: &AdmissionManifest, request: &Request) -> usize {
+    let shared = manifest.context.iter().zip(&request.context).filter(|(declared, _)| is_shared(declared));
+    wire::size(request) - shared.map(|(_, json)| json.len()).sum::<usize>()
+}
+
+pub(super) fn without_shared_lists(manifest: &AdmissionManifest, mut request: Request) -> Request {
+    for (declared, json) in manifest.context.iter().zip(&mut request.context) {
+        if is_shared(declared) {
+            *json = b"[]".to_vec();
+        }
+    }
+    request
 }
 
 /// A small dry run of the same operation on the same resource, with nothing in it that the sender of `like` chose.

@@ -56,7 +56,8 @@ pub(super) struct Usage {
     expiries: VecDeque<(Instant, Key)>,
 }
 
-const fn is_shared(context: &ContextObject) -> bool {
+/// Whether every tenant can add to a context.
+pub(super) const fn is_shared(context: &ContextObject) -> bool {
     context.cluster_scoped && context.object_name.is_none()
 }
 

@@ -6,6 +6,7 @@ use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
 use super::failure::{self, Cause};
 use super::queue::Job;
+use super::shares::is_shared;
 use super::trial::{self, Decided, Shadow, Trial};
 use super::{memo, namespaces, probe, wire};
 use crate::backlog::BacklogPermit;
@@ -260,6 +261,11 @@ impl Worker {
         error: &PluginError,
     ) -> Cause {
         let (health, key) = (&link.active.health, trial::key(request));
+        if self.fails_on_shared_list(link, phase, request) {
+            health.count_oversized(error, None);
+            health.set_degraded(true);
+            return Cause::Request;
+        }
         if size > ORDINARY_BYTES {
             health.count_oversized(error, Some(&key));
             return Cause::Request;
@@ -278,6 +284,22 @@ impl Worker {
         Cause::Plugin
     }
 
+    /// Whether the plugin handles a request while its lists of all namespaces are empty, but not with their contents.
+    fn fails_on_shared_list(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
+        let Some(manifest) = link.manifest().filter(|manifest| manifest.context.iter().any(is_shared)) else {
+            return false;
+        };
+        let mut case = Case::new(probe::synthetic(like), Prefetched::new(), Verdict::allow());
+        let Ok(context) = self.context(0, link.memory(), manifest, &mut case) else { return false };
+
+        let mut full = wire::request(manifest, &case.request, context);
+        if let Some(known) = link.known_good.get(phase) {
+            full = Request { context: full.context, ..known.clone() };
+        }
+        let empty = probe::without_shared_lists(manifest, full.clone());
+        self.invoke(link, phase, &[full]).is_err() && self.invoke(link, phase, &[empty]).is_ok()
+    }
+
     /// Calls the plugin with a synthetic request. `false` only if that shows the plugin to be broken.
     fn probe(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
         let Some(manifest) = link.manifest() else { return true };
@@ -286,9 +308,9 @@ impl Worker {
             Ok(context) => context,
             Err(error) => return error.blame().is_none(),
         };
+        let request = probe::without_shared_lists(manifest, wire::request(manifest, &case.request, context));
         let lacks_context =
-            manifest.context.iter().zip(&context).any(|(declared, json)| declared.is_missing(json));
-        let request = wire::request(manifest, &case.request, context);
+            manifest.context.iter().zip(&request.context).any(|(declared, json)| declared.is_missing(json));
         if lacks_context || wire::size(&request) > ORDINARY_BYTES {
             return true;
         }
@@ -359,7 +381,12 @@ impl Worker {
         if link.manifest().is_some_and(|manifest| manifest.memoize) && !link.memoizes() {
             link.plugin.report_ignored("ignored: `memoize`, because the plugin uses random numbers");
         }
-        link.known_good.handled(phase, requests);
+        if let Some(manifest) = link.manifest() {
+            link.known_good.handled(manifest, phase, requests);
+            if manifest.context.iter().any(is_shared) && health.report().degraded {
+                health.set_degraded(false);
+            }
+        }
         for ((case, verdict), (denied, changed)) in cases.iter_mut().zip(verdicts).zip(outcomes) {
             if let (Some(key), None) = (case.key, &denied)
                 && link.memoizes()

@@ -278,7 +278,8 @@ impl Entry {
             standing.active_revision = active.number();
             standing.kind = active.manifest().kind.as_str();
             standing.plugin = active.name().to_owned();
-            standing.makes_no_progress = report.degraded && !report.open;
+            let is_admission = active.manifest().admission.is_some();
+            standing.makes_no_progress = report.degraded && !report.open && !is_admission;
             if report.open {
                 standing.suspend(report.last);
             } else if let Some(violation) = self.violation().filter(|_| standing.state == State::Active) {
@@ -288,9 +289,14 @@ impl Entry {
             {
                 standing.message = format!("last failure: {reason}: {message}");
                 if report.degraded {
+                    let (reason, cause) = if is_admission {
+                        ("ContextFails", super::report::CONTEXT_FAILS)
+                    } else {
+                        ("NoProgress", super::report::NO_PROGRESS)
+                    };
                     standing.state = State::Degraded;
-                    standing.reason = "NoProgress";
-                    standing.message = format!("{}; {}", super::report::NO_PROGRESS, standing.message);
+                    standing.reason = reason;
+                    standing.message = format!("{cause}; {}", standing.message);
                 }
             }
         }

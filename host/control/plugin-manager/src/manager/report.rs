@@ -80,6 +80,8 @@ impl State {
 }
 
 pub(super) const NO_PROGRESS: &str = "objects keep failing, and no plan completes its writes";
+pub(super) const CONTEXT_FAILS: &str = "it fails on its list of the objects of all namespaces, so requests are rejected; \
+    correct the plugin, or delete the object that it cannot handle";
 
 /// The status of a plugin.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -284,3 +284,39 @@ async fn a_namespace_cannot_fill_a_cluster_wide_context() {
     assert_eq!(write(service("small", "a", 1000), None).await, "");
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_in_a_cluster_wide_context_cannot_get_a_plugin_suspended() {
+    // Traps unless the first request's first context is `[]`.
+    let list_length = "(i32.load offset=4 (i32.load offset=80 (local.get $ptr)))";
+    let body = format!("(local $unused i32) (if (i32.gt_u {list_length} (i32.const 2)) (then unreachable))");
+    let wasm =
+        declaring("It", &admission::ALLOW.replacen("(block", &format!("{body} (block"), 1), |admission| {
+            admission["context"] =
+                json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
+        });
+    let services = Gvr::new("", "v1", "services");
+    let fixture = Fixture::over(wasm, "{It: {failurePolicy: Ignore}}", |api| {
+        api.put(&services, json!({ "metadata": { "namespace": "tenant", "name": "odd" } })).unwrap();
+        api.client()
+    })
+    .await;
+
+    let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
+    for _ in 0..20 {
+        assert!(denied(&fixture.ask("web").await).contains("failed calling admission plugin"));
+    }
+    assert!(health.report().degraded && !health.is_open());
+
+    fixture
+        .api
+        .client()
+        .delete(ResourceRef::new(&services, "tenant", "odd"), &DeleteOptions::default())
+        .await
+        .unwrap();
+    while !denied(&fixture.ask("web").await).is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert!(!health.report().degraded);
+    fixture.cancel.cancel();
+}
