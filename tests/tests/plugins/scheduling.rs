@@ -48,6 +48,10 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
     ensure!(fleet.status("activeRevision")? == "1");
     fleet.place("after", 2)?;
 
+    // Rolling back now keeps the revision that works.
+    ensure!(fleet.plugin(&["rollback", "guard"])?.contains("revision 1 is active"));
+    fleet.patch("guard", &json!({ "revision": null }))?;
+
     // A good one goes through both, and decides.
     let good = Guard { filter: PASS, version: 3, ..Guard::default() };
     let rollout =

@@ -346,6 +346,14 @@ fn is_in_rollout(state: &str) -> bool {
     matches!(state, "Shadow" | "Canary")
 }
 
+/// Whether the spec names a shadow or canary that has failed. The active revision is then not what went wrong.
+fn is_abandoned(plugin: &DynamicObject) -> bool {
+    let spec = &plugin.data["spec"];
+    field(plugin, "/status/state") == "RolledBack"
+        && spec["rollout"].is_object()
+        && spec["revision"].is_null()
+}
+
 pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let client = client(&args.connection).await?;
     let plugins = api(client.clone(), "Plugin", &PLUGINS.resource);
@@ -363,7 +371,9 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
         Some(to) => {
             bail!("plugin.orlop.dev/{} has no revision {to}; its revisions are {}", args.name, listed())
         }
-        None if active > 0 && is_in_rollout(&field(&plugin, "/status/state")) => active,
+        None if active > 0 && (is_in_rollout(&field(&plugin, "/status/state")) || is_abandoned(&plugin)) => {
+            active
+        }
         None => {
             let pinned = plugin.data["spec"]["revision"].as_u64();
             match ActiveHistory::from_status(&plugin.data["status"], pinned).previous() {
