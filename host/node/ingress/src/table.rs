@@ -195,8 +195,15 @@ impl Match {
         Self { path: normalize(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
     }
 
-    pub(crate) fn covers(&self, path: &str) -> bool {
-        self.covers_path(&Path::new(path))
+    /// Whether a path can match. It runs no regular expression, but compares the literal text with which one starts.
+    pub(crate) fn may_cover(&self, path: &str) -> bool {
+        if !matches!(self.syntax, Syntax::Regex(_)) {
+            return self.covers_path(&Path::new(path));
+        }
+
+        let literal = &self.path[..pattern_start(&self.path).unwrap_or(self.path.len())];
+        let literal = literal.trim_end_matches(['.', '/']);
+        path.get(..literal.len()).is_some_and(|start| start.eq_ignore_ascii_case(literal))
     }
 
     fn covers_path(&self, path: &Path<'_>) -> bool {
@@ -383,15 +390,17 @@ impl Port {
         });
         let mut default: Option<&Route> = None;
         for (_, route) in fitting {
+            // A host's default backend yields only to the broader rules of its own namespace.
+            if default.is_some_and(|default| default.source.namespace() != route.source.namespace()) {
+                continue;
+            }
             if !route.try_covers(&path)? || !route.when.matches_request(request) {
                 continue;
             }
-            match default {
-                _ if route.when.is_default => default = default.or(Some(route)),
-                // A host's default backend yields only to the broader rules of its own namespace.
-                Some(default) if default.source.namespace() != route.source.namespace() => {}
-                _ => return Ok(Some(route)),
+            if !route.when.is_default {
+                return Ok(Some(route));
             }
+            default = default.or(Some(route));
         }
         Ok(default)
     }

@@ -133,6 +133,22 @@ mod tests {
         let request = http::Request::new(()).into_parts().0;
         assert!(port.find("a", "/y", &request).is_err());
         assert!(port.find("b", "/x", &request).unwrap().is_some());
+
+        // Nor does its rule without a host delay another namespace's default backend.
+        let object = |namespace| serde_json::json!({"metadata": {"namespace": namespace}});
+        let route = |when, namespace| {
+            let source = Arc::new(Object::from_value(&object(namespace)).unwrap());
+            Route { when, action: Arc::default(), source }
+        };
+        port.add(
+            "",
+            route(
+                Match { syntax: Syntax::Regex(patterns.path("a", "/x").unwrap()), ..Match::default() },
+                "a",
+            ),
+        );
+        port.add("c", route(Match { is_default: true, ..Match::default() }, "c"));
+        assert!(port.find("c", "/x", &request).unwrap().unwrap().when.is_default);
     }
 
     #[test]

@@ -220,8 +220,12 @@ impl<'a> Reader<'a> {
     pub(super) fn upstream_host(&mut self, namespace: &str, service: &Value) -> Option<String> {
         self.optional(
             "upstream-vhost",
-            "a host, with no variables but $service_name, $service_port and $namespace",
+            "a host of at most 300 characters, with no variables but $service_name, $service_port and $namespace",
             |host| {
+                // Each rule gets a copy.
+                if host.len() > 300 {
+                    return None;
+                }
                 let port = service["port"]["name"]
                     .as_str()
                     .map_or_else(|| service["port"]["number"].to_string(), str::to_owned);

@@ -4,14 +4,12 @@
 
 use super::age;
 use crate::report::Findings;
-use crate::table::{Port, Route, Syntax};
+use crate::table::{Port, Route};
 use std::collections::HashMap;
 
 /// How many rules are compared with those of one namespace, on one port. Its further rules are reported only as being on
 /// another namespace's host, which needs no comparison.
 const MAX_COMPARISONS: usize = 1 << 20;
-/// The comparisons that matching one regular expression counts as.
-const PATTERN_COST: usize = 1 << 10;
 
 pub(super) fn report(port: &Port, findings: &mut Findings) {
     // The order decides where a namespace's budget runs out, so it must be the same for each table.
@@ -53,22 +51,14 @@ fn is_foreign(other: &Route, route: &Route) -> bool {
         && (other.when.listener.is_none() || route.when.listener.is_none())
 }
 
-/// Returns the first rule of another namespace that would serve the path of `route`, unless the budget runs out.
+/// Returns the first rule of another namespace that may serve the path of `route`, unless the budget runs out.
 fn first_displaced<'r>(
     route: &Route,
     outranked: impl Iterator<Item = &'r Route>,
     budget: &mut usize,
 ) -> Option<&'r Route> {
-    for other in outranked {
-        let is_foreign = is_foreign(other, route);
-        let is_pattern = matches!(other.when.syntax, Syntax::Regex(_));
-        *budget = budget.checked_sub(if is_foreign && is_pattern { PATTERN_COST } else { 1 })?;
-
-        if is_foreign && other.when.covers(&route.when.path) {
-            return Some(other);
-        }
-    }
-    None
+    let mut affordable = outranked.take(*budget).inspect(|_| *budget -= 1);
+    affordable.find(|other| is_foreign(other, route) && other.when.may_cover(&route.when.path))
 }
 
 /// The rules of a host, oldest first, that can be the oldest foreign one of any rule: those of the two oldest namespaces,

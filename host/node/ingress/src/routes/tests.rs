@@ -289,3 +289,25 @@ async fn thousands_of_rules_on_another_namespaces_host_cause_few_events() {
     assert_eq!(built.events("a", "HostShared").len(), 25);
     assert_eq!(built.events("c", "HostShared"), ["shop.test/c takes requests from Ingress a/shop"]);
 }
+
+#[tokio::test]
+async fn a_long_upstream_host_is_not_copied_for_each_rule() {
+    let mut long = ingress("a/long", "shop.test", "/");
+    long.1["metadata"]["annotations"] =
+        json!({"nginx.ingress.kubernetes.io/upstream-vhost": "a".repeat(301)});
+    let built = build(vec![long]).await;
+
+    assert!(built.1.warnings.iter().any(|(.., message)| message.contains("upstream-vhost is ignored")));
+}
+
+#[tokio::test]
+async fn a_shared_host_is_reported_without_running_an_expression() {
+    let mut wildcard = ingress("a/all", "*.test", "/api/(?!x)x");
+    wildcard.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/use-regex": "true"});
+    let built =
+        build(vec![wildcard, ingress("b/api", "b.test", "/api/v1"), ingress("c/web", "c.test", "/web")])
+            .await;
+
+    assert_eq!(built.events("b", "HostShared"), ["b.test/api/v1 takes requests from Ingress a/all"]);
+    assert!(built.events("c", "HostShared").is_empty());
+}
