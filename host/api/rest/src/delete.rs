@@ -112,8 +112,13 @@ impl Writer {
             }
             return Ok(Some(Deleted::Pending(object.clone())));
         }
+
+        // A shorter grace period can make a pod overdue, which ends its usage.
+        let consumption = self.transactions.quotas.consumption(target, false, Some(&old), Some(&new));
         drop(old);
-        match self.put(target, new, revision).await? {
+        let mut new = new;
+        metadata::of(&mut new)?.remove("resourceVersion");
+        match self.transactions.put_charged(target, &new, revision, consumption).await? {
             Some(stored) => Ok(Some(Deleted::Pending(stored))),
             None => Ok(None),
         }
@@ -285,18 +290,4 @@ pub fn gone_status(target: &Target<'_>, object: &Object) -> Status {
         uid: object.uid().to_owned(),
         ..Details::default()
     }))
-}
-
-impl Writer {
-    /// Stores a state directly, without admission. Returns `None` if the key has changed.
-    async fn put(
-        &self,
-        target: &Target<'_>,
-        object: Value,
-        revision: u64,
-    ) -> Result<Option<Arc<Object>>, Status> {
-        let mut object = object;
-        metadata::of(&mut object)?.remove("resourceVersion");
-        self.transactions.put_raw(target, &object, revision).await
-    }
 }

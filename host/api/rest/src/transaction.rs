@@ -119,8 +119,19 @@ impl Transactions {
         object: &Value,
         revision: u64,
     ) -> Result<Option<Arc<Object>>, Status> {
+        self.put_charged(target, object, revision, None).await
+    }
+
+    /// Like [`Self::put_raw`], for a write that changes the usage of quotas.
+    pub(crate) async fn put_charged(
+        &self,
+        target: &Target<'_>,
+        object: &Value,
+        revision: u64,
+        consumption: Option<Consumption>,
+    ) -> Result<Option<Arc<Object>>, Status> {
         let draft = self.draft(target.row, object).await?;
-        match self.commit(target, draft, revision, Claims::default()).await? {
+        match self.commit(target, draft, revision, Claims { consumption, ..Claims::default() }).await? {
             Commit::Done(entry) => self.converter.view(target.row, &entry).await.map(Some),
             Commit::Lost(_) | Commit::Taken => Ok(None),
         }

@@ -141,3 +141,27 @@ fn no_number_of_masters_and_writers_exceeds_a_quota() {
         assert_eq!(used(&f, "q").await, json!({"pods": there.to_string()}));
     });
 }
+
+#[test]
+fn a_pod_whose_grace_period_is_shortened_is_refunded_once() {
+    run(async {
+        let f = start().await;
+        f.post(PODS, &pod("stays")).await.ok();
+        limit(&f, "q", json!({"hard": {"pods": "2"}})).await;
+
+        for elapsed in [3, 600] {
+            let mut stored = pod("p");
+            stored["spec"]["nodeName"] = "node".into();
+            let mut stored = f.post(PODS, &stored).await.ok();
+            let deadline = jiff::Timestamp::from_second(jiff::Timestamp::now().as_second() + 3600 - elapsed);
+            stored["metadata"]["deletionTimestamp"] = deadline.unwrap().to_string().into();
+            stored["metadata"]["deletionGracePeriodSeconds"] = 3600.into();
+            super::limits::store_unchecked(&f, ("", "pods"), stored).await;
+
+            for seconds in [1, 0] {
+                f.delete(&format!("{PODS}/p"), Some(json!({"gracePeriodSeconds": seconds}))).await.ok();
+            }
+            assert_eq!(used(&f, "q").await["pods"], "1", "after {elapsed} s");
+        }
+    });
+}

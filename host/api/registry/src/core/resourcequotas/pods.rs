@@ -16,6 +16,10 @@ use std::collections::BTreeSet;
 const REQUIRED_RESOURCES: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
+/// How long a working node can take to remove a pod whose grace period is short. The removal of an overdue pod refunds
+/// nothing, because a recount may have done that already.
+const MIN_OVERDUE_SECONDS: i64 = 30;
+
 /// Returns whether a pod no longer counts: it has terminated, or its deletion is overdue by its grace period, because
 /// its node may be lost.
 fn is_terminal(pod: &Value, now: jiff::Timestamp) -> bool {
@@ -24,7 +28,7 @@ fn is_terminal(pod: &Value, now: jiff::Timestamp) -> bool {
     }
     let end = text(pod, &["metadata", "deletionTimestamp"]).parse::<jiff::Timestamp>();
     let grace = number(pod, &["metadata", "deletionGracePeriodSeconds"]);
-    end.is_ok_and(|end| now.as_second() > end.as_second().saturating_add(grace))
+    end.is_ok_and(|end| now.as_second() > end.as_second().saturating_add(grace.max(MIN_OVERDUE_SECONDS)))
 }
 
 pub(super) fn usage(pod: &Value, now: jiff::Timestamp) -> Amounts {
