@@ -240,7 +240,7 @@ fn unusual_objects_are_accepted_and_rejected_as_by_kubernetes() {
         let schema =
             json!({"type": "object", "properties": {"a": {"type": "string"}}, "additionalProperties": true});
         let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": schema}}});
-        let columns = json!([{"name": "A", "type": "string", "jsonPath": "..a[1:3]"}]);
+        let columns = json!([{"name": "A", "type": "string", "jsonPath": ".a[1:3"}]);
         let definition = json!({"metadata": {"name": "things.example.com"}, "spec": {"group": "example.com",
             "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"}, "versions": [{"name": "v1",
             "served": true, "storage": true, "schema": schema, "additionalPrinterColumns": columns}]}});

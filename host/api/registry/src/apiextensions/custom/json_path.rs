@@ -1,165 +1,186 @@
-//! The subset of JSONPath that printer columns use: fields, indexes, `[*]`, `[?(@.a=="b")]`.
+//! The JSONPath of printer columns, in the dialect of client-go's `util/jsonpath`.
+//!
+//! A path yields what client-go yields. Where client-go fails, for example because one item has another type, this
+//! implementation skips that item.
+
+mod parser;
 
 use serde_json::Value;
+use std::cmp::Ordering;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
-    Field(String),
-    Index(i64),
-    All,
-    /// Items whose field has this value.
-    Where(Vec<String>, String),
-}
+/// How many values the columns of one object may visit in total. Each union or `..` in a path multiplies the work.
+const MAX_VISITS: usize = 200_000;
 
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JsonPath(Vec<Step>);
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    /// `.name`
+    Field(String),
+    /// `.*` or `[*]`
+    Wildcard,
+    /// `..`: the value, and all objects and lists below it.
+    Descendants,
+    /// `[1]`, or `[-1]` for the last item.
+    Index(isize),
+    /// `[start:end:step]`
+    Slice { start: isize, end: Option<isize>, step: usize },
+    /// `[a,b]`: the results of each path in turn.
+    Union(Vec<JsonPath>),
+    /// `[?(@.a)]` or `[?(@.a == "b")]`
+    Filter { left: JsonPath, comparison: Option<(Operator, JsonPath)> },
+    /// A string, number or boolean.
+    Literal(Value),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+/// The work that is left for the columns of one object.
+pub(crate) struct Budget(usize);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self(MAX_VISITS)
+    }
+}
+
+impl Budget {
+    /// Returns `None` once the budget is exhausted.
+    fn spend(&mut self, visits: usize) -> Option<()> {
+        self.0 = self.0.saturating_sub(visits);
+        (self.0 > 0).then_some(())
+    }
+}
+
 impl JsonPath {
-    /// Returns `None` if the path is invalid or uses unsupported syntax.
+    /// Returns `None` if the path is invalid.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut rest = text.strip_prefix('$').unwrap_or(text);
-        let mut steps = Vec::new();
-        while !rest.is_empty() {
-            if let Some(inner) = rest.strip_prefix('[') {
-                let end = closing(inner)?;
-                let (body, after) = inner.split_at(end);
-                steps.push(bracket(body.trim())?);
-                rest = after.get(1..)?;
-                continue;
-            }
-            let body = rest.strip_prefix('.')?;
-            if body.starts_with('[') {
-                rest = body;
-                continue;
-            }
-            let (name, after) = name(body)?;
-            steps.push(if name == "*" { Step::All } else { Step::Field(name) });
-            rest = after;
-        }
-        (!steps.is_empty()).then_some(Self(steps))
+        parser::parse(text)
     }
 
-    /// The first value that the path leads to.
-    pub(crate) fn first<'a>(&self, value: &'a Value) -> Option<&'a Value> {
-        self.all(value).into_iter().next()
+    /// Returns the first value that the path selects, or `None` if there is none or the budget is exhausted.
+    pub(crate) fn first<'a>(&'a self, value: &'a Value, budget: &mut Budget) -> Option<&'a Value> {
+        self.select(&[value], budget)?.into_iter().next()
     }
 
-    fn all<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
-        let mut here = vec![value];
+    fn select<'a>(&'a self, roots: &[&'a Value], budget: &mut Budget) -> Option<Vec<&'a Value>> {
+        let mut values = roots.to_vec();
         for step in &self.0 {
-            here = here.into_iter().flat_map(|v| step.apply(v)).collect();
+            budget.spend(values.len() + 1)?;
+            values = step.apply(&values, budget)?;
         }
-        here
+        Some(values)
     }
 }
 
 impl Step {
-    fn apply<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
+    fn apply<'a>(&'a self, values: &[&'a Value], budget: &mut Budget) -> Option<Vec<&'a Value>> {
+        let mut selected = Vec::new();
+        let values_and_items =
+            values.iter().map(|value| (*value, value.as_array().map_or(&[][..], Vec::as_slice)));
+
         match self {
-            Self::Field(name) => value.get(name).into_iter().collect(),
-            Self::Index(at) => {
-                let Some(list) = value.as_array() else { return Vec::new() };
-                let at = if *at < 0 { i64::try_from(list.len()).unwrap_or(0) + at } else { *at };
-                usize::try_from(at).ok().and_then(|at| list.get(at)).into_iter().collect()
+            Self::Literal(literal) => selected.push(literal),
+            Self::Field(name) => selected.extend(values.iter().copied().filter_map(|value| value.get(name))),
+            Self::Index(index) => {
+                selected.extend(values_and_items.filter_map(|(_, items)| items.get(offset(*index, items)?)));
             }
-            Self::All => match value {
-                Value::Array(list) => list.iter().collect(),
-                Value::Object(map) => map.values().collect(),
-                _ => Vec::new(),
-            },
-            Self::Where(path, wanted) => {
-                let items = value.as_array().into_iter().flatten();
-                let matches = |item: &&Value| {
-                    let found = path.iter().try_fold(*item, |v, key| v.get(key));
-                    match found {
-                        Some(Value::String(text)) => text == wanted,
-                        Some(other) => serde_json::from_str(wanted).is_ok_and(|w: Value| w == *other),
-                        None => false,
+            Self::Union(paths) => {
+                for path in paths {
+                    selected.extend(path.select(values, budget)?);
+                }
+            }
+            Self::Wildcard => {
+                for (value, items) in values_and_items {
+                    budget.spend(value.as_object().map_or(items.len(), serde_json::Map::len))?;
+                    selected.extend(children(value));
+                }
+            }
+            Self::Descendants => {
+                let mut pending: Vec<&Value> = values.iter().rev().copied().collect();
+                while let Some(value) = pending.pop() {
+                    budget.spend(1)?;
+                    let before = pending.len();
+                    pending.extend(children(value).rev());
+                    if pending.len() > before {
+                        selected.push(value);
                     }
-                };
-                items.filter(matches).collect()
+                }
+            }
+            Self::Slice { start, end, step } => {
+                for (_, items) in values_and_items {
+                    let sliced = slice(items, *start, *end).unwrap_or_default();
+                    budget.spend(sliced.len())?;
+                    selected.extend(sliced.iter().step_by(*step));
+                }
+            }
+            Self::Filter { left, comparison } => {
+                for item in values_and_items.flat_map(|(_, items)| items) {
+                    budget.spend(1)?;
+                    let found = left.select(&[item], budget)?;
+                    let passes = match comparison {
+                        None => !found.is_empty(),
+                        Some((operator, right)) => operator.holds(&found, &right.select(&[item], budget)?),
+                    };
+                    if passes {
+                        selected.push(item);
+                    }
+                }
             }
         }
+        Some(selected)
     }
 }
 
-/// Finds the closing bracket, ignoring brackets in quotes.
-fn closing(text: &str) -> Option<usize> {
-    let mut quote = None;
-    for (at, c) in text.char_indices() {
-        match (quote, c) {
-            (None, ']') => return Some(at),
-            (None, '\'' | '"') => quote = Some(c),
-            (Some(q), c) if q == c => quote = None,
-            _ => {}
-        }
+impl Operator {
+    /// Only single values of the same type can be compared.
+    fn holds(self, left: &[&Value], right: &[&Value]) -> bool {
+        let ordering = match (left, right) {
+            ([Value::String(left)], [Value::String(right)]) => Some(left.cmp(right)),
+            ([Value::Bool(left)], [Value::Bool(right)]) => Some(left.cmp(right)),
+            ([Value::Number(left)], [Value::Number(right)]) => match (left.as_i64(), right.as_i64()) {
+                (Some(left), Some(right)) => Some(left.cmp(&right)),
+                _ => left.as_f64().partial_cmp(&right.as_f64()),
+            },
+            _ => None,
+        };
+
+        ordering.is_some_and(match self {
+            Self::Equal => Ordering::is_eq,
+            Self::NotEqual => Ordering::is_ne,
+            Self::Less => Ordering::is_lt,
+            Self::LessOrEqual => Ordering::is_le,
+            Self::Greater => Ordering::is_gt,
+            Self::GreaterOrEqual => Ordering::is_ge,
+        })
     }
-    None
 }
 
-fn bracket(body: &str) -> Option<Step> {
-    if body == "*" {
-        return Some(Step::All);
-    }
-    if let Some(name) = unquoted(body) {
-        return Some(Step::Field(name.to_owned()));
-    }
-    if let Some(filter) = body.strip_prefix("?(").and_then(|b| b.strip_suffix(')')) {
-        let (left, right) = filter.split_once("==")?;
-        let mut path = Vec::new();
-        let mut rest = left.trim().strip_prefix('@')?;
-        while let Some(body) = rest.strip_prefix('.') {
-            let (step, after) = name(body)?;
-            path.push(step);
-            rest = after;
-        }
-        let right = right.trim();
-        let wanted = unquoted(right).unwrap_or(right);
-        return rest.is_empty().then(|| Step::Where(path, wanted.to_owned()));
-    }
-    body.parse().ok().map(Step::Index)
+fn children(value: &Value) -> impl DoubleEndedIterator<Item = &Value> {
+    let items = value.as_array().into_iter().flatten();
+    items.chain(value.as_object().into_iter().flat_map(serde_json::Map::values))
 }
 
-fn unquoted(text: &str) -> Option<&str> {
-    ['\'', '"'].into_iter().find_map(|q| text.strip_prefix(q)?.strip_suffix(q))
+/// A negative index counts from the end.
+fn offset(index: isize, items: &[Value]) -> Option<usize> {
+    usize::try_from(index).ok().or_else(|| items.len().checked_add_signed(index))
 }
 
-/// Parses a field name, in which a backslash escapes the next character.
-fn name(text: &str) -> Option<(String, &str)> {
-    let mut out = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '\\' => out.push(chars.next()?.1),
-            '.' | '[' => return (!out.is_empty()).then(|| (out, text.get(at..).unwrap_or_default())),
-            c => out.push(c),
-        }
-    }
-    (!out.is_empty()).then_some((out, ""))
+/// Returns `None` if a bound is outside of the list: client-go does not clamp it.
+fn slice(items: &[Value], start: isize, end: Option<isize>) -> Option<&[Value]> {
+    let end = end.map_or(Some(items.len()), |end| offset(end, items))?;
+    items.get(offset(start, items)?..end)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn paths_of_printer_columns_lead_to_values() {
-        let value = json!({
-            "spec": {"a.b": 1, "list": [{"n": 1}, {"n": 2}]},
-            "status": {"conditions": [{"type": "X", "status": "no"}, {"type": "Ready", "status": "True"}]},
-        });
-        let first = |path: &str| JsonPath::parse(path).and_then(|p| p.first(&value).cloned());
-        assert_eq!(first(".status.conditions[?(@.type==\"Ready\")].status"), Some(json!("True")));
-        assert_eq!(first(".status.conditions[?(@.type=='Ready')].status"), Some(json!("True")));
-        assert_eq!(first(".spec.a\\.b"), Some(json!(1)));
-        assert_eq!(first(".spec['a.b']"), Some(json!(1)));
-        assert_eq!(first(".spec.list[-1].n"), Some(json!(2)));
-        assert_eq!(first(".spec.list[*].n"), Some(json!(1)));
-        assert_eq!(first(".spec.none"), None);
-        for broken in ["", "spec", ".spec[", ".a..b", ".a[?(x)]"] {
-            assert_eq!(JsonPath::parse(broken), None, "{broken}");
-        }
-    }
-}
+mod tests;

@@ -1,7 +1,7 @@
 //! The strategy of custom resources.
 
 use super::super::rules::Validator;
-use super::json_path::JsonPath;
+use super::json_path::{Budget, JsonPath};
 use super::{Custom, structural, validate};
 use crate::json::{copy_field, keep_all_but_status, text};
 use crate::{
@@ -156,8 +156,10 @@ impl Strategy for Instances {
         if self.paths.is_empty() {
             cells.push(age_cell(cx, object));
         }
+
+        let mut budget = Budget::default();
         for (path, column) in self.paths.iter().zip(self.columns.iter().skip(1)) {
-            let found = path.as_ref().and_then(|p| p.first(object));
+            let found = path.as_ref().and_then(|p| p.first(object, &mut budget));
             cells.push(cell(cx, column.r#type, found));
         }
         cells
