@@ -205,6 +205,11 @@ pub trait Strategy: Send + Sync + 'static {
         false
     }
 
+    /// The finalizer that an object gets when its deletion begins.
+    fn cleanup_finalizer(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Called when `deletionTimestamp` is set on an object that is not removed yet. A namespace's phase becomes
     /// Terminating here.
     fn begin_deletion(&self, _cx: &Context<'_>, _object: &mut Value) {}

@@ -20,7 +20,7 @@ use orlop_cacher::cache::Entry;
 use orlop_cacher::status;
 use orlop_client::Propagation;
 use orlop_client::admission::Operation;
-use orlop_registry::{GarbageCollectionPolicy, GenerationRule, Grace};
+use orlop_registry::{GarbageCollectionPolicy, Grace};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -226,19 +226,29 @@ fn plan(
         }
         return Ok(Some(new));
     }
+    if let Some(finalizer) = strategy.cleanup_finalizer() {
+        add_finalizer(&mut new, finalizer)?;
+    }
     let stays = seconds > 0 || !metadata::finalizers(&new).is_empty() || strategy.holds(&new);
     if !stays {
         return Ok(None);
     }
     mark(&mut new, cx.now.as_second() + seconds, seconds)?;
-    if strategy.generation_rule() == GenerationRule::Spec {
-        let generation = new.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
-        if generation > 0 {
-            metadata::of(&mut new)?.insert("generation".to_owned(), (generation + 1).into());
-        }
+    let generation = new.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
+    if generation > 0 {
+        metadata::of(&mut new)?.insert("generation".to_owned(), (generation + 1).into());
     }
     strategy.begin_deletion(&cx.context(), &mut new);
     Ok(Some(new))
+}
+
+fn add_finalizer(object: &mut Value, finalizer: &str) -> Result<(), Status> {
+    let mut finalizers = metadata::finalizers(object);
+    if !finalizers.iter().any(|present| present == finalizer) {
+        finalizers.push(finalizer.to_owned());
+        metadata::of(object)?.insert("finalizers".to_owned(), finalizers.into());
+    }
+    Ok(())
 }
 
 fn mark(object: &mut Value, end: i64, seconds: i64) -> Result<(), Status> {

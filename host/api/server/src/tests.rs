@@ -12,6 +12,7 @@ mod clients;
 mod conversions;
 mod crds;
 mod creation_retries;
+mod defaults;
 mod deletion;
 mod devices;
 mod eviction;

@@ -135,7 +135,7 @@ fn row(
     let (types, root) = structural::types(&schema, preserve);
     let deprecation = is(version, "deprecated").then(|| {
         let own = text(version, &["deprecationWarning"]);
-        if own.is_empty() { format!("{group}/{name} {kind} is deprecated") } else { own.to_owned() }
+        if own.is_empty() { default_deprecation_warning(spec, name, kind) } else { own.to_owned() }
     });
     let converts = varies || structural::has_defaults(&schema);
     let custom = Arc::new(Custom {
@@ -171,6 +171,19 @@ fn row(
         subresources: subresources(version),
         allocation: Allocation::None,
         custom: Some(custom),
+    }
+}
+
+/// Recommends the newest version that is served and not deprecated, if it is newer than the deprecated one.
+fn default_deprecation_warning(spec: &Value, deprecated: &str, kind: &str) -> String {
+    let group = text(spec, &["group"]);
+    let warning = format!("{group}/{deprecated} {kind} is deprecated");
+
+    let current = versions(spec).filter(|version| is(version, "served") && !is(version, "deprecated"));
+    let newest = current.map(|version| text(version, &["name"])).max_by_key(|name| priority(name));
+    match newest.filter(|name| priority(name) > priority(deprecated)) {
+        Some(name) => format!("{warning}; use {group}/{name} {kind}"),
+        None => warning,
     }
 }
 

@@ -23,16 +23,6 @@ const COLUMN_TYPES: &[&str] = &["integer", "number", "string", "boolean", "date"
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Definitions;
 
-fn keep_finalizer(object: &mut Value) {
-    let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
-    let list = meta.entry("finalizers").or_insert_with(|| json!([]));
-    if let Some(list) = list.as_array_mut()
-        && !list.iter().any(|f| f == FINALIZER)
-    {
-        list.push(FINALIZER.into());
-    }
-}
-
 fn add_stored_version(object: &mut Value) {
     let version = object.get("spec").map(|s| storage_version(s).to_owned()).unwrap_or_default();
     let Some(map) = object.as_object_mut() else { return };
@@ -68,15 +58,11 @@ impl Strategy for Definitions {
             map.remove("status");
         }
         add_stored_version(object);
-        keep_finalizer(object);
     }
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         copy_field(new, old, "status");
         add_stored_version(new);
-        if at(old, &["metadata", "deletionTimestamp"]).is_none() {
-            keep_finalizer(new);
-        }
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
@@ -160,6 +146,10 @@ impl Strategy for Definitions {
 
     fn cells(&self, _cx: &Context<'_>, object: &Value) -> Vec<Value> {
         vec![name_cell(object), at(object, &["metadata", "creationTimestamp"]).cloned().unwrap_or_default()]
+    }
+
+    fn cleanup_finalizer(&self) -> Option<&'static str> {
+        Some(FINALIZER)
     }
 
     fn begin_deletion(&self, cx: &Context<'_>, object: &mut Value) {
@@ -316,7 +306,7 @@ fn unsupported_columns(definition: &Value) -> impl Iterator<Item = String> {
         .flat_map(|version| crate::json::items(version, &["additionalPrinterColumns"]));
     columns.filter(|column| JsonPath::parse(text(column, &["jsonPath"])).is_none()).map(|column| {
         format!(
-            "printer column {} stays empty: {} is not a supported JSONPath; write fields (.a.b), indexes ([0]), [*] and [?(@.a==\"b\")]",
+            "printer column {} stays empty: {} is not a valid JSONPath",
             column["name"], column["jsonPath"]
         )
     })

@@ -2,6 +2,7 @@
 //!
 //! Source: `pkg/registry/apps/daemonset`, `ValidateDaemonSet`.
 
+use crate::core::pod_spec::legacy_defaults;
 use crate::core::podtemplates::{
     CONTAINERS, IMAGES, SELECTOR, default_template, immutable_selector, not_negative, selector_errors,
     template_cells, template_errors, template_warnings,
@@ -72,6 +73,8 @@ impl Strategy for DaemonSets {
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         copy_field(new, old, "status");
+        legacy_defaults::keep_until_rollout(new, old);
+
         let template = ["spec", "template"];
         let changed = at(new, &template) != at(old, &template);
         number_template(new, template_generation(old).saturating_add(i64::from(changed)));

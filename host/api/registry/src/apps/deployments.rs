@@ -2,6 +2,7 @@
 //!
 //! Source: `pkg/apis/apps/v1/defaults.go`, `ValidateDeployment`, `printDeployment`.
 
+use crate::core::pod_spec::legacy_defaults;
 use crate::core::podtemplates::{
     CONTAINERS, IMAGES, NOT_NEGATIVE, SELECTOR, default_template, immutable_selector, not_negative,
     selector_errors, template_cells, template_errors, template_warnings, workload_name_warning,
@@ -65,6 +66,8 @@ impl Strategy for Deployments {
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         crate::copy_field(new, old, "status");
+        legacy_defaults::keep_until_rollout(new, old);
+
         // Annotations are copied to the ReplicaSets, so the controller must observe them. It writes the revision itself.
         let annotations = |deployment: &Value| {
             let mut all = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();

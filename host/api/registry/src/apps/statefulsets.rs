@@ -3,6 +3,7 @@
 //! Source: `pkg/registry/apps/statefulset`, `ValidateStatefulSet`, `pkg/registry/apps/controllerrevision`.
 
 use crate::core::persistentvolumeclaims::{claim_spec, default_claim};
+use crate::core::pod_spec::legacy_defaults;
 use crate::core::podtemplates::{
     CONTAINERS, IMAGES, default_template, not_negative, selector_errors, template_cells, template_errors,
     template_warnings,
@@ -81,6 +82,11 @@ impl Strategy for StatefulSets {
 
     fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
         object["status"] = json!({"replicas": 0, "availableReplicas": 0});
+    }
+
+    fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
+        copy_field(new, old, "status");
+        legacy_defaults::keep_until_rollout(new, old);
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {

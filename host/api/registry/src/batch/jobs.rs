@@ -4,6 +4,7 @@
 
 use super::job_spec::{INDEXED, given, job_spec};
 use super::job_status;
+use crate::core::pod_spec::legacy_defaults;
 use crate::core::pod_spec::placement::label_selector;
 use crate::core::pod_spec::warnings::warnings;
 use crate::core::podtemplates::{
@@ -72,6 +73,7 @@ impl Strategy for Jobs {
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         copy_field(new, old, "status");
+        legacy_defaults::keep_in_template(new, old);
         take_labels(new);
     }
 

@@ -4,6 +4,7 @@
 
 mod downward;
 pub(crate) mod environment;
+pub(crate) mod legacy_defaults;
 pub(crate) mod mounts;
 pub(crate) mod placement;
 mod probes;
@@ -47,10 +48,6 @@ pub(crate) fn default_pod_spec(spec: &mut Map<String, Value>) {
     }
     for volume in objects(spec, "volumes") {
         default_volume(volume);
-    }
-    for constraint in objects(spec, "topologySpreadConstraints") {
-        set_default(constraint, "nodeAffinityPolicy", "Honor");
-        set_default(constraint, "nodeTaintsPolicy", "Ignore");
     }
 }
 
@@ -97,6 +94,9 @@ fn default_container(container: &mut Map<String, Value>) {
     for env in objects(container, "env") {
         if let Some(source) = env.get_mut("valueFrom").and_then(Value::as_object_mut) {
             default_field_ref(source);
+            if let Some(file) = source.get_mut("fileKeyRef").and_then(Value::as_object_mut) {
+                set_default(file, "optional", false);
+            }
         }
     }
     for name in ["livenessProbe", "readinessProbe", "startupProbe"] {

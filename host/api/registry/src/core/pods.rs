@@ -17,7 +17,7 @@ pub(crate) use resize::Resize;
 use crate::core::pod_spec::resources::qos_class;
 use crate::core::pod_spec::validation::{SpecOwner, pod_spec};
 use crate::core::pod_spec::warnings::{name_warning, warnings};
-use crate::core::pod_spec::{default_pod_only, default_pod_spec};
+use crate::core::pod_spec::{default_pod_only, default_pod_spec, legacy_defaults};
 use crate::json::{items, number, or_none, sync_with_list, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Grace, NAME_COLUMN, SelectableField, Strategy};
 use crate::{age_cell, at, copy_field, name_cell, since};
@@ -90,6 +90,11 @@ impl Strategy for Pods {
         object["status"] = status;
         label_keys::merge_into_spec(object);
         app_armor::merge_into_spec(object);
+    }
+
+    fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
+        copy_field(new, old, "status");
+        legacy_defaults::keep_in_pod(new, old);
     }
 
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {

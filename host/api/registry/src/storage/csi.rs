@@ -5,7 +5,7 @@
 use super::{IMMUTABLE, driver_name, flag};
 use crate::core::persistentvolumes::{not_negative, one_of};
 use crate::core::pod_spec::placement::label_selector;
-use crate::json::{items, set_default, set_text, text};
+use crate::json::{items, number, set_default, set_text, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, Strategy, age_cell, name_cell};
 use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required};
 use orlop_apimachinery::names;
@@ -48,6 +48,13 @@ impl Strategy for CsiDrivers {
         set_text(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");
         if spec.get("volumeLifecycleModes").and_then(Value::as_array).is_none_or(Vec::is_empty) {
             spec.insert("volumeLifecycleModes".to_owned(), json!(["Persistent"]));
+        }
+    }
+
+    /// As upstream, a new CSIDriver has no generation, and each change of its spec increments it.
+    fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
+        if new["spec"] != old["spec"] {
+            new["metadata"]["generation"] = number(old, &["metadata", "generation"]).saturating_add(1).into();
         }
     }
 

@@ -66,7 +66,7 @@ fn a_crd_is_accepted_and_its_objects_are_stored_validated_and_pruned() {
         let crd = f.get(&format!("{CRDS}/widgets.example.com")).await.ok();
         assert_eq!(crd["status"]["acceptedNames"]["listKind"], "WidgetList");
         assert_eq!(crd["status"]["storedVersions"], json!(["v1"]));
-        assert_eq!(crd["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
+        assert_eq!(crd["metadata"].get("finalizers"), None);
         let conditions = crd["status"]["conditions"].as_array().unwrap();
         for kind in ["NamesAccepted", "Established"] {
             assert!(conditions.iter().any(|c| c["type"] == kind && c["status"] == "True"), "{conditions:?}");
@@ -213,7 +213,8 @@ fn deleting_a_crd_deletes_its_objects_and_waits_for_their_finalizers() {
         f.post(WIDGETS, &held).await.ok();
         f.post(WIDGETS, &widget("b", json!({"size":2}))).await.ok();
         let path = format!("{CRDS}/widgets.example.com");
-        f.delete(&path, None).await.ok();
+        let deleted = f.delete(&path, None).await.ok();
+        assert_eq!(deleted["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
         until(&f, &format!("{WIDGETS}/b"), 404).await;
         assert!(f.get(&format!("{WIDGETS}/a")).await.ok()["metadata"]["deletionTimestamp"].is_string());
         let refusal = f.post(WIDGETS, &widget("c", json!({"size":2}))).await.refused(405);
@@ -391,10 +392,42 @@ fn a_deprecated_version_returns_a_warning() {
         until(&f, WIDGETS, 200).await;
         let answer = f.get("/apis/example.com/v1beta1/widgets").await;
         let warning = answer.headers["warning"].to_str().unwrap();
-        assert!(warning.contains("example.com/v1beta1 Widget is deprecated"), "{warning}");
+        assert!(
+            warning.contains("example.com/v1beta1 Widget is deprecated; use example.com/v1 Widget"),
+            "{warning}"
+        );
         assert!(!f.get(WIDGETS).await.headers.contains_key("warning"));
         let body = [("content-type", "application/vnd.kubernetes.protobuf")];
         assert_eq!(f.call(Caller::Admin, "POST", WIDGETS, &body, "k8s\0").await.code, 415);
+    });
+}
+
+#[test]
+fn a_deprecation_warning_recommends_no_older_version() {
+    run(async {
+        let f = start().await;
+        let mut body = definition();
+        body["spec"]["versions"][1]["deprecated"] = true.into();
+        f.post(CRDS, &body).await.ok();
+        until(&f, WIDGETS, 200).await;
+
+        let answer = f.get(WIDGETS).await;
+        assert_eq!(answer.headers["warning"], "299 - \"example.com/v1 Widget is deprecated\"");
+    });
+}
+
+#[test]
+fn a_crd_that_was_stored_with_its_cleanup_finalizer_can_be_deleted() {
+    run(async {
+        let f = start().await;
+        let finalizers = json!(["customresourcecleanup.apiextensions.k8s.io"]);
+        let mut body = definition();
+        body["metadata"]["finalizers"] = finalizers.clone();
+        f.post(CRDS, &body).await.ok();
+
+        let path = format!("{CRDS}/widgets.example.com");
+        assert_eq!(f.delete(&path, None).await.ok()["metadata"]["finalizers"], finalizers);
+        until(&f, &path, 404).await;
     });
 }
 

@@ -27,6 +27,14 @@ fn texts(list: &Value) -> Vec<&str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).filter(|text| !text.is_empty()).collect()
 }
 
+fn requested_ips(spec: &Value) -> Vec<&str> {
+    let mut ips = texts(&spec["clusterIPs"]);
+    if ips.is_empty() {
+        ips.extend(spec["clusterIP"].as_str().filter(|text| !text.is_empty()));
+    }
+    ips
+}
+
 /// Returns the Service's IP families in order. `offers` reports which families the cluster has. `was_dual` is set if a
 /// second family may be left over from the old Service.
 fn families<'a>(
@@ -102,14 +110,15 @@ impl ServiceAllocator {
         {
             return Ok(());
         }
-        let mut asked = texts(&spec["clusterIPs"]);
-        if asked.is_empty() {
-            asked.extend(spec["clusterIP"].as_str().filter(|text| !text.is_empty()));
-        }
-        let is_headless = asked.first() == Some(&"None");
         // A headless Service without a selector is only a DNS name, which may resolve to any family.
-        let has_ipv6 = is_headless && spec.get("selector").is_none()
-            || self.ranges.usable().iter().any(|range| range.first().is_ipv6());
+        let is_only_a_name = requested_ips(spec).first() == Some(&"None") && spec.get("selector").is_none();
+        if spec["ipFamilyPolicy"].as_str().is_none() {
+            spec["ipFamilyPolicy"] = if is_only_a_name { "RequireDualStack" } else { "SingleStack" }.into();
+        }
+
+        let asked = requested_ips(spec);
+        let is_headless = asked.first() == Some(&"None");
+        let has_ipv6 = is_only_a_name || self.ranges.usable().iter().any(|range| range.first().is_ipv6());
         let families = families(
             spec,
             &asked,
@@ -142,7 +151,6 @@ impl ServiceAllocator {
         }
         ips.extend(is_headless.then(|| "None".to_owned()));
         spec["ipFamilies"] = json!(families);
-        spec["ipFamilyPolicy"] = spec["ipFamilyPolicy"].as_str().unwrap_or("SingleStack").into();
         spec["clusterIP"] = json!(ips.first());
         spec["clusterIPs"] = json!(ips);
         Ok(())
