@@ -1,6 +1,6 @@
 // An administrator's day.
 import assert from "node:assert/strict";
-import { eventually, kubectl, look, orlop, scenario, visit } from "./browser.mjs";
+import { dashboard, eventually, kubectl, look, newTab, orlop, scenario, visit } from "./browser.mjs";
 
 const WEB = `apiVersion: apps/v1
 kind: Deployment
@@ -230,8 +230,16 @@ async function asksWhy(page) {
   await page.role("group", "Current results").getByText("were unschedulable").waitFor();
   await look(page, "why-nowhere");
 
+  // A page that is open while the pod is bound keeps what the user has entered.
+  const open = await newTab(page.context(), `${dashboard}#/core/pods/default/late/why`);
+  await open.getByLabel("Filter nodes by name").fill("node");
   await page.goes("#/orlop.dev/plugins/-/guard");
   await page.presses("Roll back to 1");
+  await open.role("link", "Why this node?").waitFor();
+  await open.sees("Placed on node-1");
+  assert.equal(await open.getByLabel("Filter nodes by name").inputValue(), "node");
+  await open.close();
+
   await page.goes("#/core/pods/default/late/why");
   await page.sees("Placed on node-1");
   await then
@@ -239,11 +247,7 @@ async function asksWhy(page) {
     .getByRole("row", { name: /node-1 chosen/ })
     .waitFor();
   await page.presses("Replay now");
-  await eventually("the replay's result", async () => {
-    // The page changes while the pod starts, which can discard a click.
-    if (!(await page.getByLabel("Filter nodes by name").isVisible())) await page.presses("Replay now");
-    return page.getByText("1 of 2 nodes fits now.").isVisible();
-  });
+  await page.sees("1 of 2 nodes fits now.");
   await page.presses("Toggle dark mode");
   await look(page, "why-dark");
 }

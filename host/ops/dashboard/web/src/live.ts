@@ -62,6 +62,13 @@ export const usePolled = (path: string, query: Options["query"], pause: (value: 
     return pause(value);
   });
 
+/** Keeps the last value while another query is loading, so that the page is not rebuilt and loses no input. */
+export function useKept<T>(live: Live<T>): Live<T> {
+  const last = useRef<T | undefined>(undefined);
+  last.current = live.value ?? last.current;
+  return { ...live, value: last.current };
+}
+
 /**
  * Polls `ask` with the current `input`, unless that is undefined: every `pause` milliseconds, and soon after the input
  * changes or the response is null. The last response stays meanwhile. A slow request is repeated less often.

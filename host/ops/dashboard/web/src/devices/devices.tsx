@@ -1,6 +1,6 @@
 // The views of devices, which are loaded on demand. They import code only from this directory and from ../shared.
 import type { Json } from "../api";
-import { Card, Loaded, number, Table, usePolled, useRef, useState, withCode } from "../shared";
+import { Card, Loaded, number, Table, useKept, usePolled, useState, withCode } from "../shared";
 import { PodLink, Tables } from "./tables";
 
 const PAGE = 50;
@@ -36,10 +36,7 @@ const Problems = ({ problems, problemCount }: Json) => (
 /** The devices of the cluster, or of one node. */
 function Inventory({ namespace, node }: Json) {
   const [{ filter, offset }, select] = useState({ filter: "", offset: 0 });
-  const latest = usePolled("api/devices", { namespace, node, filter, offset }, pause);
-  // The last response stays while the next page is loading.
-  const last = useRef<Json>(undefined);
-  const live = { ...latest, value: (last.current = latest.value ?? last.current) };
+  const live = useKept(usePolled("api/devices", { namespace, node, filter, offset }, pause));
   const counts = (states: Json) =>
     Object.entries<number>(states)
       .map(([state, count]) => `${number(count)} ${state.toLowerCase()}`)

@@ -1,7 +1,7 @@
 // Explains a pod's state and its scheduling decisions: each plugin's result for each node, as recorded and as replayed now.
 import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
-import { useAnswer, usePolled } from "../live";
+import { useAnswer, useKept, usePolled } from "../live";
 import { known, objectPage, planPage } from "../resources";
 import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
 import { Devices } from "./devices";
@@ -265,7 +265,7 @@ export function Why({ pod }: { pod: Json }) {
   const { namespace, name } = pod.metadata;
   const { nodeName } = pod.spec;
   const query = { namespace, pod: name, on: nodeName };
-  const live = usePolled("api/decisions", query, ({ why }) => (isSettled(why) ? 60_000 : 3000));
+  const live = useKept(usePolled("api/decisions", query, ({ why }) => (isSettled(why) ? 60_000 : 3000)));
   return (
     <Loaded live={live}>
       {({ why, recorded, seesNodes }) => (

@@ -1,6 +1,6 @@
 // The Queues page, which is loaded on demand. It imports code only from this directory and from ../shared.
 import type { Json, Query } from "../api";
-import { Head, Loaded, usePolled, useRef, useState } from "../shared";
+import { Head, Loaded, useKept, usePolled, useState } from "../shared";
 import { type View } from "./common";
 import { Jobs, Selected } from "./jobs";
 import { Timeline } from "./timeline";
@@ -14,10 +14,7 @@ const pause = ({ phases }: Json) => 2000 + Object.values<number>(phases).reduce(
 
 function Queues({ query, namespace }: { query: Query; namespace: string }) {
   const [listing, setListing] = useState<Query>({});
-  const latest = usePolled("api/queues", { ...query, namespace, ...listing }, pause);
-  // The last response stays while another page of jobs is loading.
-  const last = useRef<Json>(undefined);
-  const live = { ...latest, value: (last.current = latest.value ?? last.current) };
+  const live = useKept(usePolled("api/queues", { ...query, namespace, ...listing }, pause));
   const list = (changes: Query) => setListing({ ...listing, ...changes });
   const view: View = { data: live.value, query, namespace, phase: listing.phase ?? "", list };
   const filters = [query.queue && `queue ${query.queue}`, namespace && `namespace ${namespace}`].filter(Boolean);
