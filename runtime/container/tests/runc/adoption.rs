@@ -110,9 +110,8 @@ async fn a_new_host_adopts_the_pods_of_a_killed_one() {
     runtime.stop_container(&stays.id, std::time::Duration::ZERO).await.unwrap();
     runtime.remove_pod_sandbox(&pods[0].id).await.unwrap();
     assert!(runtime.list_containers(ContainerFilter::default()).await.unwrap().is_empty());
-    config.cancel.cancel();
     drop(runtime);
-    cleanup(directory.path());
+    cleanup(&config, directory.path());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,9 +171,8 @@ async fn a_shim_that_died_while_the_host_was_down_is_detected() {
     until("its process is gone", || async { (!Path::new(&format!("/proc/{pid}")).exists()).then_some(()) })
         .await;
     runtime.remove_pod_sandbox(&pod).await.unwrap();
-    config.cancel.cancel();
     drop(runtime);
-    cleanup(directory.path());
+    cleanup(&config, directory.path());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -229,7 +227,6 @@ async fn objects_with_a_corrupt_record_are_killed_and_removed() {
         .await;
     // Only the record referred to the pod's cgroup, which the pod's next sandbox would take over.
     runtime.cgroups().remove(&format!("/{name}/poduid-sandbox")).unwrap();
-    config.cancel.cancel();
     drop(runtime);
-    cleanup(directory.path());
+    cleanup(&config, directory.path());
 }

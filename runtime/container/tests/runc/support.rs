@@ -307,30 +307,28 @@ impl Fixture {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        self.config.cancel.cancel();
         if !self.forget {
-            cleanup(self.directory.path());
+            cleanup(&self.config, self.directory.path());
         }
     }
 }
 
-/// Removes everything that a driver created, and checks that nothing is left.
-pub(crate) fn cleanup(directory: &Path) {
-    let clean = || cleanup_all(&directory.join("root"), &directory.join("run"));
-    // The driver's cancelled tasks are not awaited, so one may still write a record into a directory that is being removed.
-    let result = clean().or_else(|error| match &error {
-        orlop_container::RuntimeError::Io { source, .. }
-            if source.kind() == std::io::ErrorKind::DirectoryNotEmpty =>
-        {
-            clean()
-        }
-        _ => Err(error),
+/// Stops a driver, removes everything that it created, and checks that nothing is left.
+pub(crate) fn cleanup(config: &RuncConfig, directory: &Path) {
+    // A task that still ran would see its shim die, and record that in a directory that is being removed.
+    config.cancel.cancel();
+    config.tracker.close();
+    let stopped = tokio::task::block_in_place(|| {
+        tokio::runtime::Handle::current().block_on(tokio::time::timeout(TIMEOUT, config.tracker.wait()))
     });
+
+    let result = cleanup_all(&config.root, &config.run);
     if std::thread::panicking() {
         return;
     }
+    stopped.expect("the driver's tasks end when they are cancelled");
     result.unwrap();
-    clean().expect("cleaning up twice is fine");
+    cleanup_all(&config.root, &config.run).expect("cleaning up twice is fine");
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     assert!(!mounts.contains(directory.to_str().unwrap()), "a mount is left");
     let name = directory.file_name().unwrap().to_str().unwrap();
