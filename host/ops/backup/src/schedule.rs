@@ -3,17 +3,18 @@
 
 use crate::error::BackupError;
 use crate::verify::MAX_LISTED;
-use crate::{Contents, Entry, Location, Secret, Source, Volumes, take};
+use crate::{Entry, Location, Secret, Source, Volumes, take};
 use jiff::Timestamp;
-use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_apimachinery::{ErrorChain, Gvr, Reason};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
 use orlop_cron::Schedule;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// The namespace and name of the ConfigMap that reports the result of the last scheduled backup.
 pub const STATUS: (&str, &str) = ("kube-system", "orlop-backup");
+static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 /// Maximum time between two checks of the clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The retry delay doubles up to this limit.
@@ -39,7 +40,12 @@ impl Plan {
     /// Takes backups while `is_responsible` returns true, and reports each in the [`STATUS`] ConfigMap. Never returns.
     pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
         let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
+        let mut is_announced = false;
         loop {
+            if !is_announced && !is_responsible() {
+                is_announced = self.announce(api).await;
+            }
+
             let left = Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default();
             if !left.is_zero() || !is_responsible() {
                 tokio::time::sleep(if left.is_zero() { POLL_INTERVAL } else { left.min(POLL_INTERVAL) })
@@ -51,7 +57,7 @@ impl Plan {
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
                     tracing::error!(error, "the scheduled backup failed; retrying");
-                    self.report_status(api, None, &error).await;
+                    update_status(api, json!({"place": self.location.to_string(), "error": error})).await;
                     tokio::time::sleep(pause).await;
                     pause = MAX_PAUSE.min(2 * pause);
                 }
@@ -67,8 +73,10 @@ impl Plan {
         // Ignore backups dated far in the future by a wrong clock, which would suppress all new ones.
         let horizon = now.saturating_add(MAX_PAUSE).unwrap_or(now);
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
-        if let Some(due) = last.map(next).filter(|due| *due > now) {
-            return Ok(due);
+        if let Some(last) = last.filter(|last| next(last) > now) {
+            // The schedule may have changed, or the status may be that of a restored store.
+            update_status(api, self.status_after(last)).await;
+            return Ok(next(last));
         }
         // Remove anything that a killed process left behind.
         let _ = std::fs::remove_dir_all(&self.work);
@@ -90,30 +98,54 @@ impl Plan {
         if let Err(error) = volumes.prune(&entry, &contents.volumes, self.keep).await {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
-        self.report_status(api, Some((&entry, &contents)), problem.as_deref().unwrap_or_default()).await;
+
+        let unsupported = contents.volumes.iter().filter(|volume| volume.unsupported).take(MAX_LISTED);
+        let claims: Vec<&str> = unsupported.map(|volume| volume.claim.as_str()).collect();
+        let mut status = self.status_after(&entry);
+        status["unsupportedVolumes"] = claims.join(", ").into();
+        status["error"] = problem.unwrap_or_default().into();
+        update_status(api, status).await;
         Ok(next(&entry))
     }
 
-    async fn report_status(&self, api: &dyn ApiClient, taken: Option<(&Entry, &Contents)>, error: &str) {
-        let mut data = json!({"place": self.location.to_string(), "error": error});
-        if let Some((entry, contents)) = taken {
-            let unsupported = contents.volumes.iter().filter(|volume| volume.unsupported).take(MAX_LISTED);
-            let claims: Vec<&str> = unsupported.map(|volume| volume.claim.as_str()).collect();
-            data["unsupportedVolumes"] = claims.join(", ").into();
-            data["name"] = entry.name.as_str().into();
-            data["last"] = entry.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into();
+    /// Returns the status entries about the latest backup. `intervalSeconds` is the time from it to the next one.
+    fn status_after(&self, last: &Entry) -> Value {
+        let next = self.schedule.next(last.time).unwrap_or(Timestamp::MAX);
+        json!({
+            "place": self.location.to_string(),
+            "name": last.name,
+            "last": last.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+            "intervalSeconds": (next.as_second() - last.time.as_second()).to_string(),
+        })
+    }
+
+    /// Creates the status if there is none, so that the doctor notices if the responsible master has no schedule. Returns
+    /// whether it exists.
+    async fn announce(&self, api: &dyn ApiClient) -> bool {
+        let map = status_map(json!({"place": self.location.to_string(), "intervalSeconds": "0"}));
+        let at = ResourceRef::new(&CONFIG_MAPS, STATUS.0, "");
+        match api.create(at, map.into(), &WriteOptions::default()).await {
+            Ok(_) => true,
+            Err(error) => error.is(Reason::AlreadyExists),
         }
-        let map =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data});
-        let (maps, options) = (Gvr::new("", "v1", "configmaps"), WriteOptions::default());
-        let at = |name| ResourceRef::new(&maps, STATUS.0, name);
-        let updated = match api.patch(at(STATUS.1), PatchType::Merge, map.to_string().into(), &options).await
-        {
-            Err(error) if error.is_not_found() => api.create(at(""), map.to_string().into(), &options).await,
-            updated => updated,
-        };
-        if let Err(error) = updated {
-            tracing::warn!(%error, "could not update the backup status ConfigMap");
-        }
+    }
+}
+
+fn status_map(data: Value) -> String {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data}).to_string()
+}
+
+/// Merges `data` into the [`STATUS`] ConfigMap.
+async fn update_status(api: &dyn ApiClient, data: Value) {
+    let map = status_map(data);
+    let options = WriteOptions::default();
+    let at = |name| ResourceRef::new(&CONFIG_MAPS, STATUS.0, name);
+
+    let updated = match api.patch(at(STATUS.1), PatchType::Merge, map.clone().into(), &options).await {
+        Err(error) if error.is_not_found() => api.create(at(""), map.into(), &options).await,
+        updated => updated,
+    };
+    if let Err(error) = updated {
+        tracing::warn!(%error, "could not update the backup status ConfigMap");
     }
 }

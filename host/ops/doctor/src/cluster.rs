@@ -191,6 +191,8 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     nodes::check(&nodes, report);
     crate::policies::files(&nodes, report);
     crate::network::check(&nodes, text(&info, "/data/network"), Timestamp::now(), report);
+    crate::ranges::check(&info, &nodes, report);
+    crate::dns::examine(text(&info, "/data/cluster-dns"), is_node, report).await;
     crate::network::tunnels(client, &nodes, report).await;
     crate::network::cluster_cidrs(&values(ours("clustercidrs"), all(), report).await, report);
 
@@ -208,7 +210,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let system = ListOptions { namespace: "kube-system".to_owned(), ..all() };
     let leases = values(Gvr::new("coordination.k8s.io", "v1", "leases"), system, report).await;
     objects::leaders(&leases, Timestamp::now(), report);
-    objects::backups(&map("kube-system", "orlop-backup").await, report);
+    objects::backups(&map("kube-system", "orlop-backup").await, Timestamp::now(), report);
     objects::manifests(&map("kube-system", "orlop-manifests").await, report);
 
     let selected = |fields: &str| ListOptions { field_selector: fields.to_owned(), ..all() };

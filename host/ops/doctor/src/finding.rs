@@ -52,7 +52,8 @@ fn plain(text: &str) -> String {
 }
 
 impl Report {
-    pub(crate) fn add(&mut self, severity: Severity, code: &str, subject: &str, cause: &str, remedy: &str) {
+    /// Adds a finding.
+    pub fn add(&mut self, severity: Severity, code: &str, subject: &str, cause: &str, remedy: &str) {
         let (subject, cause, remedy) = (plain(subject), plain(cause), plain(remedy));
         self.findings.push(Finding {
             severity,

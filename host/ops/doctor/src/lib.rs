@@ -7,6 +7,7 @@
 mod batch;
 mod cluster;
 mod devices;
+mod dns;
 mod exits;
 mod finding;
 mod gpus;
@@ -18,11 +19,13 @@ pub mod notes;
 mod objects;
 mod policies;
 mod probe;
+mod ranges;
 pub mod store;
 
 pub use exits::{Code, Failure};
 pub use finding::{Finding, Report, Severity};
 pub use policies::POLICY_FILE_PROBLEMS;
+pub use ranges::Ranges;
 
 use notes::{Members, Note, Revision, Run};
 use std::path::PathBuf;

@@ -4,19 +4,37 @@ use crate::Report;
 use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
 use jiff::Timestamp;
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::json::{items, pointer::text};
 use orlop_device_report::{Kind, Problem};
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Seconds after which a slow operation counts as stuck.
 const STUCK: i64 = 120;
 /// Seconds for which an Event counts as recent.
 const RECENT: i64 = 600;
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+/// The reasons of the Events that explain why a pod does not start.
+const SETUP_FAILURES: [&str; 5] = [
+    "FailedMount",
+    "FailedAttachVolume",
+    "FailedPrepareDynamicResources",
+    "FailedResourceClaimCreation",
+    "FailedCreatePodSandBox",
+];
 
 /// Seconds since the time at `pointer`.
 fn age(object: &Value, pointer: &str, now: Timestamp) -> Option<i64> {
     Some(now.as_second() - text(object, pointer).parse::<Timestamp>().ok()?.as_second())
+}
+
+/// Seconds since an Event last occurred.
+fn event_age(event: &Value, now: Timestamp) -> Option<i64> {
+    ["/series/lastObservedTime", "/lastTimestamp", "/eventTime"]
+        .into_iter()
+        .find_map(|time| age(event, time, now))
 }
 
 pub(crate) fn plugins(all: &[Value], report: &mut Report) {
@@ -167,7 +185,35 @@ pub(crate) fn manifests(map: &Value, report: &mut Report) {
     }
 }
 
-pub(crate) fn backups(map: &Value, report: &mut Report) {
+/// Reports a schedule that has stopped without an error.
+fn overdue_backup(map: &Value, now: Timestamp, report: &mut Report) {
+    let Some(elapsed) = age(map, "/data/last", now).or_else(|| age(map, "/metadata/creationTimestamp", now))
+    else {
+        return;
+    };
+
+    // Earlier releases do not publish the interval, so it may be longer than this guess.
+    let (severity, interval) = match text(map, "/data/intervalSeconds").parse::<i64>() {
+        Ok(interval) => (Error, interval),
+        Err(_) => (Warning, 7 * DAY),
+    };
+    // The next backup may be running.
+    if elapsed <= interval.saturating_add(interval.clamp(HOUR, DAY)) {
+        return;
+    }
+
+    let cause = match text(map, "/data/last") {
+        "" => format!("no backup has been taken since it was configured, {} h ago", elapsed / HOUR),
+        last => format!("the last backup is from {last}, {} h ago", elapsed / HOUR),
+    };
+    let remedy = "start the supervisor, or set --backup-to on every master; if you have turned scheduled backups off, \
+                  run `kubectl -n kube-system delete configmap orlop-backup`";
+    report.add(severity, "backup-overdue", "the scheduled backup", &cause, remedy);
+}
+
+pub(crate) fn backups(map: &Value, now: Timestamp, report: &mut Report) {
+    overdue_backup(map, now, report);
+
     let error = text(map, "/data/error");
     if !error.is_empty() {
         report.error(
@@ -191,9 +237,7 @@ pub(crate) fn backups(map: &Value, report: &mut Report) {
 
 /// Checks warning Events for problems that no status reports.
 pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
-    let is_recent = |event: &&Value| {
-        age(event, "/lastTimestamp", now).or(age(event, "/eventTime", now)).is_some_and(|age| age < RECENT)
-    };
+    let is_recent = |event: &&Value| event_age(event, now).is_some_and(|age| age < RECENT);
     let mut newest = BTreeMap::new();
     for event in all.iter().filter(is_recent) {
         let (code, remedy) = match text(event, "/reason") {
@@ -222,7 +266,15 @@ pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
     }
 }
 
-/// Returns the code, cause and remedy of a pod's problem. `warned` is its last warning Event.
+/// Returns whether a warning about a pod in the phase Running is recent, and no container has started since.
+fn is_unresolved(event: &Value, status: &Value, now: Timestamp) -> bool {
+    let starts =
+        items(&status["containerStatuses"]).filter_map(|it| age(it, "/state/running/startedAt", now));
+    let limit = starts.fold(RECENT, i64::min);
+    event_age(event, now).is_some_and(|age| age < limit)
+}
+
+/// Returns the code, cause and remedy of a pod's problem. `warned` is its last Event in [`SETUP_FAILURES`].
 fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static str, String, &'static str)> {
     let said = |of: &Value| format!("{}: {}", text(of, "/reason"), text(of, "/message"));
     let (status, scheduled) = (&pod["status"], condition(pod, "PodScheduled"));
@@ -283,7 +335,14 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
         };
         return Some((code, said(waiting), remedy));
     }
-    if status["phase"] != "Pending" || scheduled["status"] == "False" {
+
+    // A pod that has run keeps the phase Running, even if it cannot be set up again after a reboot.
+    let is_stalled = match text(status, "/phase") {
+        "Pending" => scheduled["status"] != "False",
+        "Running" => warned.is_some_and(|event| is_unresolved(event, status, now)),
+        _ => false,
+    };
+    if !is_stalled {
         return None;
     }
     match warned {
@@ -316,7 +375,7 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
 
 /// Groups pods with the same problem into one finding. These are warnings, because a pod can fail in a healthy cluster.
 pub(crate) struct Pods<'e> {
-    /// The last warning from each pod's node, by pod UID.
+    /// The last Event in [`SETUP_FAILURES`], by pod UID.
     warned: BTreeMap<&'e str, &'e Value>,
     now: Timestamp,
     /// By code and remedy: the first pod, its cause, and the number of pods.
@@ -325,8 +384,11 @@ pub(crate) struct Pods<'e> {
 
 impl<'e> Pods<'e> {
     pub(crate) fn new(events: &'e [Value], now: Timestamp) -> Self {
-        let about_nodes = events.iter().filter(|event| event["reason"] != "FailedScheduling");
-        let warned = about_nodes.map(|event| (text(event, "/involvedObject/uid"), event)).collect();
+        let mut failures: Vec<&Value> =
+            events.iter().filter(|event| SETUP_FAILURES.contains(&text(event, "/reason"))).collect();
+        failures.sort_by_cached_key(|event| Reverse(event_age(event, now)));
+
+        let warned = failures.into_iter().map(|event| (text(event, "/involvedObject/uid"), event)).collect();
         Self { warned, now, problems: BTreeMap::new() }
     }
 
@@ -391,6 +453,54 @@ mod tests {
         pods.add_findings(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
         assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);
+    }
+
+    #[test]
+    fn a_running_pod_is_reported_while_its_volume_fails() {
+        let now = "2030-01-01T01:00:00Z".parse().unwrap();
+        let time = |minute: u8| format!("2030-01-01T00:{minute:02}:00Z");
+        let event = |reason: &str, minute| json!({"reason": reason, "involvedObject": {"uid": "u"}, "lastTimestamp": time(minute)});
+        let running = |minute| json!({"running": {"startedAt": time(minute)}});
+        let waiting = json!({"waiting": {"reason": "ContainerCreating"}});
+
+        for (state, failed_at, is_reported) in [
+            (waiting.clone(), 58, true),
+            (waiting, 10, false),
+            (running(10), 58, true),
+            (running(59), 58, false),
+        ] {
+            let events =
+                [event("FailedMount", failed_at), event("FailedCreatePodSandBox", 1), event("Unhealthy", 59)];
+            let status = json!({"phase": "Running", "containerStatuses": [{"state": state}]});
+            let mut pods = Pods::new(&events, now);
+            pods.observe(
+                &json!({"metadata": {"uid": "u"}, "spec": {"nodeName": "a"}, "status": status}),
+                None,
+            );
+
+            let mut report = Report::default();
+            pods.add_findings(&mut report);
+            assert_eq!(report.has("pod-volume"), is_reported, "{state} {failed_at}");
+        }
+    }
+
+    #[test]
+    fn a_backup_is_overdue_after_its_interval_and_a_grace_period() {
+        let now = "2030-02-01T00:00:00Z".parse().unwrap();
+
+        for (data, is_overdue) in [
+            (json!({"last": "2030-01-31T17:00:00Z", "intervalSeconds": "21600"}), false),
+            (json!({"last": "2030-01-31T11:00:00Z", "intervalSeconds": "21600"}), true),
+            (json!({"last": "2030-01-01T00:00:00Z", "intervalSeconds": "2678400"}), false),
+            (json!({"last": "2030-01-30T00:00:00Z"}), false),
+            (json!({"last": "2030-01-01T00:00:00Z"}), true),
+            (json!({"intervalSeconds": "0"}), true),
+        ] {
+            let map = json!({"metadata": {"creationTimestamp": "2029-01-01T00:00:00Z"}, "data": data});
+            let mut report = Report::default();
+            backups(&map, now, &mut report);
+            assert_eq!(report.has("backup-overdue"), is_overdue, "{data}");
+        }
     }
 
     #[test]
