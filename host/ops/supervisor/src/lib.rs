@@ -43,8 +43,10 @@ const PERIOD: Duration = Duration::from_secs(3);
 pub struct Config {
     /// The data directory.
     pub directory: PathBuf,
-    /// A master's address and a master token. Only needed to join.
-    pub join: Option<(ServerAddress, JoinToken)>,
+    /// The cluster's address, which replaces the recorded one.
+    pub server: Option<ServerAddress>,
+    /// A master token. Only needed to join.
+    pub token: Option<JoinToken>,
     /// The address of the web server.
     pub listen: SocketAddr,
     /// The names and addresses under which users reach it. The first is used in links.
@@ -114,7 +116,8 @@ pub async fn run(config: Config, tasks: TaskTracker, cancel: CancellationToken) 
     let _alone = directory::claim(&config.directory)?;
     let listener =
         orlop_serving::bind(config.listen).map_err(|error| SupervisorError::Listen(error.into()))?;
-    let link = Link::open(&config.directory, config.join.as_ref(), &config.hosts).await?;
+    let link =
+        Link::open(&config.directory, config.server.as_ref(), config.token.as_ref(), &config.hosts).await?;
     let host = config.hosts.first().ok_or(SupervisorError::NoHost)?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     let url = format!(

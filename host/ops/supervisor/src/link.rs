@@ -73,15 +73,18 @@ impl Link {
     /// no master needs to be reachable.
     pub(crate) async fn open(
         data: &Path,
-        join: Option<&(ServerAddress, JoinToken)>,
+        server: Option<&ServerAddress>,
+        token: Option<&JoinToken>,
         hosts: &[String],
     ) -> Result<Self> {
         let file = data.join("cluster.json");
+        let join = server.zip(token);
+
         // A token can replace a damaged file.
         let state =
             if join.is_some() { ClusterState::read_file_if_intact(&file)? } else { directory::read(&file)? };
         if let Some(mut state) = state {
-            state.server = join.map_or(state.server, |(server, _)| server.to_string());
+            state.server = server.map_or(state.server, ToString::to_string);
             let link = Self::of(file.clone(), state)?;
             match link.refresh(hosts).await {
                 Err(SupervisorError::Unauthorized(_)) if join.is_some() => {}

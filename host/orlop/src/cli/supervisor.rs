@@ -19,8 +19,8 @@ pub(crate) struct SupervisorArgs {
     /// Directory for the supervisor's users, login history, audit logs and keys
     #[arg(long, global = true, value_name = "DIR", default_value = "/var/lib/orlop-supervisor")]
     data_dir: PathBuf,
-    /// URL of a master or of the virtual IP, which is also written into issued kubeconfigs; needed only on the first
-    /// start
+    /// URL of a master or of the virtual IP, which is also written into issued kubeconfigs; needed on the first
+    /// start, and when that address changes
     #[arg(long, value_name = "URL")]
     server: Option<ServerAddress>,
     /// Join token from `orlop token create --master`; needed only on the first start
@@ -215,7 +215,8 @@ fn serve(args: SupervisorArgs) -> Result<()> {
         hosts = vec![ip.to_string(), nix::unistd::gethostname()?.to_string_lossy().to_lowercase()];
     }
     crate::roles::supervise(Config {
-        join: args.server.zip(args.token.as_deref().map(str::parse).transpose()?),
+        server: args.server,
+        token: args.token.as_deref().map(str::parse).transpose()?,
         listen: args.listen,
         hosts,
         tls: args.tls_cert_file.zip(args.tls_private_key_file),
