@@ -12,12 +12,14 @@ pub(crate) mod dashboard;
 pub(crate) mod disk;
 pub(crate) mod dns;
 pub(crate) mod doctor;
+mod dry_run;
 mod duration;
 pub(crate) mod help;
 pub(crate) mod image;
 pub(crate) mod kubeconfig;
 pub(crate) mod login;
 pub(crate) mod master;
+mod path;
 pub(crate) mod plugin;
 mod prompt;
 pub(crate) mod queue;
@@ -131,11 +133,13 @@ pub(crate) enum Command {
     },
 }
 
+const DEFAULT_DATA_DIR: &str = "/var/lib/orlop";
+
 /// The location of a node's state.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Directories {
     /// Directory for persistent state: the store, keys, images and containers
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/orlop", env = "ORLOP_DATA_DIR")]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR, env = "ORLOP_DATA_DIR")]
     pub(crate) data_dir: PathBuf,
 }
 
@@ -194,6 +198,9 @@ pub(crate) struct NodeArgs {
     config: config::ConfigArgs,
     #[command(flatten)]
     pub(crate) directories: Directories,
+    /// Validate the settings and exit, without changing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Name of this node [default: the hostname]
     #[arg(long, value_name = "NAME")]
     pub(crate) node_name: Option<String>,
@@ -204,7 +211,7 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) node_external_ip: Option<std::net::Ipv4Addr>,
     /// Resolver configuration that provides the upstream name servers for pods; empty for none
-    #[arg(long, value_name = "FILE", default_value = "/etc/resolv.conf")]
+    #[arg(long, value_name = "FILE", default_value = "/etc/resolv.conf", value_parser = path::local_text)]
     pub(crate) resolv_conf: String,
     /// Directory of static pod manifests [default: DATA_DIR/manifests]
     #[arg(long, value_name = "DIR")]

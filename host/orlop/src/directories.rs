@@ -34,6 +34,19 @@ impl Layout {
         orlop_node::fstab::ensure_mounted(data).context("cannot use the data directory")
     }
 
+    /// Returns the layout of a data directory that need not exist, and creates nothing.
+    ///
+    /// # Errors
+    /// If its disk is not mounted, or its path cannot be resolved.
+    pub(crate) fn planned(data: &Path) -> Result<Self> {
+        Self::ensure_mounted(data)?;
+
+        match data.try_exists() {
+            Ok(false) => Ok(Self { data: std::path::absolute(data)? }),
+            _ => Self::existing(data),
+        }
+    }
+
     /// Returns the layout of an existing data directory.
     ///
     /// # Errors

@@ -33,6 +33,8 @@ fn run(args: cli::Args) -> Result<ExitCode> {
     // This fails only if the same provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match args.command {
+        cli::Command::Server(args) if args.node.dry_run => roles::master::dry_run(*args),
+        cli::Command::Agent(args) if args.node.dry_run => roles::agent::dry_run(&args),
         cli::Command::Server(args) => roles::notes::server(args),
         cli::Command::Agent(args) => roles::notes::agent(&args),
         cli::Command::Check(args) => return Ok(cli::check::run(&args)),

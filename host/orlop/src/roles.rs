@@ -29,8 +29,10 @@ mod taints;
 mod telemetry;
 mod traffic;
 mod tunnels;
+mod validation;
 mod versions;
 
+use crate::directories::Layout;
 use anyhow::Result;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +81,12 @@ impl Tasks {
             tracing::warn!(what, seconds = SHUTDOWN_TIMEOUT.as_secs(), "some tasks did not stop in time");
         }
     }
+}
+
+/// Returns whether the data directory belongs to a worker.
+pub(crate) fn is_worker(data: &std::path::Path) -> bool {
+    let recorded = Layout::existing(data).and_then(|layout| settings::ClusterSettings::load(&layout));
+    matches!(recorded, Ok(Some(cluster)) if cluster.is_of_worker())
 }
 
 /// Waits for SIGTERM, SIGINT or SIGPWR.

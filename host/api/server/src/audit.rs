@@ -60,11 +60,22 @@ pub(crate) struct Auditor {
     max_wait: Duration,
 }
 
+impl AuditConfig {
+    fn policy(&self) -> Result<Policy, AuditError> {
+        Policy::read(&self.policy_file).map_err(AuditError::Policy)
+    }
+
+    /// Reads the policy without opening the log.
+    pub(crate) fn validate(&self) -> Result<(), AuditError> {
+        self.policy().map(drop)
+    }
+}
+
 impl Auditor {
     /// # Errors
     /// [`AuditError`]
     pub(crate) fn new(config: &AuditConfig, max_wait: Duration) -> Result<Self, AuditError> {
-        let policy = Policy::read(&config.policy_file).map_err(AuditError::Policy)?;
+        let policy = config.policy()?;
         let path = &config.log_path;
         let out = Output::open(path, config.limits)
             .map_err(|source| AuditError::Log { path: path.clone(), source })?;

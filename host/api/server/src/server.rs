@@ -128,7 +128,55 @@ impl std::fmt::Debug for ApiServer {
     }
 }
 
+/// The authenticators and authorizers that flags and files configure.
+struct AccessSources {
+    statics: StaticTokens,
+    remote: Remote,
+    policies: Arc<Policies>,
+    webhook: Option<AuthorizationWebhook>,
+}
+
+impl AccessSources {
+    fn load(config: &Config, tasks: &Tasks) -> Result<Self, StartError> {
+        let statics = match &config.token_file {
+            Some(path) => StaticTokens::read(path)?,
+            None => StaticTokens::default(),
+        };
+        let remote = Remote::new(
+            &config.authentication,
+            &config.service_account_issuer,
+            &config.api_audiences,
+            &tasks.tracker,
+            &tasks.cancel,
+        )?;
+
+        let policies = Arc::new(Policies::load(config.policy_file.clone())?);
+        let webhook = config
+            .authorization_webhook
+            .as_ref()
+            .map(|webhook| AuthorizationWebhook::new(webhook, &tasks.tracker, &tasks.cancel))
+            .transpose()
+            .map_err(StartError::AuthorizationWebhook)?;
+        Ok(Self { statics, remote, policies, webhook })
+    }
+}
+
 impl ApiServer {
+    /// Loads the files that `config` names, as [`Self::start`] does, without a store. Needs a tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError`]
+    pub fn validate(config: &Config) -> Result<(), StartError> {
+        let tasks = Tasks { tracker: TaskTracker::new(), cancel: CancellationToken::new() };
+        let _cancels = tasks.cancel.clone().drop_guard();
+        AccessSources::load(config, &tasks)?;
+
+        if let Some(audit) = &config.audit {
+            audit.validate()?;
+        }
+        Ok(())
+    }
+
     /// Loads the state, starts the background tasks on `parts.tracker`, and creates the cluster's default objects. No
     /// admission plugins run until [`ApiServer::set_admission`] is called.
     ///
@@ -145,19 +193,9 @@ impl ApiServer {
         census::follow(&cache);
 
         // Authentication, audit and authorization.
-        let statics = match &config.token_file {
-            Some(path) => StaticTokens::read(path)?,
-            None => StaticTokens::default(),
-        };
+        let AccessSources { statics, remote, policies, webhook } = AccessSources::load(&config, &tasks)?;
         let auditor = config.audit.as_ref().map(|audit| Auditor::new(audit, config.request_timeout));
         let auditor = auditor.transpose()?.map(Arc::new);
-        let remote = Remote::new(
-            &config.authentication,
-            &config.service_account_issuer,
-            &config.api_audiences,
-            &tasks.tracker,
-            &tasks.cancel,
-        )?;
         let proxies = FrontProxies::new(parts.front_proxy.ca(), config.request_header.as_ref())
             .map_err(StartError::FrontProxies)?;
         let authenticator = Arc::new(Authenticator::new(
@@ -169,13 +207,11 @@ impl ApiServer {
             remote,
         ));
         let rbac = Rbac::follow(&cache);
-        let policies = Arc::new(Policies::load(config.policy_file.clone())?);
         let authorizer = Arc::new(UnionAuthorizer::new(parts.authorizer.unwrap_or_else(|| {
             Arc::new(ChainAuthorizer::new(policies.clone(), rbac.clone(), cache.clone()))
         })));
-        if let Some(webhook) = &config.authorization_webhook {
-            let webhook = AuthorizationWebhook::new(webhook, &tasks.tracker, &tasks.cancel);
-            authorizer.join(Arc::new(webhook.map_err(StartError::AuthorizationWebhook)?));
+        if let Some(webhook) = webhook {
+            authorizer.join(Arc::new(webhook));
         }
 
         // Admission and the verbs.

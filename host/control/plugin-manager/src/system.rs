@@ -98,6 +98,14 @@ pub struct PluginSystem {
 }
 
 impl PluginSystem {
+    /// Loads `plugins.yaml` as [`Self::start`] does.
+    ///
+    /// # Errors
+    /// If the file is unreadable or invalid.
+    pub fn validate_policy(file: PolicyFile) -> Result<(), PolicyError> {
+        PolicySources::new(file, Vec::new()).map(drop)
+    }
+
     /// Starts the runtime and the admission threads. Plugins are loaded by [`PluginSystem::run`]; requests that they
     /// might have to see wait for them.
     ///

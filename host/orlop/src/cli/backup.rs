@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ScheduleArgs {
     /// Take scheduled backups and store them in this directory or at s3://BUCKET/PREFIX
-    #[arg(long, value_name = "LOCATION")]
+    #[arg(long, value_name = "LOCATION", value_parser = super::path::location)]
     backup_to: Option<String>,
     /// Backup schedule in CronJob syntax, in UTC
     #[arg(long, value_name = "CRON", default_value = "0 */6 * * *", requires = "backup_to")]
@@ -75,7 +75,7 @@ pub(crate) enum BackupCommand {
     /// Back up the running cluster and verify the backup
     Create {
         /// Directory or s3://BUCKET/PREFIX
-        #[arg(value_name = "LOCATION")]
+        #[arg(value_name = "LOCATION", value_parser = super::path::location)]
         place: String,
         /// Afterwards, delete this cluster's oldest backups until this many remain
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
@@ -92,7 +92,7 @@ pub(crate) enum BackupCommand {
     #[command(visible_alias = "ls")]
     List {
         /// Directory or s3://BUCKET/PREFIX
-        #[arg(value_name = "LOCATION")]
+        #[arg(value_name = "LOCATION", value_parser = super::path::location)]
         place: String,
     },
     /// Restore a backup to a temporary directory and read all its objects, without touching a cluster

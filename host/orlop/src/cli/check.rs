@@ -2,12 +2,14 @@
 
 use super::Directories;
 use super::config::ConfigArgs;
+use super::dry_run::{self, DryRunError};
 use crate::directories::Layout;
 use crate::driver::Driver;
 use crate::requirements;
 use orlop_container::cgroups::Cgroups;
 use orlop_preflight::{install, which};
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -30,29 +32,30 @@ struct Report {
 impl Report {
     fn require(&mut self, what: &str, is_present: bool, advice: &str) {
         self.has_failures |= !is_present;
-        if is_present { println!("ok       {what}") } else { println!("MISSING  {what}: {advice}") }
+        if is_present {
+            print(&format!("ok       {what}"))
+        } else {
+            print(&format!("MISSING  {what}: {advice}"))
+        }
     }
+}
+
+/// The reader may have closed the pipe, as `grep -q` does.
+fn print(line: &str) {
+    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Reports an optional requirement.
 fn recommend(what: &str, is_present: bool, advice: &str) {
-    if is_present { println!("ok       {what}") } else { println!("note     {what}: {advice}") }
+    if is_present { print(&format!("ok       {what}")) } else { print(&format!("note     {what}: {advice}")) }
 }
 
 /// Exits with code 1 if a node would not work on this host.
 pub(crate) fn run(args: &CheckArgs) -> ExitCode {
     let mut report = Report::default();
-    match args.config.validate() {
-        Ok(files) => {
-            files
-                .iter()
-                .filter(|file| file.is_file())
-                .for_each(|file| println!("ok       {}", file.display()));
-        }
-        Err(error) => {
-            report.has_failures = true;
-            println!("INVALID  {error}");
-        }
+    if let Err(error) = check_settings(args) {
+        report.has_failures = true;
+        print(&format!("INVALID  {error}"));
     }
     for (program, package) in requirements::programs(args.runtime.as_ref()) {
         report.require(program, which(program).is_some(), &install(&[package]));
@@ -120,6 +123,21 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
         );
     }
     if report.has_failures { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+fn check_settings(args: &CheckArgs) -> anyhow::Result<()> {
+    let parsed = args.config.parse()?;
+    match dry_run::run(&args.config, &parsed, &args.directories.data_dir) {
+        Err(error @ DryRunError::NotRoot) => recommend("settings", false, &error.to_string()),
+        Err(error) => return Err(error.into()),
+        Ok(()) => {
+            let environment = dry_run::environment_file(&args.config);
+            for file in parsed.files.iter().chain([&environment]).filter(|file| file.is_file()) {
+                print(&format!("ok       {}", file.display()));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn has_controller(name: &str) -> bool {

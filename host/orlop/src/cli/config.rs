@@ -10,26 +10,27 @@ mod tests;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use document::Settings;
+pub(super) use document::reason;
 use orlop_machines::Configuration;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 const DEFAULT_FILE: &str = "/etc/orlop/config.yaml";
-const VARIABLE: &str = "ORLOP_CONFIG";
+pub(super) const VARIABLE: &str = "ORLOP_CONFIG";
 const MAX_FILE_SIZE: u64 = 1 << 20;
 const ROLES: [&str; 2] = ["server", "agent"];
 /// The settings that other commands also take, because they act on the same node.
 const SHARED: [&str; 2] = ["data-dir", "runtime"];
 /// The service units pass this flag, also to older releases. It is their default and not a user's choice.
-const PACKAGED_POLICIES: &str = "--policies=/etc/orlop/policies";
+pub(super) const PACKAGED_POLICIES: &str = "--policies=/etc/orlop/policies";
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ConfigArgs {
     /// YAML file whose keys are the flags of a node, followed by the drop-ins FILE.d/*.yaml; flags and environment
     /// variables take precedence [default: /etc/orlop/config.yaml]
     #[arg(long, value_name = "FILE", env = VARIABLE)]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +83,7 @@ pub(super) fn validate_remote(
 }
 
 impl ConfigArgs {
-    fn file(&self) -> &Path {
+    pub(super) fn file(&self) -> &Path {
         self.config.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
     }
 
@@ -114,22 +115,25 @@ impl ConfigArgs {
         Ok(settings)
     }
 
-    /// Checks that a master or a worker accepts the settings. Returns the files that were read.
+    /// Checks each key and value of the files. Whether they fit together is up to a dry run of the node.
     ///
     /// # Errors
     /// Returns the first mistake.
-    pub(crate) fn validate(&self) -> Result<Vec<PathBuf>, ConfigError> {
+    pub(super) fn parse(&self) -> Result<Parsed, ConfigError> {
         let root = super::help::command();
-        let role = if self.read(&root, &ROLES)?.contains_key("server") { "agent" } else { "server" };
-        let settings = self.read(&root, &[role])?;
-        let line = ["orlop".to_owned(), role.to_owned()].into_iter().chain(settings.into_values().flatten());
-        match root.try_get_matches_from(line) {
-            Ok(_) => self.files(),
-            Err(error) => {
-                Err(ConfigError::Conflict { file: self.file().to_owned(), problem: document::reason(&error) })
-            }
+        let is_of_worker = self.read(&root, &ROLES)?.contains_key("server");
+        if is_of_worker {
+            self.read(&root, &["agent"])?;
         }
+        Ok(Parsed { files: self.files()?, is_of_worker })
     }
+}
+
+/// Configuration files whose keys and values are valid.
+#[derive(Debug)]
+pub(super) struct Parsed {
+    pub(super) files: Vec<PathBuf>,
+    pub(super) is_of_worker: bool,
 }
 
 /// Returns the innermost subcommand of a command line.

@@ -78,6 +78,9 @@ fn domain(text: &str) -> Result<String, String> {
     let domain = text.trim_end_matches('.').to_ascii_lowercase();
     match dns1123_subdomain(&domain).first() {
         Some(fault) => Err(fault.to_string()),
+        None if domain.split('.').any(|label| label.len() > 63) => {
+            Err("each label must be no more than 63 characters".to_owned())
+        }
         None => Ok(domain),
     }
 }

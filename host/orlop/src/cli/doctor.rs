@@ -2,11 +2,12 @@
 
 use super::cluster::read_only_options;
 use super::config::{ConfigArgs, ConfigError};
+use super::dry_run::{self, DryRunError};
 use super::{ApiAccess, block_on};
 use crate::directories::Layout;
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, Run};
-use orlop_doctor::{Report, Target};
+use orlop_doctor::{Report, Severity, Target};
 use orlop_machines::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -53,22 +54,49 @@ async fn target(api: &ApiAccess) -> Result<Target> {
     Ok(Target { data, is_node, runs, kubeconfig, client })
 }
 
-async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
-    let report = async { Ok(orlop_doctor::examine(&target(&args.api).await?).await) }.await;
-    match args.config.validate() {
-        Ok(_) => report,
+/// Returns why the node's next start would fail.
+fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Severity, String)> {
+    let parsed = match args.config.parse() {
+        Ok(parsed) => parsed,
         Err(ConfigError::Read { problem, .. }) if problem.kind() == std::io::ErrorKind::PermissionDenied => {
-            report
+            return None;
         }
-        Err(error) => {
-            // A node that has never started because of the file has nothing else to examine.
-            let mut report: Report = report.unwrap_or_default();
-            let remedy = "correct the file, and test it with `orlop check`; until then the node cannot start";
-            report.error("config-invalid", "this machine", &error.to_string(), remedy);
-            report.findings.rotate_right(1);
-            Ok(report)
-        }
+        Err(error) => return Some((Severity::Error, error.to_string())),
+    };
+
+    // A supervisor also has an environment file, and the flags of a node that was started by hand are unknown.
+    let is_service = target.is_some_and(|it| it.is_node) && dry_run::environment_file(&args.config).exists();
+    if parsed.files.is_empty() && !is_service {
+        return None;
     }
+    let severity = if target.is_some_and(|it| it.runs) { Severity::Warning } else { Severity::Error };
+    match dry_run::run(&args.config, &parsed, &args.api.directories.data_dir) {
+        Ok(()) | Err(DryRunError::NotRoot) => None,
+        Err(error) => Some((severity, error.to_string())),
+    }
+}
+
+async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
+    let target = target(&args.api).await;
+    let problem = settings_problem(args, target.as_ref().ok());
+    let mut report = match target {
+        Ok(target) => orlop_doctor::examine(&target).await,
+        // A node that has never started because of its settings has nothing else to examine.
+        Err(_) if problem.is_some() => Report::default(),
+        Err(error) => return Err(error),
+    };
+
+    // If the node has exited with this error, it is already reported.
+    if let Some((severity, cause)) = problem
+        && !report.findings.iter().any(|finding| finding.cause.contains(&cause))
+    {
+        let remedy =
+            "correct the settings, and test them with `orlop check`; until then the node cannot start";
+        report.add(severity, "config-invalid", "this machine", &cause, remedy);
+        report.findings.rotate_right(1);
+        report.findings.sort_by_key(|finding| finding.severity);
+    }
+    Ok(report)
 }
 
 async fn of_machines(file: &Path) -> Result<Report> {

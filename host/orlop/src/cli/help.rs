@@ -11,6 +11,7 @@ mod tests;
 
 use super::Args;
 use super::config::{self, ConfigError};
+use super::path::require_local;
 use clap::{Command, CommandFactory, FromArgMatches};
 
 /// Headings in display order, each with its flags. A name that ends in `*` is a prefix. The first match wins.
@@ -23,6 +24,7 @@ const NODE_HEADINGS: Headings = &[
         &[
             "config",
             "data-dir",
+            "dry-run",
             "node-*",
             "dedicated",
             "kubelet-port",
@@ -97,8 +99,8 @@ pub(crate) fn parse() -> Result<Args, ConfigError> {
 /// `path` is the command's name without `orlop`, such as `token create`.
 fn decorate(mut command: Command, path: &str) -> Command {
     command = match path {
-        "server" | "agent" => with_headings(command, NODE_HEADINGS),
-        "supervisor" => with_headings(command, SUPERVISOR_HEADINGS),
+        "server" | "agent" => with_headings(command.mut_args(require_local), NODE_HEADINGS),
+        "supervisor" => with_headings(command.mut_args(require_local), SUPERVISOR_HEADINGS),
         _ => command,
     };
     if let Some(examples) = examples::of(path) {

@@ -2,6 +2,7 @@
 
 use crate::directories::Layout;
 use crate::driver::Driver;
+use anyhow::ensure;
 use orlop_container::Registries;
 use orlop_container::cni::CniConfig;
 use orlop_container::image::registries::Mirror;
@@ -35,11 +36,34 @@ pub(crate) struct RuntimeArgs {
     #[arg(long, value_name = "REGISTRY=URL")]
     pub(crate) registry_mirror: Vec<Mirror>,
     /// Comma-separated registries to access over plain HTTP; runc only
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = registry)]
     pub(crate) insecure_registry: Vec<String>,
 }
 
 impl RuntimeArgs {
+    /// Fails if `driver` would ignore one of the flags.
+    pub(crate) fn ensure_supported_by(&self, driver: &Driver) -> anyhow::Result<()> {
+        if *driver == Driver::Runc {
+            return Ok(());
+        }
+
+        ensure!(
+            self.cni_conf_dir.is_none() && self.cni_bin_dir.is_empty(),
+            "{driver} sets the CNI directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
+        );
+        ensure!(
+            self.cdi_spec_dirs.is_empty(),
+            "{driver} sets the CDI directories in its own configuration: remove --cdi-spec-dirs"
+        );
+        ensure!(
+            self.runtime_handler.is_empty()
+                && self.registry_mirror.is_empty()
+                && self.insecure_registry.is_empty(),
+            "{driver} sets handlers, mirrors and insecure registries in its own configuration: move them there, or pass --runtime runc"
+        );
+        Ok(())
+    }
+
     /// Returns the CNI settings of the embedded runtime.
     pub(crate) fn cni_config(&self, layout: &Layout) -> std::io::Result<CniConfig> {
         let defaults = ["/opt/cni/bin", "/usr/lib/cni"].map(PathBuf::from);
@@ -50,6 +74,14 @@ impl RuntimeArgs {
             state_dir: layout.cni(),
         })
     }
+}
+
+/// The value is compared with the registry in an image's name, which a URL, a CIDR or a pattern never equals.
+fn registry(text: &str) -> Result<String, &'static str> {
+    if text.contains(['/', '*']) {
+        return Err("expected HOST or HOST:PORT as in an image name, without a scheme, path or wildcard");
+    }
+    Ok(text.to_owned())
 }
 
 fn handler(text: &str) -> Result<(String, PathBuf), String> {

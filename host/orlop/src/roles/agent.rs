@@ -7,6 +7,7 @@ use super::settings::{ClusterSettings, NodeSettings};
 use super::tunnels::Masters;
 use super::{Tasks, block_on, log, until_signalled};
 use crate::cli::AgentArgs;
+use crate::directories::Layout;
 use crate::embedded;
 use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
@@ -21,20 +22,60 @@ use std::sync::Arc;
 /// The agent's HTTP user agent.
 const USER_AGENT: &str = concat!("orlop-agent/", env!("CARGO_PKG_VERSION"));
 
+const NOT_JOINED: &str = "this host has not joined a cluster yet; run `orlop token create` on a master, then run: \
+                          orlop agent --server https://MASTER:6443 --token TOKEN";
+
+/// Where and how a worker joins if it is not a member.
+struct Join {
+    servers: Vec<ServerAddress>,
+    token: Option<JoinToken>,
+}
+
+/// Validates the flags against each other and the data directory. Changes nothing on the host.
+fn validate(args: &AgentArgs) -> Result<(NodeSettings, Join)> {
+    let mut settings = NodeSettings::new(&args.node)?;
+    settings.config.is_behind_nat = args.behind_nat;
+
+    let layout = &settings.layout;
+    let data = layout.data().display();
+    if layout.has_store() || layout.has_master_keys() {
+        bail!(Code::FlagsConflict.error(format!(
+            "{data} belongs to a master; start it with `orlop server`, or run `orlop rejoin` to make it a worker"
+        )));
+    }
+
+    let (servers, token) = match Rejoin::pending(layout)? {
+        Some((server, token)) => (vec![server], Some(token)),
+        None => (args.server.clone(), args.token.clone()),
+    };
+    let token = token.as_deref().map(str::parse::<JoinToken>).transpose()?;
+    if !layout.pki().exists() && (servers.is_empty() || token.is_none()) {
+        bail!(Code::JoinToken.error(NOT_JOINED));
+    }
+    Ok((settings, Join { servers, token }))
+}
+
+/// Runs only the validation with which a worker starts.
+pub(crate) fn dry_run(args: &AgentArgs) -> Result<()> {
+    validate(args).map(drop)
+}
+
 /// Runs a worker until it receives a signal.
 pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
     crate::requirements::check(&args.node)?;
-    let mut settings = NodeSettings::new(&args.node)?;
-    settings.config.is_behind_nat = args.behind_nat;
+    Layout::new(&args.node.directories.data_dir)?;
+    let (mut settings, join) = validate(args)?;
+    settings.create_directories()?;
+
     block_on(async {
         let tasks = Tasks::default();
         let ended = until_signalled(
             &tasks,
             settings.config.shutdown.clone(),
             settings.address_change(),
-            start(args, &settings, &tasks),
+            start(args, &settings, join, &tasks),
         )
         .await;
         tasks.end("the node").await;
@@ -42,9 +83,9 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     })
 }
 
-async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Result<()> {
+async fn start(args: &AgentArgs, settings: &NodeSettings, join: Join, tasks: &Tasks) -> Result<()> {
     super::telemetry::of_process(settings, tasks)?;
-    let (keys, cluster) = member(args, settings).await?;
+    let (keys, cluster) = member(settings, join).await?;
     Rejoin::finish(&settings.layout)?;
     let keys = Arc::new(keys);
     let machine = Machine::open(settings, &cluster, None, tasks).await?;
@@ -102,21 +143,12 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
 }
 
 /// Loads this node's keys and cluster settings from the data directory, or joins the cluster to get them.
-async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, ClusterSettings)> {
+async fn member(settings: &NodeSettings, join: Join) -> Result<(NodeKeys, ClusterSettings)> {
+    let Join { servers, token } = join;
     let layout = &settings.layout;
     let data = layout.data().display();
-    if layout.has_store() || layout.has_master_keys() {
-        bail!(Code::FlagsConflict.error(format!(
-            "{data} belongs to a master; start it with `orlop server`, or run `orlop rejoin` to make it a worker"
-        )));
-    }
-    let (servers, token) = match Rejoin::pending(layout)? {
-        Some((server, token)) => (vec![server], Some(token)),
-        None => (args.server.clone(), args.token.clone()),
-    };
-    let token = token.as_deref().map(str::parse::<JoinToken>).transpose()?;
-    let mut missing = "this host has not joined a cluster yet; run `orlop token create` on a master, then run: orlop agent \
-     --server https://MASTER:6443 --token TOKEN";
+
+    let mut missing = NOT_JOINED;
     if let Some(keys) = NodeKeys::open(&layout.pki())? {
         let ever = orlop_pki::authorities_ever(&layout.pki()).unwrap_or_default();
         if token.as_ref().is_some_and(|token| !token.trusts(&ever)) {

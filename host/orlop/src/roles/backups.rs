@@ -1,7 +1,7 @@
 //! Serves backups on a master, and takes scheduled backups while the master is the leader.
 
 use super::master::Master;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use orlop_apimachinery::UserInfo;
 use orlop_backup::{Exporter, MasterFiles, Plan};
 use orlop_raft::Role;
@@ -26,12 +26,8 @@ pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<E
         kubeconfig: layout.kubeconfig(),
     };
     let exporter = Arc::new(Exporter::new(member.clone(), master_files));
-    if let Some(plan) = plan {
-        let status = member
-            .context(
-                "--backup-to is not supported with an external etcd; back up etcd and DATA_DIR/pki instead",
-            )?
-            .status();
+    if let Some((plan, member)) = plan.zip(member) {
+        let status = member.status();
         let (source, api) = (exporter.clone(), master.api.loopback(UserInfo::master("system:backup")));
         master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {
             plan.run(&*source, &*api, || status.borrow().role == Role::Leader).await;

@@ -32,10 +32,12 @@ impl ClusterDns {
         let recorded = || cluster.cluster_dns.clone();
         let chosen = args.cluster_dns.clone().map_or_else(recorded, |choice| choice.0);
         let domain = args.cluster_domain.as_ref().or(cluster.cluster_domain.as_ref());
-        let own = match chosen {
-            Some(_) => None,
-            None => tenth(&cluster.service_cidr).map(|ip| SocketAddrV4::new(ip, orlop_dns::PORT)),
-        };
+
+        // In k3s, `cluster-dns` is the address of the bundled server. A Service that takes the address still replaces ours.
+        let is_chosen = |ip: &Ipv4Addr| chosen.as_ref().is_none_or(|it| it.0.contains(&IpAddr::V4(*ip)));
+        let own =
+            tenth(&cluster.service_cidr).filter(is_chosen).map(|ip| SocketAddrV4::new(ip, orlop_dns::PORT));
+
         Self {
             servers: chosen.map_or_else(|| own.map(|at| (*at.ip()).into()).into_iter().collect(), |c| c.0),
             domain: domain.map_or("cluster.local", String::as_str).to_owned(),
@@ -45,7 +47,8 @@ impl ClusterDns {
 
     /// Returns the entries for `kube-public/cluster-info`, from which joining hosts learn the settings.
     pub(super) fn published(&self) -> impl Iterator<Item = (String, String)> {
-        let servers = self.own.is_none().then(|| NameServers(self.servers.clone()).to_string());
+        let is_default = self.own.is_some() && self.servers.len() == 1;
+        let servers = (!is_default).then(|| NameServers(self.servers.clone()).to_string());
         let domain = ("cluster-domain".to_owned(), self.domain.clone());
         std::iter::once(domain).chain(servers.map(|servers| ("cluster-dns".to_owned(), servers)))
     }
@@ -111,12 +114,18 @@ mod tests {
         assert_eq!((dns.own, dns.servers.len()), (None, 0));
         assert_eq!(published(&dns), "cluster-domain=a.example cluster-dns=none");
 
-        // Another DNS server uses the conventional address.
+        // The conventional address is that of the built-in server.
         args.cluster_dns = Some("10.96.0.10".parse().unwrap());
         args.cluster_domain = Some("b.example".to_owned());
         let dns = ClusterDns::new(&args, &cluster);
-        assert_eq!((dns.own, dns.domain.as_str()), (None, "b.example"));
+        assert_eq!((dns.own, dns.domain.as_str()), ("10.96.0.10:10053".parse().ok(), "b.example"));
         assert_eq!(dns.servers, [IpAddr::from([10, 96, 0, 10])]);
+
+        args.cluster_dns = Some("10.96.0.10,192.0.2.53".parse().unwrap());
+        let dns = ClusterDns::new(&args, &cluster);
+        assert!(dns.own.is_some() && published(&dns).ends_with("cluster-dns=10.96.0.10,192.0.2.53"));
+        args.cluster_dns = Some("10.96.0.53".parse().unwrap());
+        assert_eq!(ClusterDns::new(&args, &cluster).own, None);
 
         cluster.service_cidr = "10.96.0.0/29".parse().unwrap();
         assert_eq!(tenth(&cluster.service_cidr), None);

@@ -10,7 +10,7 @@ use super::settings::{self, ClusterSettings, NodeSettings};
 use super::store::{Ports, StoreBackend};
 use super::store_health::{Reporter, RevisionMark};
 use super::{Tasks, block_on, certificates, log, until_signalled};
-use super::{cloud, cluster_record, dashboard, encryption, joining, taints, telemetry};
+use super::{cloud, cluster_record, dashboard, encryption, joining, taints, telemetry, validation};
 use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use crate::embedded;
@@ -21,6 +21,7 @@ use orlop_apiserver::{ApiServer, Config, Origin, Parts};
 use orlop_client::lease::IsSole;
 use orlop_client::{ApiClient, LeaderConfig};
 use orlop_doctor::notes::{Members, Note};
+use orlop_join::JoinToken;
 use orlop_network::{Ipv4Net, usable_cidr};
 use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
@@ -37,6 +38,12 @@ struct Settings {
     /// The node's podCIDR; `None` if the cluster assigns it.
     pods: Option<Ipv4Net>,
     policies: PolicyFiles,
+    /// The parts of the API server's configuration that depend only on flags.
+    api: Config,
+    encryption: Option<encryption::File>,
+    backups: Option<orlop_backup::Plan>,
+    /// The contents of `--kubelet-certificate-authority`.
+    kubelet_ca: Option<String>,
 }
 
 /// A master that is about to serve, passed to the components that use its API.
@@ -59,7 +66,18 @@ pub(crate) fn run(args: Box<ServerArgs>) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
     crate::requirements::check(&args.node)?;
-    block_on(async { serve(Settings::new(*args).await?).await })
+    Layout::new(&args.node.directories.data_dir)?;
+
+    block_on(async {
+        let mut settings = Settings::new(*args).await?;
+        settings.node.create_directories()?;
+        serve(settings).await
+    })
+}
+
+/// Runs only the validation with which a master starts.
+pub(crate) fn dry_run(args: ServerArgs) -> Result<()> {
+    block_on(async { Settings::new(args).await.map(drop) })
 }
 
 /// One of several masters must not announce 127.0.0.1 to the others, and cannot serve without them anyway.
@@ -78,15 +96,13 @@ async fn wait_for_address(args: &ServerArgs, layout: &Layout) -> Result<()> {
 }
 
 impl Settings {
+    /// Everything that can reject a setting belongs here, where `--dry-run` and `orlop check` reach it. A dry run changes
+    /// nothing on the host, on which the master may be running.
     async fn new(mut args: ServerArgs) -> Result<Self> {
-        for (flag, directory) in
-            [("--policies", &args.policies), ("--cluster-manifests", &args.cluster_manifests)]
-        {
-            if let Some(missing) = directory.as_ref().filter(|directory| !directory.is_dir()) {
-                bail!("{flag} {}: no such directory", missing.display());
-            }
-        }
-        let layout = Layout::new(&args.node.directories.data_dir)?;
+        validation::flags(&args)?;
+        validation::plugin_policy(&args)?;
+
+        let layout = Layout::planned(&args.node.directories.data_dir)?;
         if let Some((server, token)) = Rejoin::pending(&layout)? {
             (args.join, args.token) = (Some(server), Some(token));
         }
@@ -95,13 +111,18 @@ impl Settings {
                 "--join and --token must be used together: orlop server --join https://MASTER:6443 --token TOKEN"
             );
         }
+        args.token.as_deref().map(str::parse::<JoinToken>).transpose()?;
+
         let mut known = ClusterSettings::load(&layout)?;
         cluster_record::check(&args, &layout, known.as_ref())?;
-        if known.is_none() {
-            known = cluster_record::rebuild(&args, &layout).await?;
-            known.iter().for_each(|cluster| cluster.store_or_warn(&layout));
+        if !args.node.dry_run {
+            if known.is_none() {
+                known = cluster_record::rebuild(&args, &layout).await?;
+                known.iter().for_each(|cluster| cluster.store_or_warn(&layout));
+            }
+            wait_for_address(&args, &layout).await?;
         }
-        wait_for_address(&args, &layout).await?;
+
         let taints = &mut args.node.registration.node_taint;
         if args.dedicated && !taints.contains(&taints::control_plane()) {
             taints.push(taints::control_plane());
@@ -109,18 +130,33 @@ impl Settings {
         let external = args.node.node_external_ip.map(|ip| ip.to_string());
         args.tls_san.extend(external.filter(|ip| !args.tls_san.contains(ip)));
         let node = NodeSettings::new(&args.node)?;
+
         let is_new = known.is_none() && args.join.is_none();
         let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));
         cluster_record::apply_flags(&args, &mut cluster)?;
         cluster.validate()?;
+        validation::virtual_ip(&args, &cluster, node.ip)?;
+        validation::ranges(&args, &cluster, node.ip, is_new && !layout.has_store())?;
+        crate::requirements::check_network(cluster.network)?;
+
         let all = cluster.cluster_cidr.ipv4;
         let pods = match args.pod_cidr {
             // The first node does not wait for a CIDR to be assigned. On later starts, its Node has the CIDR.
             None if is_new => usable_cidr(all.network(), all.prefix_len().max(24)),
             given => given,
         };
-        let policies = PolicyFiles::new(args.policies.as_deref(), &layout);
-        Ok(Self { args, node, cluster, pods, policies })
+
+        Ok(Self {
+            policies: PolicyFiles::new(args.policies.as_deref(), &layout),
+            api: validation::api_server(&args)?,
+            encryption: encryption::read(&args.store)?,
+            backups: validation::backups(&args, &layout)?,
+            kubelet_ca: validation::kubelet_ca(&args)?,
+            args,
+            node,
+            cluster,
+            pods,
+        })
     }
 
     fn election(&self, backend: &StoreBackend) -> LeaderConfig {
@@ -164,8 +200,7 @@ async fn start(
     telemetry::of_process(&settings.node, tasks)?;
     let listen = listener.local_addr()?;
     let reached_at = if listen.ip().is_unspecified() { settings.node.ip } else { listen.ip() };
-    let (keys, is_new) = (encryption::read(&settings.args.store)?, !layout.pki().join("ca.key").exists());
-    let plan = settings.args.backups.plan(layout.data())?;
+    let is_new = !layout.pki().join("ca.key").exists();
     let ports = Ports::open(&settings.args, reached_at).await?;
     let candidate = match (&settings.args.join, &settings.args.token) {
         (Some(server), Some(token)) => {
@@ -175,23 +210,14 @@ async fn start(
     };
     if let Some(candidate) = &candidate {
         settings.cluster = candidate.cluster.clone();
-        if let Err(error) = cluster_record::apply_flags(&settings.args, &mut settings.cluster) {
+        let applied = cluster_record::apply_flags(&settings.args, &mut settings.cluster)
+            .and_then(|()| validation::virtual_ip(&settings.args, &settings.cluster, settings.node.ip));
+        if let Err(error) = applied {
             candidate.give_up(&settings.node);
             return Err(error);
         }
     }
     let virtual_ip = settings.cluster.virtual_ip.map(IpAddr::V4);
-    if let Some(ip) = virtual_ip
-        && (ip == settings.node.ip
-            || ip.is_loopback()
-            || ip.is_unspecified()
-            || ip.is_multicast()
-            || !listen.ip().is_unspecified())
-    {
-        bail!(
-            "the virtual IP {ip} must be an unused address on the masters' network, and --listen must use all addresses"
-        );
-    }
     // Take the exclusive resources first, so that a second process fails before it changes anything.
     let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
     let dns = ClusterDns::new(&settings.node.args.dns, &settings.cluster);
@@ -241,7 +267,7 @@ async fn start(
         .member()
         .map_or_else(|| settings.args.store.etcd.etcd_prefix.clone(), |it| it.cluster().to_string());
     let revision = RevisionMark::check(layout.data().to_owned(), backend.store(), store_id).await;
-    let store = encryption::wrap(backend.store(), keys, tasks);
+    let store = encryption::wrap(backend.store(), settings.encryption.take(), tasks);
     // Apply the revocations made while this master was down before it serves any request.
     if let Err(error) = orlop_keys::catch_up(&mut pki, &*backend.store()).await {
         tracing::warn!(error = %ErrorChain(&error), "cannot update the keyring; starting with this master's previous keys");
@@ -256,11 +282,6 @@ async fn start(
         service_network_ipv6: settings.cluster.service_cidr.range_ipv6(),
         cluster_dns: dns.own.map(SocketAddr::V4),
         policy_file: settings.policies.authorization.clone(),
-        request_header: settings.args.request_header.read()?,
-        audit: settings.args.audit.read()?,
-        token_file: settings.args.authentication.token_auth_file.clone(),
-        authentication: settings.args.authentication.read()?,
-        authorization_webhook: settings.args.authentication.authorization(),
         aliases: settings.args.tls_san.clone(),
         origin: origin(),
         max_events: settings.args.max_events,
@@ -275,7 +296,7 @@ async fn start(
         .chain(dns.published())
         .chain(virtual_ip.map(|ip| ("virtual-ip".to_owned(), ip.to_string())))
         .collect(),
-        ..Config::default()
+        ..std::mem::take(&mut settings.api)
     };
     let tokens = pki.token_issuer(&config.service_account_issuer, &config.api_audiences)?;
     let parts = Parts {
@@ -296,6 +317,7 @@ async fn start(
     api.join_authorizer(plugins.authorizer());
     api.join_metrics(plugins.metrics());
     api.set_plugin_streams(plugins.streams());
+    let plan = settings.backups.take();
     let master = Master {
         args: &settings.args,
         node: &settings.node,
@@ -406,10 +428,8 @@ fn plugins(
 
 /// Returns the TLS settings with which the API server connects to kubelets.
 fn node_tls(settings: &Settings, pki: &Pki) -> Result<NodeTls> {
-    let Some(file) = &settings.args.kubelet_certificate_authority else { return Ok(pki.node_tls(None)?) };
-    let context = || format!("cannot use --kubelet-certificate-authority {}", file.display());
-    let authority = std::fs::read_to_string(file).with_context(context)?;
-    pki.node_tls(Some(&authority)).with_context(context)
+    let tls = pki.node_tls(settings.kubelet_ca.as_deref());
+    tls.context("cannot set up TLS to kubelets; check --kubelet-certificate-authority")
 }
 
 /// Returns the build information that the build script recorded.

@@ -43,20 +43,7 @@ impl SelectedRuntime {
             driver.remember(layout)?;
             return Ok(Self { remote: None, has_network: args.cni });
         };
-        ensure!(
-            args.cni_conf_dir.is_none() && args.cni_bin_dir.is_empty(),
-            "{driver} sets the CNI directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
-        );
-        ensure!(
-            args.cdi_spec_dirs.is_empty(),
-            "{driver} sets the CDI directories in its own configuration: remove --cdi-spec-dirs"
-        );
-        ensure!(
-            args.runtime_handler.is_empty()
-                && args.registry_mirror.is_empty()
-                && args.insecure_registry.is_empty(),
-            "{driver} sets handlers, mirrors and insecure registries in its own configuration: move them there, or pass --runtime runc"
-        );
+        args.ensure_supported_by(&driver)?;
         ensure!(
             UnixStream::connect(layout.image_socket()).await.is_err(),
             Code::DataInUse.error(format!("{} is in use by another process", layout.data().display()))

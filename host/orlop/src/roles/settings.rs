@@ -6,6 +6,7 @@ use crate::cidrs::{PodCidrs, ServiceCidrs};
 use crate::cli::NodeArgs;
 use crate::cli::dns::NameServers;
 use crate::directories::Layout;
+use crate::driver::Driver;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_client::https::{ServerAddress, former_masters};
 use orlop_network::Mode;
@@ -171,7 +172,13 @@ pub(super) struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// Validates the flags that masters and workers share. Changes nothing on the host.
     pub(super) fn new(args: &NodeArgs) -> Result<Self> {
+        super::log::filter(&args.log)?;
+        if let Some(ip) = args.node_ip.filter(|ip| ip.is_unspecified() || ip.is_multicast()) {
+            bail!("--node-ip {ip} is not the address of a host; remove the flag to detect the address");
+        }
+
         let name = match &args.node_name {
             Some(name) => name.clone(),
             None => nix::unistd::gethostname()?.to_string_lossy().to_lowercase(),
@@ -180,7 +187,12 @@ impl NodeSettings {
         if let Some(fault) = faults.first() {
             bail!("invalid node name `{name}`: {fault}; set another with --node-name");
         }
-        let layout = Layout::new(&args.directories.data_dir)?;
+
+        let layout = Layout::planned(&args.directories.data_dir)?;
+        if let Some(driver) = args.runtime.runtime.clone().or_else(|| Driver::remembered(&layout)) {
+            args.runtime.ensure_supported_by(&driver)?;
+        }
+
         let best = detect(&layout);
         let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
         Ok(Self {
@@ -191,6 +203,28 @@ impl NodeSettings {
             detected,
             layout,
         })
+    }
+
+    /// Creates the directories of static pods and volumes.
+    pub(super) fn create_directories(&mut self) -> Result<()> {
+        if let Some(manifests) = &self.config.static_pod_dir {
+            std::fs::create_dir_all(manifests)
+                .with_context(|| format!("cannot create {}", manifests.display()))?;
+        }
+
+        let volumes = &self.config.local_path_dir;
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(volumes)
+            .and_then(|()| volumes.canonicalize());
+        self.config.local_path_dir = created.with_context(|| {
+            format!(
+                "cannot use {} for volumes; choose another directory with --local-path-dir",
+                volumes.display()
+            )
+        })?;
+        Ok(())
     }
 
     /// Resolves when the node must restart with another address.
@@ -224,22 +258,12 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     config.log_rotation = args.disk.log_rotation();
     config.image_collection = args.disk.image_collection()?;
     config.resolv_conf = args.resolv_conf.clone().into();
-    let manifests = args.manifests.clone().unwrap_or_else(|| layout.manifests());
-    std::fs::create_dir_all(&manifests).with_context(|| format!("cannot create {}", manifests.display()))?;
-    let volumes = args.local_path_dir.clone().unwrap_or_else(|| layout.data().join("volumes"));
-    let made =
-        DirBuilder::new().recursive(true).mode(0o700).create(&volumes).and_then(|()| volumes.canonicalize());
-    config.local_path_dir = made.with_context(|| {
-        format!(
-            "cannot use {} for volumes; choose another directory with --local-path-dir",
-            volumes.display()
-        )
-    })?;
+    config.static_pod_dir = Some(args.manifests.clone().unwrap_or_else(|| layout.manifests()));
+    config.local_path_dir = args.local_path_dir.clone().unwrap_or_else(|| layout.data().join("volumes"));
     let mut seen = std::collections::BTreeSet::new();
     if let Some(taint) = config.taints.iter().find(|taint| !seen.insert((&taint.key, &taint.effect))) {
         bail!("--node-taint sets {}:{} twice", taint.key, taint.effect);
     }
-    config.static_pod_dir = Some(manifests);
     config.validate_pod = |pod| Ok(orlop_apiserver::validate_pod(pod)?);
     config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
         .context("cannot use --allowed-unsafe-sysctls")?;

@@ -35,9 +35,8 @@ pub(super) fn merge(
     })
 }
 
-/// Returns clap's message on one line, without the usage.
-pub(super) fn reason(error: &clap::Error) -> String {
-    let text = error.render().to_string();
+/// Returns the error that clap or `main` has printed on one line, without its prefix and the usage.
+pub(in crate::cli) fn reason(text: &str) -> String {
     let lines = text.lines().take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"));
     lines.flat_map(str::split_whitespace).skip(1).collect::<Vec<_>>().join(" ")
 }
@@ -45,7 +44,8 @@ pub(super) fn reason(error: &clap::Error) -> String {
 /// The flags of some roles that a file can set, by name.
 fn flags<'a>(root: &'a Command, roles: &'a [&'a str]) -> impl Iterator<Item = (&'a str, &'a Arg)> {
     let all = roles.iter().filter_map(|role| root.find_subcommand(role)).flat_map(Command::get_arguments);
-    all.filter_map(|arg| Some((arg.get_long()?, arg))).filter(|(name, _)| !matches!(*name, "config" | "help"))
+    all.filter_map(|arg| Some((arg.get_long()?, arg)))
+        .filter(|(name, _)| !matches!(*name, "config" | "dry-run" | "help"))
 }
 
 struct Document<'a> {
@@ -218,9 +218,10 @@ impl Visitor<'_> for Scalar<'_> {
         let alone = Arg::new("VALUE")
             .value_parser(self.0.get_value_parser().clone())
             .value_delimiter(self.0.get_value_delimiter());
-        match Command::new("orlop").arg(alone).try_get_matches_from(["orlop", "--", text]) {
-            Ok(_) => Ok(format!("--{}={text}", self.0.get_long().unwrap_or_default())),
-            Err(error) => Err(E::custom(reason(&error).replacen(" for '[VALUE]'", "", 1))),
+        if let Err(error) = Command::new("orlop").arg(alone).try_get_matches_from(["orlop", "--", text]) {
+            return Err(E::custom(reason(&error.render().to_string()).replacen(" for '[VALUE]'", "", 1)));
         }
+
+        Ok(format!("--{}={text}", self.0.get_long().unwrap_or_default()))
     }
 }

@@ -39,7 +39,7 @@ fn drop_ins_replace_or_append_and_flags_win() {
         (".50-hidden.yaml", "not: read"),
     ];
     let (_directory, config) = files(main, &drop_ins);
-    assert_eq!(config.validate().unwrap().len(), 4);
+    assert_eq!(config.parse().unwrap().files.len(), 4);
     let args = server(&config, "");
     assert_eq!((args.node.node_name.as_deref(), args.max_events, args.dedicated), (Some("007"), 7, true));
     assert_eq!(args.tls_san, ["a.example", "b.example", "c.example"]);
@@ -85,6 +85,8 @@ fn a_mistake_is_reported_with_its_position_and_a_remedy() {
             "tls-san: https://a.example",
             ":1:10: tls-san: invalid value 'https://a.example': expected a DNS name",
         ),
+        ("insecure-registry: http://nas:5000", "without a scheme"),
+        ("dry-run: true", "unknown key `dry-run`"),
         ("dedicated: maybe", ":1:12: dedicated: invalid type"),
         ("log: a\nnode-name: null", ":2:12: node-name: a value cannot be null"),
         ("log: a\ntls-san:", ":2:9: tls-san: there is no value"),
@@ -101,22 +103,18 @@ fn a_mistake_is_reported_with_its_position_and_a_remedy() {
 }
 
 #[test]
-fn validation_finds_what_a_start_would() {
+fn files_that_no_role_can_read_are_rejected() {
     for (text, wanted) in [
-        (
-            "manifest-url-header: 'a:b'",
-            "do not fit together: the following required arguments were not provided: --manifest-url",
-        ),
         (
             "server: https://192.0.2.1:6443\nlisten: 0.0.0.0:1",
             ":2:1: `listen` is a setting of `orlop server`",
         ),
         (&"#".repeat(2 << 20), "larger than 1 MiB"),
     ] {
-        let error = files(text, &[]).1.validate().unwrap_err().to_string();
+        let error = files(text, &[]).1.parse().unwrap_err().to_string();
         assert!(error.contains(wanted), "{error}");
     }
-    assert!(ConfigArgs { config: Some("/nonexistent.yaml".into()) }.validate().is_err());
+    assert!(ConfigArgs { config: Some("/nonexistent.yaml".into()) }.parse().is_err());
 }
 
 #[test]
