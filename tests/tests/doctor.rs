@@ -2,16 +2,34 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
-use orlop_tests::{Machines, Running, binary, eventually, succeed};
+use orlop_tests::{Machines, Output, Running, binary, eventually, succeed};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Stdio;
+
+/// Waits until the doctor reports a finding with this code, whose subject or cause contains `words`. A test that breaks
+/// something calls this before it repairs it. `orlop` runs the binary on a node.
+pub(crate) fn reports(orlop: impl Fn(&[&str]) -> Result<Output>, code: &str, words: &str) -> Result<()> {
+    let mut lines = String::new();
+    let found = eventually(&format!("the doctor to report {code} with `{words}`"), || {
+        let out = orlop(&["doctor", "--json"])?;
+        lines = finding_lines(out.stdout.as_bytes()).with_context(|| format!("{out:?}"))?;
+        let is_wanted = |line: &str| line.split(' ').next() == Some(code) && line.contains(words);
+        Ok(lines.lines().any(is_wanted).then_some(()))
+    });
+    found.with_context(|| format!("it reports:\n{lines}"))
+}
 
 /// Runs the doctor on a host, and returns its exit code and a line with the code and subject of each finding.
 fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
     let out =
         m.lan().command(at, binary()?).args(["doctor", "--json", "--data-dir"]).arg(m.data(at)).output()?;
-    let report: Value = serde_json::from_slice(&out.stdout).with_context(|| format!("{out:?}"))?;
+    let lines = finding_lines(&out.stdout).with_context(|| format!("{out:?}"))?;
+    Ok((out.status.code().unwrap_or(-1), lines))
+}
+
+fn finding_lines(json: &[u8]) -> Result<String> {
+    let report: Value = serde_json::from_slice(json)?;
     let mut lines = String::new();
     for finding in report["findings"].as_array().context("no findings")? {
         let [code, subject, cause, remedy] =
@@ -22,7 +40,7 @@ fn look(m: &Machines, at: u8) -> Result<(i32, String)> {
             lines += &format!("{code} {subject}: {cause}\n");
         }
     }
-    Ok((out.status.code().unwrap_or(-1), lines))
+    Ok(lines)
 }
 
 /// Waits until the doctor reports all of `wanted`, and exits with code 1.

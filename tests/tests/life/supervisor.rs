@@ -1,5 +1,6 @@
 //! A supervisor beside a cluster, with curl for a browser and oathtool for an authenticator.
 
+use crate::doctor;
 use crate::life::{kubectl_with, orlop, passed, refused, words};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, Output, Running, binary, capture, eventually, repository, succeed};
@@ -222,4 +223,33 @@ fn by_issuer(site: &Site) -> Result<()> {
     let who = passed(kubectl_with(&site.machines, &site.machines.dir().join("eve"), "auth can-i * *")?)?;
     ensure!(who.trim() == "yes");
     Ok(())
+}
+
+#[test]
+fn a_stopped_supervisor_is_reported_and_follows_a_restored_master() -> Result<()> {
+    let mut machines = Machines::new(2, 1)?;
+    machines.bootstrap()?;
+    let backups = machines.dir().join("backups").display().to_string();
+    let supervise = |machines: &Machines, flags: String| {
+        let mut command = machines.lan().command(BESIDE, binary()?);
+        command.args(["supervisor", "--data-dir=own", "--backup-to", &backups]).args(words(&flags));
+        anyhow::Ok(Running(command.current_dir(machines.dir()).spawn()?))
+    };
+    let status = words("configmap -n kube-system orlop-backup");
+
+    let token = machines.token(&["--master"])?;
+    let supervisor = supervise(&machines, format!("--server={} --token={token}", machines.url(0)))?;
+    machines.wait_for(0, &status, "{.data.place}", &backups)?;
+    drop(supervisor);
+    let backdate =
+        r#"patch configmap -n kube-system orlop-backup -p {"data":{"last":"2020-01-01T00:00:00Z"}}"#;
+    machines.kubectl(0, &words(backdate))?;
+    doctor::reports(|args| machines.orlop(0, args), "backup-overdue", "2020-01-01")?;
+
+    // The first backup was taken before there was a status, so only the supervisor can write one.
+    machines.power_off(0)?;
+    orlop(&machines, 1, &format!("backup restore {backups}"))?;
+    machines.restart(&[1])?;
+    let _supervisor = supervise(&machines, format!("--server={}", machines.url(1)))?;
+    machines.wait_for(1, &status, "{.data.place}", &backups)
 }

@@ -1,5 +1,6 @@
 //! The configuration file, and the settings that name, label and taint nodes.
 
+use crate::doctor;
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, binary, capture, eventually, succeed};
 use std::fs;
@@ -73,4 +74,92 @@ fn every_command_that_reads_an_invalid_file_names_the_mistake() -> Result<()> {
         ensure!(!out.success && is_named && text.contains(label), "{line}: {text}");
     }
     Ok(())
+}
+
+/// Runs `orlop LINE` with the configuration file in the test's directory. Returns whether it succeeded, and its output.
+fn configured(m: &Machines, line: &str) -> Result<(bool, String)> {
+    let mut command = m.lan().command(0, "timeout");
+    command.arg("60").arg(binary()?).args(line.split(' '));
+    command.env("ORLOP_CONFIG", m.dir().join("config.yaml")).env("ORLOP_DATA_DIR", m.data(0).join("new"));
+    let out = capture(&mut command)?;
+    Ok((out.success, out.stdout + &out.stderr))
+}
+
+#[test]
+fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
+    let m = Machines::new(1, 0)?;
+    let file = m.dir().join("config.yaml");
+    fs::write(m.dir().join("plugins.yaml"), "typo: [")?;
+    let policies = format!("policies: {}", m.dir().display());
+    let settings = [
+        ("token: secret-from-k3s", "must be used together"),
+        ("image-gc-high-threshold: 70", "must be less than"),
+        ("eviction-soft: memory.available<1Gi", "requires --eviction-soft-grace-period"),
+        ("node-name: Server_01", "invalid node name"),
+        ("node-ip: 0.0.0.0", "not the address of a host"),
+        ("backup-to:", "cannot use --backup-to"),
+        ("backup-to: nfs://nas/backups", "not nfs://"),
+        ("{backup-to: /backups, backup-schedule: daily}", "cannot use --backup-schedule"),
+        ("manifest-url-header: 'a:b'", "--manifest-url"),
+        ("log: warning", "is not a level"),
+        ("cluster-cidr: 10.0.0.0/8", "overlaps with the Service range"),
+        ("service-cidr: 10.213.0.0/16", "overlaps with this node's address"),
+        ("{cluster-cidr: 10.42.0.0/16, pod-cidr: 10.44.0.0/24}", "is not within"),
+        ("virtual-ip: 127.0.0.1", "must be an unused address"),
+        ("leader-elect-lease-duration: 5s", "must be longer"),
+        ("kubelet-port: 6443", "is also the port"),
+        ("{oidc-issuer-url: 'http://issuer.test', oidc-client-id: a}", "https"),
+        ("token-auth-file: /nonexistent", "/nonexistent"),
+        (policies.as_str(), "cannot use plugins.yaml"),
+    ];
+
+    for (setting, problem) in settings {
+        fs::write(&file, setting)?;
+        let (passed, output) = configured(&m, "check")?;
+        ensure!(!passed && output.starts_with("INVALID") && output.contains(problem), "{setting}: {output}");
+    }
+
+    // The service's flags complete the file.
+    fs::write(&file, "image-gc-high-threshold: 70")?;
+    fs::write(m.dir().join("orlop.env"), "ORLOP_FLAGS=\"--image-gc-low-threshold 60\"\n")?;
+    ensure!(configured(&m, "check")?.1.starts_with("ok"));
+    fs::write(&file, "server: https://master.test:6443")?;
+    ensure!(configured(&m, "check")?.1.contains("has not joined a cluster"));
+    ensure!(!m.data(0).join("new").exists());
+
+    for (setting, problem) in settings {
+        fs::write(&file, setting)?;
+        let (started, output) = configured(&m, "server --runtime=runc")?;
+        ensure!(!started && output.contains(problem), "{setting}: {output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_cluster_with_harmful_settings_starts_and_is_reported() -> Result<()> {
+    let mut m = Machines::new(1, 0)?;
+    m.serving = vec!["--cluster-dns=10.96.0.10".to_owned()];
+    m.bootstrap()?;
+    let lookup = ["nslookup", "kubernetes.default.svc.cluster.local", "10.96.0.10"];
+    eventually("the built-in DNS", || {
+        Ok(capture(m.lan().command(0, "busybox").args(lookup))?.stdout.contains("10.96.0.1\n").then_some(()))
+    })?;
+
+    // Earlier releases created clusters with such a range.
+    m.kill(0)?;
+    let record = m.data(0).join("cluster.json");
+    fs::write(&record, fs::read_to_string(&record)?.replace("10.244.0.0/16", "10.0.0.0/8"))?;
+    m.serving = ["--cluster-cidr=10.0.0.0/8", "--cluster-dns=10.96.0.53"].map(str::to_owned).to_vec();
+    m.restart(&[0])?;
+    doctor::reports(|args| m.orlop(0, args), "cidr-overlap", "with the Service range")?;
+    doctor::reports(|args| m.orlop(0, args), "dns-unreachable", "10.96.0.53")?;
+
+    let file = m.dir().join("config.yaml");
+    fs::write(&file, "service-cidr: 10.43.0.0/16")?;
+    let config = format!("--config={}", file.display());
+    doctor::reports(
+        |args| m.orlop(0, &[args, &[config.as_str()]].concat()),
+        "config-invalid",
+        "was created with",
+    )
 }

@@ -1,5 +1,6 @@
 //! Loss of masters and workers.
 
+use crate::doctor;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually};
 
@@ -42,6 +43,7 @@ fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
     machines.kill(2)?;
     let refused = machines.try_kubectl(0, &["create", "configmap", "lost", "--request-timeout=20s"])?;
     ensure!(!refused.success, "one master of three wrote: {}", refused.stdout);
+    doctor::reports(|args| machines.orlop(0, args), "quorum-lost", "1 of 3")?;
     machines.restart(&[1, 2])?;
     machines.kubectl(0, &["create", "configmap", "found"])?;
 
@@ -73,6 +75,7 @@ fn a_worker_survives_without_masters_and_fails_over() -> Result<()> {
     eventually("the agent to run", || {
         Ok(std::path::Path::new(&format!("/proc/{pid}")).exists().then_some(()))
     })?;
+    doctor::reports(|args| machines.orlop(2, args), "api-unreachable", "master at")?;
     machines.restart(&[0, 1])?;
     machines.wait_ready(2)?;
     let now = machines
@@ -100,5 +103,6 @@ fn a_cluster_of_the_first_release_grows() -> Result<()> {
     let lost: Vec<&str> = before.lines().filter(|name| !now.lines().any(|n| n == *name)).collect();
     ensure!(lost.is_empty(), "lost: {lost:?}");
     machines.kubectl(1, &["create", "configmap", "after"])?;
+    doctor::reports(|args| machines.orlop(1, args), "master-down", "master-1")?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The size and the backups of `local-path` volumes, on a worker whose volumes are on Btrfs with quotas.
 
-use crate::doctor::sh;
+use crate::doctor::{self, sh};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually, repository};
 use std::path::PathBuf;
@@ -108,9 +108,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.kubectl(0, &["delete", "pod/p"])?;
     sh(&m, 1, "btrfs subvolume delete volumes/pvc-*")?;
     m.apply(0, WORKLOAD)?;
-    eventually("the Event", || {
-        Ok(m.kubectl(0, &["get", "events"])?.contains("is missing on node").then_some(()))
-    })?;
+    doctor::reports(|args| m.orlop(0, args), "pod-volume", "is missing on node")?;
     backup(&m, "restore-volumes @/backups", true, "its latest copy is from")?;
     m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
     ensure!(m.kubectl(0, &["exec", "p", "--", "cat", "hard"])? == "a\n");
@@ -124,6 +122,21 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     let files = sh(&m, 1, "cd $(ls -d volumes/pvc-* | head -1); grep -r ''")?;
     ensure!(files == "file:hello\n", "{files}");
     Ok(())
+}
+
+#[test]
+fn a_pod_that_loses_its_volume_in_a_reboot_is_reported() -> Result<()> {
+    let mut m = Machines::start(1, 0)?;
+    m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
+    m.apply(0, &WORKLOAD.replace("worker-1", "master-1"))?;
+    m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")?;
+
+    m.power_off(0)?;
+    m.import(0)?;
+    sh(&m, 0, "mv volumes/pvc-* lost")?;
+    m.restart(&[0])?;
+    doctor::reports(|args| m.orlop(0, args), "pod-volume", "is missing on node")?;
+    m.wait_for(0, &["pod", "p"], "{.status.phase}", "Running")
 }
 
 #[test]

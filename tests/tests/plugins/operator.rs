@@ -1,5 +1,6 @@
 //! Tasks of an operator who has a kubeconfig, but no access to the server's files.
 
+use crate::doctor;
 use crate::plugins::admission::quiet;
 use crate::plugins::{huge, profile, unschedulable, write_profile};
 use anyhow::{Result, ensure};
@@ -110,13 +111,9 @@ fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
     fs::remove_file(c.dir().join("policies/plugins.yaml"))?;
     c.restart()?;
     fs::write(c.dir().join("policies/authorization.yaml"), "typo: [")?;
-    eventually("both files to be reported", || {
-        let problems =
-            c.jsonpath(&["node", "node-1"], r"{.metadata.annotations.orlop\.dev/policy-file-problems}")?;
-        Ok((problems.contains("plugins.yaml is missing")
-            && problems.contains("authorization.yaml is rejected"))
-        .then_some(()))
-    })?;
+    for problem in ["plugins.yaml is missing", "authorization.yaml is rejected"] {
+        doctor::reports(|args| c.try_orlop(args), "policy-not-in-force", problem)?;
+    }
     c.plugin("apply door.wasm", 1, "built-in plugins only").map(drop)
 }
 

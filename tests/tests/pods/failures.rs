@@ -1,6 +1,7 @@
 //! Failure cases: missing commands, failing init containers, a full node and growing logs.
 
 use super::pod;
+use crate::doctor;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, eventually};
 use std::path::{Path, PathBuf};
@@ -42,6 +43,7 @@ containers: [{{name: c, {image}, command: [echo, main]}}]"
     c.wait_for(&["pod", "typo"], waiting, "CrashLoopBackOff")?;
     let last = "{.status.containerStatuses[0].lastState.terminated.reason}";
     c.wait_for(&["pod", "typo"], last, "StartError")?;
+    doctor::reports(|args| c.try_orlop(args), "pod-crashing", "default/typo")?;
     let events = ["get", "events", "--field-selector=involvedObject.name=typo,reason=Failed", "-o", "name"];
     let told = c.kubectl(&events)?;
     ensure!(told.lines().count() == 1, "the same failure is one event: {told}");
@@ -126,7 +128,7 @@ fn a_pod_without_its_nfs_server_reports_it_and_can_be_deleted() -> Result<()> {
     let c = Cluster::start()?;
     let volume = "volumes: [{name: v, nfs: {server: 127.0.0.1, path: /data}}]";
     c.apply(&super::sleeper("p", volume, "volumeMounts: [{name: v, mountPath: /v}]", "true"))?;
-    super::told(&c, "cannot mount 127.0.0.1:/data")?;
+    doctor::reports(|args| c.try_orlop(args), "pod-volume", "cannot mount 127.0.0.1:/data")?;
     c.kubectl(&["delete", "pod", "p", "--timeout=60s"])?;
     assert_eq!(std::fs::read_dir(c.dir().join("data/node/pods"))?.count(), 0);
     Ok(())

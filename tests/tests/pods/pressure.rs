@@ -1,6 +1,7 @@
 //! Pods that the node terminates: by eviction, or at a shutdown.
 
 use super::{of_node, pod, runs, sh, sleeper, told};
+use crate::doctor;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
 use std::process::Command;
@@ -46,6 +47,7 @@ fn who_fills_the_disk_goes(driver: Driver) -> Result<()> {
         c.wait_for(&["pod", name], END, "Failed Evicted")?;
         told(&c, &format!("The node was low on resource: {name}"))?;
     }
+    doctor::reports(|args| c.try_orlop(args), "pod-evicted", "Evicted")?;
     ensure!(of_node(&c, "metrics")?.contains("kubelet_evictions{eviction_signal=\"nodefs.available\"} 1"));
     assert_eq!(sh(&c, "honest", "ls /v")?, "f");
     Ok(())

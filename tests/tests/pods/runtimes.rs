@@ -1,6 +1,7 @@
 //! What differs between the runtimes, and what must not.
 
 use super::{READY, of_node, runs, sh, sleeper, told};
+use crate::doctor;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
 use serde_json::json;
@@ -19,6 +20,7 @@ fn pods_outlive_containerd_and_the_node() -> Result<()> {
 
     c.containerd.as_mut().context("containerd")?.kill();
     c.wait_for(&["node", "node-1"], READY, "False")?;
+    doctor::reports(|args| c.try_orlop(args), "node-not-ready", "node-1")?;
     c.apply(&sleeper("new", "nodeName: node-1", "", "true"))?;
     told(&c, "start the container runtime")?;
     let url = format!("http://{}:8080/passwd", c.netns().address());
