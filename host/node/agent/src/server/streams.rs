@@ -21,8 +21,9 @@ use orlop_container::cri::{AttachRequest, ExecRequest, ExecSession, TerminalSize
 use orlop_container::{Runtime, RuntimeError};
 use orlop_spdy::SpdyError;
 use serde_json::json;
+use std::pin::Pin;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Error as WsError;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -35,6 +36,8 @@ const FORWARD: [&str; 1] = ["portforward.k8s.io"];
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 /// The buffer size for reading from a process or a connection, in bytes.
 const BLOCK: usize = 16 * 1024;
+/// Ctrl-D, which a terminal turns into the end of input.
+const END_OF_TRANSMISSION: u8 = 4;
 
 /// Why a stream ended early.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +60,8 @@ pub(super) struct StreamOptions {
     /// Whether the end of the client's input detaches the client instead of closing the process's stdin. The process
     /// may keep running indefinitely.
     detaches: bool,
+    /// Whether the process was started for this session, and must be kept running after its client has disconnected.
+    is_exec: bool,
 }
 
 impl StreamOptions {
@@ -69,6 +74,7 @@ impl StreamOptions {
             tty,
             sizes: query.flag(&["tty"]),
             detaches,
+            is_exec: false,
         };
         if !options.stdin && !options.stdout && !options.stderr {
             let message = "you must specify at least 1 of stdin, stdout, stderr";
@@ -172,6 +178,7 @@ pub(super) fn exec(
     command: Option<Vec<String>>,
     options: StreamOptions,
 ) -> HandlerResult {
+    let options = StreamOptions { is_exec: command.is_some(), ..options };
     let (response, transport) = negotiate(request.headers(), &COMMAND)?;
     let upgraded = hyper::upgrade::on(&mut request);
     let (runtime, cancel) = (server.runtime.clone(), server.cancel.clone());
@@ -271,58 +278,102 @@ where
     }
 }
 
-/// Connects a session to a client. Returns when the command has exited and its output and `Status` are in `out`, or
-/// when `input` ends because the client has disconnected. See also [`StreamOptions::detaches`].
-async fn join<T>(
-    session: ExecSession,
-    options: StreamOptions,
+/// Reads a command's output to its end. Unread output would block the command, and a closed pipe would kill it.
+async fn discard(reader: Option<impl AsyncRead + Unpin>) {
+    if let Some(mut reader) = reader {
+        let _ = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await;
+    }
+}
+
+/// Why a client sends no more input.
+enum InputEnd {
+    /// See [`StreamOptions::detaches`].
+    Detached,
+    Disconnected,
+}
+
+/// Passes a client's input to a process.
+async fn receive(
     mut input: impl Stream<Item = Input> + Unpin,
-    out: mpsc::Sender<T>,
-    encode: impl Fn(Output, &[u8]) -> T,
-) {
-    let ExecSession { mut stdin, stdout, stderr, resize, exit } = session;
-    let output = async {
-        let both = futures::future::join(
-            pump(stdout, &out, |data| encode(Output::Stdout, data)),
-            pump(stderr, &out, |data| encode(Output::Stderr, data)),
-        );
-        let (exit, _) = futures::future::join(exit, both).await;
-        let status = exit_status(&exit);
-        let _ = out.send(encode(Output::Status, &status)).await;
-    };
-    let receive = async {
-        while let Some(item) = input.next().await {
-            match item {
-                Input::Stdin(data) => {
-                    if let Some(writer) = &mut stdin
-                        && (writer.write_all(&data).await.is_err() || writer.flush().await.is_err())
-                    {
-                        // The command no longer reads, but it may still write.
-                        stdin = None;
-                    }
+    stdin: &mut Option<impl AsyncWrite + Unpin>,
+    resize: Option<mpsc::Sender<TerminalSize>>,
+    detaches: bool,
+) -> InputEnd {
+    while let Some(item) = input.next().await {
+        match item {
+            Input::Stdin(data) => {
+                if let Some(writer) = stdin
+                    && (writer.write_all(&data).await.is_err() || writer.flush().await.is_err())
+                {
+                    // The command no longer reads, but it may still write.
+                    *stdin = None;
                 }
-                Input::EndOfStdin if options.detaches => return true,
-                Input::EndOfStdin => {
-                    if let Some(mut writer) = stdin.take() {
-                        let _ = writer.shutdown().await;
-                    }
+            }
+            Input::EndOfStdin if detaches => return InputEnd::Detached,
+            Input::EndOfStdin => {
+                if let Some(mut writer) = stdin.take() {
+                    let _ = writer.shutdown().await;
                 }
-                Input::Resize(size) => {
-                    if let Some(resize) = &resize {
-                        let _ = resize.send(size).await;
-                    }
+            }
+            Input::Resize(size) => {
+                if let Some(resize) = &resize {
+                    let _ = resize.send(size).await;
                 }
             }
         }
-        false
-    };
-    let is_detaching = tokio::select! {
-        () = output => false,
-        is_detaching = receive => is_detaching,
-    };
-    if is_detaching {
-        let _ = out.send(encode(Output::Status, &exit_status(&Ok(0)))).await;
     }
+    InputEnd::Disconnected
+}
+
+/// Connects a session to a client, until the command has exited and its output and `Status` are in `out`.
+///
+/// If `input` ends because the client has disconnected, an attach ends too. An exec'd command gets the end of its input,
+/// and runs until it exits.
+async fn join<T>(
+    session: ExecSession,
+    options: StreamOptions,
+    input: impl Stream<Item = Input> + Unpin,
+    out: mpsc::Sender<T>,
+    encode: impl Fn(Output, &[u8]) -> T,
+) {
+    let ExecSession { mut stdin, mut stdout, mut stderr, resize, exit } = session;
+    let mut exit = futures::future::maybe_done(exit);
+
+    let output = async {
+        let stdout = async {
+            pump(stdout.as_mut(), &out, |data| encode(Output::Stdout, data)).await;
+            discard(stdout.as_mut()).await;
+        };
+        let stderr = async {
+            pump(stderr.as_mut(), &out, |data| encode(Output::Stderr, data)).await;
+            discard(stderr.as_mut()).await;
+        };
+        tokio::join!(&mut exit, stdout, stderr);
+    };
+    let end = tokio::select! {
+        () = output => None,
+        end = receive(input, &mut stdin, resize, options.detaches) => Some(end),
+    };
+
+    let result = match end {
+        None => Pin::new(&mut exit).take_output(),
+        Some(InputEnd::Detached) => Some(Ok(0)),
+        Some(InputEnd::Disconnected) => None,
+    };
+    if let Some(result) = result {
+        let _ = out.send(encode(Output::Status, &exit_status(&result))).await;
+    } else if options.is_exec {
+        drop(out);
+        tokio::join!(end_input(stdin, options.tty), exit, discard(stdout), discard(stderr));
+    }
+}
+
+async fn end_input(stdin: Option<impl AsyncWrite + Unpin>, is_terminal: bool) {
+    let Some(mut stdin) = stdin else { return };
+    if is_terminal {
+        let _ = stdin.write_all(&[END_OF_TRANSMISSION]).await;
+    }
+    let _ = stdin.shutdown().await;
 }
 
 // === port-forward ===

@@ -137,7 +137,7 @@ where
     }
 }
 
-/// Connects a session to a socket until the command exits or the client disconnects.
+/// Connects a session to a socket until the command exits, or the client of an attach disconnects.
 async fn serve<S>(
     socket: WebSocketStream<S>,
     wire: Wire,
@@ -148,7 +148,6 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     let (mut sink, frames) = socket.split();
-    // Tells the client that the streams are open.
     let first = if options.stdout {
         STDOUT
     } else if options.stderr {
@@ -156,7 +155,6 @@ where
     } else {
         ERROR
     };
-    sink.send(wire.encode(first, &[])).await?;
     let (tx, mut rx) = mpsc::channel::<Option<Message>>(8);
     let input = frames
         .take_while(|m| ready(m.as_ref().is_ok_and(|m| !m.is_close())))
@@ -166,7 +164,10 @@ where
         Output::Stderr => Some(wire.encode(STDERR, data)),
         Output::Status => wire.end(data),
     });
-    let send = async {
+    // It owns `rx`, so that the session notices when sending has failed.
+    let send = async move {
+        // Tells the client that the streams are open.
+        sink.send(wire.encode(first, &[])).await?;
         while let Some(message) = rx.recv().await {
             if let Some(message) = message {
                 sink.send(message).await?;

@@ -48,8 +48,15 @@ fn session() -> ExecSession {
 #[tokio::test]
 async fn a_command_with_a_terminal() {
     let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-    let options =
-        StreamOptions { stdin: true, stdout: true, stderr: false, tty: true, sizes: true, detaches: false };
+    let options = StreamOptions {
+        stdin: true,
+        stdout: true,
+        stderr: false,
+        tty: true,
+        sizes: true,
+        detaches: false,
+        is_exec: true,
+    };
     let server = command(ours, options, async { Ok(session()) });
     let mut client = testing::Client::new();
     let mut bytes = Vec::new();
@@ -82,6 +89,7 @@ async fn a_command_that_does_not_start() {
         tty: false,
         sizes: false,
         detaches: false,
+        is_exec: true,
     };
     let server = command(ours, options, async { Err(RuntimeError::InvalidArgument("no such file".into())) });
     let mut client = testing::Client::new();

@@ -48,6 +48,7 @@ async fn run(
         tty: false,
         sizes: false,
         detaches: protocol.ends_with("stays"),
+        is_exec: !protocol.ends_with("stays"),
     };
     let server = serve(socket, Wire::of(protocol), options, shouting(code));
     let (_, seen) = tokio::join!(server, run_session(&mut client));
@@ -147,4 +148,46 @@ fn before_v4_only_failures_are_reported_as_text() {
         assert_eq!(wire.end(&exit_status(&Ok(3))), Some(wanted));
     }
     assert!(Wire::of("v4.channel.k8s.io").end(&exit_status(&Ok(0))).is_some());
+}
+
+#[tokio::test]
+async fn a_command_runs_to_its_end_after_its_client_has_disconnected() {
+    for (tty, expected) in [(false, "sent"), (true, "sent\x04")] {
+        let (stdin, mut input) = tokio::io::duplex(16);
+        let (mut output, stdout) = tokio::io::duplex(16);
+        let (finished, result) = tokio::sync::oneshot::channel();
+        let exit = Box::pin(async move {
+            output.write_all(&[0; 4096]).await.unwrap();
+            let mut received = String::new();
+            input.read_to_string(&mut received).await.unwrap();
+            output.write_all(&[0; 4096]).await.unwrap();
+            finished.send(received).unwrap();
+            Ok(0)
+        });
+        let session = ExecSession {
+            stdin: Some(Box::new(stdin)),
+            stdout: Some(Box::new(stdout)),
+            stderr: None,
+            resize: None,
+            exit,
+        };
+
+        let (ours, theirs) = tokio::io::duplex(1024);
+        let mut client = WebSocketStream::from_raw_socket(theirs, Role::Client, None).await;
+        client.send(Message::binary(b"\0sent".as_slice())).await.unwrap();
+        drop(client);
+
+        let socket = WebSocketStream::from_raw_socket(ours, Role::Server, None).await;
+        let options = StreamOptions {
+            stdin: true,
+            stdout: true,
+            stderr: false,
+            tty,
+            sizes: false,
+            detaches: false,
+            is_exec: true,
+        };
+        serve(socket, Wire::of("v4.channel.k8s.io"), options, session).await.unwrap_err();
+        assert_eq!(result.await.unwrap(), expected);
+    }
 }
