@@ -27,3 +27,7 @@ pub use https::{HttpsClient, HttpsConfig, ServerAddress};
 pub use informer::{Cache, Delta, IndexFn, Informer, ServiceCaches, ServiceInformers, ServiceSubscriber};
 pub use lease::{Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 pub use workqueue::{RateLimits, WorkQueue};
+
+/// The header in which a master tells a node the UID of the pod that a request for logs, exec, attach or port-forward is
+/// for. A force-deleted pod of the same name may still be running there.
+pub const POD_UID_HEADER: &str = "orlop-pod-uid";

@@ -25,6 +25,7 @@ use orlop_apimachinery::node_network::BEHIND_NAT;
 use orlop_apimachinery::{Reason, Status};
 use orlop_auth::authz::{Attributes, UnionAuthorizer};
 use orlop_cacher::status;
+use orlop_client::POD_UID_HEADER;
 use orlop_pki::NodeTls;
 use orlop_registry::{NodeStream, at, find};
 use orlop_rest::builtin::kubelet_version;
@@ -41,7 +42,7 @@ const MAX_ERROR: usize = 64 * 1024;
 pub(crate) async fn stream(
     proxy: &Proxy,
     cx: &RequestCx,
-    request: HttpRequest,
+    mut request: HttpRequest,
     target: &Target<'_>,
     stream: NodeStream,
 ) -> Result<Response<ResponseBody>, Status> {
@@ -71,6 +72,9 @@ pub(crate) async fn stream(
         node_name,
         &proxy.reader.get(&node, Some(0)).await?.to_value(),
     )?;
+    let uid = at(&pod, &["metadata", "uid"]).and_then(Value::as_str).unwrap_or_default();
+    let uid = HeaderValue::from_str(uid).map_err(|e| Status::internal(e.to_string()))?;
+    request.headers.insert(POD_UID_HEADER, uid);
     forward(&proxy.tasks, request, node_name, &agent, stream, &path).await
 }
 

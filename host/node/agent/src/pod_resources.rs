@@ -76,7 +76,7 @@ impl PodResourcesServer {
             }
             "Get" => {
                 let GetRequest { pod_name: name, pod_namespace: namespace } = call.request()?;
-                match self.registry.find(&namespace, &name).and_then(|handle| self.pod(&handle)) {
+                match self.registry.find(&namespace, &name, None).and_then(|handle| self.pod(&handle)) {
                     None => Err(Status::unknown(format!("pod {name} in namespace {namespace} not found"))),
                     pod_resources => Ok(Reply::one(&GetResponse { pod_resources })),
                 }

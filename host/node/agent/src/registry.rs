@@ -49,15 +49,19 @@ impl Registry {
         self.insert(handle);
     }
 
-    /// Finds a pod by name. If several have the name, prefers one that has not finished, and then the newest.
-    pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<Arc<Handle>> {
-        let named = self.all().into_iter().filter_map(|handle| {
+    /// Finds a pod by name. If several have the name, the others are force-deleted predecessors of the newest.
+    ///
+    /// `uid` is that of the API object. It does not apply to a static pod, whose mirror has its own.
+    pub(crate) fn find(&self, namespace: &str, name: &str, uid: Option<&str>) -> Option<Arc<Handle>> {
+        let mut all = self.all();
+        all.retain(|handle| handle.is_static || uid.is_none_or(|uid| *handle.uid == *uid));
+
+        let named = all.into_iter().filter_map(|handle| {
             let published = handle.published();
             let meta = &published.pod.metadata;
             let is_named = meta.namespace.as_deref() == Some(namespace) && meta.name.as_deref() == Some(name);
             // Timestamps have whole seconds.
-            let rank =
-                (!published.is_finished, meta.creation_timestamp.clone(), meta.deletion_timestamp.is_none());
+            let rank = (!handle.is_terminating(), meta.creation_timestamp.clone(), !published.is_finished);
             is_named.then(|| (rank, handle.clone()))
         });
         named.max_by(|a, b| a.0.cmp(&b.0)).map(|(_, handle)| handle)
@@ -77,8 +81,23 @@ mod tests {
             let pod =
                 json!({"metadata": {"namespace": "default", "name": "db-0", "creationTimestamp": created}});
             registry.put_for_tests(&created, Arc::new(serde_json::from_value(pod).unwrap()), "db", "id");
-            assert_eq!(*registry.find("default", "db-0").unwrap().uid, created);
+            assert_eq!(*registry.find("default", "db-0", None).unwrap().uid, created);
         }
-        assert!(registry.find("other", "db-0").is_none());
+        assert!(registry.find("other", "db-0", None).is_none());
+    }
+
+    #[test]
+    fn a_deleted_pod_that_still_runs_does_not_stand_in_for_its_successor() {
+        let registry = Registry::default();
+        let pod = json!({"metadata": {"namespace": "default", "name": "p"}});
+        let pod: Arc<k8s_openapi::api::core::v1::Pod> = Arc::new(serde_json::from_value(pod).unwrap());
+
+        registry.put_for_tests("old", pod.clone(), "c", "id");
+        assert!(registry.find("default", "p", Some("new")).is_none());
+
+        registry.get("old").unwrap().gone();
+        registry.insert(Handle::new("new", false, pod, true));
+        assert_eq!(&*registry.find("default", "p", None).unwrap().uid, "new");
+        assert_eq!(&*registry.find("default", "p", Some("new")).unwrap().uid, "new");
     }
 }

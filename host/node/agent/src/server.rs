@@ -4,6 +4,7 @@
 
 mod auth;
 mod cadvisor;
+mod configz;
 mod health;
 mod manifests;
 mod metrics;

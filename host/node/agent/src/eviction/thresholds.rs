@@ -103,6 +103,11 @@ impl FromStr for Threshold {
 }
 
 impl Threshold {
+    /// Returns the part after `<`, as a number or a percentage.
+    pub(crate) fn limit(&self) -> String {
+        if self.share == 0 { self.amount.to_string() } else { format!("{}%", self.share as f64 / 1000.0) }
+    }
+
     pub(super) fn of(&self, capacity: i64) -> i64 {
         self.amount + i64::try_from(i128::from(capacity) * i128::from(self.share) / 100_000).unwrap_or(0)
     }

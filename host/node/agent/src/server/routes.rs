@@ -1,12 +1,13 @@
 //! The routes of the node's API, and the handlers for pods, logs, exec, attach and port-forward.
 
 use super::streams::{self, StreamOptions};
-use super::{Server, auth, cadvisor, health, manifests, metrics, stats, system_logs, transfers};
+use super::{Server, auth, cadvisor, configz, health, manifests, metrics, stats, system_logs, transfers};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::handle::{ContainerSnapshot, Handle};
 use axum::Router;
 use axum::body::Body;
+use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
@@ -17,6 +18,7 @@ use http::{StatusCode, header};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use orlop_apimachinery::ErrorChain;
+use orlop_client::POD_UID_HEADER;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
@@ -69,28 +71,48 @@ pub(super) type ErrorResponse = (StatusCode, String);
 /// The result of a handler.
 pub(super) type HandlerResult = Result<Response, ErrorResponse>;
 
-/// The path parameters of a container. Clients may put the pod's UID between the pod and the container.
+/// The pod, and the container, that a request is for.
 #[derive(Deserialize)]
-struct ContainerPath {
+struct Target {
     namespace: String,
     pod: String,
+    /// Clients may put it after the pod's name. A master sends it in a header, because the path of logs has no place for it.
+    uid: Option<String>,
+    /// Empty for a port-forward.
+    #[serde(default)]
     container: String,
 }
 
-/// The path parameters of a pod.
-#[derive(Deserialize)]
-struct PodPath {
-    namespace: String,
-    pod: String,
+impl<S: Send + Sync> FromRequestParts<S> for Target {
+    type Rejection = PathRejection;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, PathRejection> {
+        let Path(target) = Path::<Self>::from_request_parts(parts, state).await?;
+        let from_master = parts.headers.get(POD_UID_HEADER).and_then(|value| value.to_str().ok());
+        Ok(Self { uid: target.uid.or(from_master.map(str::to_owned)), ..target })
+    }
 }
 
 /// Builds the router. Every request passes [`auth`] before it reaches a handler.
 pub(super) fn router(server: Server) -> Router {
-    Router::new()
-        .route("/healthz", get(health::healthz))
-        .route("/pods", get(|State(server): State<Server>| async move { server.pods(false) }))
-        .route("/runningpods", get(|State(server): State<Server>| async move { server.pods(true) }))
-        .route("/runningpods/", get(|State(server): State<Server>| async move { server.pods(true) }))
+    let pods = get(|State(server): State<Server>| async move { server.pods(false) });
+    let running_pods = get(|State(server): State<Server>| async move { server.pods(true) });
+    let reports = [
+        ("/configz", get(configz::configz)),
+        ("/healthz", get(health::healthz)),
+        ("/healthz/{check}", get(health::one_check)),
+        ("/pods", pods),
+        ("/runningpods", running_pods),
+        ("/stats/summary", get(stats::summary)),
+    ];
+
+    // Agents request these with and without a final slash.
+    let mut router = Router::new();
+    for (path, handler) in reports {
+        router = router.route(path, handler.clone()).route(&format!("{path}/"), handler);
+    }
+
+    router
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs))
         .route("/exec/{namespace}/{pod}/{container}", any(exec))
         .route("/exec/{namespace}/{pod}/{uid}/{container}", any(exec))
@@ -100,7 +122,6 @@ pub(super) fn router(server: Server) -> Router {
         .route("/run/{namespace}/{pod}/{uid}/{container}", post(run_command))
         .route("/portForward/{namespace}/{pod}", any(port_forward))
         .route("/portForward/{namespace}/{pod}/{uid}", any(port_forward))
-        .route("/stats/summary", get(stats::summary))
         .route("/logs/", get(system_logs::root))
         .route("/logs/{*path}", get(system_logs::below))
         .route("/metrics", get(metrics::metrics))
@@ -117,28 +138,24 @@ pub(super) fn router(server: Server) -> Router {
 }
 
 impl Server {
-    fn find_pod(&self, namespace: &str, name: &str) -> Result<Arc<Handle>, ErrorResponse> {
+    fn find_pod(&self, at: &Target) -> Result<Arc<Handle>, ErrorResponse> {
         self.registry
-            .find(namespace, name)
-            .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{name}\" does not exist")))
+            .find(&at.namespace, &at.pod, at.uid.as_deref())
+            .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{}\" does not exist", at.pod)))
     }
 
-    fn find_container(
-        &self,
-        namespace: &str,
-        name: &str,
-        container: &str,
-    ) -> Result<(Arc<Handle>, ContainerSnapshot), ErrorResponse> {
-        let handle = self.find_pod(namespace, name)?;
-        let found = handle.published().containers.into_iter().find(|c| c.name == container);
+    fn find_container(&self, at: &Target) -> Result<(Arc<Handle>, ContainerSnapshot), ErrorResponse> {
+        let Target { namespace, pod: name, container, .. } = at;
+        let handle = self.find_pod(at)?;
+        let found = handle.published().containers.into_iter().find(|c| c.name == *container);
         let found = found.ok_or_else(|| {
             (StatusCode::NOT_FOUND, format!("container {container} not found in pod {name}_{namespace}"))
         })?;
         Ok((handle, found))
     }
 
-    fn running(&self, at: &ContainerPath) -> Result<(String, bool), ErrorResponse> {
-        let (_, found) = self.find_container(&at.namespace, &at.pod, &at.container)?;
+    fn running(&self, at: &Target) -> Result<(String, bool), ErrorResponse> {
+        let (_, found) = self.find_container(at)?;
         match found.current {
             Some((id, _, true)) => Ok((id.into(), found.tty)),
             _ => Err((StatusCode::NOT_FOUND, format!("container not found (\"{}\")", at.container))),
@@ -161,11 +178,11 @@ impl Server {
     }
 }
 
-async fn logs(State(server): State<Server>, Path(at): Path<ContainerPath>, query: Query) -> HandlerResult {
-    let ContainerPath { namespace, pod: name, container } = at;
+async fn logs(State(server): State<Server>, at: Target, query: Query) -> HandlerResult {
     let options = log_options(&query, Timestamp::now())
         .map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, error.to_string()))?;
-    let (handle, found) = server.find_container(&namespace, &name, &container)?;
+    let (handle, found) = server.find_container(&at)?;
+    let Target { namespace, pod: name, container, .. } = at;
     let bad = |message: String| (StatusCode::BAD_REQUEST, message);
     let previous = query.flag(&["previous"]);
     let attempt = match (previous, &found.current) {
@@ -208,12 +225,7 @@ async fn logs(State(server): State<Server>, Path(at): Path<ContainerPath>, query
     Ok(([(header::CONTENT_TYPE, "text/plain")], lines).into_response())
 }
 
-async fn exec(
-    State(server): State<Server>,
-    Path(at): Path<ContainerPath>,
-    query: Query,
-    request: Request,
-) -> HandlerResult {
+async fn exec(State(server): State<Server>, at: Target, query: Query, request: Request) -> HandlerResult {
     let (id, _) = server.running(&at)?;
     let command = query.all("command");
     if command.is_empty() {
@@ -223,23 +235,14 @@ async fn exec(
     streams::exec(&server, request, id, Some(command), options)
 }
 
-async fn attach(
-    State(server): State<Server>,
-    Path(at): Path<ContainerPath>,
-    query: Query,
-    request: Request,
-) -> HandlerResult {
+async fn attach(State(server): State<Server>, at: Target, query: Query, request: Request) -> HandlerResult {
     let (id, tty) = server.running(&at)?;
-    let pod = server.find_pod(&at.namespace, &at.pod)?.published().pod;
+    let pod = server.find_pod(&at)?.published().pod;
     let options = StreamOptions::of(&query, tty, !closes_stdin(&pod, &at.container))?;
     streams::exec(&server, request, id, None, options)
 }
 
-async fn run_command(
-    State(server): State<Server>,
-    Path(at): Path<ContainerPath>,
-    query: Query,
-) -> HandlerResult {
+async fn run_command(State(server): State<Server>, at: Target, query: Query) -> HandlerResult {
     let (id, _) = server.running(&at)?;
     let command: Vec<String> =
         query.get("cmd").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
@@ -257,11 +260,11 @@ async fn run_command(
 
 async fn port_forward(
     State(server): State<Server>,
-    Path(at): Path<PodPath>,
+    at: Target,
     query: Query,
     request: Request,
 ) -> HandlerResult {
-    let handle = server.find_pod(&at.namespace, &at.pod)?;
+    let handle = server.find_pod(&at)?;
     let Some(sandbox) = handle.published().sandbox_id else {
         return Err((StatusCode::NOT_FOUND, format!("pod \"{}\" has no running sandbox", at.pod)));
     };

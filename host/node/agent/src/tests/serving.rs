@@ -75,6 +75,13 @@ async fn logs_pods_and_exec() {
     registry.put_for_tests(&uid, Arc::new(pod), "c", &id);
 
     assert_eq!(get(&server, "/healthz").await, (200, "ok".to_owned()));
+    for path in ["/healthz/ping", "/healthz/syncloop", "/pods/", "/runningpods/", "/stats/summary/"] {
+        assert_eq!(get(&server, path).await.0, 200, "{path}");
+    }
+    let config: Value = serde_json::from_str(&get(&server, "/configz").await.1).unwrap();
+    assert_eq!(config["kubeletconfig"]["topologyManagerPolicy"], "none");
+    assert_eq!(config["kubeletconfig"]["maxPods"], c.config.max_pods);
+    assert_eq!(get(&server, "/exec/default/web/another-uid/c?command=x&output=1").await.0, 404);
     let (code, pods) = get(&server, "/pods").await;
     let pods: Value = serde_json::from_str(&pods).unwrap();
     assert_eq!((code, &pods["items"][0]["metadata"]["name"]), (200, &json!("web")));
