@@ -60,6 +60,7 @@ fn answer(call: &Call, info: [&str; 4], dir: &Path) -> Result<Reply> {
             Reply::many(stream::iter([List { items }]).chain(stream::pending()))
         }
         "Allocate" => {
+            write!(fs::File::options().create(true).append(true).open(dir.join("calls"))?, "Allocate ")?;
             let envs = [("DEVICE".to_owned(), call.request::<List>()?.items.remove(0).first)].into();
             Reply::one(&Grants {
                 containers: vec![Grant { envs, devices: vec![texts(["/dev/thing", "/dev/zero", "r", ""])] }],
@@ -159,7 +160,12 @@ fn no_two_pods_have_one_device_or_processor(driver: Driver) -> Result<()> {
     let devices = plugin(&c, ["DevicePlugin", "example.com/thing", "", "v1beta1"])?;
     let counts = r"{.status.capacity.example\.com/thing} {.status.allocatable.example\.com/thing}";
     c.wait_for(&["node", "node-1"], counts, "3 2")?;
-    c.apply(&sleeper("a", "", "resources: {limits: {example.com/thing: 1}}", "true"))?;
+    c.apply(&sleeper(
+        "a",
+        "",
+        "resources: {limits: {example.com/thing: 1}}",
+        "trap exit TERM; sleep 3600 & wait",
+    ))?;
     runs(&c, "a")?;
     let cpus = |c: &Cluster, name| -> Result<u128> {
         Ok(u128::from_str_radix(&sh(c, name, "grep Cpus_allowed: /proc/1/status | cut -f2 | tr -d ,")?, 16)?)
@@ -170,6 +176,13 @@ fn no_two_pods_have_one_device_or_processor(driver: Driver) -> Result<()> {
     runs(&c, "b")?;
     let device = |name| sh(&c, name, "test -c /dev/thing && echo $DEVICE");
     assert_eq!([device("a")?, device("b")?], ["d1", "d2"]);
+
+    // A restart uses the response that the first agent saved.
+    c.try_kubectl(&["exec", "a", "--", "kill", "1"])?;
+    c.wait_for(&["pod", "a"], "{.status.containerStatuses[0]['restartCount', 'ready']}", "1 true")?;
+    assert_eq!(device("a")?, "d1");
+    assert_eq!(fs::read_to_string(c.dir().join("calls"))?, "Allocate Allocate ");
+
     let own = cpus(&c, "b")?;
     assert_eq!(own.count_ones(), 1);
     eventually("a to leave it", || Ok((cpus(&c, "a")? == all - own).then_some(())))?;

@@ -9,7 +9,7 @@ mod plan;
 
 use crate::config::NodeConfig;
 use crate::config::cpu_set::CpuSet;
-use crate::devices::{DeviceError, Devices};
+use crate::devices::{Allocated, DeviceError, Devices};
 use crate::dra::references::spec_without_dra_resources;
 use crate::pod::handle::Failure;
 use crate::registry::Registry;
@@ -52,6 +52,9 @@ pub(crate) struct ContainerAllocation {
     pub(crate) cpus: BTreeSet<u16>,
     /// Device IDs by resource name.
     pub(crate) devices: BTreeMap<String, Vec<String>>,
+    /// The responses of their plugins, from the container's first start.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    responses: BTreeMap<String, Allocated>,
     pub(crate) memory: Amounts,
     pub(crate) memory_nodes: NumaSet,
 }
@@ -206,9 +209,33 @@ impl Allocations {
             config.resources.cpuset_mems = CpuSet(held.memory_nodes).to_string();
         }
         for (resource, ids) in held.devices {
-            self.planner.devices.plugin(&resource)?.apply_to_container(ids, config).await?;
+            let plugin = self.planner.devices.plugin(&resource)?;
+            let response = match held.responses.get(&resource) {
+                Some(response) => response.clone(),
+                None => {
+                    let response = plugin.allocate(&ids).await?;
+                    self.save_response(uid, name, resource, response.clone())?;
+                    response
+                }
+            };
+            plugin.apply_to_container(ids, response, config).await?;
         }
         Ok(())
+    }
+
+    fn save_response(
+        &self,
+        uid: &str,
+        container: &str,
+        resource: String,
+        response: Allocated,
+    ) -> Result<(), AllocationError> {
+        let mut allocations = self.allocations.lock();
+        // The pod may have finished while the plugin responded.
+        let Some(mut allocation) = allocations.get(uid).cloned() else { return Ok(()) };
+
+        allocation.containers.entry(container.to_owned()).or_default().responses.insert(resource, response);
+        self.save(&mut allocations, uid, allocation)
     }
 
     /// Allocates for all containers of a pod once the first of them needs something. With a NUMA policy, that happens

@@ -4,6 +4,8 @@ use crate::container::nvidia;
 use crate::dra::health::Health;
 use crate::registry::Registry;
 use crate::rpc::RpcError;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use futures::TryStreamExt;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::cdi::ANNOTATION_PREFIX;
@@ -12,6 +14,7 @@ use orlop_container::nvidia::VISIBLE_DEVICES;
 use orlop_grpc::{Client, Reply, Status, describe};
 use parking_lot::Mutex;
 use prost::Message;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -59,6 +62,23 @@ pub(crate) enum DeviceError {
     EmptyAllocation,
     #[error("cannot create {path}, which the device plugin mounts")]
     MountSource { path: PathBuf, source: std::io::Error },
+}
+
+/// A plugin's response to `Allocate`. It is stored as it was received: as protobuf, in base64.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Allocated(Grant);
+
+impl Serialize for Allocated {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(self.0.encode_to_vec()))
+    }
+}
+
+impl<'de> Deserialize<'de> for Allocated {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = STANDARD.decode(String::deserialize(deserializer)?).map_err(de::Error::custom)?;
+        Grant::decode(bytes.as_slice()).map(Self).map_err(de::Error::custom)
+    }
 }
 
 /// The plugin of one resource.
@@ -267,16 +287,20 @@ impl Plugin {
         Ok(free)
     }
 
-    /// Allocates devices to a container that is about to start, and adds them to its configuration.
+    /// Allocates devices to a container. Plugins expect one call for each container, however often it starts.
+    pub(crate) async fn allocate(&self, ids: &[String]) -> Result<Allocated, DeviceError> {
+        let request = IdsOfContainers { containers: vec![Ids { ids: ids.to_vec(), ..Ids::default() }] };
+        let AllocateResponse { mut containers } = self.call("Allocate", &request).await?;
+        containers.pop().map(Allocated).ok_or(DeviceError::EmptyAllocation)
+    }
+
+    /// Adds allocated devices to the configuration of a container that is about to start.
     pub(crate) async fn apply_to_container(
         &self,
         ids: Vec<String>,
+        Allocated(mut grant): Allocated,
         config: &mut ContainerConfig,
     ) -> Result<(), DeviceError> {
-        let ids = Ids { ids, ..Ids::default() };
-        let AllocateResponse { mut containers } =
-            self.call("Allocate", &IdsOfContainers { containers: vec![ids.clone()] }).await?;
-        let mut grant = containers.pop().ok_or(DeviceError::EmptyAllocation)?;
         let mut cdi_devices: Vec<String> = grant.cdi_devices.into_iter().map(|device| device.name).collect();
         // As devices, they are also checked against what the runtime supports.
         for (_, names) in grant.annotations.extract_if(.., |key, _| key.starts_with(ANNOTATION_PREFIX)) {
@@ -310,6 +334,8 @@ impl Plugin {
                 config.cdi_devices.push(name);
             }
         }
+
+        let ids = Ids { ids, ..Ids::default() };
         if self.options.pre_start_required { self.call("PreStartContainer", &ids).await } else { Ok(()) }
     }
 }
