@@ -328,8 +328,9 @@ fn mounts(input: &SpecInput<'_>) -> Vec<Value> {
     add("/sys/fs/cgroup", "cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]);
     let shm = input.shm.unwrap_or(Path::new("/dev/shm")).to_string_lossy().into_owned();
     add("/dev/shm", "bind", &shm, &["rbind", "rprivate", "rw"]);
+    let file_access = if input.config.security_context.readonly_rootfs { "ro" } else { "rw" };
     for (source, destination) in input.files {
-        add(destination, "bind", &source.to_string_lossy(), &["rbind", "rprivate", "rw"]);
+        add(destination, "bind", &source.to_string_lossy(), &["rbind", "rprivate", file_access]);
     }
     let mut own: Vec<_> = input.config.mounts.iter().collect();
     // Mount parents before children, regardless of their order in the pod.

@@ -158,3 +158,15 @@ fn oom_scores_are_only_raised() {
     let able = HostFacts { capabilities: u64::MAX, ..host() };
     assert_eq!(able.possible_oom_score_adj(-997), -997);
 }
+
+#[test]
+fn a_read_only_root_includes_the_files_of_the_sandbox() {
+    for (readonly_rootfs, access) in [(true, "ro"), (false, "rw")] {
+        let security_context = ContainerSecurityContext { readonly_rootfs, ..Default::default() };
+        let spec = spec_of(&ContainerConfig { security_context, ..Default::default() }, &host());
+
+        let mounts = spec["mounts"].as_array().unwrap();
+        let file = mounts.iter().find(|mount| mount["destination"] == "/etc/resolv.conf").unwrap();
+        assert_eq!(file["options"], json!(["rbind", "rprivate", access]));
+    }
+}

@@ -130,10 +130,10 @@ fn container_status(m: &PodModel, at: usize, now: Timestamp) -> Option<core::Con
         state: Some(state),
         last_state: Some(last_state.unwrap_or_default()),
         ready,
-        started: Some(started),
+        started: (c.role != Role::Ephemeral).then_some(started),
         restart_count: i32::try_from(c.restart_count()).unwrap_or(i32::MAX),
-        allocated_resources: if live { requests.filter(|r| !r.is_empty()) } else { None },
-        resources: live.then(|| core::ResourceRequirements {
+        allocated_resources: requests.filter(|r| c.current.is_some() && !r.is_empty()),
+        resources: c.current.is_some().then(|| core::ResourceRequirements {
             claims: None,
             ..actual_resources(m, c, spec).unwrap_or_default()
         }),

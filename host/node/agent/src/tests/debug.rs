@@ -25,6 +25,7 @@ async fn an_ephemeral_container_joins_a_pod() {
         })
         .await;
     assert_eq!(pod["status"]["ephemeralContainerStatuses"][0]["name"], "d");
+    assert!(pod["status"]["ephemeralContainerStatuses"][0]["started"].is_null());
     assert!(ready(&pod), "readiness does not depend on it: {pod:#}");
     let id = c.runtime.running("d").remove(0);
     let namespaces = c.runtime.config_of(&id).security_context.namespace_options;
@@ -40,6 +41,7 @@ async fn an_ephemeral_container_joins_a_pod() {
         .await;
     let first = &pod["status"]["ephemeralContainerStatuses"][0];
     assert_eq!((&first["state"]["terminated"]["exitCode"], &first["restartCount"]), (&json!(3), &json!(0)));
+    assert!(first["resources"].is_object(), "a container that has exited still reports its resources");
     assert_eq!(c.runtime.count("create_container d"), 1);
     c.delete("web").await;
     c.until_gone("web").await;

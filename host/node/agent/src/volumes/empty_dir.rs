@@ -31,8 +31,9 @@ fn empty_dir(
     page_size: Option<i64>,
     gid: Option<u32>,
 ) -> io::Result<()> {
+    let is_new = !path.exists();
     match medium {
-        "" if path.exists() => {}
+        "" if !is_new => {}
         "" => {
             fs::create_dir_all(path)?;
             fs::set_permissions(path, fs::Permissions::from_mode(0o777))?;
@@ -50,7 +51,7 @@ fn empty_dir(
     }
     let meta = fs::metadata(path)?;
     if let Some(gid) = gid
-        && meta.gid() != gid
+        && (is_new || meta.gid() != gid)
     {
         chown(path, None, Some(gid))?;
         fs::set_permissions(path, fs::Permissions::from_mode(meta.mode() & 0o7777 | 0o2770))?;
@@ -74,6 +75,8 @@ mod tests {
         assert!(disk.join("f").exists(), "mounting again keeps the content");
         let meta = fs::metadata(&disk).unwrap();
         assert_eq!((meta.gid(), meta.mode() & 0o7777), (1234, 0o2777));
+        empty_dir(&pod.join("root"), "", 0, None, Some(0)).unwrap();
+        assert_eq!(fs::metadata(pod.join("root")).unwrap().mode() & 0o7777, 0o2777);
         empty_dir(&memory, "Memory", 1 << 20, None, None).unwrap();
         empty_dir(&memory, "Memory", 1 << 20, None, None).unwrap();
         assert!(teardown::is_mount(&memory).unwrap());

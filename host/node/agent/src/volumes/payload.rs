@@ -94,9 +94,13 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// Returns a valid path without redundant `.` and `/`.
 fn checked(path: &str) -> Result<String, PayloadError> {
-    if valid_path(path) {
-        Ok(path.to_owned())
+    let segments: Vec<&str> = path.split('/').filter(|segment| !["", "."].contains(segment)).collect();
+    let clean = segments.join("/");
+
+    if !path.starts_with('/') && valid_path(&clean) {
+        Ok(clean)
     } else {
         Err(PayloadError::InvalidPath { path: path.to_owned() })
     }
@@ -283,5 +287,13 @@ mod tests {
         let error =
             config_map(&source(json!({"name": "m", "items": items})), &sources).err().unwrap().to_string();
         assert!(error.ends_with("exceed the limit of 67108864 bytes"), "{error}");
+    }
+
+    #[test]
+    fn paths_of_items_are_cleaned() {
+        assert_eq!(checked("./b//c/").unwrap(), "b/c");
+        for invalid in [".", "/a", "./..data", "a/../b"] {
+            assert!(checked(invalid).is_err(), "{invalid}");
+        }
     }
 }
