@@ -1,8 +1,7 @@
 //! Sets up, refreshes and removes the volumes of a pod.
 //!
 //! [`VolumeSet::mount`] is idempotent and also performs the refresh: a second call updates ConfigMaps, Secrets and
-//! tokens and leaves everything else unchanged. If the API server has not responded since the agent started, the
-//! volumes on disk are used as they are.
+//! tokens. Each volume succeeds or fails by itself, and one whose source is missing or unreachable keeps its files.
 
 pub(crate) mod atomic;
 mod claim;
@@ -30,11 +29,11 @@ pub(crate) mod teardown;
 
 use crate::budget::Budget;
 use crate::config::NodeConfig;
-use crate::container::env::{self, Names, Sources};
+use crate::container::env::{self, Names};
 use crate::container::fields::PodFacts;
 use crate::csi::Csi;
 use crate::events::{Recorder, Severity, Subject};
-use crate::objects::{FIRST_READ_TIMEOUT, Objects, REFRESH_TIMEOUT};
+use crate::objects::{FIRST_READ_TIMEOUT, ObjectError, Objects, REFRESH_TIMEOUT};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::registry::Registry;
@@ -46,7 +45,7 @@ use mounted::{Access, Mounted, Place};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Cache};
 use orlop_container::cri::ImageSpec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -79,23 +78,43 @@ pub(crate) struct VolumeSet {
     pods: Cache,
 }
 
+/// The result of setting up or refreshing a pod's volumes.
+#[derive(Default)]
+pub(crate) struct Setup {
+    /// The volumes that can be used, even if they could not be refreshed.
+    pub(crate) mounted: Mounted,
+    pub(crate) errors: Vec<VolumeError>,
+}
+
+/// Returns the volumes that the node sets up: those that a container uses, except images, which the runtime mounts.
+pub(crate) fn used(pod: &Pod) -> Vec<&Volume> {
+    let spec = spec_of(pod);
+    let mut names = BTreeSet::new();
+    for container in all_containers(spec) {
+        names.extend(container.volume_mounts.iter().flatten().map(|mount| mount.name.clone()));
+        names.extend(container.volume_devices.iter().flatten().map(|device| device.name.clone()));
+    }
+
+    let volumes = spec.volumes.iter().flatten();
+    volumes.filter(|volume| volume.image.is_none() && names.contains(&volume.name)).collect()
+}
+
 /// Returns whether the content or size of any volume depends on API objects.
 pub(crate) fn follows_api(pod: &Pod) -> bool {
-    spec_of(pod).volumes.iter().flatten().any(|v| {
-        v.config_map.is_some()
-            || v.secret.is_some()
-            || v.projected.is_some()
-            || v.downward_api.is_some()
-            || v.csi.is_some()
-            || v.persistent_volume_claim.is_some()
-            || v.ephemeral.is_some()
-    })
+    spec_of(pod).volumes.iter().flatten().any(is_refreshed)
+}
+
+fn is_refreshed(volume: &Volume) -> bool {
+    plugin_of_files(volume).is_some()
+        || volume.csi.is_some()
+        || volume.persistent_volume_claim.is_some()
+        || volume.ephemeral.is_some()
 }
 
 /// ConfigMaps and Secrets that the volumes refer to.
-fn references(pod: &Pod) -> Names {
+fn references<'v>(volumes: impl IntoIterator<Item = &'v Volume>) -> Names {
     let mut names = Names::default();
-    for volume in spec_of(pod).volumes.iter().flatten() {
+    for volume in volumes {
         names.config_maps.extend(volume.config_map.iter().map(|s| s.name.clone()));
         names.secrets.extend(volume.secret.iter().filter_map(|s| s.secret_name.clone()));
         for source in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
@@ -121,14 +140,16 @@ fn references_of_starts(pod: &Pod) -> Names {
 
 /// How many different ConfigMaps and Secrets a pod refers to.
 pub(crate) fn count_references(pod: &Pod) -> usize {
-    let (of_volumes, of_starts) = (references(pod), references_of_starts(pod));
+    let of_volumes = references(spec_of(pod).volumes.iter().flatten());
+    let of_starts = references_of_starts(pod);
     of_volumes.config_maps.union(&of_starts.config_maps).count()
         + of_volumes.secrets.union(&of_starts.secrets).count()
 }
 
-/// Returns the plugin name of a volume whose files come from the API.
-fn plugin_of_api(volume: &Volume) -> Option<&'static str> {
-    kind::plugin(volume).filter(|plugin| ["configmap", "secret", "projected"].contains(plugin))
+/// Returns the plugin name of a volume whose files the node writes.
+fn plugin_of_files(volume: &Volume) -> Option<&'static str> {
+    kind::plugin(volume)
+        .filter(|plugin| ["configmap", "downward-api", "projected", "secret"].contains(plugin))
 }
 
 /// Whether the volumes of a plugin are in the pod's directory.
@@ -137,7 +158,8 @@ fn is_in_pod_dir(plugin: &str) -> bool {
 }
 
 /// Runs the step of a volume and makes it appear below the kubelet directory. Blocks.
-fn finish(config: &NodeConfig, uid: &str, volume: Pending, mounted: &mut Mounted) -> Result<(), VolumeError> {
+fn finish(config: &NodeConfig, uid: &str, volume: Pending) -> Result<Mounted, VolumeError> {
+    let mut mounted = Mounted::default();
     let Pending { name, plugin, place, step, took } = volume;
     let (began, pod_dir) = (Instant::now(), config.pod_dir(uid));
     let result = step();
@@ -163,7 +185,7 @@ fn finish(config: &NodeConfig, uid: &str, volume: Pending, mounted: &mut Mounted
         mounted.plugins.insert(name.clone(), plugin);
     }
     mounted.places.insert(name, place);
-    Ok(())
+    Ok(mounted)
 }
 
 impl VolumeSet {
@@ -204,57 +226,74 @@ impl VolumeSet {
         }
     }
 
-    /// Returns the paths of the volumes whose files come from the API, if all of them are already written.
-    async fn kept(&self, pod: &Pod, uid: &str) -> Option<BTreeMap<String, PathBuf>> {
-        let volumes = spec_of(pod).volumes.iter().flatten();
-        let paths: BTreeMap<String, PathBuf> = volumes
-            .filter_map(|v| Some((v.name.clone(), self.path(uid, plugin_of_api(v)?, &v.name))))
-            .collect();
-        tokio::task::spawn_blocking(move || paths.values().all(|p| atomic::is_written(p)).then_some(paths))
-            .await
-            .ok()
-            .flatten()
+    /// Returns a volume whose files the node has written before, perhaps in an earlier run.
+    async fn written(&self, uid: &str, volume: &Volume) -> Option<Mounted> {
+        let plugin = plugin_of_files(volume)?;
+        let place = Place { path: self.path(uid, plugin, &volume.name), access: Access::Managed };
+
+        let path = place.path.clone();
+        let is_written = tokio::task::spawn_blocking(move || atomic::is_written(&path)).await.ok()?;
+        is_written.then(|| Mounted {
+            places: [(volume.name.clone(), place)].into(),
+            plugins: [(volume.name.clone(), plugin)].into(),
+        })
     }
 
-    /// Sets up the volumes of a pod, or refreshes them.
-    pub(crate) async fn mount(&self, pod: &Pod, uid: &str, facts: &PodFacts) -> Result<Mounted, VolumeError> {
+    /// Sets up the volumes of a pod that are not in `previous`, and refreshes the others.
+    pub(crate) async fn mount(&self, pod: &Pod, uid: &str, facts: &PodFacts, previous: &Mounted) -> Setup {
+        let mut volumes = used(pod);
+        volumes.retain(|volume| is_refreshed(volume) || previous.path(&volume.name).is_none());
+        // Tokens must not wait for a slow driver or file server.
+        volumes.sort_by_key(|volume| plugin_of_files(volume).is_none());
+
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         self.objects.follow(namespace, uid, &references_of_starts(pod));
-        let kept = self.kept(pod, uid).await;
-        let timeout = if kept.is_some() { REFRESH_TIMEOUT } else { FIRST_READ_TIMEOUT };
-        let (sources, kept) =
-            match (self.objects.fetch(namespace, uid, &references(pod), timeout).await, kept) {
-                (Ok(sources), _) => (sources, BTreeMap::new()),
-                (Err(_), Some(kept)) => (Sources::default(), kept),
-                (Err(error), None) => return Err(VolumeError::Sources(error)),
-            };
-        let volumes = spec_of(pod).volumes.iter().flatten();
-        let plugins: Vec<&str> =
-            volumes.clone().filter_map(kind::plugin).filter(|p| is_in_pod_dir(p)).collect();
-        self.publish(uid, &plugins);
-        let mut pending = Vec::new();
+        self.objects.follow(namespace, uid, &references(volumes.iter().copied()));
+        let plugins = volumes.iter().copied().filter_map(kind::plugin).filter(|plugin| is_in_pod_dir(plugin));
+        self.publish(uid, &plugins.collect::<Vec<_>>());
+
+        let began = Instant::now();
         let budget = &Budget::of_volumes();
-        // Images are mounted by the runtime.
-        for volume in volumes.filter(|volume| volume.image.is_none()) {
-            let (name, plugin, began) = (volume.name.as_str(), kind::plugin(volume), Instant::now());
-            let fail = |why: SetupError| {
-                metrics::observe("volume_mount", plugin, false, began.elapsed());
-                VolumeError::set_up(name, why)
+        let mut setup = Setup { mounted: previous.clone(), errors: Vec::new() };
+        for volume in volumes {
+            let written = self.written(uid, volume).await;
+            let timeout = if written.is_some() { REFRESH_TIMEOUT } else { FIRST_READ_TIMEOUT };
+            let timeout = timeout.saturating_sub(began.elapsed());
+
+            let result = match self.objects.fetch(namespace, uid, &references([volume]), timeout).await {
+                Ok(sources) => {
+                    let name = &volume.name;
+                    let cx =
+                        Context { set: self, pod, uid, facts, sources: &sources, budget, name, bound: None };
+                    self.set_up(volume, &cx).await.map(Some)
+                }
+                // The API server has not responded since the agent started.
+                Err(ObjectError::NotSynced { .. }) if written.is_some() => Ok(None),
+                Err(error) => Err(VolumeError::set_up(&volume.name, error)),
             };
-            let cx = Context { set: self, pod, uid, facts, sources: &sources, budget, name, bound: None };
-            let (place, step): (Place, Step) = match kept.get(name) {
-                Some(path) => (Place { path: path.clone(), access: Access::Managed }, Box::new(|| Ok(()))),
-                None => kind::of(volume).map_err(fail)?.prepare(&cx).await.map_err(fail)?,
-            };
-            pending.push(Pending { name: name.to_owned(), plugin, place, step, took: began.elapsed() });
+
+            let current = result.unwrap_or_else(|error| {
+                setup.errors.push(error);
+                None
+            });
+            setup.mounted.extend(current.or(written).unwrap_or_default());
         }
-        let (config, uid) = (self.config.clone(), uid.to_owned());
-        tokio::task::spawn_blocking(move || {
-            let mut mounted = Mounted::default();
-            pending.into_iter().try_for_each(|volume| finish(&config, &uid, volume, &mut mounted))?;
-            Ok(mounted)
-        })
-        .await?
+        setup
+    }
+
+    async fn set_up(&self, volume: &Volume, cx: &Context<'_>) -> Result<Mounted, VolumeError> {
+        let began = Instant::now();
+        let plugin = kind::plugin(volume);
+        let fail = |why: SetupError| {
+            metrics::observe("volume_mount", plugin, false, began.elapsed());
+            VolumeError::set_up(cx.name, why)
+        };
+        let (place, step) = kind::of(volume).map_err(fail)?.prepare(cx).await.map_err(fail)?;
+
+        let pending = Pending { name: cx.name.to_owned(), plugin, place, step, took: began.elapsed() };
+        let config = self.config.clone();
+        let uid = cx.uid.to_owned();
+        tokio::task::spawn_blocking(move || finish(&config, &uid, pending)).await?
     }
 
     /// Removes the pod's volumes and managed files, and stops watching its objects.

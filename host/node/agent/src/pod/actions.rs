@@ -12,8 +12,7 @@ use super::model::Instance;
 use super::probe::{ProbeKind, ProbeResult};
 use crate::dra::error::DraError;
 use crate::images::ImageFailure;
-use crate::volumes::error::VolumeError;
-use crate::volumes::mounted::Mounted;
+use crate::volumes::Setup;
 use containers::ResizeError;
 use orlop_apimachinery::Object;
 use orlop_client::ApiError;
@@ -25,8 +24,8 @@ use std::sync::Arc;
 
 /// The result of an operation.
 pub(crate) enum Outcome {
-    Volumes(Result<Mounted, VolumeError>),
-    Refreshed(Result<Mounted, VolumeError>),
+    Volumes(Setup),
+    Refreshed(Setup),
     ClaimsPrepared(Result<(), DraError>),
     ClaimsUnprepared(Result<(), DraError>),
     Unmounted(std::io::Result<()>),

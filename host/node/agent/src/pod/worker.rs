@@ -176,6 +176,7 @@ impl Worker {
         let mut wake;
         let mut rounds = 0;
         self.model.advance_epoch();
+        self.require_new_volumes();
         loop {
             self.run_probes(now);
             let plan = decide(&self.model, now);
@@ -375,8 +376,21 @@ impl Worker {
         let (deps, pod, uid) = (self.deps.clone(), self.model.pod.clone(), self.model.uid.clone());
         let facts =
             deps.facts.for_pod(self.model.sandbox.as_ref().map(|s| s.ips.clone()).unwrap_or_default());
-        self.ops
-            .push(Box::pin(async move { Outcome::Refreshed(deps.volumes.mount(&pod, &uid, &facts).await) }));
+        let previous = self.mounted.clone();
+        self.ops.push(Box::pin(async move {
+            Outcome::Refreshed(deps.volumes.mount(&pod, &uid, &facts, &previous).await)
+        }));
+    }
+
+    /// An ephemeral container can be the first to use a volume.
+    fn require_new_volumes(&mut self) {
+        if self.model.volumes == Volumes::Ready
+            && self.model.spec().ephemeral_containers.is_some()
+            && !self.refreshing
+            && !self.mounted.is_complete(&self.model.pod)
+        {
+            self.model.volumes = Volumes::Unset;
+        }
     }
 
     fn plan_refresh(&mut self, now: Timestamp) {

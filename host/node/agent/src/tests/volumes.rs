@@ -66,6 +66,10 @@ async fn volumes_and_logs_have_the_kubelets_paths_and_are_removed_with_the_pod()
     foreign.iter().for_each(|directory| std::fs::create_dir_all(directory).unwrap());
     let mut spec = user_of("pv");
     spec["volumes"].as_array_mut().unwrap().push(json!({"name": "work", "emptyDir": {}}));
+    spec["containers"][0]["volumeMounts"]
+        .as_array_mut()
+        .unwrap()
+        .push(json!({"name": "work", "mountPath": "/w"}));
     c.start();
     let uid = c.create("web", spec);
     c.until_ready("web").await;
@@ -214,5 +218,65 @@ async fn a_replacement_gets_its_fs_group_once_the_force_deleted_pod_has_stopped(
     c.runtime.hold_stops(false);
     c.until_ready("db").await;
     assert_eq!(data.metadata().unwrap().gid(), 2000);
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_that_no_container_uses_is_set_up_only_for_an_ephemeral_container() {
+    let mut c = Cluster::new();
+    let directory = c.config.root_dir.join("on-demand");
+    let mut spec = one();
+    spec["volumes"] = json!([
+        {"name": "absent", "configMap": {"name": "absent"}},
+        {"name": "host", "hostPath": {"path": directory, "type": "DirectoryOrCreate"}},
+    ]);
+    c.start();
+    c.create("web", spec);
+    c.until_ready("web").await;
+    assert!(!directory.exists());
+
+    let debugger =
+        json!({"name": "d", "image": "busybox:1", "volumeMounts": [{"name": "host", "mountPath": "/h"}]});
+    c.api
+        .modify(&PODS, "default", "web", |pod| pod["spec"]["ephemeralContainers"] = json!([debugger]))
+        .unwrap();
+    eventually("the ephemeral container runs", || !c.runtime.running("d").is_empty()).await.unwrap();
+    assert!(directory.exists());
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn a_missing_source_stops_neither_other_volumes_nor_restarts() {
+    let mut c = Cluster::new();
+    let maps = Gvr::new("", "v1", "configmaps");
+    for name in ["gone", "live"] {
+        c.api
+            .put(&maps, json!({"metadata": {"name": name, "namespace": "default"}, "data": {"a": "1"}}))
+            .unwrap();
+    }
+    let mut spec = one();
+    spec["volumes"] = ["gone", "live"].map(|name| json!({"name": name, "configMap": {"name": name}})).into();
+    spec["containers"][0]["volumeMounts"] =
+        ["gone", "live"].map(|name| json!({"name": name, "mountPath": name})).into();
+
+    c.start();
+    let uid = c.create("web", spec);
+    c.until_ready("web").await;
+    let volumes = c.config.pod_dir(&uid).join("volumes/kubernetes.io~configmap");
+    let has =
+        |file: &str, text: &str| fs::read_to_string(volumes.join(file)).is_ok_and(|found| found == text);
+
+    c.client().delete(ResourceRef::new(&maps, "default", "gone"), &Default::default()).await.unwrap();
+    c.until_event("FailedMount", "configmap \"gone\" not found").await;
+    c.api.modify(&maps, "default", "live", |map| map["data"]["a"] = json!("2")).unwrap();
+    eventually("the other volume is updated", || has("live/a", "2")).await.unwrap();
+
+    c.stop().await;
+    c.runtime.exit(&c.runtime.running("c")[0], 1);
+    c.api.modify(&maps, "default", "live", |map| map["data"]["a"] = json!("3")).unwrap();
+    c.start();
+    eventually("the container restarts", || !c.runtime.running("c").is_empty()).await.unwrap();
+    eventually("a new agent updates it too", || has("live/a", "3")).await.unwrap();
+    assert!(has("gone/a", "1"));
     c.stop().await;
 }

@@ -71,8 +71,9 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     // The record is a symlink, because creating one is atomic and removal never follows it.
     let record_path = cx.path("claim");
     if let Ok(path) = tokio::fs::read_link(&record_path).await {
-        if let Err(error) = tokio::fs::metadata(&path).await {
-            return Err(SetupError::PathLost { path, source: error });
+        // A file server that hangs must not stop the refresh of the pod's other volumes.
+        if let Err(error) = super::space::space(&path).await.ok_or(SetupError::Unresponsive)? {
+            return Err(SetupError::PathLost { path, source: error.into() });
         }
         return Ok((Place { path, access }, Box::new(|| Ok(()))));
     }

@@ -5,7 +5,7 @@ use super::mounted::{Access, Mounted, Place};
 use super::{ImageVolumes, VolumeSet, claim, layout, mount_options, nested, subpath, teardown};
 use crate::container::config::message_path;
 use crate::container::env::EnvError;
-use k8s_openapi::api::core::v1::{Container, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, Pod, VolumeMount};
 use nix::mount::MsFlags;
 use orlop_container::cri::{Mount, MountPropagation};
 use std::io;
@@ -19,6 +19,7 @@ impl VolumeSet {
     /// Fails if a volume is missing or unresponsive, or a `subPath` or mount point cannot be prepared.
     pub(crate) async fn container_mounts(
         &self,
+        pod: &Pod,
         uid: &str,
         container: &Container,
         mounted: &Mounted,
@@ -57,7 +58,8 @@ impl VolumeSet {
                     .await
                     .ok_or_else(|| MountError::Unresponsive { volume: vm.name.clone() })?;
                 // containerd would create an empty directory in its place.
-                if space.err() == Some(nix::Error::ENOENT) {
+                if space.err() == Some(nix::Error::ENOENT) && !super::host::create_again(pod, &vm.name).await
+                {
                     return Err(MountError::Missing { volume: vm.name.clone(), path: host.clone() });
                 }
             }

@@ -11,13 +11,11 @@ use std::io;
 use std::path::PathBuf;
 use tokio::task::JoinError;
 
-/// Why a pod's volumes are not ready. The worker reports it as `FailedMount` and retries.
+/// Why a volume is not ready, or not current. The worker reports it as `FailedMount` and retries.
 ///
 /// The trailing spaces are deliberate: the kubelet writes ` : ` before the cause.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VolumeError {
-    #[error("MountVolume.SetUp failed ")]
-    Sources(#[source] ObjectError),
     #[error("MountVolume.SetUp failed for volume \"{volume}\" ")]
     Setup {
         volume: String,
@@ -37,6 +35,10 @@ impl VolumeError {
 /// Why one volume cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SetupError {
+    #[error(transparent)]
+    Sources(#[from] ObjectError),
+    #[error("the volume's file system does not respond")]
+    Unresponsive,
     #[error("volumes of type {kind} are not supported by this node")]
     UnsupportedKind { kind: String },
     #[error("error processing PVC {namespace}/{claim}")]

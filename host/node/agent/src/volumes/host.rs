@@ -2,8 +2,9 @@
 
 use super::kind::{Context, Kind, Prepared};
 use super::mounted::{Access, Place};
+use crate::pod::model::spec_of;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::HostPathVolumeSource;
+use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
@@ -27,6 +28,15 @@ impl Kind for HostPathVolumeSource {
         let place = Place { path: path.clone(), access: Access::Writable };
         Ok((place, Box::new(move || prepare(&path, &kind).map_err(io::Error::other))))
     }
+}
+
+/// Creates a `hostPath` that was removed while its pod ran, if its type allows that. Returns whether it exists now.
+pub(super) async fn create_again(pod: &Pod, volume: &str) -> bool {
+    let found = spec_of(pod).volumes.iter().flatten().find(|it| it.name == volume);
+    let Some(source) = found.and_then(|volume| volume.host_path.clone()) else { return false };
+
+    let create = move || prepare(Path::new(&source.path), &source.type_.unwrap_or_default()).is_ok();
+    tokio::task::spawn_blocking(create).await.unwrap_or(false)
 }
 
 /// Checks `path` against `kind` (`hostPath.type`), creating it for the `…OrCreate` types.

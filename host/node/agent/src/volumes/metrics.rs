@@ -4,7 +4,6 @@ use super::kind;
 use super::mounted::Mounted;
 use crate::histogram::Histogram;
 use crate::pod::handle::PodSnapshot;
-use crate::pod::model::spec_of;
 use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -49,7 +48,7 @@ pub(crate) fn add(out: &mut Exposition, pods: &[PodSnapshot]) {
     let mut counts: BTreeMap<Option<&str>, [usize; 2]> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| !pod.is_finished) {
         let Mounted { plugins, .. } = pod.mounted.as_ref();
-        for volume in spec_of(&pod.pod).volumes.iter().flatten().filter(|volume| volume.image.is_none()) {
+        for volume in super::used(&pod.pod) {
             let mounted = plugins.get(&volume.name).copied();
             let [desired, actual] = counts.entry(mounted.or_else(|| kind::plugin(volume))).or_default();
             *desired += 1;

@@ -1,7 +1,7 @@
 //! The result of volume setup: the location of each of a pod's volumes on the node.
 
 use super::error::MountError;
-use k8s_openapi::api::core::v1::{Container, VolumeDevice};
+use k8s_openapi::api::core::v1::{Container, Pod, VolumeDevice};
 use orlop_container::cri::Device;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,6 +33,16 @@ pub(crate) struct Mounted {
 }
 
 impl Mounted {
+    pub(super) fn extend(&mut self, other: Self) {
+        self.places.extend(other.places);
+        self.plugins.extend(other.plugins);
+    }
+
+    /// Whether every volume that a container of the pod uses is set up.
+    pub(crate) fn is_complete(&self, pod: &Pod) -> bool {
+        super::used(pod).iter().all(|volume| self.places.contains_key(&volume.name))
+    }
+
     pub(super) fn place(&self, volume: &str, container: &Container) -> Result<&Place, MountError> {
         let missing =
             || MountError::UnknownVolume { volume: volume.to_owned(), container: container.name.clone() };

@@ -133,7 +133,9 @@ impl ContainerStarter {
         })?;
         let mut mounts = self
             .volumes
-            .container_mounts(uid, spec, &inputs.mounted, &volumes, |text| env.expand("subPathExpr", text))
+            .container_mounts(pod, uid, spec, &inputs.mounted, &volumes, |text| {
+                env.expand("subPathExpr", text)
+            })
             .await
             .map_err(StartError::config)?;
         for (mount, wanted) in mounts.iter_mut().zip(spec.volume_mounts.iter().flatten()) {

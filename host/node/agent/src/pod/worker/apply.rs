@@ -19,8 +19,9 @@ impl Worker {
             Action::MountVolumes => {
                 self.model.volumes = Volumes::Busy;
                 let facts = deps.facts.for_pod(Vec::new());
+                let previous = self.mounted.clone();
                 self.measure("Mount volumes", None, async move {
-                    Outcome::Volumes(deps.volumes.mount(&pod, &uid, &facts).await)
+                    Outcome::Volumes(deps.volumes.mount(&pod, &uid, &facts, &previous).await)
                 });
             }
             Action::PrepareClaims => {

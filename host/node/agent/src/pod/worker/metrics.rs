@@ -146,7 +146,7 @@ fn classify(outcome: &Outcome) -> (Option<&'static str>, Option<String>) {
         error.map(|error| ErrorChain(error).to_string())
     }
     match outcome {
-        Outcome::Volumes(result) => (None, failure(result.as_ref().err())),
+        Outcome::Volumes(setup) => (None, failure(setup.errors.first())),
         Outcome::Image { result, .. } => (None, result.as_ref().err().map(|error| error.reason.to_owned())),
         Outcome::Sandbox { result, .. } => (Some("run_podsandbox"), failure(result.as_ref().err())),
         Outcome::SandboxStopped(result) => (Some("stop_podsandbox"), failure(result.as_ref().err())),

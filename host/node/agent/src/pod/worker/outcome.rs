@@ -3,7 +3,7 @@
 use super::*;
 use crate::api::is_permanent;
 use crate::pod::lifecycle::HookError;
-use crate::volumes::error::VolumeError;
+use crate::volumes::Setup;
 
 impl Worker {
     pub(super) fn take_outcome(&mut self, outcome: Outcome, now: Timestamp) {
@@ -11,20 +11,16 @@ impl Worker {
             Outcome::Volumes(result) => self.volumes_done(result, now),
             Outcome::ClaimsPrepared(result) => self.claims_prepared(result, now),
             Outcome::ClaimsUnprepared(result) => self.claims_unprepared(result, now),
-            Outcome::Refreshed(result) => {
+            Outcome::Refreshed(setup) => {
                 self.refreshing = false;
-                self.plan_refresh(now);
-                match result {
-                    Ok(mounted) => self.mounted = Arc::new(mounted),
-                    Err(e) => {
-                        self.refresh_at = self.refresh_at.min(after(now, 30));
-                        self.warn("FailedMount", &ErrorChain(&e).to_string());
-                    }
-                }
+                self.take_volumes(setup, now);
             }
             Outcome::Unmounted(result) => {
                 self.model.volumes = match result {
-                    Ok(()) => Volumes::Gone,
+                    Ok(()) => {
+                        self.mounted = Arc::default();
+                        Volumes::Gone
+                    }
                     Err(error) => {
                         tracing::warn!(namespace = self.model.namespace(), name = self.model.name(), %error, "cannot remove a pod's volumes");
                         Volumes::Stuck { retry_at: now.saturating_add(RETRY_DELAY).unwrap_or(now) }
@@ -161,22 +157,27 @@ impl Worker {
         );
     }
 
-    fn volumes_done(&mut self, result: Result<Mounted, VolumeError>, now: Timestamp) {
-        match result {
-            Ok(mounted) => {
-                self.mounted = Arc::new(mounted);
-                self.model.volumes = Volumes::Ready;
-                self.plan_refresh(now);
-            }
-            Err(e) => {
-                self.warn("FailedMount", &ErrorChain(&e).to_string());
-                // As upstream: half a second, doubling up to two minutes. A change of a missing object ends the wait
-                // at once.
-                self.volume_tries = (self.volume_tries + 1).min(8);
-                let wait = SignedDuration::from_millis((500_i64 << self.volume_tries).min(122_000));
-                self.model.volumes = Volumes::Failed { retry_at: now.saturating_add(wait).unwrap_or(now) };
-            }
+    fn take_volumes(&mut self, setup: Setup, now: Timestamp) {
+        self.mounted = Arc::new(setup.mounted);
+        self.plan_refresh(now);
+
+        for error in &setup.errors {
+            self.refresh_at = self.refresh_at.min(after(now, 30));
+            self.warn("FailedMount", &ErrorChain(error).to_string());
         }
+    }
+
+    fn volumes_done(&mut self, setup: Setup, now: Timestamp) {
+        self.take_volumes(setup, now);
+        if self.mounted.is_complete(&self.model.pod) {
+            self.model.volumes = Volumes::Ready;
+            return;
+        }
+
+        // As upstream: half a second, doubling up to two minutes. A change of a missing object ends the wait at once.
+        self.volume_tries = (self.volume_tries + 1).min(8);
+        let wait = SignedDuration::from_millis((500_i64 << self.volume_tries).min(122_000));
+        self.model.volumes = Volumes::Failed { retry_at: now.saturating_add(wait).unwrap_or(now) };
     }
 
     fn sandbox_done(
