@@ -22,6 +22,14 @@ impl Containerd {
     /// # Errors
     /// Fails if containerd is not installed, or does not start.
     pub fn new(netns: &NetNs, dir: &Path, with_cni: bool) -> Result<Self> {
+        Self::with_command(netns.command("containerd"), dir, with_cni)
+    }
+
+    /// Like [`Self::new`], with a command that runs containerd in the caller's namespaces.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_command(mut command: Command, dir: &Path, with_cni: bool) -> Result<Self> {
         fs::create_dir_all(dir.join("net.d"))?;
         let at = dir.display();
         let programs = if with_cni { "/usr/lib/cni".to_owned() } else { format!("{at}/bin") };
@@ -44,7 +52,6 @@ cni = {{ bin_dir = "{programs}", conf_dir = "{at}/net.d" }}
             let network = json!({"cniVersion": "0.4.0", "name": "theirs", "type": "bridge", "isDefaultGateway": true, "ipam": ipam});
             fs::write(dir.join("net.d/10-theirs.conf"), network.to_string())?;
         }
-        let mut command = netns.command("containerd");
         command.arg("--config").arg(dir.join("config.toml")).stderr(File::create(dir.join("log"))?);
         let mut this = Self { dir: dir.to_owned(), command, process: None };
         this.start()?;

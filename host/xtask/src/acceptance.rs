@@ -1,19 +1,21 @@
-//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, fuzzing and the long
-//! forms of two tests.
+//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, the comparison with a
+//! kubelet, fuzzing and the long forms of two tests.
 
 use crate::shell::{self, root, step};
 use crate::{fuzz, prerequisites, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
+const DIFFERENTIAL: &str = "differential";
 const FUZZ: &str = "fuzz";
 const GROWTH: &str = "growth";
+const NODE: &str = "node";
 const SIMULATION: &str = "simulation";
 /// Parts whose tests are light enough to run side by side.
 const PARALLEL: [&str; 2] = ["fleet", "languages"];
 
 fn parts() -> Result<Vec<String>> {
-    let mut parts = vec![FUZZ.to_owned(), GROWTH.to_owned(), SIMULATION.to_owned()];
+    let mut parts = vec![FUZZ.to_owned(), GROWTH.to_owned(), NODE.to_owned(), SIMULATION.to_owned()];
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -61,6 +63,9 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
         runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
     } else if part == GROWTH {
         runner.args(["--test", "e2e", "growth::"]).env("ORLOP_GROW", "");
+    } else if part == NODE || part == DIFFERENTIAL {
+        let tests = if part == NODE { "test(/^node::/)" } else { "not test(/^node::/)" };
+        runner.args(["--test", DIFFERENTIAL, "--filterset", tests]);
     } else {
         runner.args(["--test", part]);
     }

@@ -14,14 +14,14 @@ use tokio::runtime::Runtime;
 
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// Off in 1.34, and on by default in the version that Orlop implements.
-const FEATURE_GATES: &str = "--feature-gates=ContainerRestartRules=true,EnvFiles=true,HostnameOverride=true,\
+pub(crate) const FEATURE_GATES: &str = "--feature-gates=ContainerRestartRules=true,EnvFiles=true,HostnameOverride=true,\
     HPAConfigurableTolerance=true,ImageVolume=true,RelaxedServiceNameValidation=true,StrictIPCIDRValidation=true";
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const APPLY: &str = "application/apply-patch+yaml";
 pub(crate) const MERGE: &str = "application/merge-patch+json";
 
-/// Whether the controller managers run. No scheduler does, so no pod ever starts.
+/// Whether the controller managers run. No scheduler does, so only a pod that names its node starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Controllers {
     Running,
@@ -56,46 +56,58 @@ pub(crate) struct Servers {
     pub(crate) kubernetes: Server,
     pub(crate) orlop: Server,
     _processes: Vec<Running>,
-    _cluster: Cluster,
-    _netns: NetNs,
-    _directory: TempDir,
+    pub(crate) cluster: Cluster,
+    /// The directory of Kubernetes' programs.
+    pub(crate) bin: PathBuf,
+    /// The host and the working directory of Kubernetes.
+    pub(crate) netns: NetNs,
+    pub(crate) directory: TempDir,
 }
 
 impl Servers {
+    /// Starts both control planes. Orlop's node has no image.
     pub(crate) fn start(controllers: Controllers) -> Result<Self> {
-        let packages = ["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"];
-        let bin = conda("differential-1.34", &packages)?.join("bin");
-        let (netns, directory) = (NetNs::new()?, tempfile::tempdir()?);
+        let args =
+            vec!["--disable=scheduler,proxy,network-policy,load-balancer,ingress,dashboard".to_owned()];
+        Self::start_with(controllers, Options { args, without_image: true, ..Options::default() })
+    }
+
+    pub(crate) fn start_with(controllers: Controllers, mut options: Options) -> Result<Self> {
+        let packages = ["kubernetes-server=1.34", "kubernetes-node=1.34", "kubernetes-client=1.34", "etcd"];
+        let bin = conda("kubernetes-1.34", &packages)?.join("bin");
+        let netns = NetNs::new()?;
+        let directory = tempfile::tempdir()?;
         let (kubernetes, processes) = start_kubernetes(&bin, &netns, directory.path(), controllers)?;
 
-        let mut args =
-            vec!["--disable=scheduler,proxy,network-policy,load-balancer,ingress,dashboard".to_owned()];
-        args.extend((controllers == Controllers::Stopped).then(|| "--disable=controller-manager".to_owned()));
-        let cluster = Cluster::start_with(Options { args, without_image: true, ..Options::default() })?;
+        if controllers == Controllers::Stopped {
+            options.args.push("--disable=controller-manager".to_owned());
+        }
+        let cluster = Cluster::start_with(options)?;
         isolate(cluster.netns())?;
+
         let mut kubeconfig: Value = orlop_yaml::from_slice(&fs::read(cluster.kubeconfig())?)?;
         kubeconfig["clusters"][0]["cluster"]["server"] = cluster.server_url().into();
         let orlop = Server::new(&bin, &kubeconfig)?;
-        Ok(Self {
-            kubernetes,
-            orlop,
-            _processes: processes,
-            _cluster: cluster,
-            _netns: netns,
-            _directory: directory,
-        })
+        Ok(Self { kubernetes, orlop, _processes: processes, cluster, bin, netns, directory })
     }
 
     /// Does the same on both servers, at the same time.
     pub(crate) fn both<T: Send>(&self, work: impl Fn(&Server) -> Result<T> + Sync) -> Result<Both<T>> {
-        let (kubernetes, orlop) = (&self.kubernetes, &self.orlop);
-        std::thread::scope(|scope| {
-            let other = scope.spawn(|| work(kubernetes));
-            let own = work(orlop).context("on Orlop");
-            let Ok(other) = other.join() else { bail!("the request to Kubernetes panicked") };
-            Ok([other.context("on Kubernetes")?, own?])
-        })
+        both([&self.kubernetes, &self.orlop], work)
     }
+}
+
+/// Does the same with a part of Kubernetes and with Orlop's, at the same time.
+pub(crate) fn both<S: Sync, T: Send>(
+    [kubernetes, orlop]: Both<&S>,
+    work: impl Fn(&S) -> Result<T> + Sync,
+) -> Result<Both<T>> {
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| work(kubernetes));
+        let own = work(orlop).context("on Orlop");
+        let Ok(other) = other.join() else { bail!("the request to Kubernetes panicked") };
+        Ok([other.context("on Kubernetes")?, own?])
+    })
 }
 
 /// Manifests may name any address in a webhook or an APIService.
@@ -114,6 +126,9 @@ fn start_kubernetes(
     fs::write(directory.join("tokens.csv"), format!("{token},admin,admin,system:masters\n"))?;
     let key = ["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "sa.key"];
     succeed(Command::new("openssl").args(key).current_dir(directory))?;
+    let mut certificate = Command::new("openssl");
+    certificate.args(["req", "-x509", "-key=sa.key", "-subj=/CN=kube-apiserver", "-out=kubelet-client.crt"]);
+    succeed(certificate.current_dir(directory))?;
     let url = format!("https://{}:6443", netns.address());
     let server = Server::new(
         bin,
@@ -141,6 +156,9 @@ fn start_kubernetes(
                 "--token-auth-file=tokens.csv",
                 "--authorization-mode=Node,RBAC",
                 "--allow-privileged",
+                "--kubelet-client-certificate=kubelet-client.crt",
+                "--kubelet-client-key=sa.key",
+                "--kubelet-preferred-address-types=InternalIP",
                 "--service-account-key-file=sa.key",
                 "--service-account-signing-key-file=sa.key",
                 "--service-account-issuer=https://kubernetes.default.svc",
@@ -178,7 +196,7 @@ fn start_kubernetes(
     Ok((server, processes))
 }
 
-fn without_proxy(command: &mut Command) -> &mut Command {
+pub(crate) fn without_proxy(command: &mut Command) -> &mut Command {
     command.env_remove("HTTPS_PROXY").env_remove("https_proxy")
 }
 
@@ -199,7 +217,7 @@ impl Server {
         Ok(server)
     }
 
-    fn kubeconfig(&self) -> PathBuf {
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
         self.home.path().join("kubeconfig")
     }
 
@@ -234,11 +252,24 @@ impl Server {
         self.send("GET", path, JSON, &Value::Null)
     }
 
-    /// Runs kubectl on a manifest.
-    pub(crate) fn kubectl(&self, args: &[&str], manifest: &Path) -> Result<Output> {
+    /// Returns a response that is not JSON, or else the error.
+    pub(crate) fn text(&self, path: &str) -> String {
+        let read = async {
+            let request = http::Request::get(path).body(Vec::new())?;
+            anyhow::Ok(self.client.request_text(request).await?)
+        };
+        self.runtime.block_on(read).unwrap_or_else(|error| error.to_string())
+    }
+
+    pub(crate) fn kubectl_command(&self) -> Command {
         let mut command = Command::new(&self.kubectl);
         without_proxy(&mut command).env("KUBECONFIG", self.kubeconfig()).env("HOME", self.home.path());
-        command.env("KUBECTL_EXTERNAL_DIFF", "diff -U0 -N").env("GOGC", "400");
-        capture(command.args(args).arg("--filename").arg(manifest).stdin(Stdio::null()))
+        command.env("KUBECTL_EXTERNAL_DIFF", "diff -U0 -N").env("GOGC", "400").stdin(Stdio::null());
+        command
+    }
+
+    /// Runs kubectl on a manifest.
+    pub(crate) fn kubectl(&self, args: &[&str], manifest: &Path) -> Result<Output> {
+        capture(self.kubectl_command().args(args).arg("--filename").arg(manifest))
     }
 }

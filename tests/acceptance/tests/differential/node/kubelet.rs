@@ -1,0 +1,113 @@
+//! A kubelet and its containerd. They have their own mount and PID namespaces, so nothing outlives them.
+
+use crate::servers::{FEATURE_GATES, Server, without_proxy};
+use anyhow::{Context, Result, bail};
+use orlop_tests::containerd::Containerd;
+use orlop_tests::{NetNs, Running, artifact, eventually, succeed};
+use serde_json::json;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+pub(super) struct Kubelet {
+    directory: PathBuf,
+    process: Running,
+    _containerd: Containerd,
+    namespaces: Namespaces,
+}
+
+struct Namespaces(Running);
+
+impl Namespaces {
+    fn create(netns: &NetNs, directory: &Path) -> Result<Self> {
+        let mut command = netns.command("unshare");
+        command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh"]);
+        command.arg(crate::own_file("node/host.sh")).arg(directory);
+
+        let namespaces = Self(Running(command.spawn()?));
+        eventually("the kubelet's namespaces", || Ok(directory.join("ready").exists().then_some(())))?;
+        Ok(namespaces)
+    }
+
+    fn proc(&self, file: &str) -> String {
+        format!("/proc/{}/{file}", self.0.0.id())
+    }
+
+    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new("nsenter");
+        for (flag, name) in [("mount", "mnt"), ("pid", "pid_for_children"), ("net", "net")] {
+            command.arg(format!("--{flag}={}", self.proc(&format!("ns/{name}"))));
+        }
+        command.arg("--").arg(program);
+        command
+    }
+}
+
+impl Kubelet {
+    /// `directory` is the API server's, and has the certificate with which it calls kubelets.
+    pub(super) fn start(bin: &Path, netns: &NetNs, directory: &Path, server: &Server) -> Result<Self> {
+        let namespaces = Namespaces::create(netns, directory)?;
+        let containerd =
+            Containerd::with_command(namespaces.command("containerd"), &directory.join("containerd"), true)?;
+        let mut import = Command::new("ctr");
+        import.arg("--address").arg(containerd.socket()).args(["--namespace=k8s.io", "images", "import"]);
+        succeed(import.arg(artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?))?;
+
+        let config = json!({
+            "apiVersion": "kubelet.config.k8s.io/v1beta1",
+            "kind": "KubeletConfiguration",
+            "containerRuntimeEndpoint": format!("unix://{}", containerd.socket().display()),
+            "authentication": {"x509": {"clientCAFile": directory.join("kubelet-client.crt")}},
+            "authorization": {"mode": "AlwaysAllow"},
+            "clusterDNS": ["10.96.0.10"],
+            "clusterDomain": "cluster.local",
+            "resolvConf": "",
+            "syncFrequency": "2s",
+            "volumePluginDir": directory.join("volume-plugins"),
+            "evictionHard": {"nodefs.available": "64Mi"},
+            "imageGCHighThresholdPercent": 100,
+            "failSwapOn": false,
+            // These keep it from changing the host's cgroups and sysctls.
+            "cgroupsPerQOS": false,
+            "enforceNodeAllocatable": [],
+            "oomScoreAdj": 0,
+            "protectKernelDefaults": true,
+        });
+        fs::write(directory.join("kubelet.json"), config.to_string())?;
+
+        let log = File::create(directory.join("kubelet.log"))?;
+        let mut command = namespaces.command(bin.join("kubelet"));
+        without_proxy(&mut command).args([FEATURE_GATES, "--hostname-override", super::NODE]);
+        command.arg("--node-ip").arg(netns.address().to_string());
+        command.arg("--config").arg(directory.join("kubelet.json"));
+        command.arg("--kubeconfig").arg(server.kubeconfig());
+        command.arg("--root-dir").arg(directory.join("kubelet"));
+        let process = Running(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+
+        let mut kubelet =
+            Self { directory: directory.to_owned(), process, _containerd: containerd, namespaces };
+        let log = || fs::read_to_string(directory.join("kubelet.log")).unwrap_or_default();
+        kubelet.wait_until_ready(server).with_context(log)?;
+        Ok(kubelet)
+    }
+
+    fn wait_until_ready(&mut self, server: &Server) -> Result<()> {
+        eventually("the kubelet's node to be Ready", || {
+            if let Some(status) = self.process.0.try_wait()? {
+                bail!("the kubelet exited with {status}");
+            }
+            let node = server.get(&format!("/api/v1/nodes/{}", super::NODE))?.body;
+            let conditions = crate::objects::items(&node, "/status/conditions");
+            Ok(conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True").then_some(()))
+        })
+    }
+
+    pub(super) fn pods_directory(&self) -> PathBuf {
+        self.directory.join("kubelet/pods")
+    }
+
+    pub(super) fn mount_table(&self) -> PathBuf {
+        self.namespaces.proc("mountinfo").into()
+    }
+}
