@@ -195,7 +195,8 @@ impl Worker {
         earliest(resize);
         earliest(self.publish(now));
         earliest(self.probes.iter().filter(|p| !p.in_flight).map(|p| p.next).min());
-        if self.model.volumes == Volumes::Ready && !self.refreshing && self.refresh_at < Timestamp::MAX {
+        let can_refresh = self.model.volumes == Volumes::Ready && self.model.stop.is_none();
+        if can_refresh && !self.refreshing && self.refresh_at < Timestamp::MAX {
             earliest(Some(self.refresh_at));
         }
         wake
@@ -394,6 +395,7 @@ impl Worker {
     }
 
     fn plan_refresh(&mut self, now: Timestamp) {
+        self.refresh_at = Timestamp::MAX;
         if follows_api(&self.model.pod) {
             let period = SignedDuration::try_from(self.deps.volume_sync_period).unwrap_or(RETRY_DELAY);
             let jitter = period.as_millis() / 2;
