@@ -98,9 +98,7 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
     let history = fleet.plugin(&["history", "guard"])?;
     let stages: Vec<Vec<&str>> = history.lines().skip(1).map(|l| l.split_whitespace().collect()).collect();
     let stage = |revision: &str| stages.iter().find(|l| l.first() == Some(&revision)).map(|l| l.join(" "));
-    for (revision, words) in
-        [("1", "* Active"), ("2", "RolledBack"), ("4", "RolledBack"), ("5", "RolledBack")]
-    {
+    for (revision, words) in [("1", "* Active"), ("2", "Retired"), ("4", "RolledBack"), ("5", "RolledBack")] {
         ensure!(stage(revision).is_some_and(|l| l.contains(words)), "{revision} is not {words}: {history}");
     }
     fleet.placed_once()

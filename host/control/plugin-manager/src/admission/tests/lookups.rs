@@ -296,7 +296,7 @@ async fn an_object_in_a_cluster_wide_context_cannot_get_a_plugin_suspended() {
                 json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
         });
     let services = Gvr::new("", "v1", "services");
-    let fixture = Fixture::over(wasm, "{It: {failurePolicy: Ignore}}", |api| {
+    let fixture = Fixture::over(wasm, "{}", |api| {
         api.put(&services, json!({ "metadata": { "namespace": "tenant", "name": "odd" } })).unwrap();
         api.client()
     })

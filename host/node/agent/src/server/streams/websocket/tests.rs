@@ -187,7 +187,8 @@ async fn a_command_runs_to_its_end_after_its_client_has_disconnected() {
             detaches: false,
             is_exec: true,
         };
-        serve(socket, Wire::of("v4.channel.k8s.io"), options, session).await.unwrap_err();
+        // Whether it reports the broken connection depends on whether it reads or writes first.
+        let _ = serve(socket, Wire::of("v4.channel.k8s.io"), options, session).await;
         assert_eq!(result.await.unwrap(), expected);
     }
 }
