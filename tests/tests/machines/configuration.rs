@@ -101,7 +101,7 @@ fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
         ("backup-to: nfs://nas/backups", "not nfs://"),
         ("{backup-to: /backups, backup-schedule: daily}", "cannot use --backup-schedule"),
         ("manifest-url-header: 'a:b'", "--manifest-url"),
-        ("log: warning", "is not a level"),
+        ("log: verbose", "is not a level"),
         ("cluster-cidr: 10.0.0.0/8", "overlaps with the Service range"),
         ("service-cidr: 10.213.0.0/16", "overlaps with this node's address"),
         ("{cluster-cidr: 10.42.0.0/16, pod-cidr: 10.44.0.0/24}", "is not within"),

@@ -6,7 +6,11 @@ use tracing_subscriber::EnvFilter;
 
 /// Parses a filter such as `info,orlop_scheduler=debug`.
 pub(super) fn filter(text: &str) -> Result<EnvFilter> {
-    let directives = || text.split(',').map(str::trim).filter(|directive| !directive.is_empty());
+    // `warning` is syslog's name for the level, and earlier releases start with it.
+    let directives = || {
+        let all = text.split(',').map(str::trim).filter(|directive| !directive.is_empty());
+        all.map(|directive| if directive.eq_ignore_ascii_case("warning") { "warn" } else { directive })
+    };
 
     // Any unknown word is a valid target, and without a default level everything else is not logged.
     let has_default = directives().any(|directive| directive.parse::<LevelFilter>().is_ok());
@@ -15,7 +19,8 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter> {
             "--log: `{other}` is not a level; begin the filter with off, error, warn, info, debug or trace"
         );
     }
-    EnvFilter::try_new(text).map_err(|e| anyhow!("--log `{text}`: {e}"))
+
+    EnvFilter::try_new(directives().collect::<Vec<_>>().join(",")).map_err(|e| anyhow!("--log `{text}`: {e}"))
 }
 
 /// Starts logging with a [`filter`].
@@ -34,11 +39,12 @@ mod tests {
 
     #[test]
     fn a_misspelled_level_is_not_taken_for_a_target() {
-        for text in ["warning", "verbose,orlop_scheduler=debug", "level=info", "info,orlop=warning"] {
+        for text in ["warnings", "verbose,orlop_scheduler=debug", "level=info", "info,orlop=warning"] {
             assert!(filter(text).is_err(), "{text}");
         }
         for text in ["", "WARN", "off,openraft=debug", "orlop_scheduler=debug", "hyper,info"] {
             assert!(filter(text).is_ok(), "{text}");
         }
+        assert_eq!(filter("Warning").unwrap().to_string(), "warn");
     }
 }
