@@ -1,5 +1,7 @@
 //! `orlop doctor` on clusters with injected faults.
 
+mod probe;
+
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
 use orlop_tests::{Machines, Output, Running, binary, eventually, succeed};

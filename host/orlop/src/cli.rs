@@ -236,6 +236,10 @@ pub(crate) struct NodeArgs {
     /// Comma-separated components not to run on this host, for example to replace them with upstream's
     #[arg(long, value_name = "COMPONENT", value_delimiter = ',')]
     pub(crate) disable: Vec<Component>,
+    /// Maximum MTU of pods, for paths between nodes that drop large packets; set the same on every node [default: the
+    /// MTU of the node's interface, minus 50 for vxlan or 80 for wireguard]
+    #[arg(long, value_name = "BYTES", conflicts_with = "cni", value_parser = clap::value_parser!(u16).range(576..))]
+    pub(crate) pod_mtu: Option<u16>,
     /// Packet filter that implements Services
     #[arg(long, value_name = "MODE", default_value = "iptables")]
     pub(crate) proxy_mode: ProxyMode,

@@ -20,14 +20,17 @@ pub(crate) fn plugins() -> Result<Builtins> {
     Ok(PLUGINS)
 }
 
-/// Writes the pod shim to `dir` unless it is up to date, and returns its path.
-///
 /// The file name includes the version, so running shims of another release keep their binary.
+pub(crate) fn shim_path(dir: &Path) -> PathBuf {
+    dir.join(format!("orlop-shim-{}", env!("CARGO_PKG_VERSION")))
+}
+
+/// Writes the pod shim to `dir` unless it is up to date, and returns its path.
 ///
 /// # Errors
 /// If the directory cannot be written.
 pub(crate) fn extract_shim(dir: &Path) -> Result<PathBuf> {
-    let path = dir.join(format!("orlop-shim-{}", env!("CARGO_PKG_VERSION")));
+    let path = shim_path(dir);
     if fs::read(&path).is_ok_and(|present| present == SHIM) {
         return Ok(path);
     }

@@ -6,12 +6,14 @@
 //! listening on its socket in DIR, or prints an error to stderr.
 //!
 //! Without arguments, the binary is a CNI plugin for runtimes that have their own shims: see [`cni`].
+//! With `--probe`, it is the program in the doctor's pods: see [`probe`].
 //!
 //! Invariants: the shim has one thread, no allocation grows with container output, and nothing is polled on a timer.
 
 mod cni;
 mod container;
 mod error;
+mod probe;
 mod server;
 mod setup;
 mod streams;
@@ -22,6 +24,9 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     if let (Ok(command), 1) = (std::env::var("CNI_COMMAND"), std::env::args_os().len()) {
         return cni::run(&command);
+    }
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == "--probe") {
+        return probe::run(&std::env::args().skip(2).collect::<Vec<_>>());
     }
     match setup::run() {
         Ok(()) => ExitCode::SUCCESS,

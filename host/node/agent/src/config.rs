@@ -123,6 +123,8 @@ pub struct NodeServer {
     pub certificates: CertificateUser,
     /// Returns the metrics that other components add to `/metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    /// The shim's binary, from which `/probe-image` builds an image.
+    pub shim: PathBuf,
 }
 
 /// Returns the user of a connection's client certificates, or `None` if the cluster trusts none of them.

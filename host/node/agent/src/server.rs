@@ -8,6 +8,7 @@ mod configz;
 mod health;
 mod manifests;
 mod metrics;
+mod probe_image;
 mod routes;
 mod stats;
 mod streams;

@@ -84,9 +84,9 @@ pub struct Config {
     /// The name of the device of [`Mode::WireGuard`]; at most 15 characters. With the userspace implementation, it must
     /// be unique across the network namespaces of a host.
     pub wireguard_device: String,
-    /// The MTU of pod interfaces in bytes. 0 uses the MTU of the interface with the node's address (or of the default
-    /// route), minus the overhead of the tunnel. Running pods keep their MTU.
-    pub mtu: u32,
+    /// Limits the MTU of pod interfaces, which is otherwise that of the interface with the node's address (or of the
+    /// default route), minus the overhead of the tunnel. Running pods keep their MTU.
+    pub max_mtu: Option<u32>,
     /// The directory of the address leases. It must not contain other files.
     pub state: PathBuf,
     /// How often to check that the devices and iptables rules still exist.
@@ -110,7 +110,7 @@ impl Config {
             node_address: None,
             vxlan: Vxlan::default(),
             wireguard_device: "orlop-wg".to_owned(),
-            mtu: 0,
+            max_mtu: None,
             state: state.into(),
             check: Duration::from_secs(5),
         }

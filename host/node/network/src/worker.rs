@@ -31,6 +31,20 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The standard Ethernet MTU.
 const ETHERNET_MTU: u32 = 1500;
 
+fn pod_mtu(config: &Config, underlay: u32) -> u32 {
+    let mtu = match config.mode {
+        Mode::Vxlan => underlay.saturating_sub(vxlan::OVERHEAD),
+        Mode::WireGuard => underlay.saturating_sub(wireguard::OVERHEAD),
+        Mode::HostGw | Mode::None => underlay,
+    };
+
+    let limit = config.max_mtu.unwrap_or(mtu);
+    if limit > mtu {
+        tracing::warn!(mtu, limit, "pods get a smaller MTU than --pod-mtu, to fit the node's interface");
+    }
+    mtu.min(limit)
+}
+
 pub(crate) struct Worker {
     config: Config,
     handle: Handle,
@@ -87,13 +101,7 @@ impl Worker {
             sysctl::forward_ipv6();
         }
         let underlay = links::underlay_mtu(&handle, local.as_ref().map(|l| l.address)).await;
-        let underlay = underlay.unwrap_or(ETHERNET_MTU);
-        let mtu = match (config.mtu, config.mode) {
-            (0, Mode::Vxlan) => underlay.saturating_sub(vxlan::OVERHEAD),
-            (0, Mode::WireGuard) => underlay.saturating_sub(wireguard::OVERHEAD),
-            (0, _) => underlay,
-            (mtu, _) => mtu,
-        };
+        let mtu = pod_mtu(&config, underlay.unwrap_or(ETHERNET_MTU));
         let mut ranges = links::ranges(&handle, &config.bridge).await?;
         ranges.retain(|range| *range != cidr);
         let mut addresses = Addresses::load(&config.state, cidr, &ranges).map_err(io(&config.state))?;

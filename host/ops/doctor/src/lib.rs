@@ -1,6 +1,6 @@
 //! Diagnoses cluster problems and suggests remedies.
 //!
-//! The doctor changes nothing. It starts with the checks that have the fewest prerequisites: the host and its data
+//! [`examine`] changes nothing. It starts with the checks that have the fewest prerequisites: the host and its data
 //! directory. It then probes the other masters, and finally queries the API if that responds.
 #![forbid(unsafe_code)]
 
@@ -19,6 +19,7 @@ pub mod notes;
 mod objects;
 mod policies;
 mod probe;
+pub mod probe_pods;
 mod ranges;
 pub mod store;
 

@@ -4,7 +4,7 @@ use crate::Report;
 use crate::cluster::condition;
 use crate::masters::check_clock;
 use crate::network::is_behind_nat;
-use crate::probe::{ProbeResult, clock, probe};
+use crate::probe::{ProbeResult, clock, loses_large_packets, probe};
 use futures::StreamExt;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::node_network::WIREGUARD_PORT;
@@ -103,6 +103,20 @@ fn ports(node: &Value) -> Option<(SocketAddr, Option<SocketAddr>)> {
     Some(((address, port).into(), base.map(|base| (Ipv4Addr::from_bits(base.to_bits() | 1), port).into())))
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PodNetworkFault {
+    Blocked,
+    LosesLargePackets,
+}
+
+async fn pod_network_fault(address: &str) -> Option<PodNetworkFault> {
+    match probe(address).await {
+        ProbeResult::Silent => Some(PodNetworkFault::Blocked),
+        ProbeResult::Open if loses_large_packets(address).await => Some(PodNetworkFault::LosesLargePackets),
+        _ => None,
+    }
+}
+
 /// Probes the nodes that are reported as ready.
 pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Report) {
     let ready = nodes.iter().filter(|node| condition(node, "Ready")["status"] == "True");
@@ -115,7 +129,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
         let (probed, ahead) =
             if is_behind_nat(node) { (ProbeResult::Open, None) } else { clock(&own.to_string()).await };
         let inner = match among_pods.filter(|_| from.network.is_some() && probed == ProbeResult::Open) {
-            Some(address) => Some(probe(&address.to_string()).await),
+            Some(address) => pod_network_fault(&address.to_string()).await,
             None => None,
         };
         (node, own, probed, ahead, inner)
@@ -166,7 +180,15 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
                 report.error("port-blocked", &subject, &cause, &remedy);
             }
         }
-        if let (Some(ProbeResult::Silent), Some(network)) = (inner, from.network) {
+        if inner == Some(PodNetworkFault::LosesLargePackets) {
+            report.error(
+                "pod-network-mtu",
+                &subject,
+                "it receives small packets in the pod network, but large ones are lost, so connections hang",
+                "run `orlop doctor --probe` to find the value for --pod-mtu",
+            );
+        }
+        if let (Some(PodNetworkFault::Blocked), Some(network)) = (inner, from.network) {
             let remedy = match network {
                 "wireguard" => &format!(
                     "open UDP {WIREGUARD_PORT} between all nodes; workers behind NAT need it only towards the masters, \

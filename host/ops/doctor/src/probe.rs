@@ -62,6 +62,28 @@ pub(crate) async fn is_unready(address: &str) -> bool {
     get(stream, "/readyz/objects-readable").await.is_some_and(|head| head.starts_with(b"HTTP/1.1 500"))
 }
 
+/// Returns whether an HTTPS server that accepts connections fails to respond to a request that fills several packets.
+pub(crate) async fn loses_large_packets(address: &str) -> bool {
+    // This also exceeds a jumbo frame.
+    let path = format!("/healthz?{}", "x".repeat(10_000));
+
+    for _ in 0..2 {
+        let responds = match handshake(address).await {
+            Ok(Some(stream)) => get(stream, &path).await.is_some(),
+            Err(ProbeResult::Unresponsive) => false,
+            _ => true,
+        };
+        if responds {
+            return false;
+        }
+    }
+
+    // A server that is merely stalled would not reject a few bytes of plain text either.
+    let Ok(mut stream) = connect(address).await else { return false };
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.is_ok()
+        && timeout(TIMEOUT, stream.read_u8()).await.is_ok()
+}
+
 /// Returns the start of the response.
 async fn get(mut stream: TlsStream<TcpStream>, path: &str) -> Option<Vec<u8>> {
     let ask = async {

@@ -1,5 +1,7 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
+mod probe;
+
 use super::cluster::read_only_options;
 use super::config::{ConfigArgs, ConfigError};
 use super::dry_run::{self, DryRunError};
@@ -7,6 +9,7 @@ use super::{ApiAccess, block_on};
 use crate::directories::Layout;
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, Run};
+use orlop_doctor::probe_pods::PROBE_FAILED;
 use orlop_doctor::{Report, Severity, Target};
 use orlop_machines::File;
 use std::io::Write;
@@ -23,6 +26,12 @@ pub(crate) struct DoctorArgs {
     /// Check all hosts in this machines file over SSH
     #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
     machines: Option<PathBuf>,
+    /// Also run a temporary pod on each node, and test DNS, Services, large packets, a volume, exec and logs
+    #[arg(long, conflicts_with = "machines")]
+    probe: bool,
+    /// Probe only the nodes that match this label selector
+    #[arg(long, short = 'l', requires = "probe")]
+    selector: Option<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -79,6 +88,12 @@ fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Sever
 async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     let target = target(&args.api).await;
     let problem = settings_problem(args, target.as_ref().ok());
+    let has_kubeconfig = target.as_ref().is_ok_and(|target| target.kubeconfig.is_some());
+    ensure!(
+        !args.probe || has_kubeconfig,
+        "--probe needs an administrator's kubeconfig; run it as root on a master, or pass --kubeconfig"
+    );
+
     let mut report = match target {
         Ok(target) => orlop_doctor::examine(&target).await,
         // A node that has never started because of its settings has nothing else to examine.
@@ -95,6 +110,11 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
         report.add(severity, "config-invalid", "this machine", &cause, remedy);
         report.findings.rotate_right(1);
         report.findings.sort_by_key(|finding| finding.severity);
+    }
+
+    if args.probe {
+        probe::run(&args.api.kubeconfigs(), args.selector.as_deref().unwrap_or_default(), &mut report)
+            .await?;
     }
     Ok(report)
 }
@@ -137,5 +157,8 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<ExitCode> {
     };
     let text = if args.json { serde_json::to_string_pretty(&report)? } else { report.to_string() };
     writeln!(std::io::stdout(), "{text}")?;
+    if report.findings.iter().any(|finding| finding.code == PROBE_FAILED) {
+        return Ok(ExitCode::from(2));
+    }
     Ok(u8::from(report.has_errors() || args.strict && !report.findings.is_empty()).into())
 }

@@ -41,7 +41,16 @@ const NODE_HEADINGS: Headings = &[
     ("High availability", &["virtual-ip", "peer-port", "leader-elect-*"]),
     (
         "Networking",
-        &["pod-cidr", "cluster-cidr", "service-cidr", "network", "behind-nat", "proxy-mode", "cni*"],
+        &[
+            "pod-cidr",
+            "cluster-cidr",
+            "service-cidr",
+            "network",
+            "pod-mtu",
+            "behind-nat",
+            "proxy-mode",
+            "cni*",
+        ],
     ),
     ("DNS", &["cluster-dns", "cluster-domain", "resolv-conf"]),
     ("Datastore", &["store-*", "encryption-provider-config", "etcd-*"]),

@@ -44,6 +44,10 @@ fn validate(args: &AgentArgs) -> Result<(NodeSettings, Join)> {
         )));
     }
 
+    if let Some(cluster) = ClusterSettings::load(layout)? {
+        settings.validate_pod_mtu(&cluster)?;
+    }
+
     let (servers, token) = match Rejoin::pending(layout)? {
         Some((server, token)) => (vec![server], Some(token)),
         None => (args.server.clone(), args.token.clone()),

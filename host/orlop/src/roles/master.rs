@@ -135,6 +135,7 @@ impl Settings {
         let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));
         cluster_record::apply_flags(&args, &mut cluster)?;
         cluster.validate()?;
+        node.validate_pod_mtu(&cluster)?;
         validation::virtual_ip(&args, &cluster, node.ip)?;
         validation::ranges(&args, &cluster, node.ip, is_new && !layout.has_store())?;
         crate::requirements::check_network(cluster.network)?;

@@ -75,7 +75,12 @@ impl Machine {
                  use Orlop's pod network on this node"
             ));
         }
+        settings.validate_pod_mtu(cluster)?;
+        if foreign_pods && settings.args.pod_mtu.is_some() {
+            tracing::warn!("--pod-mtu has no effect, because the container runtime has its own CNI plugin");
+        }
         let mut network = layout.network(pod_cidr);
+        network.max_mtu = settings.args.pod_mtu.map(u32::from);
         let cluster_cidrs = ClusterCidrs::load(cluster.cluster_cidr.ipv4, layout.cluster_cidrs())?;
         network.direct = cluster_cidrs.current();
         network.service_cidr = cluster.service_cidr.routable_ipv4();
@@ -141,6 +146,7 @@ impl Machine {
         config.server = Some(NodeServer {
             listen: SocketAddr::new(listen, settings.args.kubelet_port),
             tls,
+            shim: crate::embedded::shim_path(&settings.layout.programs()),
             metrics: Arc::new(move || counted.metrics()),
             certificates: Arc::new(move |shown| {
                 let now = UnixTime::now();

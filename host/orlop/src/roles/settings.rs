@@ -205,6 +205,18 @@ impl NodeSettings {
         })
     }
 
+    pub(super) fn validate_pod_mtu(&self, cluster: &ClusterSettings) -> Result<()> {
+        const IPV6_MIN_MTU: u16 = 1280;
+
+        let is_dual_stack = cluster.cluster_cidr.embedding().is_some();
+        if let Some(mtu) = self.args.pod_mtu.filter(|mtu| is_dual_stack && *mtu < IPV6_MIN_MTU) {
+            bail!(
+                "--pod-mtu {mtu} is too small for a dual-stack cluster: IPv6 needs at least {IPV6_MIN_MTU}"
+            );
+        }
+        Ok(())
+    }
+
     /// Creates the directories of static pods and volumes.
     pub(super) fn create_directories(&mut self) -> Result<()> {
         if let Some(manifests) = &self.config.static_pod_dir {

@@ -1,7 +1,9 @@
 //! The routes of the node's API, and the handlers for pods, logs, exec, attach and port-forward.
 
 use super::streams::{self, StreamOptions};
-use super::{Server, auth, cadvisor, configz, health, manifests, metrics, stats, system_logs, transfers};
+use super::{
+    Server, auth, cadvisor, configz, health, manifests, metrics, probe_image, stats, system_logs, transfers,
+};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::handle::{ContainerSnapshot, Handle};
@@ -125,6 +127,7 @@ pub(super) fn router(server: Server) -> Router {
         .route("/logs/", get(system_logs::root))
         .route("/logs/{*path}", get(system_logs::below))
         .route("/metrics", get(metrics::metrics))
+        .route("/probe-image", post(probe_image::import))
         .route("/manifests", get(manifests::list).post(manifests::push))
         .route("/manifests/{namespace}/{name}", delete(manifests::remove))
         .route("/transfers/{id}/{number}", post(transfers::exchange))

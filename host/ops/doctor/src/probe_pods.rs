@@ -1,0 +1,120 @@
+//! `orlop doctor --probe`: runs a pod on each node, and tests from inside it what workloads depend on.
+//!
+//! These are the only checks that change the cluster. All objects belong to a temporary namespace.
+
+mod checks;
+mod namespace;
+mod startup;
+
+use crate::Report;
+use crate::cluster::condition;
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef, WriteOptions};
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The code of the finding that the probe could not run.
+pub const PROBE_FAILED: &str = "probe-failed";
+
+/// The label of the probe's namespace and pods.
+const LABEL: &str = "orlop.dev/probe";
+/// The port of the server in a probe pod.
+const PORT: u16 = 8080;
+const CONTAINER: &str = "probe";
+const VOLUME_PATH: &str = "/volume";
+/// After this time, the pods of a doctor that was killed stop, and another probe deletes its namespace.
+const MAX_LIFETIME: Duration = Duration::from_hours(1);
+const CONCURRENT_NODES: usize = 16;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+static NODES: Gvr = Gvr::new("", "v1", "nodes");
+static SERVICES: Gvr = Gvr::new("", "v1", "services");
+
+/// A command to run in a container.
+pub struct ExecRequest {
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The pod's name.
+    pub pod: String,
+    /// The container's name.
+    pub container: &'static str,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+}
+
+/// The standard output of a command that succeeded.
+pub type ExecResult = Result<String, Box<dyn std::error::Error + Send + Sync>>;
+
+#[derive(Debug, thiserror::Error)]
+enum ProbeError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error("no ready node matches; see `kubectl get nodes --show-labels`")]
+    NoNodes,
+    #[error("it was interrupted")]
+    Interrupted,
+}
+
+/// Probes the nodes that match a label selector. Not cancel-safe: to stop early and clean up, complete `interrupted`.
+pub async fn run(
+    client: &HttpsClient,
+    selector: &str,
+    exec: impl AsyncFn(ExecRequest) -> ExecResult,
+    interrupted: impl Future<Output = ()>,
+    report: &mut Report,
+) {
+    let probe = async {
+        let nodes = ready_nodes(client, selector, report).await?;
+        namespace::delete_abandoned(client).await?;
+        let namespace = namespace::create(client).await?;
+
+        let test = async {
+            let pods = startup::start(client, &namespace, &nodes, report).await?;
+            checks::run(client, namespace.name(), &pods, &exec, report).await
+        };
+        let result = tokio::select! {
+            result = test => result.map_err(ProbeError::Api),
+            () = interrupted => Err(ProbeError::Interrupted),
+        };
+
+        namespace::delete(client, &namespace, report).await;
+        result
+    };
+
+    if let Err(error) = probe.await {
+        let remedy = "fix the cause, and run the probe again as a cluster administrator";
+        report.error(PROBE_FAILED, "the probe", &ErrorChain(&error).to_string(), remedy);
+    }
+    report.findings.sort_by_key(|finding| finding.severity);
+}
+
+async fn ready_nodes(
+    client: &HttpsClient,
+    selector: &str,
+    report: &mut Report,
+) -> Result<Vec<String>, ProbeError> {
+    let options = ListOptions { label_selector: selector.to_owned(), ..ListOptions::default() };
+
+    let mut ready = Vec::new();
+    for node in client.list(&NODES, &options).await?.items {
+        if condition(&node.to_value(), "Ready")["status"] == "True" {
+            ready.push(node.name().to_owned());
+        } else {
+            let subject = format!("node {}", node.name());
+            report.warning("probe-skipped", &subject, "it is not ready", "run `orlop doctor` there");
+        }
+    }
+
+    if ready.is_empty() { Err(ProbeError::NoNodes) } else { Ok(ready) }
+}
+
+async fn create(
+    client: &HttpsClient,
+    gvr: &Gvr,
+    namespace: &str,
+    object: &Value,
+) -> Result<Arc<Object>, ApiError> {
+    let collection = ResourceRef::new(gvr, namespace, "");
+    client.create(collection, object.to_string().into(), &WriteOptions::default()).await
+}
