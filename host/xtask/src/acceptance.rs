@@ -2,17 +2,18 @@
 //! kubelet, fuzzing and the long forms of two tests.
 
 use crate::shell::{self, root, step};
-use crate::{fuzz, prerequisites, suite};
+use crate::{fuzz, prerequisites, releases, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
 const DIFFERENTIAL: &str = "differential";
+const FLEET: &str = "fleet";
 const FUZZ: &str = "fuzz";
 const GROWTH: &str = "growth";
 const NODE: &str = "node";
 const SIMULATION: &str = "simulation";
 /// Parts whose tests are light enough to run side by side.
-const PARALLEL: [&str; 2] = ["fleet", "languages"];
+const PARALLEL: [&str; 2] = [FLEET, "languages"];
 
 fn parts() -> Result<Vec<String>> {
     let mut parts = vec![FUZZ.to_owned(), GROWTH.to_owned(), NODE.to_owned(), SIMULATION.to_owned()];
@@ -59,6 +60,10 @@ pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
 fn run_tests(part: &str, filter: &[String]) -> Result<()> {
     let threads = if PARALLEL.contains(&part) { suite::processors() } else { 1 };
     let mut runner = suite::runner("acceptance", threads);
+    if part == FLEET {
+        runner.env("ORLOP_PREVIOUS_BIN", releases::build(releases::PREVIOUS)?);
+    }
+
     if part == SIMULATION {
         runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
     } else if part == GROWTH {

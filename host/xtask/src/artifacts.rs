@@ -203,10 +203,15 @@ pub(crate) fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     fs::rename(&fresh, to).with_context(|| format!("cannot write {}", to.display()))
 }
 
-/// Compiles the built-in plugins into `cache`.
-pub(crate) fn compile_plugins(binary: &Path, cache: &Path) -> Result<()> {
+/// The cache of compiled plugins that the tests share.
+pub(crate) fn plugin_cache() -> PathBuf {
+    directory().join("plugin-cache")
+}
+
+/// Compiles the built-in plugins among a build's `artifacts` into `cache`.
+pub(crate) fn compile_plugins(binary: &Path, artifacts: &Path, cache: &Path) -> Result<()> {
     step("compiling the plugins to native code");
-    for entry in fs::read_dir(directory().join("plugins"))? {
+    for entry in fs::read_dir(artifacts.join("plugins"))? {
         run(Command::new(binary).arg("compile-plugin").arg(cache).stdin(fs::File::open(entry?.path())?))?;
     }
     Ok(())

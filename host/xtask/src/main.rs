@@ -20,6 +20,7 @@ mod package;
 mod pgo;
 mod prerequisites;
 mod progress;
+mod releases;
 mod shell;
 mod suite;
 mod tidy;
@@ -78,6 +79,12 @@ enum Command {
     },
     /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
+    /// Build an earlier release from git without optimization, and print the path of its binary
+    PreviousRelease {
+        /// The release's commit
+        #[arg(default_value = releases::PREVIOUS)]
+        commit: String,
+    },
     /// Regenerate the SDK's bindings after a change in wit/
     Bindings,
     /// Build the dashboard after a change in host/ops/dashboard/web
@@ -118,6 +125,10 @@ fn run(command: Command) -> Result<()> {
         Command::Plugins { no_image } => {
             prerequisites::wasm_target()?;
             if no_image { artifacts::embedded_files() } else { artifacts::embedded() }
+        }
+        Command::PreviousRelease { commit } => {
+            println!("{}", releases::build(&commit)?.display());
+            Ok(())
         }
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),

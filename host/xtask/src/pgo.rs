@@ -84,7 +84,7 @@ fn compile(flags: &[&str]) -> Result<PathBuf> {
 
 /// Runs the workloads whose speed matters: the plugin compiler, containers, scheduling, Raft, controllers and ingress.
 fn train(binary: &Path, raw: &Path, plugin_cache: &Path) -> Result<()> {
-    artifacts::compile_plugins(binary, plugin_cache)?;
+    artifacts::compile_plugins(binary, &artifacts::directory(), plugin_cache)?;
     step("running benchmarks to collect the profile (their results mean nothing)");
     // The load generators need no optimization, and share their dependencies with the tests.
     run(cargo()

@@ -71,7 +71,8 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
         // Otherwise the first tests would spend their timeouts waiting for that, in competition with those that run rustc.
         artifacts::compile_plugins(
             &artifacts::binary(Profile::Dev),
-            &artifacts::directory().join("plugin-cache"),
+            &artifacts::directory(),
+            &artifacts::plugin_cache(),
         )?;
     }
     step("running the tests");

@@ -8,9 +8,20 @@ use std::process::Command;
 
 const OWN: &str = env!("CARGO_PKG_VERSION");
 
-/// Creates a binary that is `ahead` releases newer, by patching the version in the current one. `more` holds additional
-/// sed commands.
-pub(crate) fn release(hosts: &Hosts, name: &str, ahead: u32, more: &str) -> Result<String> {
+/// Installs the previous release on the administrator's host as `previous`, and returns its version.
+fn previous_release(hosts: &Hosts) -> Result<String> {
+    let binary = std::env::var_os("ORLOP_PREVIOUS_BIN").context("run `cargo xtask acceptance fleet`")?;
+    succeed(hosts.command("strip").arg(binary).args(["-o", "previous"]))?;
+
+    let output = succeed(hosts.command(hosts.path("previous")).arg("--version"))?;
+    let version = output.split_whitespace().nth(1).context("no version")?;
+    ensure!(version != OWN, "the version in Cargo.toml was not increased after the release");
+    Ok(version.to_owned())
+}
+
+/// Creates a binary for an upgrade that must fail. It claims to be `ahead` releases newer than the current one. `more`
+/// holds additional sed commands.
+fn unusable_release(hosts: &Hosts, name: &str, ahead: u32, more: &str) -> Result<String> {
     let parts: Vec<u32> = OWN.split('.').map(str::parse).collect::<Result<_, _>>()?;
     let version = format!("{}.{}.{}", parts[0], parts[1] + ahead, parts[2]);
     ensure!(version.len() == OWN.len(), "{version} has no room in the program");
@@ -33,7 +44,7 @@ fn handovers(hosts: &Hosts) -> String {
 }
 
 #[test]
-fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Result<()> {
+fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     let hosts = Hosts::start(&["sshd", "systemd", "sshd", "sshd", "sshd"])?;
     let archive = repository().join("tests/fixtures/data/4e9cf5e.tar.gz");
     succeed(
@@ -48,7 +59,8 @@ fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Resu
          masters: [{name: node-1, address: @0}, {name: node-2, address: @1}, {name: node-3, address: @2}]\n\
          workers: [{name: worker-1, address: @3}, {name: worker-2, address: @4}]",
     )?;
-    hosts.says("cluster apply", 0, "node-1: start")?;
+    let old = previous_release(&hosts)?;
+    succeed(hosts.command(hosts.path("previous")).args(["cluster", "apply"]))?;
     hosts.settle(&[1, 2, 3, 4])?;
     let container =
         r#"{"name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["sleep", "3600"]}"#;
@@ -72,19 +84,19 @@ fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Resu
     let keeper = containers("-n kept")?;
 
     // An upgrade that cannot work is rejected or rolled back.
-    let (next, far) = (release(&hosts, "next", 1, "")?, release(&hosts, "far", 2, "")?);
+    let far = unusable_release(&hosts, "far", 2, "")?;
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
     hosts.says("upgrade --to machines.yaml", 1, "neither a Linux binary")?;
     hosts.says("upgrade --rollback", 1, "no earlier version is kept")?;
-    release(&hosts, "broken", 1, "s/node-name/node-nome/g")?;
-    hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {OWN} again"))?;
-    hosts.says("upgrade --to next --only node-1 --dry-run", 0, &format!("node-1: {OWN} -> {next}"))?;
-    ensure!(versions(&hosts)? == [OWN; 5].join(" "));
+    unusable_release(&hosts, "broken", 1, "s/node-name/node-nome/g")?;
+    hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {old} again"))?;
+    hosts.says("upgrade --to orlop --only node-1 --dry-run", 0, &format!("node-1: {old} -> {OWN}"))?;
+    ensure!(versions(&hosts)? == [&*old; 5].join(" "));
 
     let tally = under_load(&hosts, hosts.lan.address(9), || {
         // A worker may be newer than the masters, but not by two releases, even if it is started by hand.
         let before = containers("-l app=work")?;
-        hosts.orlop("upgrade --to next --only worker-2", 0)?;
+        hosts.orlop("upgrade --to orlop --only worker-2", 0)?;
         hosts.says("doctor --strict", 1, "versions-mixed")?;
         hosts.says("upgrade --to far --only worker-2", 1, "may be one release apart")?;
         let stop = "kill $(cat /run/orlop-keep.pid); while [ -d /proc/$(cat /run/orlop-node.pid) ]; do sleep 0.1; done";
@@ -92,19 +104,19 @@ fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Resu
             4,
             &format!("{stop}; ! timeout 60 {} agent --node-name=worker-2 2>&1", hosts.path("far").display()),
         )?;
-        ensure!(said.contains(&format!("this host has version {far} and the cluster has {OWN}")), "{said}");
+        ensure!(said.contains(&format!("this host has version {far} and the cluster has {old}")), "{said}");
         hosts.says("cluster apply", 0, "worker-2: start")?;
 
-        hosts.says("upgrade --to next", 0, &format!("4 of 5 machines were brought to {next}"))?;
-        ensure!(versions(&hosts)? == [&*next; 5].join(" ") && containers("-l app=work")? == before);
-        hosts.says("upgrade --to next", 0, "already")?;
+        hosts.says("upgrade --to orlop", 0, &format!("4 of 5 machines were brought to {OWN}"))?;
+        ensure!(versions(&hosts)? == [OWN; 5].join(" ") && containers("-l app=work")? == before);
+        hosts.says("upgrade --to orlop", 0, "already")?;
 
         // Roll back, but not from a data format that the old version cannot read.
         hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
         hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
         let said =
-            hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {OWN}"))?;
+            hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {old}"))?;
         ensure!(said.find("worker-2 (") < said.find("node-1 ("), "workers go back first");
         let now = containers("-l app=work")?;
         ensure!(before.split(' ').all(|id| !now.contains(id)), "the workers were not drained");
@@ -116,7 +128,7 @@ fn a_cluster_created_by_4e9cf5e_is_upgraded_and_rolled_back_under_load() -> Resu
     ensure!(stored == tally.written && stored > 100, "{stored} of {} are there", tally.written);
 
     ensure!(
-        versions(&hosts)? == [OWN; 5].join(" ")
+        versions(&hosts)? == [&*old; 5].join(" ")
             && hosts.kubectl("get nodes -o jsonpath={..unschedulable}")?.is_empty()
     );
     ensure!(
@@ -175,13 +187,13 @@ fn the_package_runs_a_supervisor_as_the_manual_says() -> Result<()> {
 #[test]
 fn a_machine_with_the_package_gets_packages() -> Result<()> {
     let hosts = Hosts::start(&["systemd"])?;
-    let next = release(&hosts, "next", 1, "")?;
-    for (name, version) in [("orlop", OWN), ("next", &next)] {
+    let old = previous_release(&hosts)?;
+    for (name, version) in [("orlop", OWN), ("previous", &old)] {
         succeed(
             hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args([name, version]),
         )?;
     }
-    hosts.write("program: orlop.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@DISK', '@CACHE']}]")?;
+    hosts.write("program: previous.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@DISK', '@CACHE']}]")?;
     hosts.orlop("cluster apply", 0)?;
     hosts.settle(&[])?;
     let has = |version: &str| {
@@ -191,13 +203,13 @@ fn a_machine_with_the_package_gets_packages() -> Result<()> {
         })
         .map(drop)
     };
-    hosts.says("upgrade --to next", 1, "belongs to the package manager")?;
-    hosts.says("upgrade --to next.deb", 0, "the API is unavailable")?;
-    has(&next)?;
-    hosts.orlop("upgrade --rollback", 0)?;
+    hosts.says("upgrade --to orlop", 1, "belongs to the package manager")?;
+    hosts.says("upgrade --to orlop.deb", 0, "the API is unavailable")?;
     has(OWN)?;
-    hosts.on(0, &format!("dpkg -i {}", hosts.path("next.deb").display()))?;
-    has(&next)?;
+    hosts.orlop("upgrade --rollback", 0)?;
+    has(&old)?;
+    hosts.on(0, &format!("dpkg -i {}", hosts.path("orlop.deb").display()))?;
+    has(OWN)?;
     hosts.orlop("cluster down --yes", 0)?;
     hosts
         .on(
