@@ -44,7 +44,7 @@ fn open_within(volume: &Path, sub: &Path) -> io::Result<OwnedFd> {
 /// Opens the directory `sub`, creating its missing components.
 fn make_within(root: OwnedFd, sub: &Path, mode: Mode) -> io::Result<OwnedFd> {
     let mut at = root;
-    for component in sub.components() {
+    for component in sub.components().filter(|component| *component != Component::CurDir) {
         let Component::Normal(name) = component else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "subPath must not contain '..'"));
         };
@@ -130,6 +130,7 @@ mod tests {
         symlink("/etc", volume.join("absolute")).unwrap();
         let opens = |sub: &str| open_within(&volume, Path::new(sub)).is_ok();
         assert!(opens("in") && opens("good"));
+        assert!(opens("./created/") && volume.join("created").is_dir());
         for sub in ["bad", "absolute", "../out", "in/../../out", "bad/new", "new/../../out"] {
             assert!(!opens(sub), "{sub}");
             assert!(make_mountpoint(&volume, &Path::new(sub).join("x"), false).is_err(), "{sub}");
