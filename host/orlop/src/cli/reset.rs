@@ -3,7 +3,7 @@
 use super::Directories;
 use crate::directories::Layout;
 use crate::driver::{self, Driver};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
 use orlop_network::Network;
@@ -34,6 +34,8 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
 
 /// Cleans up after a stopped node.
 pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
+    ensure_data_directory(layout)?;
+
     // With cgroup v1, a frozen process cannot be killed.
     orlop_node::thaw_containers(&layout.node());
 
@@ -69,6 +71,34 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 
+/// Fails if the directories to be removed may belong to other software, as `/var/lib/containers` does to Podman.
+fn ensure_data_directory(layout: &Layout) -> Result<()> {
+    let own_files = [
+        "last-run.json",
+        "cluster.json",
+        "rejoin.json",
+        "pki/ca.crt",
+        "containers/sandboxes",
+        "containers/images/layers",
+        "node/pods",
+    ];
+    if own_files.iter().any(|name| layout.data().join(name).exists()) {
+        return Ok(());
+    }
+
+    for directory in [layout.containers(), layout.node(), layout.network_state(), layout.cni()] {
+        // An empty one may be the mount point of a disk.
+        let mut entries = std::fs::read_dir(&directory).into_iter().flatten().flatten();
+        ensure!(
+            entries.all(|entry| entry.file_name() == "lost+found"),
+            "{} is not the data directory of a node, so {} is not removed; check --data-dir",
+            layout.data().display(),
+            directory.display()
+        );
+    }
+    Ok(())
+}
+
 /// Removes the cgroups of all pods, including those that the runtime has not started yet: a pod's log directory is
 /// created before its cgroup.
 fn remove_cgroups(layout: &Layout) -> Result<()> {
@@ -83,4 +113,22 @@ fn remove_cgroups(layout: &Layout) -> Result<()> {
     // The parent cgroups stay if another node on this host has pods in them.
     cgroups.prune("/kubepods");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directories_of_other_software_are_not_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::existing(dir.path()).unwrap();
+        ensure_data_directory(&layout).unwrap();
+
+        std::fs::create_dir_all(layout.containers().join("storage")).unwrap();
+        assert!(ensure_data_directory(&layout).is_err());
+
+        std::fs::write(layout.cluster(), "").unwrap();
+        ensure_data_directory(&layout).unwrap();
+    }
 }
