@@ -16,8 +16,8 @@ pub fn ensure_mounted(directory: &Path) -> io::Result<()> {
         table => table.map_err(|error| io::Error::other(format!("cannot read {FSTAB}: {error}")))?,
     };
 
-    let directory = resolve(&std::path::absolute(directory)?);
-    for point in mount_points(&String::from_utf8_lossy(&table), &directory) {
+    let directory = std::path::absolute(directory)?;
+    for point in resolved_mount_points(&String::from_utf8_lossy(&table), &directory) {
         if !mount_table::below(&point)?.contains(&point) {
             return Err(io::Error::other(format!(
                 "{} is on {}, which is not mounted; mount it, or remove it from {FSTAB}",
@@ -27,6 +27,13 @@ pub fn ensure_mounted(directory: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The table may name a mount point through a symlink, such as `/mnt` on Fedora CoreOS.
+fn resolved_mount_points(table: &str, directory: &Path) -> Vec<PathBuf> {
+    let mut points = mount_points(table, &resolve(directory));
+    points.extend(mount_points(table, directory).iter().map(|point| resolve(point)));
+    points
 }
 
 /// Follows the links in the part of the path that exists.
@@ -58,5 +65,16 @@ mod tests {
         let disk = PathBuf::from("/srv/my disk");
         assert_eq!(mount_points(table, &disk.join("orlop")), [disk]);
         assert!(mount_points(table, Path::new("/var/lib/orlop")).is_empty());
+    }
+
+    #[test]
+    fn a_mount_point_may_be_named_through_a_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().canonicalize().unwrap();
+        std::fs::create_dir_all(root.join("var/mnt/data")).unwrap();
+        std::os::unix::fs::symlink("var/mnt", root.join("mnt")).unwrap();
+
+        let table = format!("/dev/a {}/mnt/data xfs nofail\n", root.display());
+        assert_eq!(resolved_mount_points(&table, &root.join("mnt/data/orlop")), [root.join("var/mnt/data")]);
     }
 }
