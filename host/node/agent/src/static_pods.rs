@@ -412,6 +412,10 @@ mod tests {
         assert_eq!(read_after_restart(), pods, "a missing directory");
         std::fs::create_dir(&dir).unwrap();
         assert_eq!(read_after_restart(), pods, "a new, empty directory");
+        std::fs::write(dir.join("other.yaml"), "").unwrap();
+        for _ in 0..2 {
+            assert_eq!(read_after_restart(), pods, "another file has returned first");
+        }
         std::os::unix::fs::symlink("missing", &file).unwrap();
         assert_eq!(read_after_restart(), pods, "a dangling symlink");
 

@@ -11,7 +11,7 @@ use orlop_policy_file::directory::{DirectoryId, identify};
 use orlop_policy_file::{truncation, writers};
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -24,6 +24,9 @@ struct LastValid {
     /// The directory in which they were found.
     #[serde(default)]
     directory: Option<DirectoryId>,
+    /// Those that disappeared with their directory and have not returned. Their absence is not a removal.
+    #[serde(default)]
+    missing: BTreeSet<PathBuf>,
 }
 
 pub(super) struct Directory {
@@ -40,6 +43,7 @@ impl Directory {
     pub(super) fn open(path: PathBuf, record: PathBuf) -> Self {
         let mut last_valid: LastValid = state_file::read(&record).unwrap_or_default();
         last_valid.manifests.retain(|manifest, _| manifest.starts_with(&path));
+        last_valid.missing.retain(|manifest| manifest.starts_with(&path));
         Self { path, record, last_valid, is_saved: true, errors: BTreeMap::new() }
     }
 
@@ -49,20 +53,31 @@ impl Directory {
 
     /// Whether a manifest has been removed since the last [`Self::read`].
     pub(super) fn has_removal(&self) -> bool {
-        self.list()
-            .is_ok_and(|(paths, _)| self.last_valid.manifests.keys().any(|known| !paths.contains(known)))
+        let Ok((paths, _)) = self.list() else { return false };
+        self.last_valid
+            .manifests
+            .keys()
+            .any(|known| !paths.contains(known) && !self.last_valid.missing.contains(known))
     }
 
     /// Returns the pods that should run.
     pub(super) fn read(&mut self, config: &NodeConfig) -> HashMap<PodKey, StaticPod> {
         let mut errors = BTreeMap::new();
-        let (paths, directory) = self.list().unwrap_or_else(|error| {
+        let mut missing = self.last_valid.missing.clone();
+        let (mut paths, directory) = self.list().unwrap_or_else(|error| {
             errors.insert(self.path.clone(), format!("cannot read the directory: {error}"));
-            (self.last_valid.manifests.keys().cloned().collect(), self.last_valid.directory)
+            missing.extend(self.last_valid.manifests.keys().cloned());
+            (Vec::new(), self.last_valid.directory)
         });
+        missing.retain(|path| !paths.contains(path));
+        paths.extend(missing.iter().cloned());
+
+        // A copy of a manifest must not take the name of its running pod.
+        paths.sort();
+        paths.sort_by_key(|path| !self.last_valid.manifests.contains_key(path));
 
         let mut pods = HashMap::new();
-        let mut valid = LastValid { directory, ..LastValid::default() };
+        let mut valid = LastValid { directory, missing, ..LastValid::default() };
         for path in paths {
             let mut problems = Vec::new();
             if let Some((text, manifest)) = self.load(&path, config, &mut problems) {
@@ -79,6 +94,10 @@ impl Directory {
                         valid.manifests.insert(path.clone(), STANDARD.encode(text));
                     }
                 }
+            }
+            if valid.missing.contains(&path) {
+                problems
+                    .push("to stop its pod, create the file again and delete it a minute later".to_owned());
             }
             if !problems.is_empty() {
                 errors.insert(path, problems.join("; "));
@@ -103,14 +122,10 @@ impl Directory {
         if paths.is_empty() && !self.last_valid.manifests.is_empty() && directory != self.last_valid.directory
         {
             return Err(io::Error::other(
-                "it was replaced by an empty one, or its disk is not mounted, so its pods keep running; \
-                 to stop them, create and then delete an empty .yaml file in it",
+                "it was replaced by an empty one, or its disk is not mounted, so its pods keep running",
             ));
         }
 
-        // A copy of a manifest must not take the name of its running pod.
-        paths.sort();
-        paths.sort_by_key(|path| !self.last_valid.manifests.contains_key(path));
         Ok((paths, directory))
     }
 
