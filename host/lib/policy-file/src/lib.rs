@@ -142,10 +142,17 @@ impl PolicyFile {
     /// Describes what the operator must fix, if anything.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
-        let path = self.path.as_ref()?.display();
+        let file = self.path.as_ref()?;
+        let path = file.display();
+        let misnamed = Some(file.with_extension("yml")).filter(|other| other.exists());
+
         let state = self.state.lock();
         if let Some(rejection) = &state.rejection {
             return Some(format!("{path} is rejected: {rejection}"));
+        }
+
+        if let Some(misnamed) = misnamed.filter(|_| !matches!(state.loaded, Contents::Present(_))) {
+            return Some(format!("{} is ignored; rename it to {path}", misnamed.display()));
         }
 
         let copy = self.copy.as_ref()?.display();

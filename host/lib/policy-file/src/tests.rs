@@ -119,3 +119,13 @@ fn an_aborted_copy_does_not_replace_the_last_valid_version() {
     fs::remove_file(path).unwrap();
     assert_eq!(reload(&file).unwrap(), "lax\nstrict\n");
 }
+
+#[test]
+fn a_file_with_the_other_extension_is_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = PolicyFile::new(directory.path().join("plugins.yaml"));
+    assert_eq!(file.problem(), None);
+
+    fs::write(directory.path().join("plugins.yml"), "").unwrap();
+    assert!(file.problem().unwrap().contains("plugins.yml is ignored"));
+}
