@@ -43,6 +43,8 @@ pub struct NodeConfig {
     pub log_root: PathBuf,
     /// The absolute path of the directory for `local-path` volumes.
     pub local_path_dir: PathBuf,
+    /// The file that remembers the mount points of their disks, one on each line. It must last as long as the volumes.
+    pub disk_record: PathBuf,
     /// The absolute path that CSI drivers, device plugins and backup agents know as `/var/lib/kubelet`.
     pub kubelet_dir: PathBuf,
     /// The directory of static pod manifests; `None` disables static pods.
@@ -154,6 +156,7 @@ impl NodeConfig {
             external_ip: None,
             is_behind_nat: false,
             local_path_dir: root_dir.join("volumes"),
+            disk_record: root_dir.join("local-path-disk"),
             log_dir: root_dir.join("logs"),
             log_root: root_dir.join("var-log"),
             kubelet_dir: root_dir.join("kubelet"),

@@ -12,17 +12,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The file in the node's directory that holds the mount points, one on each line.
-const RECORD: &str = "local-path-disk";
-
 /// Fails if the disk for `path` is not mounted. Otherwise, remembers the disk of `--local-path-dir`.
 pub(super) fn ensure_mounted(config: &NodeConfig, path: &Path) -> io::Result<()> {
     static LOCK: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     fstab::ensure_mounted(path)?;
 
     let _guard = LOCK.lock();
-    let record = config.root_dir.join(RECORD);
-    let mut known = read(&record).map_err(|error| {
+    let record = &config.disk_record;
+    let mut known = read(record).map_err(|error| {
         io::Error::other(format!(
             "cannot read {}; mount the volumes' disk and delete that file: {error}",
             record.display()
@@ -41,9 +38,9 @@ pub(super) fn ensure_mounted(config: &NodeConfig, path: &Path) -> io::Result<()>
         let point =
             config.local_path_dir.ancestors().find(|above| mounted.iter().any(|point| point == above));
         // A record on the disk itself would disappear with it.
-        if let Some(point) = point.filter(|point| !config.root_dir.starts_with(point))
+        if let Some(point) = point.filter(|point| !record.starts_with(point))
             && known.insert(point.to_owned())
-            && let Err(error) = write(&record, &known)
+            && let Err(error) = write(record, &known)
         {
             tracing::warn!(%error, path = %record.display(), "cannot record the disk of local-path volumes");
         }
@@ -76,9 +73,10 @@ mod tests {
     use crate::volumes::{memory, teardown};
 
     #[test]
-    fn an_earlier_disk_is_remembered() {
+    fn an_earlier_disk_is_remembered_after_a_reset() {
         let root = tempfile::tempdir().unwrap();
-        let mut config = NodeConfig::new("node", [192, 0, 2, 1].into(), root.path());
+        let mut config = NodeConfig::new("node", [192, 0, 2, 1].into(), root.path().join("node"));
+        config.disk_record = root.path().join("record");
         fs::create_dir_all(&config.root_dir).unwrap();
         let [old, new] = ["old", "new"].map(|name| root.path().join(name));
         for disk in [&old, &new] {
@@ -87,6 +85,7 @@ mod tests {
             ensure_mounted(&config, disk).unwrap();
         }
 
+        fs::remove_dir_all(&config.root_dir).unwrap();
         teardown::remove_tree(&old).unwrap();
         let results = [&old, &new].map(|disk| ensure_mounted(&config, &disk.join("pvc")).is_ok());
         teardown::remove_tree(&new).unwrap();
