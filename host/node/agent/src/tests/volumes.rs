@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::api::{CLAIMS, VOLUMES};
+use crate::volumes::local_path::archive;
 use crate::volumes::memory;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -278,5 +279,23 @@ async fn a_missing_source_stops_neither_other_volumes_nor_restarts() {
     eventually("the container restarts", || !c.runtime.running("c").is_empty()).await.unwrap();
     eventually("a new agent updates it too", || has("live/a", "3")).await.unwrap();
     assert!(has("gone/a", "1"));
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn the_mount_point_of_a_missing_disk_is_neither_backed_up_nor_used() {
+    let mut c = Cluster::new();
+    let data = bind(&c, "data", &json!({}));
+    fs::create_dir_all(&data).unwrap();
+    fs::write(&c.config.disk_record, data.to_str().unwrap()).unwrap();
+
+    let volume = c.api.peek(&VOLUMES, "", "data").unwrap();
+    let pods = crate::registry::Registry::default();
+    let exported = archive::export(&c.config, &pods, &c.runtime, &volume, 0, std::io::sink());
+    assert!(exported.is_err_and(|error| error.to_string().contains("is not mounted")));
+
+    c.start();
+    c.create("web", user_of("data"));
+    c.until_event("FailedMount", "is not mounted").await;
     c.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use super::error::MountError;
 use super::mounted::{Access, Mounted, Place};
-use super::{ImageVolumes, VolumeSet, claim, layout, mount_options, nested, subpath, teardown};
+use super::{ImageVolumes, VolumeSet, claim, layout, local_path, mount_options, nested, subpath, teardown};
 use crate::container::config::message_path;
 use crate::container::env::EnvError;
 use k8s_openapi::api::core::v1::{Container, Pod, VolumeMount};
@@ -29,6 +29,7 @@ impl VolumeSet {
         let mut mounts = Vec::new();
         let mut pins = Vec::new();
         let mut shared = Vec::new();
+        let mut provisioned = Vec::new();
         for (i, vm) in container.volume_mounts.iter().flatten().enumerate() {
             let sub = match (vm.sub_path.as_deref(), vm.sub_path_expr.as_deref()) {
                 (Some(sub), _) if !sub.is_empty() => Some(sub.to_owned()),
@@ -64,6 +65,10 @@ impl VolumeSet {
                 }
             }
             let is_own = host.starts_with(self.config.pod_dir(uid));
+            if !is_own && local_path::has_provisioned_name(host) {
+                provisioned.push(host.clone());
+            }
+
             // Runtimes look the path up in the mount table, so it must not lead through symlinks.
             let resolved = host.parent().filter(|_| is_own).and_then(|kind| kind.canonicalize().ok());
             let host = &resolved.zip(host.file_name()).map_or(host.clone(), |(kind, name)| kind.join(name));
@@ -110,7 +115,12 @@ impl VolumeSet {
         let ours: Vec<bool> = container.volume_mounts.iter().flatten().map(is_ours).collect();
         let managed = ["/etc/hosts".to_owned(), message_path(container).to_owned()];
         let name = container.name.clone();
+        let config = self.config.clone();
         tokio::task::spawn_blocking(move || {
+            // After a reboot, containers start without a new setup of their PVCs.
+            for path in provisioned {
+                local_path::disk::ensure_mounted(&config, &path).map_err(MountError::Disk)?;
+            }
             for dir in shared {
                 layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
             }

@@ -164,6 +164,8 @@ pub(crate) enum MountError {
     Unresponsive { volume: String },
     #[error("volume {volume:?} is missing: {path} does not exist")]
     Missing { volume: String, path: PathBuf },
+    #[error(transparent)]
+    Disk(io::Error),
     #[error("cannot enable mount propagation for {path}")]
     Propagation {
         path: PathBuf,

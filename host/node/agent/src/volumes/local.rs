@@ -38,7 +38,12 @@ impl Kind for LocalVolumeSource {
         let group = Group::of(cx).filter(|_| is_writable);
         let pod_dir = cx.set.config.pod_dir(cx.uid);
         let place = Place { path: path.clone(), access: Access::Writable };
+        let config = cx.set.config.clone();
         let step = move || {
+            if is_provisioned {
+                super::local_path::disk::ensure_mounted(&config, &path)?;
+            }
+
             let error = |why: &str| io::Error::other(format!("path {path:?} {why}"));
             let meta = fs::metadata(&path).map_err(|e| error(&format!("cannot be used: {e}")))?;
             if as_device && !meta.file_type().is_block_device() {

@@ -6,7 +6,7 @@
 
 pub(crate) mod archive;
 mod directory;
-mod disk;
+pub(super) mod disk;
 mod export;
 pub(crate) mod freezer;
 

@@ -80,6 +80,9 @@ pub(crate) fn export(
     output: impl Write,
 ) -> Result<VolumeReport, ArchiveError> {
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
+    // An empty mount point, or an old copy below it, would replace the good backups.
+    disk::ensure_mounted(config, &path)?;
+
     let writers = Writers::of(&path, config, pods, runtime);
     let limit = Duration::from_secs(freeze_seconds.min(MAX_FREEZE_SECONDS).into());
     Ok(export::run(&path, &writers, limit, output)?)

@@ -1,4 +1,4 @@
-//! Keeps volumes from being created, restored or reported as removed while their disk is not mounted.
+//! Keeps volumes from being created, used, copied or reported as removed while their disk is not mounted.
 //!
 //! `/etc/fstab` does not list the disks that systemd units, ZFS or scripts mount, so the node also remembers the mount points
 //! of `--local-path-dir`, including earlier ones that may still have volumes. These functions block.
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Fails if the disk for `path` is not mounted. Otherwise, remembers the disk of `--local-path-dir`.
-pub(super) fn ensure_mounted(config: &NodeConfig, path: &Path) -> io::Result<()> {
+pub(crate) fn ensure_mounted(config: &NodeConfig, path: &Path) -> io::Result<()> {
     static LOCK: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     fstab::ensure_mounted(path)?;
 
