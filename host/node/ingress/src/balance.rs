@@ -54,7 +54,6 @@ impl Affinity {
 }
 
 /// Selects the requests that go to the backend of a canary Ingress.
-#[derive(Clone)]
 pub(crate) struct Canary {
     pub(crate) header: Option<HeaderName>,
     pub(crate) header_value: Option<String>,

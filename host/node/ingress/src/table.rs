@@ -345,7 +345,7 @@ pub(crate) struct Action {
     /// The expression whose captures `rewrite-target` uses.
     pub(crate) rewrite_pattern: Option<Arc<Pattern>>,
     pub(crate) requires_https: bool,
-    pub(crate) canary: OnceLock<(Canary, Arc<Backend>)>,
+    pub(crate) canary: OnceLock<(Arc<Canary>, Arc<Backend>)>,
     /// Every request gets status 403: the route has a setting that cannot be enforced.
     pub(crate) is_closed: bool,
     /// Set if the route is closed or has access control.

@@ -52,7 +52,7 @@ impl Builder<'_> {
         let annotations = &ingress["metadata"]["annotations"];
         let mut reader = Reader::new(annotations);
         reader.flag("canary");
-        let canary = reader.canary(object.namespace(), self.patterns);
+        let canary = Arc::new(reader.canary(object.namespace(), self.patterns));
 
         let mut agrees_with = HashMap::new();
         for rule in rules(&ingress["spec"]) {
