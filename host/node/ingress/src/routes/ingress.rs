@@ -79,9 +79,12 @@ impl<'a> HostModes<'a> {
     fn add(&mut self, namespace: &'a str, ingress: &'a Value) {
         let (spec, mut reader) = (&ingress["spec"], Reader::new(&ingress["metadata"]["annotations"]));
         for tls in items(&spec["tls"]) {
-            let all = hosts(spec).filter(|_| tls["hosts"][0].is_null());
-            self.tls.extend(items(&tls["hosts"]).map(text).chain(all).map(|host| (namespace, host)));
+            self.tls.extend(items(&tls["hosts"]).map(|host| (namespace, text(host))));
         }
+        if items(&spec["tls"]).any(|tls| tls["hosts"][0].is_null()) {
+            self.tls.extend(hosts(spec).map(|host| (namespace, host)));
+        }
+
         let regex = rules(spec).into_iter().filter(|rule| !rule.is_default && reader.uses_regex(rule.path));
         self.regex.extend(regex.map(|rule| (namespace, rule.host)));
     }

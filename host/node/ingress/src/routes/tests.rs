@@ -4,6 +4,7 @@ use crate::tests::{Built, build};
 use crate::watches::{CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
 use orlop_apimachinery::Gvr;
 use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 
 impl Built {
     /// Returns the `namespace/name` of the object that serves a URL on port 80, or `403` or `404`.
@@ -310,4 +311,22 @@ async fn a_shared_host_is_reported_without_running_an_expression() {
 
     assert_eq!(built.events("b", "HostShared"), ["b.test/api/v1 takes requests from Ingress a/all"]);
     assert!(built.events("c", "HostShared").is_empty());
+}
+
+#[tokio::test]
+async fn hosts_are_not_visited_for_each_tls_entry() {
+    let mut large = ingress("a/large", "a.test", "/");
+    large.1["spec"]["rules"] = (0..10_000).map(|n| json!({"host": format!("h{n}.test")})).collect();
+    large.1["spec"]["tls"] = vec![json!({}); 10_000].into();
+
+    assert_builds_promptly(large).await;
+}
+
+/// The limit is far above the time of a linear build, and far below that of a quadratic one.
+async fn assert_builds_promptly(large: (&'static Gvr, Value)) {
+    let began = Instant::now();
+    let built = build(vec![large, ingress("b/shop", "shop.test", "/")]).await;
+
+    assert_eq!(built.serves("shop.test/"), "b/shop");
+    assert!(began.elapsed() < Duration::from_secs(20));
 }
