@@ -16,7 +16,7 @@ use http::header::{
 use http::{HeaderName, HeaderValue, StatusCode};
 use orlop_apimachinery::Object;
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ const URL: &str = "a URL with supported variables";
 
 /// Reads annotations, and records which were read and which are invalid. Messages never contain a value.
 pub(super) struct Reader<'a> {
-    all: &'a Value,
+    /// Trimmed values by name, without the prefix. Some are read for each rule, which must not cost their length.
+    values: HashMap<&'a str, &'a str>,
     read: HashSet<&'static str>,
     /// Errors after which a default applies.
     pub(super) ignored: Vec<String>,
@@ -35,7 +36,10 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(all: &'a Value) -> Self {
-        Self { all, read: HashSet::new(), ignored: Vec::new(), fatal: Vec::new() }
+        let annotations = all.as_object().into_iter().flatten();
+        let values =
+            annotations.filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str()?.trim())));
+        Self { values: values.collect(), read: HashSet::new(), ignored: Vec::new(), fatal: Vec::new() }
     }
 
     pub(super) fn was_read(&self, key: &str) -> bool {
@@ -43,7 +47,7 @@ impl<'a> Reader<'a> {
     }
 
     fn peek(&self, name: &str) -> Option<&'a str> {
-        self.all[format!("{PREFIX}{name}")].as_str().map(str::trim).filter(|value| !value.is_empty())
+        self.values.get(name).copied().filter(|value| !value.is_empty())
     }
 
     fn text(&mut self, name: &'static str) -> Option<&'a str> {
@@ -80,10 +84,10 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn flag(&mut self, name: &'static str) -> Option<bool> {
-        self.optional(name, "true or false", |value| match value.to_ascii_lowercase().as_str() {
-            "true" | "t" | "1" => Some(true),
-            "false" | "f" | "0" => Some(false),
-            _ => None,
+        self.optional(name, "true or false", |value| {
+            let is_one_of = |words: [&str; 3]| words.iter().any(|word| word.eq_ignore_ascii_case(value));
+            let is_true = is_one_of(["true", "t", "1"]);
+            (is_true || is_one_of(["false", "f", "0"])).then_some(is_true)
         })
     }
 

@@ -330,3 +330,14 @@ async fn assert_builds_promptly(large: (&'static Gvr, Value)) {
     assert_eq!(built.serves("shop.test/"), "b/shop");
     assert!(began.elapsed() < Duration::from_secs(20));
 }
+
+#[tokio::test]
+async fn a_long_annotation_is_not_scanned_for_each_rule() {
+    let mut large = ingress("a/large", "a.test", "/");
+    large.1["metadata"]["annotations"] =
+        json!({"nginx.ingress.kubernetes.io/use-regex": " ".repeat(1 << 20)});
+    large.1["spec"]["rules"][0]["http"]["paths"] =
+        (0..5000).map(|n| json!({"path": format!("/p{n}")})).collect();
+
+    assert_builds_promptly(large).await;
+}
