@@ -1,7 +1,7 @@
 //! The admission chain: the linked active plugins in call order, with their rules.
 
 use super::memo::Memo;
-use super::probe::KnownGood;
+use super::probe::{KnownGood, own_size};
 use super::shares::SharedList;
 use super::trial::Trial;
 use crate::policy::PluginPolicy;
@@ -9,7 +9,7 @@ use crate::selection::Selection;
 use crate::set::{ActivePlugin, PluginSet};
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{AdmissionRequest, Operation};
-use orlop_plugin::admission::AdmissionWorld;
+use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
 use orlop_plugin::{Kind, Plugin, Runtime};
 use std::collections::BTreeMap;
@@ -156,6 +156,12 @@ impl Link {
     /// Returns the memory limit of an instance, which also limits its input.
     pub(super) fn memory(&self) -> usize {
         self.active.options.limits.memory_bytes
+    }
+
+    /// Returns the size that decides whether a request is ordinary. Lists of all namespaces come with every request, so
+    /// they do not count.
+    pub(super) fn request_size(&self, request: &Request) -> usize {
+        self.manifest().map_or(0, |manifest| own_size(manifest, request))
     }
 
     pub(super) fn manifest(&self) -> Option<&AdmissionManifest> {

@@ -48,7 +48,7 @@ impl KnownGood {
 }
 
 /// Returns the size of a request without its lists of all namespaces.
-fn own_size(manifest: &AdmissionManifest, request: &Request) -> usize {
+pub(super) fn own_size(manifest: &AdmissionManifest, request: &Request) -> usize {
     let shared = manifest.context.iter().zip(&request.context).filter(|(declared, _)| is_shared(declared));
     wire::size(request) - shared.map(|(_, json)| json.len()).sum::<usize>()
 }

@@ -201,7 +201,8 @@ impl Watcher {
             .entry(active.revision)
             .or_insert_with(|| (Slot::new(trial.link.plugin.clone()), MemoryUse::new(active.health.clone())));
         let began = Instant::now();
-        let (size, wired) = (wire::size(wired), std::slice::from_ref(wired));
+        let size = trial.link.request_size(wired);
+        let wired = std::slice::from_ref(wired);
         let answered = match phase {
             Phase::Mutate => slot.mutate(wired),
             Phase::Validate => slot.validate(wired),

@@ -188,7 +188,7 @@ impl Worker {
             Err(CallError::Suspended) => false,
             Err(CallError::Failed(error)) => {
                 tracing::warn!(plugin = trial.link.active.name(), %error, "canary failed, falling back to the active revision");
-                self.diagnose(&trial.link, phase, &case.request, wire::size(&request), &error);
+                self.diagnose(&trial.link, phase, &case.request, trial.link.request_size(&request), &error);
                 false
             }
         }
@@ -244,7 +244,7 @@ impl Worker {
                     Ok(()) => continue,
                     Err(CallError::Suspended) => (Cause::Plugin, suspended(link)),
                     Err(CallError::Failed(error)) => {
-                        (self.diagnose(link, phase, &case.request, wire::size(request), &error), error)
+                        (self.diagnose(link, phase, &case.request, link.request_size(request), &error), error)
                     }
                 };
             failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);

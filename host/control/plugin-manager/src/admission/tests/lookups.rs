@@ -320,3 +320,24 @@ async fn an_object_in_a_cluster_wide_context_cannot_get_a_plugin_suspended() {
     assert!(!health.report().degraded);
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_cluster_wide_context_does_not_excuse_a_broken_plugin() {
+    let wasm = declaring("It", "unreachable", |admission| {
+        admission["context"] =
+            json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
+    });
+    let fixture = Fixture::over(wasm, "{}", |api| {
+        let large = json!({ "metadata": { "namespace": "a", "name": "a" }, "spec": "x".repeat(150_000) });
+        api.put(&Gvr::new("", "v1", "services"), large).unwrap();
+        api.client()
+    })
+    .await;
+
+    let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
+    for _ in 0..3 {
+        assert!(fixture.ask("web").await.denied.is_some());
+    }
+    assert!(health.is_open());
+    fixture.cancel.cancel();
+}
