@@ -271,10 +271,12 @@ impl Worker {
             return Cause::Request;
         }
         health.count(error, Some(&key));
-        let known_good = link.known_good.get(phase).map(std::slice::from_ref);
-        if known_good.is_some_and(|known| self.invoke(link, phase, known).is_ok())
-            || self.probe(link, phase, request)
-        {
+
+        let works = match link.known_good.get(phase) {
+            Some(known) => self.invoke(link, phase, std::slice::from_ref(known)).is_ok(),
+            None => link.known_good.has_handled(phase),
+        };
+        if works || self.probe(link, phase, request) {
             if health.is_open() {
                 health.succeeded();
             }

@@ -170,3 +170,24 @@ async fn a_shadow_validates_the_object_with_its_own_patch() {
     assert_eq!(examples, [r#"allowed with /metadata/labels: {"team":"nobody"}"#]);
     fixture.cancel.cancel();
 }
+
+/// Handles only requests whose name has three letters, so it fails on the synthetic probe.
+fn fragile(resource: &str) -> Vec<u8> {
+    let trap = "(if (i32.ne (i32.load offset=56 (local.get $ptr)) (i32.const 3)) (then unreachable))";
+    let body = admission::ALLOW.replacen("(block", &format!("{trap} (block"), 1);
+    super::lookups::declaring("It", &body, |admission| admission["rules"][0]["resources"] = json!([resource]))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plugin_that_has_handled_only_secrets_is_not_suspended() {
+    let fixture = fixture(fragile("secrets")).await;
+    let secret =
+        |request: AdmissionRequest| AdmissionRequest { gvr: Gvr::new("", "v1", "secrets"), ..request };
+    assert_eq!(ask(&fixture, secret(create("shop", anybody()))).await, "");
+
+    for _ in 0..3 {
+        assert!(ask(&fixture, secret(poison("shop", anybody()))).await.contains("failed calling"));
+    }
+    assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
+    fixture.cancel.cancel();
+}
