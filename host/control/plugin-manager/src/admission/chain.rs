@@ -164,6 +164,12 @@ impl Link {
         self.manifest().map_or(0, |manifest| own_size(manifest, request))
     }
 
+    /// Whether a `required` context is missing, so that the plugin must not be called.
+    pub(super) fn lacks_context(&self, request: &Request) -> bool {
+        let declared = self.manifest().into_iter().flat_map(|manifest| &manifest.context);
+        declared.zip(&request.context).any(|(declared, json)| declared.is_missing(json))
+    }
+
     pub(super) fn manifest(&self) -> Option<&AdmissionManifest> {
         self.active.manifest().admission.as_ref()
     }

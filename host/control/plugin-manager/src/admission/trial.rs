@@ -194,6 +194,10 @@ impl Watcher {
         request: &AdmissionRequest,
         wired: &Request,
     ) -> Result<Outcome, PluginError> {
+        if trial.link.lacks_context(wired) {
+            return Ok((None, request.object.clone()));
+        }
+
         let active = &trial.link.active;
         self.slots.retain(|revision, _| *revision == active.revision);
         let (slot, memory) = self

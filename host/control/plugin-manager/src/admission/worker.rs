@@ -180,6 +180,10 @@ impl Worker {
         let request = trial::prepare(&self.context, &trial.link, &mut case.prefetched, place, &case.request);
         case.key = None;
         let Ok(request) = request else { return false };
+        if trial.link.lacks_context(&request) {
+            return true;
+        }
+
         match self.call(&trial.link, phase, std::slice::from_ref(&request), &mut [&mut *case]) {
             Ok(()) => {
                 trial.candidate.comparison.candidate.add(began.elapsed());
@@ -311,9 +315,7 @@ impl Worker {
             Err(error) => return error.blame().is_none(),
         };
         let request = probe::without_shared_lists(manifest, wire::request(manifest, &case.request, context));
-        let lacks_context =
-            manifest.context.iter().zip(&request.context).any(|(declared, json)| declared.is_missing(json));
-        if lacks_context || wire::size(&request) > ORDINARY_BYTES {
+        if link.lacks_context(&request) || wire::size(&request) > ORDINARY_BYTES {
             return true;
         }
         let verdicts = self.invoke(link, phase, &[request]);

@@ -341,3 +341,25 @@ async fn a_large_cluster_wide_context_does_not_excuse_a_broken_plugin() {
     assert!(health.is_open());
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_candidate_is_not_called_without_its_required_context() {
+    let wasm = declaring("It", admission::DENY, |admission| {
+        admission["context"] =
+            json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "required": true }]);
+    });
+    for rollout in [
+        json!({ "canary": { "percent": 100, "minimumRequests": 100_000 } }),
+        json!({ "shadow": { "minimumRequests": 100_000 } }),
+    ] {
+        let (fixture, _contexts) = fixture(admission::plugin("It", admission::ALLOW), "{}").await;
+        let candidate = fixture.propose("it", &wasm, rollout.clone()).await;
+
+        assert_eq!(denied(&fixture.ask("web").await), "");
+        if rollout["shadow"].is_object() {
+            eventually("it is compared", || candidate.comparison.numbers().compared == 1).await.unwrap();
+        }
+        assert_eq!(candidate.plugin.health.calls(), 0, "{rollout}");
+        fixture.cancel.cancel();
+    }
+}
