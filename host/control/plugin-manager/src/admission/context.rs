@@ -297,6 +297,15 @@ impl ContextSource {
         })
     }
 
+    /// Lists the objects of all namespaces, or returns `None` if the API is unavailable. For worker threads.
+    pub(super) fn list(&self, gvr: &Gvr) -> Option<Vec<Arc<Object>>> {
+        let options = ListOptions { resource_version: Some(0), ..ListOptions::default() };
+        self.handle.block_on(async {
+            let listed = tokio::time::timeout(LOOKUP, self.client.list(gvr, &options)).await.ok()?;
+            listed.ok().map(|list| list.items)
+        })
+    }
+
     /// Fetches a context object, waiting up to `until` for objects that are about to be created.
     async fn fetch(
         &self,

@@ -11,10 +11,15 @@ use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::admission::Request;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use serde_json::json;
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 const NAME: &str = "orlop-probe";
+/// The number of stored objects that are tried after one failure.
+pub(super) const MAX_STORED: usize = 3;
+/// The number of stored objects among which those are chosen.
+const MAX_CANDIDATES: usize = 64;
 
 /// For each phase, the first small request that a revision handled.
 #[derive(Default)]
@@ -79,6 +84,22 @@ pub(super) fn without_shared_lists(manifest: &AdmissionManifest, mut request: Re
     request
 }
 
+/// Dry runs of the same operation on small stored objects. The most recently written come first, because the revision
+/// has most likely admitted them.
+pub(super) fn stored(like: &AdmissionRequest, mut objects: Vec<Arc<Object>>) -> Vec<AdmissionRequest> {
+    objects.retain(|object| object.size() <= PROBE_BYTES);
+    objects.sort_unstable_by_key(|object| Reverse(object.meta().resource_version));
+
+    let requests = objects.iter().take(MAX_CANDIDATES).map(|object| AdmissionRequest {
+        namespace: object.namespace().to_owned(),
+        name: object.name().to_owned(),
+        object: (like.operation != Operation::Delete).then(|| object.to_value()),
+        old_object: (like.operation != Operation::Create).then(|| Arc::clone(object)),
+        ..synthetic(like)
+    });
+    requests.collect()
+}
+
 /// A small dry run of the same operation on the same resource, with nothing in it that the sender of `like` chose.
 pub(super) fn synthetic(like: &AdmissionRequest) -> AdmissionRequest {
     let namespace = if like.namespace.is_empty() { "" } else { "default" };
@@ -95,6 +116,10 @@ pub(super) fn synthetic(like: &AdmissionRequest) -> AdmissionRequest {
     let template = json!({ "metadata": { "labels": { "app": NAME } }, "spec": pod });
     match &*like.gvk.kind {
         "Pod" => object["spec"] = pod,
+        "Secret" => {
+            object["type"] = "Opaque".into();
+            object["data"] = json!({ "key": "dmFsdWU=" });
+        }
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => {
             let selector = json!({ "matchLabels": { "app": NAME } });
             object["spec"] = json!({ "replicas": 1, "selector": selector, "template": template });

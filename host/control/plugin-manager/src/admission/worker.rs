@@ -280,7 +280,7 @@ impl Worker {
             Some(known) => self.invoke(link, phase, std::slice::from_ref(known)).is_ok(),
             None => link.known_good.has_handled(phase),
         };
-        if works || self.probe(link, phase, request) {
+        if works || self.probe(link, phase, request) || self.handles_stored_object(link, phase, request) {
             if health.is_open() {
                 health.succeeded();
             }
@@ -304,6 +304,47 @@ impl Worker {
         }
         let empty = probe::without_shared_lists(manifest, full.clone());
         self.invoke(link, phase, &[full]).is_err() && self.invoke(link, phase, &[empty]).is_ok()
+    }
+
+    /// Probes with stored objects that the plugin selects. After a restart, nothing else shows that a plugin works if it
+    /// needs fields that the synthetic object lacks.
+    fn handles_stored_object(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
+        if link.known_good.has_handled(phase)
+            || !like.subresource.is_empty()
+            || like.gvr.resource == "secrets"
+        {
+            return false;
+        }
+        let Some(manifest) = link.manifest() else { return false };
+        let Some(objects) = self.context.list(&like.gvr) else { return false };
+
+        let prepare = |stored: AdmissionRequest| {
+            let mut case = Case::new(stored, Prefetched::new(), Verdict::allow());
+            let selected = namespaces::is_selected(
+                &self.context,
+                link,
+                Place::Active(0),
+                &case.request,
+                &mut case.prefetched,
+            );
+            let context = self.context(0, link.memory(), manifest, &mut case).ok()?;
+            let request = wire::request(manifest, &case.request, context);
+
+            let is_called = selected.ok()? && !link.lacks_context(&request);
+            is_called.then(|| (case.request, probe::without_shared_lists(manifest, request)))
+        };
+        let wanted = probe::stored(like, objects).into_iter().filter(|stored| link.wants(phase, stored));
+        let probes: Vec<_> = wanted.filter_map(prepare).take(probe::MAX_STORED).collect();
+
+        for (stored, request) in probes {
+            let requests = [request];
+            let verdicts = self.invoke(link, phase, &requests);
+            if verdicts.is_ok_and(|verdicts| verdicts.iter().all(|verdict| read(&stored, verdict).is_ok())) {
+                link.known_good.handled(manifest, phase, &requests);
+                return true;
+            }
+        }
+        false
     }
 
     /// Calls the plugin with a synthetic request. `false` only if that shows the plugin to be broken.

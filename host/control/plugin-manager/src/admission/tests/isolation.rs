@@ -191,3 +191,16 @@ async fn a_plugin_that_has_handled_only_secrets_is_not_suspended() {
     assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_object_shows_that_a_newly_loaded_plugin_works() {
+    let fixture = fixture(fragile("pods")).await;
+    let pod = json!({ "metadata": { "namespace": "default", "name": "web" } });
+    fixture.api.put(&Gvr::new("", "v1", "pods"), pod).unwrap();
+
+    for _ in 0..3 {
+        assert!(ask(&fixture, poison("shop", anybody())).await.contains("failed calling"));
+    }
+    assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
+    fixture.cancel.cancel();
+}
