@@ -144,6 +144,9 @@ fn rule(found: &mut Found, at: &str, rule: &Rule) {
         possible.retain(|operation| verbs.iter().any(|verb| verb.eq_ignore_ascii_case(operation)));
         if CONNECTIONS.contains(&name) {
             possible = vec!["CONNECT"];
+        } else if name == "binding" {
+            // Unlike a webhook, a plugin sees the change to the pod.
+            possible = vec!["UPDATE"];
         }
         let matches =
             possible.iter().any(|one| rule.operations.iter().any(|listed| listed == "*" || listed == one));

@@ -141,6 +141,8 @@ fn admission_settings_that_match_nothing_are_found() {
         (json!({ "resources": ["pods/evict"] }), "`eviction`?"),
         (json!({ "resources": ["pods/exec"] }), "CONNECT"),
         (json!({ "resources": ["pods/ephemeralcontainers"] }), "UPDATE"),
+        (json!({ "resources": ["pods/binding"] }), "UPDATE"),
+        (json!({ "resources": ["pods/binding"], "operations": ["UPDATE"] }), ""),
         (json!({ "scope": "Cluster" }), "`scope`"),
         (json!({ "omit": ["metadata.labels.example.org/a"] }), "contains a dot"),
     ] {
