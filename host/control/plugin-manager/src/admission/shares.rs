@@ -97,8 +97,10 @@ impl Growth {
     /// Returns `None` if the request adds nothing, or is not charged because the cluster depends on it.
     pub(super) fn from_request(request: &AdmissionRequest) -> Option<Self> {
         let user = &request.user;
-        let is_system =
-            user.in_group(NODES) || user.in_group("system:masters") || user.name.starts_with("system:kube-");
+        let is_system = user.in_group(NODES)
+            || user.in_group("system:masters")
+            || user.name.starts_with("system:kube-")
+            || user.name.starts_with("system:serviceaccount:kube-system:");
         // A subresource without an old object, such as an eviction, stores nothing.
         let is_free_subresource =
             !request.subresource.is_empty() && (is_system || request.old_object.is_none());
@@ -201,6 +203,8 @@ impl Usage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::user_info;
+    use crate::admission::tests::create;
     use serde_json::json;
 
     #[test]
@@ -224,5 +228,21 @@ mod tests {
 
         usage.observe(&Delta { old: Some(object), new: None });
         assert!(usage.total == 0 && usage.by_namespace.is_empty());
+    }
+
+    #[test]
+    fn a_status_from_a_built_in_controller_is_not_charged() {
+        let old = Arc::new(Object::from_value(&json!({ "metadata": { "name": "web" } })).unwrap());
+        for (namespace, is_charged) in [("kube-system", false), ("shop", true)] {
+            let user = user_info(&format!("system:serviceaccount:{namespace}:deployment-controller"));
+            let request = AdmissionRequest {
+                operation: Operation::Update,
+                subresource: "status".into(),
+                object: Some(json!({ "metadata": { "name": "web" }, "status": "x".repeat(500) })),
+                old_object: Some(old.clone()),
+                ..create("shop", user)
+            };
+            assert_eq!(Growth::from_request(&request).is_some(), is_charged, "{namespace}");
+        }
     }
 }
