@@ -172,6 +172,13 @@ pub(crate) async fn check_reads(
     Ok(())
 }
 
+/// Whether a grant covers a request that the host makes for a plugin. It deletes a collection by listing it and deleting
+/// each object.
+fn authorizes(grant: &Grant, verb: &str, group: &str, resource: &str, subresource: &str) -> bool {
+    grant.allows(verb, group, resource, subresource)
+        || matches!(verb, "list" | "delete") && grant.allows("deletecollection", group, resource, subresource)
+}
+
 /// Authorizes running user plugins according to their `spec.grants`.
 pub(crate) struct PluginAuthorizer {
     sets: PluginSets,
@@ -202,7 +209,7 @@ impl Authorizer for PluginAuthorizer {
         }
         let is_event = a.resource == "events" && ["create", "patch", "update"].contains(&a.verb);
         let allows = |permissions: &[Permission]| {
-            grants(permissions).iter().any(|g| g.allows(a.verb, a.group, a.resource, a.subresource))
+            grants(permissions).iter().any(|g| authorizes(g, a.verb, a.group, a.resource, a.subresource))
         };
         if is_event || given.iter().any(|p| allows(&p.grants) && allows(&p.manifest().permissions)) {
             return Decision::Allow("spec.grants of the plugin".to_owned());
@@ -266,5 +273,13 @@ mod tests {
         }
         assert!(check_reads(&Role, "mine", &manifest, &[]).await.is_ok());
         assert!(check_reads(&Role, "other", &manifest, &[]).await.is_err());
+    }
+
+    #[test]
+    fn a_grant_to_delete_a_collection_covers_the_requests_that_do_it() {
+        let granted = grants(&[permission("deployments", &["deletecollection"])]);
+        for (verb, expected) in [("list", true), ("delete", true), ("watch", false), ("patch", false)] {
+            assert_eq!(authorizes(&granted[0], verb, "apps", "deployments", ""), expected, "{verb}");
+        }
     }
 }
