@@ -37,7 +37,7 @@ fn resolved_mount_points(table: &str, directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Follows the links in the part of the path that exists.
-fn resolve(path: &Path) -> PathBuf {
+pub(crate) fn resolve(path: &Path) -> PathBuf {
     let resolved =
         path.ancestors().find_map(|it| Some(it.canonicalize().ok()?.join(path.strip_prefix(it).ok()?)));
     resolved.as_deref().unwrap_or(path).components().collect()

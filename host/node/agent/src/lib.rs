@@ -20,6 +20,7 @@ mod container;
 mod csi;
 mod device_health;
 mod devices;
+pub mod disks;
 mod dra;
 mod events;
 mod eviction;

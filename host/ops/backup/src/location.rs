@@ -19,6 +19,9 @@ pub(crate) const VOLUME_INFIX: &str = ".volume-";
 /// An [`std::io::Error`] for a directory, or an [`S3Error`] for a bucket.
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
+/// Fails if the disk of a directory is not mounted.
+type MountCheck = Box<dyn Fn(&Path) -> std::io::Result<()> + Send + Sync>;
+
 /// A backup location is invalid or failed. Transient S3 errors have already been retried.
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
@@ -109,6 +112,7 @@ enum Backend {
 pub struct Location {
     backend: Backend,
     text: String,
+    mount_check: Option<MountCheck>,
 }
 
 impl std::fmt::Display for Location {
@@ -130,7 +134,24 @@ impl Location {
             Some((scheme, _)) => return Err(LocationError::Scheme(scheme.to_owned())),
             None => Backend::Directory(std::path::absolute(text).map_err(LocationError::Path)?),
         };
-        Ok(Self { backend, text: text.trim_end_matches('/').to_owned() })
+        Ok(Self { backend, text: text.trim_end_matches('/').to_owned(), mount_check: None })
+    }
+
+    /// Makes a directory pass `check` before it is listed or written to. An unmounted disk looks like an empty location.
+    #[must_use]
+    pub fn with_mount_check(
+        mut self,
+        check: impl Fn(&Path) -> std::io::Result<()> + Send + Sync + 'static,
+    ) -> Self {
+        self.mount_check = Some(Box::new(check));
+        self
+    }
+
+    fn ensure_mounted(&self) -> Result<(), Cause> {
+        match (&self.backend, &self.mount_check) {
+            (Backend::Directory(directory), Some(check)) => check(directory.as_path()).map_err(Cause::from),
+            _ => Ok(()),
+        }
     }
 
     /// Resolves the path of a backup, or of a location to its newest backup. Returns the location and the backup's
@@ -171,6 +192,8 @@ impl Location {
 
     /// Lists the names and sizes of the files.
     async fn files(&self) -> Result<Vec<(String, u64)>, LocationError> {
+        self.ensure_mounted().map_err(|source| LocationError::Read { path: self.to_string(), source })?;
+
         let files = match &self.backend {
             Backend::Bucket(bucket) => bucket.list().await.map_err(Cause::from),
             Backend::Directory(directory) if matches!(directory.try_exists(), Ok(false)) => Ok(Vec::new()),
@@ -195,6 +218,8 @@ impl Location {
 
     /// Uploads a file atomically.
     pub(crate) async fn put(&self, name: &str, file: &Path) -> Result<(), LocationError> {
+        self.ensure_mounted().map_err(|source| LocationError::Write { path: self.to_string(), source })?;
+
         let put = match &self.backend {
             Backend::Bucket(bucket) => bucket.put(name, file).await.map_err(Cause::from),
             Backend::Directory(directory) => {
@@ -320,5 +345,18 @@ mod tests {
         let newest = Entry::named(&name("a", 6), 0).unwrap();
         assert_eq!(Location::open(text).unwrap().prune(&newest, 1, &HashSet::new()).await.unwrap(), 1);
         assert!(dir.path().join(name("a", 2) + ".volume-0-00000").exists());
+    }
+
+    #[tokio::test]
+    async fn an_unmounted_directory_is_neither_empty_nor_written_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let directory = dir.path().join("backups");
+        let location = Location::open(directory.to_str().unwrap())
+            .unwrap()
+            .with_mount_check(|_| Err(std::io::Error::other("not mounted")));
+
+        assert!(location.list().await.is_err());
+        assert!(location.put("backup", Path::new("/dev/null")).await.is_err());
+        assert!(!directory.exists());
     }
 }

@@ -41,6 +41,7 @@ impl Plan {
     pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
         let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
         let mut is_announced = false;
+        let mut has_failed = false;
         loop {
             if !is_announced && !is_responsible() {
                 is_announced = self.announce(api).await;
@@ -52,7 +53,10 @@ impl Plan {
                     .await;
                 continue;
             }
-            match self.take_if_due(source, api).await {
+
+            let result = self.take_if_due(source, api, has_failed).await;
+            has_failed = result.is_err();
+            match result {
                 Ok(next) => (due, pause) = (next, POLL_INTERVAL),
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
@@ -65,15 +69,20 @@ impl Plan {
         }
     }
 
-    /// Takes a backup if one is due. Returns when the next is due.
-    async fn take_if_due(&self, source: &dyn Source, api: &dyn ApiClient) -> Result<Timestamp, BackupError> {
+    /// Takes a backup if one is due, or after a failure, whose report only a new backup clears. Returns when the next is due.
+    async fn take_if_due(
+        &self,
+        source: &dyn Source,
+        api: &dyn ApiClient,
+        has_failed: bool,
+    ) -> Result<Timestamp, BackupError> {
         let next = |entry: &Entry| self.schedule.next(entry.time).unwrap_or(Timestamp::MAX);
         let cluster = crate::source::cluster(source).await?;
         let (all, now) = (self.location.list().await?, Timestamp::now());
         // Ignore backups dated far in the future by a wrong clock, which would suppress all new ones.
         let horizon = now.saturating_add(MAX_PAUSE).unwrap_or(now);
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
-        if let Some(last) = last.filter(|last| next(last) > now) {
+        if let Some(last) = last.filter(|last| !has_failed && next(last) > now) {
             // The schedule may have changed, or the status may be that of a restored store.
             update_status(api, self.status_after(last)).await;
             return Ok(next(last));

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use clap::Subcommand;
 use orlop_backup::{Location, Plan, Secret, Unpacked, Volumes};
 use orlop_cron::Schedule;
+use orlop_node::{disks, fstab};
 use std::path::{Path, PathBuf};
 
 /// The flags for scheduled backups, shared by `orlop server` and `orlop supervisor`.
@@ -37,7 +38,10 @@ impl ScheduleArgs {
     /// Returns `None` if scheduled backups are off. `data` is the data directory.
     pub(crate) fn plan(&self, data: &Path) -> Result<Option<Plan>> {
         let Some(place) = &self.backup_to else { return Ok(None) };
-        let location = Location::open(place).context("cannot use --backup-to")?;
+        let record = data.join("backup-disk");
+        let location = Location::open(place)
+            .context("cannot use --backup-to")?
+            .with_mount_check(move |directory| disks::ensure_mounted(directory, &record));
         if location.is_remote() && self.backup_key.is_none() {
             tracing::warn!("{UNENCRYPTED_WARNING} --backup-key");
         }
@@ -144,7 +148,8 @@ async fn verified(backup: &str, key: &KeyArgs, work: &Path, with_volumes: bool) 
 pub(crate) fn run(command: BackupCommand) -> Result<()> {
     match command {
         BackupCommand::Create { place, keep, volumes, key, api } => api.run(async |client| {
-            let (location, secret) = (Location::open(&place)?, key.secret()?);
+            let location = Location::open(&place)?.with_mount_check(fstab::ensure_mounted);
+            let secret = key.secret()?;
             if location.is_remote() && secret.is_none() {
                 eprintln!("warning: {UNENCRYPTED_WARNING} --key");
             }
@@ -175,7 +180,7 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
             Ok(contents.ensure_complete()?)
         }),
         BackupCommand::List { place } => block_on(async {
-            let location = Location::open(&place)?;
+            let location = Location::open(&place)?.with_mount_check(fstab::ensure_mounted);
             let all = location.list().await?;
             println!("{:<20} {:>12} BACKUP", "TAKEN", "BYTES");
             all.iter().for_each(|it| println!("{:.0} {:>12} {location}/{}", it.time, it.bytes, it.name));
