@@ -187,6 +187,8 @@ impl Starter<'_> {
                 "affinity": {"nodeAffinity": affinity},
                 "tolerations": [{"operator": "Exists"}],
                 "priorityClassName": self.namespace,
+                // With the default, /etc/hosts would answer for the name of the Service.
+                "hostname": "probe",
                 "restartPolicy": "Never",
                 "activeDeadlineSeconds": MAX_LIFETIME.as_secs(),
                 "terminationGracePeriodSeconds": 1,
