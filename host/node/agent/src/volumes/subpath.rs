@@ -97,7 +97,10 @@ pub(crate) fn make_mountpoint(volume: &Path, point: &Path, is_dir: bool) -> io::
         Err(Errno::ENOENT) => {}
         other => return Ok(other.map(drop)?),
     }
-    let mode = Mode::from_bits_truncate(0o755);
+
+    // With `fsGroup`, all directories of a volume have the setgid bit.
+    let setgid = Mode::from_bits_truncate(fstat(&root)?.st_mode) & Mode::S_ISGID;
+    let mode = Mode::from_bits_truncate(0o755) | setgid;
     if is_dir {
         return make_within(root, point, mode).map(drop);
     }
@@ -178,5 +181,17 @@ mod tests {
         super::super::teardown::remove_tree(&pod).unwrap();
         assert!(!pod.exists());
         assert_eq!(fs::read_to_string(volume.join("in/f")).unwrap(), "x", "the volume is untouched");
+    }
+
+    #[test]
+    fn a_mount_point_inherits_the_setgid_bit() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let volume = tempfile::tempdir().unwrap();
+        fs::set_permissions(&volume, fs::Permissions::from_mode(0o2777)).unwrap();
+        make_mountpoint(volume.path(), Path::new("a/b"), true).unwrap();
+
+        let mode = fs::metadata(volume.path().join("a")).unwrap().permissions().mode();
+        assert_eq!(mode & 0o7777, 0o2755);
     }
 }
