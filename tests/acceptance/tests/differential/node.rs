@@ -11,7 +11,7 @@ mod templates;
 use crate::objects::{self, Object};
 use crate::report::Report;
 use crate::servers::{Both, Controllers, Server, Servers, both};
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use kubelet::Kubelet;
 use orlop_tests::{Driver, Options};
 use scenario::Scenario;
@@ -67,7 +67,9 @@ fn compare(scenarios: Vec<Scenario>) -> Result<()> {
     let mut report = Report::new()?;
     for chunk in scenarios.chunks(PARALLEL) {
         for (scenario, steps) in chunk.iter().zip(run(&nodes, chunk)) {
-            let [kubernetes, orlop] = steps.map_err(|error| error.context(scenario.name.clone()))?;
+            let [kubernetes, orlop] = steps.with_context(|| {
+                format!("{}; the kubelet's log ends with:\n{}", scenario.name, kubelet.log_tail())
+            })?;
             let manifest = serde_json::json!({"kind": "Node", "metadata": {"name": scenario.name}});
             let object = Object { project: scenario.name.clone(), manifest, collection: String::new() };
 

@@ -119,6 +119,12 @@ fn container(random: &mut Random, name: &str, volumes: &[Value], then: &str) -> 
     random.fill(&mut container, 0.2, &container_settings());
     random.fill(&mut container["securityContext"], 0.18, &container_security());
 
+    // A kubelet creates no mount point for this file in the volumes that it makes read-only.
+    let is_writable = volumes[0]["emptyDir"].is_object() || volumes[0]["hostPath"].is_object();
+    if container["terminationMessagePath"] == "/m0/message" && !is_writable {
+        container["terminationMessagePath"] = "/tmp/message".into();
+    }
+
     container["command"] = probe_command(&container, then);
     container
 }

@@ -87,8 +87,7 @@ impl Kubelet {
 
         let mut kubelet =
             Self { directory: directory.to_owned(), process, _containerd: containerd, namespaces };
-        let log = || fs::read_to_string(directory.join("kubelet.log")).unwrap_or_default();
-        kubelet.wait_until_ready(server).with_context(log)?;
+        kubelet.wait_until_ready(server).with_context(|| kubelet.log_tail())?;
         Ok(kubelet)
     }
 
@@ -101,6 +100,11 @@ impl Kubelet {
             let conditions = crate::objects::items(&node, "/status/conditions");
             Ok(conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True").then_some(()))
         })
+    }
+
+    pub(super) fn log_tail(&self) -> String {
+        let tail = succeed(Command::new("tail").arg("-n40").arg(self.directory.join("kubelet.log")));
+        tail.unwrap_or_else(|error| error.to_string())
     }
 
     pub(super) fn pods_directory(&self) -> PathBuf {

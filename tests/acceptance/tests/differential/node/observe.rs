@@ -49,7 +49,9 @@ pub(super) fn start(session: &Session<'_>) -> Result<Value> {
             containers.insert(name.to_owned(), printed(session, &pod, name)?);
         }
     }
-    Ok(json!({"status": status(&pod), "failedMount": failed_mount, "containers": containers}))
+
+    let key = if failed_mount { "statusWithoutVolumes" } else { "status" };
+    Ok(json!({key: status(&pod), "containers": containers}))
 }
 
 /// Returns what a container's own process saw when it started.
@@ -163,6 +165,11 @@ fn parse(session: &Session<'_>, pod: &Value, output: &str) -> Result<Value> {
         (r"(/ca\.crt\t-\S+ \S+ ).*", "${1}CERTIFICATE"),
     ] {
         output = Regex::new(pattern)?.replace_all(&output, placeholder).into();
+    }
+
+    // The init process of the kubelet's host is `sleep`, which the script reports as `pause`.
+    if pod["spec"]["hostPID"] == true {
+        output = output.replace(&format!("pid 1\t{}", fs::read_to_string("/proc/1/comm")?), "pid 1\tpause\n");
     }
 
     let lines = output.lines().filter_map(|line| line.split_once('\t'));
