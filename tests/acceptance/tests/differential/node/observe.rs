@@ -3,7 +3,7 @@
 use super::scenario::{HOST, PROBE, Session};
 use crate::objects::{items, text};
 use anyhow::Result;
-use orlop_tests::{capture, within};
+use orlop_tests::capture;
 use regex::Regex;
 use serde_json::{Map, Value, json};
 use std::fs;
@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 /// How long a state may take to appear. After that, the state at that time is compared.
 const TIMEOUT: Duration = Duration::from_secs(45);
+/// A dozen threads poll at once, and must leave the nodes CPU time.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a volume must keep failing. A kubelet's first attempt can fail while its caches fill.
 const MOUNT_FAILURE: Duration = Duration::from_secs(10);
 
@@ -20,10 +22,13 @@ pub(super) fn until<T>(
     mut is_final: impl FnMut(&T) -> bool,
 ) -> Result<T> {
     let deadline = Instant::now() + TIMEOUT;
-    within(2 * TIMEOUT, "an observation", || {
+    loop {
         let value = read()?;
-        Ok((is_final(&value) || Instant::now() > deadline).then_some(value))
-    })
+        if is_final(&value) || Instant::now() > deadline {
+            return Ok(value);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Waits until the pod has started or cannot start. Returns its status and what its containers have printed.

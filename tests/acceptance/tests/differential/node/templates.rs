@@ -47,6 +47,8 @@ fn scenario(name: String, template: &Value) -> Scenario {
     let mut spec = template["spec"].clone();
     remove(&mut spec, &POD_FIELDS);
     spec["restartPolicy"] = "Never".into();
+    // Without pod cgroups, the kubelet 1.34 can crash when a pod is deleted with a grace period of zero.
+    spec["terminationGracePeriodSeconds"] = 5.into();
 
     for list in ["initContainers", "containers"] {
         for container in list_mut(&mut spec, list) {
