@@ -236,8 +236,15 @@ impl PluginSpec {
         {
             module.clone_into(inline);
         }
+
+        // Disabling and pinning repair a plugin, so an invalid value that they leave unused must not prevent them.
+        if !spec.is_enabled() || spec.pinned().is_some() {
+            spec.rollout = spec.rollout.filter(|rollout| rollout.check().is_ok());
+            return Ok(spec);
+        }
+
         spec.check()?;
-        if spec.source.inline.as_ref().is_some_and(String::is_empty) && spec.pinned().is_none() {
+        if spec.source.inline.as_ref().is_some_and(String::is_empty) {
             let message =
                 format!("inline is empty, and the object has no annotation {MODULE} with the module");
             return Err(SpecError::Field { path: "source", message });
@@ -353,5 +360,12 @@ mod tests {
             let error = spec(value.clone()).unwrap_err().to_string();
             assert!(error.contains(violation), "{value}: {error}");
         }
+    }
+
+    #[test]
+    fn an_invalid_value_prevents_neither_disabling_nor_pinning() {
+        let limits = json!({ "memoryBytes": 512 });
+        assert!(!spec(json!({ "limits": limits, "enabled": false })).unwrap().is_enabled());
+        assert_eq!(spec(json!({ "limits": limits, "revision": 1 })).unwrap().pinned(), Some(1));
     }
 }
