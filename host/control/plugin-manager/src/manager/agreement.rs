@@ -106,7 +106,7 @@ impl PluginManager {
     fn decide(&self, entry: &mut Entry) {
         // One master's plugin policy does not stop a plugin that the others allow.
         let number = entry.agreed.number();
-        let is_banned = entry.load_error().is_some_and(|error| error.is_ban)
+        let is_banned = entry.is_withdrawn()
             && self.peers(&entry.observed).iter().all(|peer| peer.running(number).is_none());
         if is_banned || entry.standing.state == State::Disabled && entry.is_settled() {
             entry.agreed.history.push(0);

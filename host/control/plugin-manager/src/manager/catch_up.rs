@@ -24,13 +24,20 @@ pub(super) struct LoadError {
     number: u64,
     pub(super) message: String,
     /// Whether the operator forbids it.
-    pub(super) is_ban: bool,
+    is_ban: bool,
+    lacks_permission: bool,
     retry_at: Instant,
 }
 
 impl LoadError {
     pub(super) fn new(number: u64, error: &StageError) -> Self {
-        Self { number, message: error.to_string(), is_ban: error.is_ban(), retry_at: Instant::now() + RETRY }
+        Self {
+            number,
+            message: error.to_string(),
+            is_ban: error.is_ban(),
+            lacks_permission: matches!(error, StageError::Forbidden { .. }),
+            retry_at: Instant::now() + RETRY,
+        }
     }
 }
 
@@ -56,6 +63,13 @@ impl Entry {
     /// Why this master does not run the agreed revision. `None` if it does, or has not tried yet.
     pub(super) fn load_error(&self) -> Option<&LoadError> {
         self.last_load_error.as_ref().filter(|error| error.number == self.agreed.number() && self.is_behind())
+    }
+
+    /// Whether the operator has withdrawn the agreed revision. A missing role does not withdraw an admission plugin,
+    /// because that would relax a policy: its `failurePolicy` applies.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        let is_admission = self.kind() == Some(Kind::Admission);
+        self.load_error().is_some_and(|error| error.is_ban && !(error.lacks_permission && is_admission))
     }
 
     /// Whether revision `number` is of a built-in plugin, whose module refuses the recorded settings.

@@ -83,7 +83,7 @@ impl PluginManager {
         let declared = scope.and_then(|scope| parse_failure_policy(scope.failure_policy.as_deref()?));
         let is_mandatory_here = policy.calls(&observed.plugin, observed.wants_builtin)
             && policy.failure_policy(&observed.plugin, declared) == FailurePolicy::Fail
-            && !error.is_some_and(|error| error.is_ban);
+            && !entry.is_some_and(Entry::is_withdrawn);
         let is_mandatory_elsewhere = peers.iter().filter_map(|peer| peer.running(number)).any(|report| {
             report.policy.as_ref().is_none_or(|settings| settings.enabled && settings.fails_closed)
         });

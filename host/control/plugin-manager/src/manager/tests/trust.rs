@@ -173,7 +173,14 @@ async fn a_plugin_that_loses_its_read_permission_is_stopped() {
     eventually("it is out", || cluster.active("mine").is_none()).await.unwrap();
     cluster.until("mine", "Refused").await;
     assert_eq!(cluster.status("mine", "conditions")[0]["reason"], "Forbidden");
+
+    // Its requests are rejected until the role returns.
+    let is_enforced = || cluster.manager.sets().borrow().awaited.contains_key("mine");
+    assert!(is_enforced());
+    assert_eq!(cluster.status("mine", "admission")["revision"], 1);
+
     *role.0.lock() = Some(true);
     cluster.active_revision("mine", 1).await;
+    eventually("it runs again", || cluster.active("mine").is_some() && !is_enforced()).await.unwrap();
     cluster.stop().await;
 }
