@@ -346,12 +346,10 @@ fn is_in_rollout(state: &str) -> bool {
     matches!(state, "Shadow" | "Canary")
 }
 
-/// Whether the spec names a shadow or canary that has failed. The active revision is then not what went wrong.
+/// Whether the spec names a revision that was refused or has failed. The active revision is then not what went wrong.
 fn is_abandoned(plugin: &DynamicObject) -> bool {
-    let spec = &plugin.data["spec"];
-    field(plugin, "/status/state") == "RolledBack"
-        && spec["rollout"].is_object()
-        && spec["revision"].is_null()
+    matches!(field(plugin, "/status/state").as_str(), "RolledBack" | "Refused")
+        && number(plugin, "/spec/revision") == 0
 }
 
 pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
@@ -443,5 +441,15 @@ mod tests {
         assert_eq!(kebab("NodeName"), "node-name");
         assert_eq!(kebab("replicaset"), "replicaset");
         assert_eq!(kebab("Cost_aware"), "cost-aware");
+    }
+
+    #[test]
+    fn a_rollback_after_a_failed_update_keeps_the_active_revision() {
+        for (state, pinned, expected) in
+            [("Refused", 0, true), ("RolledBack", 0, true), ("RolledBack", 2, false), ("Active", 0, false)]
+        {
+            let plugin = json!({"metadata": {}, "spec": {"revision": pinned}, "status": {"state": state}});
+            assert_eq!(is_abandoned(&serde_json::from_value(plugin).unwrap()), expected, "{state} {pinned}");
+        }
     }
 }

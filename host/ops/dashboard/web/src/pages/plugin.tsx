@@ -47,7 +47,9 @@ export function PluginActions({ plugin }: { plugin: Json }) {
   const { change, error } = useChange(plugin);
   const revisions = useRevisions(plugin).value;
   const active = status.activeRevision ?? 0;
-  const to = active && isTried(plugin) ? active : revisions?.find((r) => r.number === previous(status))?.number;
+  const isAbandoned = ["RolledBack", "Refused"].includes(status.state) && !spec.revision;
+  const to =
+    active && (isTried(plugin) || isAbandoned) ? active : revisions?.find((r) => r.number === previous(status))?.number;
   return (
     <>
       <Problem error={error} />
