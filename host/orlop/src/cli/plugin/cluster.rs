@@ -352,6 +352,11 @@ fn is_abandoned(plugin: &DynamicObject) -> bool {
         && number(plugin, "/spec/revision") == 0
 }
 
+/// Whether the leader has yet to load the spec. The state does not tell: it is also Loading while a follower catches up.
+fn is_update_pending(plugin: &DynamicObject) -> bool {
+    number(plugin, "/status/observedGeneration") < plugin.metadata.generation.unwrap_or(0)
+}
+
 pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let client = client(&args.connection).await?;
     let plugins = api(client.clone(), "Plugin", &PLUGINS.resource);
@@ -364,14 +369,16 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let revisions = revisions(client, &args.name).await?;
     let known: Vec<i64> = revisions.iter().map(|r| number(r, "/spec/revision")).collect();
     let listed = || known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+
+    let keeps_active = is_in_rollout(&field(&plugin, "/status/state"))
+        || is_abandoned(&plugin)
+        || is_update_pending(&plugin);
     let to = match args.to {
         Some(to) if known.contains(&to) => to,
         Some(to) => {
             bail!("plugin.orlop.dev/{} has no revision {to}; its revisions are {}", args.name, listed())
         }
-        None if active > 0 && (is_in_rollout(&field(&plugin, "/status/state")) || is_abandoned(&plugin)) => {
-            active
-        }
+        None if active > 0 && keeps_active => active,
         None => {
             let pinned = plugin.data["spec"]["revision"].as_u64();
             match ActiveHistory::from_status(&plugin.data["status"], pinned).previous() {
@@ -450,6 +457,15 @@ mod tests {
         {
             let plugin = json!({"metadata": {}, "spec": {"revision": pinned}, "status": {"state": state}});
             assert_eq!(is_abandoned(&serde_json::from_value(plugin).unwrap()), expected, "{state} {pinned}");
+        }
+    }
+
+    #[test]
+    fn an_update_is_pending_until_the_leader_has_loaded_it() {
+        for (observed, expected) in [(1, true), (2, false)] {
+            let status = json!({"state": "Loading", "observedGeneration": observed});
+            let plugin = json!({"metadata": {"generation": 2}, "status": status});
+            assert_eq!(is_update_pending(&serde_json::from_value(plugin).unwrap()), expected);
         }
     }
 }
