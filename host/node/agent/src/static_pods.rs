@@ -443,4 +443,31 @@ mod tests {
         cancel.cancel();
         task.await.unwrap();
     }
+
+    #[test]
+    fn a_replaced_directory_may_be_incomplete_unless_a_symlink_was_switched() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let write = |file: &str, pod: &str| std::fs::write(at(file), GOOD.replace("web", pod)).unwrap();
+        let mut manifests = Directory::open(at("link"), at("record"));
+        std::fs::create_dir(at("one")).unwrap();
+        std::os::unix::fs::symlink("one", at("link")).unwrap();
+        write("one/a.yaml", "a");
+        write("one/b.yaml", "b");
+        let pods = manifests.read(&node("n"));
+
+        std::fs::rename(at("one"), at("two")).unwrap();
+        std::fs::create_dir(at("one")).unwrap();
+        write("one/a.yaml", "a");
+        assert_eq!(manifests.read(&node("n")), pods);
+
+        write("one/renamed.yaml", "b");
+        assert_eq!(manifests.read(&node("n")).len(), 2);
+        assert!(manifests.errors.is_empty(), "{:?}", manifests.errors);
+
+        std::fs::remove_file(at("two/b.yaml")).unwrap();
+        std::fs::remove_file(at("link")).unwrap();
+        std::os::unix::fs::symlink("two", at("link")).unwrap();
+        assert_eq!(manifests.read(&node("n")).len(), 1);
+    }
 }

@@ -24,6 +24,9 @@ struct LastValid {
     /// The directory in which they were found.
     #[serde(default)]
     directory: Option<DirectoryId>,
+    /// Its path without symlinks.
+    #[serde(default)]
+    resolved: PathBuf,
     /// Those that disappeared with their directory and have not returned. Their absence is not a removal.
     #[serde(default)]
     missing: BTreeSet<PathBuf>,
@@ -69,20 +72,31 @@ impl Directory {
             missing.extend(self.last_valid.manifests.keys().cloned());
             (Vec::new(), self.last_valid.directory)
         });
+
+        // A directory that was created again may be half filled. A symlink is switched to one that is complete.
+        let resolved = self.path.canonicalize().unwrap_or_else(|_| self.last_valid.resolved.clone());
+        if directory != self.last_valid.directory && resolved == self.last_valid.resolved {
+            missing.extend(self.last_valid.manifests.keys().cloned());
+        }
         missing.retain(|path| !paths.contains(path));
         paths.extend(missing.iter().cloned());
 
-        // A copy of a manifest must not take the name of its running pod.
+        // A copy of a manifest must not take the name of its running pod, unless the original is missing.
         paths.sort();
-        paths.sort_by_key(|path| !self.last_valid.manifests.contains_key(path));
+        paths.sort_by_key(|path| (missing.contains(path), !self.last_valid.manifests.contains_key(path)));
 
         let mut pods = HashMap::new();
-        let mut valid = LastValid { directory, missing, ..LastValid::default() };
+        let mut valid = LastValid { directory, resolved, missing, ..LastValid::default() };
         for path in paths {
             let mut problems = Vec::new();
             if let Some((text, manifest)) = self.load(&path, config, &mut problems) {
                 let Manifest { key, pod, problems: found, warnings } = manifest;
                 match pods.entry(key) {
+                    Entry::Occupied(_) if valid.missing.contains(&path) => {
+                        // The file has returned under another name.
+                        valid.missing.remove(&path);
+                        continue;
+                    }
                     Entry::Occupied(other) => {
                         let (namespace, name) = other.key();
                         problems.push(format!("another manifest already has the name {namespace}/{name}"));
