@@ -90,14 +90,20 @@ pub(crate) fn export(
 
 /// Returns whether the volume has files that must be moved aside.
 fn check_target(path: &Path, pods: &Registry, replace: bool) -> Result<bool, ArchiveError> {
-    if !path.try_exists()? {
+    let exists = path.try_exists()?;
+    for handle in pods.all() {
+        // A pod may wait for a lost directory, but a running container would keep the deleted one.
+        let state = handle.published();
+        let is_running =
+            state.containers.iter().any(|container| matches!(container.current, Some((_, _, true))));
+        if !state.is_finished && state.mounted.contains(path) && (exists || is_running) {
+            return Err(ArchiveError::InUse(state.pod.metadata.name.clone().unwrap_or_default()));
+        }
+    }
+    if !exists {
         return Ok(false);
     }
-    if let Some(user) =
-        pods.all().iter().map(|it| it.published()).find(|it| !it.is_finished && it.mounted.contains(path))
-    {
-        return Err(ArchiveError::InUse(user.pod.metadata.name.clone().unwrap_or_default()));
-    }
+
     // A mount would move aside with the directory.
     mount_table::ensure_none_below(path)?;
 
@@ -138,4 +144,29 @@ pub(crate) fn restore(
         Ok(aside)
     };
     work().inspect_err(|_| drop(directory::remove(&staging)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pod::handle::Handle;
+    use crate::volumes::mounted::{Access, Mounted, Place};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_lost_directory_is_not_restored_under_a_running_container() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("lost");
+        let mut mounted = Mounted::default();
+        mounted.places.insert("data".to_owned(), Place { path: path.clone(), access: Access::Writable });
+
+        let handle = Handle::new("uid", false, Arc::default(), false);
+        handle.published.send_modify(|state| state.mounted = Arc::new(mounted));
+        let pods = Registry::default();
+        pods.insert(handle.clone());
+        assert!(matches!(check_target(&path, &pods, false), Ok(false)));
+
+        handle.publish_for_tests("c", "id");
+        assert!(matches!(check_target(&path, &pods, false), Err(ArchiveError::InUse(_))));
+    }
 }
