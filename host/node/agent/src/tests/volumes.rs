@@ -299,3 +299,17 @@ async fn the_mount_point_of_a_missing_disk_is_neither_backed_up_nor_used() {
     c.until_event("FailedMount", "is not mounted").await;
     c.stop().await;
 }
+
+#[tokio::test]
+async fn a_static_local_volume_waits_for_its_disk() {
+    let mut c = Cluster::new();
+    let disk = bind(&c, "data", &json!({}));
+    fs::create_dir_all(&disk).unwrap();
+    fs::write(&c.config.disk_record, disk.to_str().unwrap()).unwrap();
+    c.config.local_path_dir.set_file_name("elsewhere");
+
+    c.start();
+    c.create("web", user_of("data"));
+    c.until_event("FailedMount", "is not mounted").await;
+    c.stop().await;
+}

@@ -29,7 +29,7 @@ impl VolumeSet {
         let mut mounts = Vec::new();
         let mut pins = Vec::new();
         let mut shared = Vec::new();
-        let mut provisioned = Vec::new();
+        let mut on_disks = Vec::new();
         for (i, vm) in container.volume_mounts.iter().flatten().enumerate() {
             let sub = match (vm.sub_path.as_deref(), vm.sub_path_expr.as_deref()) {
                 (Some(sub), _) if !sub.is_empty() => Some(sub.to_owned()),
@@ -65,8 +65,9 @@ impl VolumeSet {
                 }
             }
             let is_own = host.starts_with(self.config.pod_dir(uid));
-            if !is_own && local_path::has_provisioned_name(host) {
-                provisioned.push(host.clone());
+            let is_local = mounted.plugins.get(&vm.name) == Some(&"local-volume");
+            if !is_own && (is_local || local_path::has_provisioned_name(host)) {
+                on_disks.push(host.clone());
             }
 
             // Runtimes look the path up in the mount table, so it must not lead through symlinks.
@@ -118,7 +119,7 @@ impl VolumeSet {
         let config = self.config.clone();
         tokio::task::spawn_blocking(move || {
             // After a reboot, containers start without a new setup of their PVCs.
-            for path in provisioned {
+            for path in on_disks {
                 local_path::disk::ensure_mounted(&config, &path).map_err(MountError::Disk)?;
             }
             for dir in shared {

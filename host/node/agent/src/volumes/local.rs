@@ -40,7 +40,7 @@ impl Kind for LocalVolumeSource {
         let place = Place { path: path.clone(), access: Access::Writable };
         let config = cx.set.config.clone();
         let step = move || {
-            if is_provisioned {
+            if !as_device {
                 super::local_path::disk::ensure_mounted(&config, &path)?;
             }
 
