@@ -155,16 +155,19 @@ impl Location {
     }
 
     /// Resolves the path of a backup, or of a location to its newest backup. Returns the location and the backup's
-    /// name.
+    /// name. A directory is searched only if it passes `mount_check`, because a mount point may hide old backups.
     ///
     /// # Errors
     /// Fails if the location has no backups, or has backups of several clusters.
-    pub async fn find(text: &str) -> Result<(Self, String), LocationError> {
+    pub async fn find(
+        text: &str,
+        mount_check: fn(&Path) -> std::io::Result<()>,
+    ) -> Result<(Self, String), LocationError> {
         let (directory, name) = text.rsplit_once('/').unwrap_or((".", text));
         if Path::new(text).is_file() || [PLAIN, ENCRYPTED].iter().any(|ending| name.ends_with(ending)) {
             return Ok((Self::open(&format!("{directory}/"))?, name.to_owned()));
         }
-        let location = Self::open(text)?;
+        let location = Self::open(text)?.with_mount_check(mount_check);
         let mut all = location.list().await?;
         let newest = all.pop().ok_or_else(|| LocationError::Empty(location.to_string()))?;
         if !all.iter().all(|other| other.cluster == newest.cluster) {
@@ -336,9 +339,12 @@ mod tests {
             2 * kept.len(),
             "volumes stay and go with their backups"
         );
-        assert!(Location::find(text).await.err().unwrap().to_string().contains("several clusters"));
+        assert!(
+            Location::find(text, |_| Ok(())).await.err().unwrap().to_string().contains("several clusters")
+        );
         fs::remove_file(dir.path().join(name("b", 1))).unwrap();
-        assert_eq!(Location::find(text).await.unwrap().1, name("a", 4));
+        assert_eq!(Location::find(text, |_| Ok(())).await.unwrap().1, name("a", 4));
+        assert!(Location::find(text, |_| Err(std::io::Error::other("not mounted"))).await.is_err());
 
         // A backup without volumes replaces only its own kind.
         fs::write(dir.path().join(name("a", 5)), "").unwrap();

@@ -121,7 +121,8 @@ pub(crate) enum BackupCommand {
 
 /// Fetches and verifies a backup, and prints a summary.
 async fn verified(backup: &str, key: &KeyArgs, work: &Path, with_volumes: bool) -> Result<Unpacked> {
-    let (secret, (location, name)) = (key.secret()?, Location::find(backup).await?);
+    let secret = key.secret()?;
+    let (location, name) = Location::find(backup, fstab::ensure_mounted).await?;
     let unpacked = Unpacked::fetch(&location, &name, secret.as_ref(), work).await?;
     let contents = unpacked.verify().await.with_context(|| format!("cannot restore {name}"))?;
     if with_volumes {

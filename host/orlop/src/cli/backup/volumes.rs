@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use orlop_apimachinery::ErrorChain;
 use orlop_backup::{BackupError, Location, Unpacked, Volume, Volumes, current_claims};
 use orlop_client::HttpsClient;
+use orlop_node::fstab;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(clap::Args, Debug)]
@@ -142,7 +143,7 @@ impl Search<'_> {
 pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
     args.api.run(async |client| {
         let secret = args.key.secret()?;
-        let (location, newest) = Location::find(&args.backup).await?;
+        let (location, newest) = Location::find(&args.backup, fstab::ensure_mounted).await?;
         let data = Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
 
         let searches = !args.backup.ends_with(&newest);
