@@ -41,7 +41,6 @@ impl Plan {
     pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
         let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
         let mut is_announced = false;
-        let mut has_failed = false;
         loop {
             if !is_announced && !is_responsible() {
                 is_announced = self.announce(api).await;
@@ -54,14 +53,15 @@ impl Plan {
                 continue;
             }
 
-            let result = self.take_if_due(source, api, has_failed).await;
-            has_failed = result.is_err();
-            match result {
+            match self.take_if_due(source, api).await {
                 Ok(next) => (due, pause) = (next, POLL_INTERVAL),
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
                     tracing::error!(error, "the scheduled backup failed; retrying");
-                    update_status(api, json!({"place": self.location.to_string(), "error": error})).await;
+                    let now = Timestamp::now().to_string();
+                    let status =
+                        json!({"place": self.location.to_string(), "error": error, "lastFailure": now});
+                    update_status(api, status).await;
                     tokio::time::sleep(pause).await;
                     pause = MAX_PAUSE.min(2 * pause);
                 }
@@ -70,19 +70,18 @@ impl Plan {
     }
 
     /// Takes a backup if one is due, or after a failure, whose report only a new backup clears. Returns when the next is due.
-    async fn take_if_due(
-        &self,
-        source: &dyn Source,
-        api: &dyn ApiClient,
-        has_failed: bool,
-    ) -> Result<Timestamp, BackupError> {
+    async fn take_if_due(&self, source: &dyn Source, api: &dyn ApiClient) -> Result<Timestamp, BackupError> {
         let next = |entry: &Entry| self.schedule.next(entry.time).unwrap_or(Timestamp::MAX);
         let cluster = crate::source::cluster(source).await?;
         let (all, now) = (self.location.list().await?, Timestamp::now());
         // Ignore backups dated far in the future by a wrong clock, which would suppress all new ones.
         let horizon = now.saturating_add(MAX_PAUSE).unwrap_or(now);
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
-        if let Some(last) = last.filter(|last| !has_failed && next(last) > now) {
+
+        // The failure may have been on another master, or before a restart.
+        let reported = api.get(ResourceRef::new(&CONFIG_MAPS, STATUS.0, STATUS.1)).await;
+        let reported = reported.map_or(Value::Null, |map| map.to_value());
+        if let Some(last) = last.filter(|last| !has_failed_since(&reported, last.time) && next(last) > now) {
             // The schedule may have changed, or the status may be that of a restored store.
             update_status(api, self.status_after(last)).await;
             return Ok(next(last));
@@ -140,6 +139,12 @@ impl Plan {
     }
 }
 
+/// Whether the [`STATUS`] ConfigMap reports an attempt that failed after `time`.
+fn has_failed_since(map: &Value, time: Timestamp) -> bool {
+    let failure = map["data"]["lastFailure"].as_str().and_then(|text| text.parse::<Timestamp>().ok());
+    failure.is_some_and(|failure| failure > time)
+}
+
 fn status_map(data: Value) -> String {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data}).to_string()
 }
@@ -156,5 +161,18 @@ async fn update_status(api: &dyn ApiClient, data: Value) {
     };
     if let Err(error) = updated {
         tracing::warn!(%error, "could not update the backup status ConfigMap");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reported_failure_counts_until_the_next_backup() {
+        let map = json!({"data": {"lastFailure": "2026-01-01T00:00:00Z"}});
+        assert!(has_failed_since(&map, Timestamp::MIN));
+        assert!(!has_failed_since(&map, Timestamp::MAX));
+        assert!(!has_failed_since(&Value::Null, Timestamp::MIN));
     }
 }
