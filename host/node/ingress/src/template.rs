@@ -8,6 +8,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::borrow::Cow;
+use std::sync::Arc;
 
 const MAX_BYTES: usize = 4096;
 /// Each variable can expand to a whole header.
@@ -43,7 +44,6 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
     pairs.find(|(found, _)| *found == name).map(|(_, value)| value)
 }
 
-#[derive(Clone)]
 enum Piece {
     Text(String),
     Capture(usize),
@@ -85,9 +85,9 @@ fn variable(name: &str) -> Option<Piece> {
     Some(Piece::Variable(value))
 }
 
-/// A parsed template.
+/// A parsed template. Clones share their pieces, because each host of an Ingress gets one.
 #[derive(Clone)]
-pub(crate) struct Template(Vec<Piece>);
+pub(crate) struct Template(Arc<[Piece]>);
 
 impl Template {
     /// `None` if the text is too long, or has a control character or an unknown variable.
@@ -118,7 +118,7 @@ impl Template {
             rest = tail;
         }
         pieces.push(Piece::Text(rest.to_owned()));
-        (pieces.len() <= MAX_PIECES).then_some(Self(pieces))
+        (pieces.len() <= MAX_PIECES).then(|| Self(pieces.into()))
     }
 
     pub(crate) fn expand(&self, context: &Context<'_>) -> String {
@@ -131,7 +131,7 @@ impl Template {
         capture: &dyn Fn(usize) -> String,
     ) -> String {
         let (mut text, headers) = (String::new(), &context.request.headers);
-        for piece in &self.0 {
+        for piece in &*self.0 {
             match piece {
                 Piece::Text(literal) => text.push_str(literal),
                 Piece::Capture(group) => text.push_str(&capture(*group)),
@@ -190,5 +190,12 @@ mod tests {
         fn any_text_is_rejected_or_expands_to_one_line(text in "(host|http_|arg_|[${}1é\n_]){0,12}") {
             assert!(expand(&text).is_none_or(|line| !line.contains('\n')));
         }
+    }
+
+    #[test]
+    fn clones_share_their_pieces() {
+        let template = Template::parse("$scheme://$host/app").unwrap();
+        let clone = template.clone();
+        assert!(Arc::ptr_eq(&template.0, &clone.0));
     }
 }
