@@ -1,9 +1,9 @@
 //! Finds and grants the permissions that a plugin lacks.
 
-use super::api::{get, items, plugins};
+use super::api::{get, items, number, plugins};
 use super::cluster::{TIMEOUT, patch, wait};
 use super::{NameArgs, Verdict};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
 use orlop_apimachinery::UserInfo;
 use orlop_plugin::manifest::Permission;
@@ -77,6 +77,17 @@ async fn may(client: &kube::Client, user: &UserInfo, attributes: Value) -> Resul
         == true)
 }
 
+/// A pinned revision keeps its recorded grants, so `spec.grants` would have no effect.
+fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
+    let pinned = number(plugin, "/spec/revision");
+    ensure!(
+        pinned == 0,
+        "plugin.orlop.dev/{name} is pinned to revision {pinned}, whose grants cannot change; bind a role to the user \
+         system:plugin:{name}, or run `orlop plugin rollback {name} --undo` first"
+    );
+    Ok(())
+}
+
 pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
@@ -85,8 +96,23 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
         println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
         return Ok(Verdict::Success);
     }
+
+    ensure_unpinned(&name, &plugin)?;
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
     wait(&plugins, &name, generation, TIMEOUT, |_| true).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pinned_revision_gets_no_grants() {
+        for (revision, is_allowed) in [(Value::Null, true), (json!(0), true), (json!(1), false)] {
+            let plugin = json!({"metadata": {}, "spec": {"revision": revision}});
+            assert_eq!(ensure_unpinned("a", &serde_json::from_value(plugin).unwrap()).is_ok(), is_allowed);
+        }
+    }
 }
