@@ -18,8 +18,8 @@ use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin::{PluginError, Slot};
 use serde_json::Value;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -101,8 +101,15 @@ impl Shadow {
     }
 }
 
+/// The instance of one shadow, which is kept while its rollout lasts.
+struct ShadowSlot {
+    slot: Slot<AdmissionWorld>,
+    memory: MemoryUse,
+    candidate: Weak<Candidate>,
+}
+
 struct Watcher {
-    slots: HashMap<u64, (Slot<AdmissionWorld>, MemoryUse)>,
+    slots: HashMap<u64, ShadowSlot>,
     context: Arc<ContextSource>,
     mutations: Mutations,
 }
@@ -199,11 +206,14 @@ impl Watcher {
         }
 
         let active = &trial.link.active;
-        self.slots.retain(|revision, _| *revision == active.revision);
-        let (slot, memory) = self
-            .slots
-            .entry(active.revision)
-            .or_insert_with(|| (Slot::new(trial.link.plugin.clone()), MemoryUse::new(active.health.clone())));
+        self.slots.retain(|_, shadow| shadow.candidate.strong_count() > 0);
+        let ShadowSlot { slot, memory, .. } =
+            self.slots.entry(active.revision).or_insert_with(|| ShadowSlot {
+                slot: Slot::new(trial.link.plugin.clone()),
+                memory: MemoryUse::new(active.health.clone()),
+                candidate: Arc::downgrade(&trial.candidate),
+            });
+
         let began = Instant::now();
         let size = trial.link.request_size(wired);
         let wired = std::slice::from_ref(wired);

@@ -164,3 +164,21 @@ async fn a_failing_canary_affects_no_request() {
         fixture.cancel.cancel();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_shadows_keep_their_instances() {
+    // Traps on the second call to an instance.
+    let once =
+        "(if (i32.load (i32.const 1024)) (then unreachable)) (i32.store (i32.const 1024) (i32.const 1))";
+    let body = admission::ALLOW.replacen("(block", &format!("{once} (block"), 1);
+    let fixture = Fixture::new(admission::plugin("It", admission::ALLOW)).await;
+    let shadow = json!({ "shadow": {}, "paused": true });
+    let one = fixture.propose("one", &admission::plugin("One", &body), shadow.clone()).await;
+    fixture.propose("two", &admission::plugin("Two", admission::ALLOW), shadow).await;
+
+    fixture.ask("a").await;
+    fixture.ask("b").await;
+    eventually("an instance is called twice", || one.plugin.health.report().failures > 0).await.unwrap();
+    assert_eq!(one.comparison.numbers().compared, 1);
+    fixture.cancel.cancel();
+}
