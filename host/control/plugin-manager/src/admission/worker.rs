@@ -14,7 +14,7 @@ use crate::health::{MemoryUse, ORDINARY_BYTES};
 use crate::ignored;
 use bytes::Bytes;
 use orlop_apimachinery::Status;
-use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
 use orlop_plugin::admission::{self, AdmissionWorld, MAX_BATCH, Request};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use orlop_plugin::{PluginError, Slot};
@@ -286,7 +286,11 @@ impl Worker {
             }
             return Cause::Request;
         }
-        health.blame(Instant::now());
+
+        // No stored or synthetic object resembles the options of a connection, so only a handled request is evidence.
+        if request.operation != Operation::Connect || link.known_good.has_handled(phase) {
+            health.blame(Instant::now());
+        }
         Cause::Plugin
     }
 

@@ -204,3 +204,22 @@ async fn a_stored_object_shows_that_a_newly_loaded_plugin_works() {
     assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_connections_do_not_suspend_a_newly_loaded_plugin() {
+    let wasm = super::lookups::declaring("It", "unreachable", |admission| {
+        admission["rules"] = json!([{ "operations": ["*"], "apiGroups": ["*"], "resources": ["*/*"] }]);
+    });
+    let fixture = fixture(wasm).await;
+
+    for _ in 0..3 {
+        let attach = AdmissionRequest {
+            operation: Operation::Connect,
+            subresource: "attach".into(),
+            ..create("shop", anybody())
+        };
+        assert!(ask(&fixture, attach).await.contains("failed calling"));
+    }
+    assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
+    fixture.cancel.cancel();
+}
