@@ -10,6 +10,7 @@
 
 use super::latency::Latency;
 use orlop_plugin::PluginError;
+use orlop_plugin::manifest::admission::Phase;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +43,8 @@ pub(crate) struct Report {
     /// Whether a controller keeps failing on real objects and makes no progress, or an admission plugin fails on
     /// a list of all namespaces. It is still called.
     pub(crate) degraded: bool,
+    /// Whether an admission plugin that is not blamed has failed every probe since its last success.
+    pub(crate) fails_probes: bool,
 }
 
 /// The health of a revision, shared by its adapter and the manager.
@@ -49,6 +52,8 @@ pub(crate) struct Health {
     /// As `report.open`; changed while `state` is locked, read without it.
     open: AtomicBool,
     baseline_requested: AtomicBool,
+    /// Indexed by [`Phase`].
+    proven: [AtomicBool; 2],
     calls: AtomicU64,
     reasons: Mutex<BTreeMap<&'static str, u64>>,
     memory: AtomicI64,
@@ -89,6 +94,7 @@ impl Health {
         Self {
             open: AtomicBool::new(false),
             baseline_requested: AtomicBool::new(false),
+            proven: Default::default(),
             calls: AtomicU64::new(0),
             reasons: Mutex::default(),
             memory: AtomicI64::new(0),
@@ -200,6 +206,25 @@ impl Health {
     pub(crate) fn set_degraded(&self, is_degraded: bool) {
         self.state.lock().report.degraded = is_degraded;
         self.changed.notify_one();
+    }
+
+    /// Sets [`Report::fails_probes`].
+    pub(crate) fn set_fails_probes(&self, fails: bool) {
+        if std::mem::replace(&mut self.state.lock().report.fails_probes, fails) != fails {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Whether an admission revision has ever handled a request in this phase, on any master.
+    pub(crate) fn is_proven(&self, phase: Phase) -> bool {
+        self.proven[phase as usize].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_proven(&self, phase: Phase) {
+        if !self.is_proven(phase) {
+            self.proven[phase as usize].store(true, Ordering::Relaxed);
+            self.changed.notify_one();
+        }
     }
 
     /// Asks the adapter to time one call with ordinary input, so that [`Health::latency`] has one that no client chose.

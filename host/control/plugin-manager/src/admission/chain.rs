@@ -164,6 +164,15 @@ impl Link {
         self.manifest().map_or(0, |manifest| own_size(manifest, request))
     }
 
+    /// Remembers that the plugin has handled these requests, for the diagnosis of later failures.
+    pub(super) fn record_success(&self, phase: Phase, requests: &[Request]) {
+        if let Some(manifest) = self.manifest().filter(|_| self.known_good.get(phase).is_none()) {
+            self.known_good.handled(manifest, phase, requests);
+            self.active.health.set_proven(phase);
+            self.active.health.set_fails_probes(false);
+        }
+    }
+
     /// Whether a `required` context is missing, so that the plugin must not be called.
     pub(super) fn lacks_context(&self, request: &Request) -> bool {
         let declared = self.manifest().into_iter().flat_map(|manifest| &manifest.context);

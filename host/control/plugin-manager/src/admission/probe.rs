@@ -12,7 +12,6 @@ use orlop_plugin::admission::Request;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use serde_json::json;
 use std::cmp::Reverse;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 const NAME: &str = "orlop-probe";
@@ -26,8 +25,6 @@ const MAX_CANDIDATES: usize = 64;
 pub(super) struct KnownGood {
     mutate: OnceLock<Request>,
     validate: OnceLock<Request>,
-    has_mutated: AtomicBool,
-    has_validated: AtomicBool,
 }
 
 impl KnownGood {
@@ -42,22 +39,8 @@ impl KnownGood {
         self.of(phase).get()
     }
 
-    const fn handled_flag(&self, phase: Phase) -> &AtomicBool {
-        match phase {
-            Phase::Mutate => &self.has_mutated,
-            Phase::Validate => &self.has_validated,
-        }
-    }
-
-    /// Whether the revision has handled any request, including one that could not be kept.
-    pub(super) fn has_handled(&self, phase: Phase) -> bool {
-        self.handled_flag(phase).load(Ordering::Relaxed)
-    }
-
     /// Must be called after each successful call. A Secret is never kept beyond its request.
     pub(super) fn handled(&self, manifest: &AdmissionManifest, phase: Phase, requests: &[Request]) {
-        self.handled_flag(phase).store(true, Ordering::Relaxed);
-
         let is_suitable =
             |request: &&Request| request.resource != "secrets" && own_size(manifest, request) <= PROBE_BYTES;
 

@@ -276,10 +276,8 @@ impl Worker {
         }
         health.count(error, Some(&key));
 
-        let works = match link.known_good.get(phase) {
-            Some(known) => self.invoke(link, phase, std::slice::from_ref(known)).is_ok(),
-            None => link.known_good.has_handled(phase),
-        };
+        let known_good = link.known_good.get(phase).map(std::slice::from_ref);
+        let works = known_good.is_some_and(|known| self.invoke(link, phase, known).is_ok());
         if works || self.probe(link, phase, request) || self.handles_stored_object(link, phase, request) {
             if health.is_open() {
                 health.succeeded();
@@ -287,9 +285,14 @@ impl Worker {
             return Cause::Request;
         }
 
-        // No stored or synthetic object resembles the options of a connection, so only a handled request is evidence.
-        if request.operation != Operation::Connect || link.known_good.has_handled(phase) {
+        // The client chooses the resource and operation of the other probes, so they must not undo a policy that is
+        // known to work. None of them resembles the options of a connection.
+        let is_conclusive =
+            known_good.is_some() || !health.is_proven(phase) && request.operation != Operation::Connect;
+        if is_conclusive {
             health.blame(Instant::now());
+        } else {
+            health.set_fails_probes(true);
         }
         Cause::Plugin
     }
@@ -313,7 +316,7 @@ impl Worker {
     /// Probes with stored objects that the plugin selects. After a restart, nothing else shows that a plugin works if it
     /// needs fields that the synthetic object lacks.
     fn handles_stored_object(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
-        if link.known_good.has_handled(phase)
+        if link.known_good.get(phase).is_some()
             || !like.subresource.is_empty()
             || like.gvr.resource == "secrets"
         {
@@ -344,7 +347,7 @@ impl Worker {
             let requests = [request];
             let verdicts = self.invoke(link, phase, &requests);
             if verdicts.is_ok_and(|verdicts| verdicts.iter().all(|verdict| read(&stored, verdict).is_ok())) {
-                link.known_good.handled(manifest, phase, &requests);
+                link.record_success(phase, &requests);
                 return true;
             }
         }
@@ -431,7 +434,7 @@ impl Worker {
             link.plugin.report_ignored("ignored: `memoize`, because the plugin uses random numbers");
         }
         if let Some(manifest) = link.manifest() {
-            link.known_good.handled(manifest, phase, requests);
+            link.record_success(phase, requests);
             if manifest.context.iter().any(is_shared) && health.report().degraded {
                 health.set_degraded(false);
             }

@@ -288,8 +288,10 @@ impl Entry {
                 && standing.state == State::Active
             {
                 standing.message = format!("last failure: {reason}: {message}");
-                if report.degraded {
-                    let (reason, cause) = if is_admission {
+                if report.degraded || report.fails_probes {
+                    let (reason, cause) = if report.fails_probes {
+                        ("ProbesFail", "it fails on a request and on every probe")
+                    } else if is_admission {
                         ("ContextFails", super::report::CONTEXT_FAILS)
                     } else {
                         ("NoProgress", super::report::NO_PROGRESS)

@@ -137,6 +137,7 @@ impl PluginManager {
             policy,
             candidate,
             admission: scope,
+            proven: entry.sync_proven(),
         }
     }
 

@@ -223,3 +223,19 @@ async fn failed_connections_do_not_suspend_a_newly_loaded_plugin() {
     assert!(!fixture.manager.sets().borrow().plugins["it"].health.is_open());
     fixture.cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revision_that_has_worked_elsewhere_is_reported_but_not_suspended() {
+    let fixture = fixture(fragile("pods")).await;
+    let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
+    health.set_proven(Phase::Mutate);
+
+    for _ in 0..3 {
+        assert!(ask(&fixture, poison("shop", anybody())).await.contains("failed calling"));
+    }
+    assert!(!health.is_open() && health.report().fails_probes);
+
+    assert_eq!(ask(&fixture, create("shop", anybody())).await, "");
+    assert!(!health.report().fails_probes);
+    fixture.cancel.cancel();
+}

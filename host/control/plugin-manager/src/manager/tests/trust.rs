@@ -184,3 +184,28 @@ async fn a_plugin_that_loses_its_read_permission_is_stopped() {
     eventually("it runs again", || cluster.active("mine").is_some() && !is_enforced()).await.unwrap();
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revision_stays_proven_after_a_restart_and_its_successor_is_not() {
+    use orlop_plugin::manifest::admission::Phase;
+
+    let api = used_api();
+    let cluster = Cluster::start(api.clone()).await;
+    cluster.put("mine", &admission::plugin("Mine", admission::DENY));
+    cluster.active_revision("mine", 1).await;
+    cluster.active("mine").unwrap().health.set_proven(Phase::Mutate);
+    eventually("it is reported", || cluster.status("mine", "masters")[0]["proven"]["revision"] == 1)
+        .await
+        .unwrap();
+    cluster.stop().await;
+
+    let cluster = Cluster::start(api).await;
+    let is_proven = |phase| cluster.active("mine").is_some_and(|active| active.health.is_proven(phase));
+    eventually("it is proven", || is_proven(Phase::Mutate)).await.unwrap();
+    assert!(!is_proven(Phase::Validate));
+
+    cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
+    cluster.active_revision("mine", 2).await;
+    assert!(!is_proven(Phase::Mutate));
+    cluster.stop().await;
+}
