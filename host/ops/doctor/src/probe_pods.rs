@@ -93,13 +93,13 @@ async fn ready_nodes(
     client: &HttpsClient,
     selector: &str,
     report: &mut Report,
-) -> Result<Vec<String>, ProbeError> {
+) -> Result<Vec<Arc<Object>>, ProbeError> {
     let options = ListOptions { label_selector: selector.to_owned(), ..ListOptions::default() };
 
     let mut ready = Vec::new();
     for node in client.list(&NODES, &options).await?.items {
         if condition(&node.to_value(), "Ready")["status"] == "True" {
-            ready.push(node.name().to_owned());
+            ready.push(node);
         } else {
             let subject = format!("node {}", node.name());
             report.warning("probe-skipped", &subject, "it is not ready", "run `orlop doctor` there");

@@ -8,12 +8,13 @@ use crate::cluster::condition;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::Method;
-use orlop_apimachinery::json::pointer::{items, text};
+use orlop_apimachinery::json::pointer::{items, list, text};
 use orlop_apimachinery::local_path::PROVISIONER;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef};
 use serde_json::{Value, json};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -50,24 +51,31 @@ enum StartError {
 pub(super) async fn start(
     client: &HttpsClient,
     namespace: &Object,
-    nodes: &[String],
+    nodes: &[Arc<Object>],
     report: &mut Report,
 ) -> Result<Vec<ProbePod>, ApiError> {
     create(client, &PRIORITY_CLASSES, "", &priority_class(namespace)).await?;
 
-    let storage_class = storage_class(client).await?;
-    if storage_class.is_none() {
-        let reason = "persistent volumes, because no local-path StorageClass has the reclaim policy Delete";
-        report.not_examined.push(reason.to_owned());
+    let classes = client.list(&STORAGE_CLASSES, &ListOptions::default()).await?.items;
+    let classes: Vec<Value> = classes.iter().map(|class| class.to_value()).collect();
+
+    let without_class =
+        nodes.iter().filter(|node| storage_class(&classes, &node.to_value()).is_none()).count();
+    if without_class > 0 {
+        report.not_examined.push(format!(
+            "persistent volumes on {without_class} of {} nodes, which have no local-path StorageClass with the \
+             reclaim policy Delete",
+            nodes.len()
+        ));
     }
 
-    let starter = Starter { client, namespace: namespace.name(), storage_class };
+    let starter = Starter { client, namespace: namespace.name(), classes };
     let starts = nodes.iter().enumerate().map(|(index, node)| starter.start(format!("probe-{index}"), node));
     let results: Vec<_> = futures::stream::iter(starts).buffered(CONCURRENT_NODES).collect().await;
 
     let mut pods = Vec::new();
     for (node, result) in nodes.iter().zip(results) {
-        let subject = format!("node {node}");
+        let subject = format!("node {}", node.name());
         match result {
             Ok(pod) => pods.push(pod),
             Err(error @ StartError::Unsupported) => {
@@ -98,25 +106,35 @@ fn priority_class(namespace: &Object) -> Value {
     })
 }
 
-/// Returns a class whose volumes cost nothing, and are deleted with their claims.
-async fn storage_class(client: &HttpsClient) -> Result<Option<String>, ApiError> {
-    let classes = client.list(&STORAGE_CLASSES, &ListOptions::default()).await?.items;
-
+/// Returns a class whose volumes can be on this node, cost nothing, and are deleted with their claims.
+fn storage_class<'c>(classes: &'c [Value], node: &Value) -> Option<&'c str> {
     let suitable = classes.iter().filter(|class| {
-        class.value_at("provisioner") == PROVISIONER && class.value_at("reclaimPolicy") == "Delete"
+        class["provisioner"] == PROVISIONER
+            && class["reclaimPolicy"] == "Delete"
+            && class["volumeBindingMode"] == "WaitForFirstConsumer"
+            && allows_node(class, node)
     });
-    Ok(suitable.min_by_key(|class| class.name() != "local-path").map(|class| class.name().to_owned()))
+    suitable.map(|class| text(class, "/metadata/name")).min_by_key(|name| *name != "local-path")
+}
+
+fn allows_node(class: &Value, node: &Value) -> bool {
+    let labels = &node["metadata"]["labels"];
+    let matches =
+        |expression: &Value| list(expression, "/values").contains(&labels[text(expression, "/key")]);
+
+    let terms = list(class, "/allowedTopologies");
+    terms.is_empty() || terms.iter().any(|term| items(term, "/matchLabelExpressions").all(matches))
 }
 
 struct Starter<'a> {
     client: &'a HttpsClient,
     namespace: &'a str,
-    storage_class: Option<String>,
+    classes: Vec<Value>,
 }
 
 impl Starter<'_> {
-    async fn start(&self, name: String, node: &str) -> Result<ProbePod, StartError> {
-        let path = format!("/api/v1/nodes/{node}/proxy/probe-image");
+    async fn start(&self, name: String, node: &Object) -> Result<ProbePod, StartError> {
+        let path = format!("/api/v1/nodes/{}/proxy/probe-image", node.name());
         let image = match self.client.raw(Method::POST, &path, Bytes::new()).await {
             Ok(image) => image,
             Err(error) if error.is_not_found() => return Err(StartError::Unsupported),
@@ -136,7 +154,7 @@ impl Starter<'_> {
 
         Ok(ProbePod {
             name,
-            node: node.to_owned(),
+            node: node.name().to_owned(),
             pod_ips: items(&pod, "/status/podIPs").filter_map(|ip| text(ip, "/ip").parse().ok()).collect(),
             cluster_ips: items(&service, "/spec/clusterIPs")
                 .filter_map(|ip| ip.as_str()?.parse().ok())
@@ -144,8 +162,8 @@ impl Starter<'_> {
         })
     }
 
-    fn manifest(&self, name: &str, node: &str, image: &str) -> Value {
-        let volume = match &self.storage_class {
+    fn manifest(&self, name: &str, node: &Object, image: &str) -> Value {
+        let volume = match storage_class(&self.classes, &node.to_value()) {
             Some(class) => json!({"name": "volume", "ephemeral": {"volumeClaimTemplate": {
                 "metadata": {"labels": {"orlop.dev/backup": "false"}},
                 "spec": {
@@ -173,7 +191,8 @@ impl Starter<'_> {
         });
 
         // Unlike `nodeName`, an affinity involves the scheduler, which a volume needs to be provisioned.
-        let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]);
+        let terms =
+            json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node.name()]}]}]);
         let affinity =
             json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
 
@@ -257,5 +276,35 @@ impl Starter<'_> {
             return Ok(format!("it was not {state} within {} s", START_TIMEOUT.as_secs()));
         }
         Ok(reasons.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn class(name: &str, disks: &[&str]) -> Value {
+        json!({
+            "metadata": {"name": name},
+            "provisioner": PROVISIONER,
+            "reclaimPolicy": "Delete",
+            "volumeBindingMode": "WaitForFirstConsumer",
+            "allowedTopologies": [{"matchLabelExpressions": [{"key": "example.com/disk", "values": disks}]}],
+        })
+    }
+
+    #[test]
+    fn each_node_gets_a_class_that_allows_it() {
+        let mut classes = [class("bulk", &["hdd", "ssd"]), class("local-path", &["ssd"])];
+
+        for (disk, expected) in [("ssd", Some("local-path")), ("hdd", Some("bulk")), ("sd-card", None)] {
+            let node = json!({"metadata": {"labels": {"example.com/disk": disk}}});
+            assert_eq!(storage_class(&classes, &node), expected, "{disk}");
+        }
+
+        let unlabelled = json!({"metadata": {}});
+        assert_eq!(storage_class(&classes, &unlabelled), None);
+        classes[0]["allowedTopologies"] = Value::Null;
+        assert_eq!(storage_class(&classes, &unlabelled), Some("bulk"));
     }
 }
