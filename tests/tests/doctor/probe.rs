@@ -2,7 +2,9 @@
 
 use super::{finding_lines, finds, is_well, sh};
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Driver, Machines, Output, eventually, succeed};
+use orlop_tests::{Cluster, Driver, Machines, Output, Running, binary, eventually, succeed};
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
 const PROBE: [&str; 3] = ["doctor", "--probe", "--json"];
 
@@ -58,5 +60,31 @@ fn the_probe_runs_on_containerd_and_finds_a_firewall_that_blocks_services() -> R
     let found = findings(&c.try_orlop(&PROBE)?)?;
     let codes: Vec<_> = found.iter().filter_map(|line| line.split(' ').next()).collect();
     ensure!(codes == ["probe-service", "probe-api"], "{found:#?}");
+    Ok(())
+}
+
+/// Starts a probe, closes its standard error, and sends SIGINT until it exits. Returns its report.
+fn interrupt_probe(c: &Cluster) -> Result<String> {
+    let mut command = c.command(binary()?);
+    command.args(PROBE).arg("--data-dir").arg(c.dir().join("data"));
+    let mut doctor = Running(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?);
+
+    // The signal handlers are installed before the first line is printed.
+    BufReader::new(doctor.0.stderr.take().context("no stderr")?).read_line(&mut String::new())?;
+    eventually("the doctor to exit", || {
+        succeed(Command::new("kill").args(["-INT", &doctor.0.id().to_string()]))?;
+        Ok(doctor.0.try_wait()?)
+    })?;
+
+    Ok(std::io::read_to_string(doctor.0.stdout.take().context("no stdout")?)?)
+}
+
+#[test]
+fn an_interrupted_probe_deletes_its_namespace() -> Result<()> {
+    let c = Cluster::start()?;
+
+    let report = interrupt_probe(&c)?;
+    let namespaces = c.kubectl(&["get", "namespaces", "--selector=orlop.dev/probe"])?;
+    ensure!(!namespaces.contains("Active"), "{namespaces}{report}");
     Ok(())
 }

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::AttachParams;
 use orlop_doctor::Report;
 use orlop_doctor::probe_pods::{self, ExecRequest, ExecResult};
+use std::io::Write;
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -21,7 +22,10 @@ pub(super) async fn run(kubeconfigs: &Kubeconfigs, selector: &str, report: &mut 
     let mut hangup = signal(SignalKind::hangup())?;
     let interrupted = async {
         tokio::select! {
-            _ = interrupt.recv() => eprintln!("Deleting the probe's pods…"),
+            _ = interrupt.recv() => {
+                // Ctrl-C also stops the reader of a pipe, such as `tee`, and `eprintln!` would then panic.
+                let _ = writeln!(std::io::stderr(), "Deleting the probe's pods…");
+            }
             _ = terminate.recv() => {}
             _ = hangup.recv() => {}
         }
