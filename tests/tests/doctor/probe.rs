@@ -80,11 +80,14 @@ fn interrupt_probe(c: &Cluster) -> Result<String> {
 }
 
 #[test]
-fn an_interrupted_probe_deletes_its_namespace() -> Result<()> {
-    let c = Cluster::start()?;
+fn an_interrupted_probe_deletes_its_namespace_and_can_skip_the_wait() -> Result<()> {
+    // Without controllers, the namespace keeps terminating.
+    let c = Cluster::on(Driver::Runc, &["--disable=controller-manager"])?;
+    c.wait_for(&["node", "node-1"], "{.status.conditions[?(@.type=='Ready')].status}", "True")?;
 
     let report = interrupt_probe(&c)?;
     let namespaces = c.kubectl(&["get", "namespaces", "--selector=orlop.dev/probe"])?;
     ensure!(!namespaces.contains("Active"), "{namespaces}{report}");
+    ensure!(report.contains("still terminating when the doctor was interrupted"), "{report}");
     Ok(())
 }

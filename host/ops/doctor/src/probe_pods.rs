@@ -56,12 +56,14 @@ enum ProbeError {
     Interrupted,
 }
 
-/// Probes the nodes that match a label selector. Not cancel-safe: to stop early and clean up, complete `interrupted`.
+/// Probes the nodes that match a label selector.
+///
+/// Not cancel-safe. `interrupted` waits for the next request to stop, which ends the checks or the wait for the cleanup.
 pub async fn run(
     client: &HttpsClient,
     selector: &str,
     exec: impl AsyncFn(ExecRequest) -> ExecResult,
-    interrupted: impl Future<Output = ()>,
+    mut interrupted: impl AsyncFnMut(),
     report: &mut Report,
 ) {
     let probe = async {
@@ -75,10 +77,10 @@ pub async fn run(
         };
         let result = tokio::select! {
             result = test => result.map_err(ProbeError::Api),
-            () = interrupted => Err(ProbeError::Interrupted),
+            () = interrupted() => Err(ProbeError::Interrupted),
         };
 
-        namespace::delete(client, &namespace, report).await;
+        namespace::delete(client, &namespace, interrupted(), report).await;
         result
     };
 

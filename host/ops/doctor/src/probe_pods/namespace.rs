@@ -27,28 +27,41 @@ pub(super) async fn create(client: &HttpsClient) -> Result<Arc<Object>, ApiError
     super::create(client, &NAMESPACES, "", &namespace).await
 }
 
-/// Deletes the namespace, and waits until it is gone.
-pub(super) async fn delete(client: &HttpsClient, namespace: &Object, report: &mut Report) {
+/// Deletes the namespace, and waits until it is gone. `interrupted` ends the wait, but not the request.
+pub(super) async fn delete(
+    client: &HttpsClient,
+    namespace: &Object,
+    interrupted: impl Future<Output = ()>,
+    report: &mut Report,
+) {
     let name = namespace.name();
-    let deletion = async {
+    let is_gone = async {
         request_deletion(client, namespace).await?;
-        loop {
-            match client.get(ResourceRef::new(&NAMESPACES, "", name)).await {
-                Ok(_) => tokio::time::sleep(POLL_INTERVAL).await,
-                Err(error) if error.is_not_found() => return Ok(()),
-                Err(error) => return Err(error),
-            }
+        tokio::select! {
+            result = wait_until_gone(client, name) => result.map(|()| true),
+            () = interrupted => Ok::<_, ApiError>(false),
         }
     };
 
-    let cause = match tokio::time::timeout(DELETION_TIMEOUT, deletion).await {
-        Ok(Ok(())) => return,
+    let cause = match tokio::time::timeout(DELETION_TIMEOUT, is_gone).await {
+        Ok(Ok(true)) => return,
+        Ok(Ok(false)) => "it was still terminating when the doctor was interrupted".to_owned(),
         Ok(Err(error)) => format!("cannot delete it: {error}"),
         Err(_) => format!("it is still terminating after {} s", DELETION_TIMEOUT.as_secs()),
     };
     let remedy =
         format!("run `kubectl delete namespace {name}`; if that hangs, `kubectl describe` shows why");
     report.warning("probe-cleanup", &format!("namespace {name}"), &cause, &remedy);
+}
+
+async fn wait_until_gone(client: &HttpsClient, name: &str) -> Result<(), ApiError> {
+    loop {
+        match client.get(ResourceRef::new(&NAMESPACES, "", name)).await {
+            Ok(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(error) if error.is_not_found() => return Ok(()),
+            Err(error) => return Err(error),
+        }
+    }
 }
 
 /// Deletes the namespaces of doctors that were killed.

@@ -20,7 +20,7 @@ pub(super) async fn run(kubeconfigs: &Kubeconfigs, selector: &str, report: &mut 
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let interrupted = async {
+    let interrupted = async || {
         tokio::select! {
             _ = interrupt.recv() => {
                 // Ctrl-C also stops the reader of a pipe, such as `tee`, and `eprintln!` would then panic.
