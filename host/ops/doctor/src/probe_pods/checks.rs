@@ -56,18 +56,28 @@ pub(super) async fn run(
     });
     report.findings.extend(futures::stream::iter(nodes).buffered(CONCURRENT_NODES).concat().await);
 
+    describe_coverage(pods.len(), report);
+    Ok(())
+}
+
+fn describe_coverage(nodes: usize, report: &mut Report) {
     let checks = "exec, logs, a volume, DNS and Services";
-    match pods.len() {
+    match nodes {
         0 => {}
-        1 => report.mark_examined(&format!("a pod on 1 node ({checks})")),
-        count => report.mark_examined(&format!("pods on {count} nodes (large packets, {checks})")),
+        1 => {
+            report.mark_examined(&format!("a pod on 1 node ({checks})"));
+            report
+                .not_examined
+                .push("pod traffic between nodes, because only one node was probed".to_owned());
+        }
+        _ => report.mark_examined(&format!("pods on {nodes} nodes (large packets, {checks})")),
     }
-    if pods.len() > 2 * MAX_PEERS + 1 {
+
+    if nodes > 2 * MAX_PEERS + 1 {
         let reason =
             format!("packets between all pairs of nodes; each was tested with {} others", 2 * MAX_PEERS);
         report.not_examined.push(reason);
     }
-    Ok(())
 }
 
 struct NodeProbe<'a, E> {
@@ -261,6 +271,15 @@ mod tests {
         let mut node = NodeProbe { namespace: "probe", pod: &own, exec: &exec, report: Report::default() };
         node.run_checks(&[&pod(1), &pod(2)], "10.96.0.1:443".parse().ok()).await?;
         Ok(node.report.findings.into_iter().map(|finding| finding.code).collect())
+    }
+
+    #[test]
+    fn untested_traffic_between_nodes_is_listed() {
+        for (nodes, omissions) in [(1, 1), (2, 0), (33, 0), (34, 1)] {
+            let mut report = Report::default();
+            describe_coverage(nodes, &mut report);
+            assert_eq!(report.not_examined.len(), omissions, "{nodes}");
+        }
     }
 
     #[tokio::test]
