@@ -97,6 +97,7 @@ fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
         ("eviction-soft: memory.available<1Gi", "requires --eviction-soft-grace-period"),
         ("node-name: Server_01", "invalid node name"),
         ("node-ip: 0.0.0.0", "not the address of a host"),
+        ("listen: 192.0.2.77:6443", "does not have that address"),
         ("backup-to:", "cannot use --backup-to"),
         ("backup-to: nfs://nas/backups", "not nfs://"),
         ("{backup-to: /backups, backup-schedule: daily}", "cannot use --backup-schedule"),

@@ -137,6 +137,7 @@ impl Settings {
         cluster.validate()?;
         node.validate_pod_mtu(&cluster)?;
         validation::virtual_ip(&args, &cluster, node.ip)?;
+        validation::listen_address(args.listen)?;
         validation::ranges(&args, &cluster, node.ip, is_new && !layout.has_store())?;
         crate::requirements::check_network(cluster.network)?;
 

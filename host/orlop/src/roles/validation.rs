@@ -10,7 +10,8 @@ use orlop_doctor::{Code, Ranges};
 use orlop_network::Mode;
 use orlop_plugin_manager::PluginSystem;
 use orlop_policy_file::PolicyFile;
-use std::net::IpAddr;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, TcpListener};
 
 /// Checks the flags that depend on neither the cluster nor the data directory.
 pub(super) fn flags(args: &ServerArgs) -> Result<()> {
@@ -42,6 +43,18 @@ pub(super) fn flags(args: &ServerArgs) -> Result<()> {
         kubelet_port == 0 || !ports.contains(&kubelet_port),
         "--kubelet-port {kubelet_port} is also the port of --listen or --peer-port"
     );
+    Ok(())
+}
+
+/// Checks that the host has the address of `--listen`.
+pub(super) fn listen_address(listen: SocketAddr) -> Result<()> {
+    // During a dry run, the running master may hold the port.
+    let mut any_port = listen;
+    any_port.set_port(0);
+
+    if TcpListener::bind(any_port).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable) {
+        bail!("--listen {listen}: this host does not have that address; use one of its own, or 0.0.0.0");
+    }
     Ok(())
 }
 
