@@ -120,6 +120,10 @@ fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
         ensure!(!passed && output.starts_with("INVALID") && output.contains(problem), "{setting}: {output}");
     }
 
+    fs::write(&file, "resolv-conf: /nonexistent")?;
+    let (_, output) = configured(&m, "check")?;
+    ensure!(output.starts_with("ok") && output.contains("cannot read --resolv-conf"), "{output}");
+
     // The service's flags complete the file.
     fs::write(&file, "image-gc-high-threshold: 70")?;
     fs::write(m.dir().join("orlop.env"), "ORLOP_FLAGS=\"--image-gc-low-threshold 60\"\n")?;

@@ -130,10 +130,13 @@ fn check_settings(args: &CheckArgs) -> anyhow::Result<()> {
     match dry_run::run(&args.config, &parsed, &args.directories.data_dir) {
         Err(error @ DryRunError::NotRoot) => recommend("settings", false, &error.to_string()),
         Err(error) => return Err(error.into()),
-        Ok(()) => {
+        Ok(warnings) => {
             let environment = dry_run::environment_file(&args.config);
             for file in parsed.files.iter().chain([&environment]).filter(|file| file.is_file()) {
                 print(&format!("ok       {}", file.display()));
+            }
+            for warning in warnings {
+                recommend("settings", false, &warning);
             }
         }
     }

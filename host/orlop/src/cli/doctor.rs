@@ -80,7 +80,7 @@ fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Sever
     }
     let severity = if target.is_some_and(|it| it.runs) { Severity::Warning } else { Severity::Error };
     match dry_run::run(&args.config, &parsed, &args.api.directories.data_dir) {
-        Ok(()) | Err(DryRunError::NotRoot) => None,
+        Ok(_) | Err(DryRunError::NotRoot) => None,
         Err(error) => Some((severity, error.to_string())),
     }
 }

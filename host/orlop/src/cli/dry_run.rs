@@ -30,8 +30,8 @@ pub(super) fn environment_file(config: &ConfigArgs) -> PathBuf {
     config.file().with_file_name("orlop.env")
 }
 
-/// Validates the settings of the node in `data`.
-pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<(), DryRunError> {
+/// Validates the settings of the node in `data`. Returns the warnings about settings that do not stop its start.
+pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<Vec<String>, DryRunError> {
     if !nix::unistd::geteuid().is_root() {
         return Err(DryRunError::NotRoot);
     }
@@ -68,7 +68,9 @@ pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<(
 
     let output = node.output().map_err(DryRunError::Spawn)?;
     if output.status.success() {
-        return Ok(());
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let warnings = stdout.lines().filter_map(|line| line.strip_prefix("warning: "));
+        return Ok(warnings.map(str::to_owned).collect());
     }
     Err(DryRunError::Rejected(config::reason(&String::from_utf8_lossy(&output.stderr))))
 }

@@ -179,6 +179,8 @@ impl NodeSettings {
             bail!("--node-ip {ip} is not the address of a host; remove the flag to detect the address");
         }
 
+        warn_if_resolv_conf_is_unreadable(args);
+
         let name = match &args.node_name {
             Some(name) => name.clone(),
             None => nix::unistd::gethostname()?.to_string_lossy().to_lowercase(),
@@ -249,6 +251,23 @@ impl NodeSettings {
             }
             AddressChanged(address::changed(detected, virtual_ip).await)
         }
+    }
+}
+
+/// This does not stop the start, because a DHCP or VPN client may write the file later.
+fn warn_if_resolv_conf_is_unreadable(args: &NodeArgs) {
+    let file = &args.resolv_conf;
+    if file.is_empty() {
+        return;
+    }
+    let Err(error) = std::fs::read(file) else { return };
+
+    let problem = "cannot read --resolv-conf, so pods may not resolve names outside the cluster";
+    if args.dry_run {
+        // `orlop check` shows the lines with this prefix.
+        println!("warning: {problem}: {file}: {error}");
+    } else {
+        tracing::warn!(%file, %error, "{problem}");
     }
 }
 
