@@ -33,6 +33,7 @@ fn the_probe_finds_a_narrow_path_and_pod_mtu_fixes_it() -> Result<()> {
     let found = findings(&output)?;
     ensure!(found.len() == 2 && found.iter().all(|line| line.starts_with("probe-mtu")), "{found:#?}");
     ensure!(!output.success && output.stdout.contains("--pod-mtu 1312"), "{output:?}");
+    ensure!(output.stdout.contains("lower the MTU of their interfaces by 108"), "{output:?}");
 
     let too_small = m.orlop(1, &["agent", "--dry-run", "--pod-mtu=1279"])?;
     ensure!(too_small.stderr.contains("IPv6 needs at least 1280"), "{too_small:?}");

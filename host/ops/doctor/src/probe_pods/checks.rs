@@ -176,7 +176,9 @@ impl<E: AsyncFn(ExecRequest) -> ExecResult> NodeProbe<'_, E> {
                 nodes.join(", ")
             );
             let remedy = format!(
-                "restart all nodes with --pod-mtu {largest}, or set that MTU in your CNI plugin; then recreate the pods"
+                "restart all nodes with --pod-mtu {largest}, or set that MTU in your CNI plugin; then recreate the pods. \
+                 If the hosts' own connections hang too, lower the MTU of their interfaces by {} instead",
+                mtu - largest
             );
             self.fail("probe-mtu", &cause, &remedy);
         }
