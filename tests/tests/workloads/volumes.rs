@@ -96,7 +96,18 @@ fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(driver: Driv
         pod("gone", "volumeMounts: [{name: gone, mountPath: /d}]", &claim("gone")),
         pod("shares", "volumeMounts: [{name: own, mountPath: /d}]", &own("ReadWriteMany")),
     ];
+
+    // A pod that has waited for its PVC is told the next reason.
+    let is_told = |words: &str| {
+        let message = || c.jsonpath(&["pod", "large"], "{.status.conditions[0].message}");
+        eventually(words, || Ok(message()?.contains(words).then_some(())))
+    };
+    c.apply(&pod("large", "resources: {requests: {cpu: 9999}}", &claim("host")))?;
+    is_told("not found")?;
     c.apply(&all.concat())?;
+    is_told("Insufficient cpu")?;
+    c.kubectl(&["delete", "pod", "large"])?;
+
     c.wait_for(&["pod", "reads"], "{.status.phase}", "Succeeded")?;
     eventually("the reasons", || {
         let told = c.kubectl(&["get", "events"])?;

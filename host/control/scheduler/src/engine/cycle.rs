@@ -138,7 +138,8 @@ impl Engine {
         }
         let preemption = self.preempt(uid, (at, def, id), &unfit, now);
         let priority = self.pods.get(uid).map_or(0, |pod| pod.priority);
-        let group = self.hints.group(at, def, unfit.events, WaitReason::Node, priority);
+        let wants = if unfit.rejected.is_some() { WaitReason::PreFilter } else { WaitReason::Node };
+        let group = self.hints.group(at, def, unfit.events, wants, priority);
         self.queue.unschedulable(uid, group, now);
         self.failed(uid, "Unschedulable", unfit.message(&preemption).into());
         Ok(())

@@ -20,6 +20,8 @@ const MAX_POSTPONED: u32 = 64;
 pub(super) enum WaitReason {
     /// A node that fits.
     Node,
+    /// A PreFilter must stop rejecting it, for example once its PVC exists.
+    PreFilter,
     /// A plugin must admit it to the queue.
     Gate,
     /// Any of its events.
@@ -158,7 +160,7 @@ impl Engine {
             WaitReason::Event => true,
             // If the plugin fails, the pods are woken and the failure is reported when they are tried.
             WaitReason::Gate => profile.gate(&info.def, true, &self.table, now).map_or(true, |b| b.is_none()),
-            WaitReason::Node => {
+            WaitReason::Node | WaitReason::PreFilter => {
                 let nodes = EventSet::NODE_ADD
                     .or(EventSet::NODE_ALLOCATABLE)
                     .or(EventSet::NODE_LABELS)
@@ -166,7 +168,9 @@ impl Engine {
                     .or(EventSet::POD_LEFT);
                 let lower = self.priorities.keys().next().is_some_and(|lowest| *lowest < info.priority);
                 match profile.fits_now(&info.def, &self.table, now) {
-                    Ok(Fits::Nowhere(events)) => {
+                    // The reported reason is outdated, and preemption has not been tried yet.
+                    Ok(Fits::Nowhere(_)) if info.wants == WaitReason::PreFilter => true,
+                    Ok(Fits::Nowhere(events) | Fits::Rejected(events)) => {
                         info.events = info.events.or(events);
                         // On a node that changed or lost a pod, preemption may now succeed.
                         noted.intersects(nodes)

@@ -208,10 +208,11 @@ impl Profile {
             return Ok(Fits::Somewhere);
         }
         let events = |plugin: usize| self.plugin_events(plugin);
-        let of_all = match class.rejection() {
-            Some((plugin, _)) => events(plugin),
-            None => class.rejecting(table.live()).map(events).fold(EventSet::NODE_ADD, EventSet::or),
-        };
+        if let Some((plugin, _)) = class.rejection() {
+            return Ok(Fits::Rejected(events(plugin).or(EventSet::PROFILE)));
+        }
+
+        let of_all = class.rejecting(table.live()).map(events).fold(EventSet::NODE_ADD, EventSet::or);
         Ok(Fits::Nowhere(of_all.or(EventSet::PROFILE)))
     }
 }
@@ -225,4 +226,6 @@ pub(crate) enum Fits {
     Somewhere,
     /// On none; these events may change that.
     Nowhere(EventSet),
+    /// The same, because a PreFilter rejects the pods whatever the node.
+    Rejected(EventSet),
 }
