@@ -48,8 +48,9 @@ export function PluginActions({ plugin }: { plugin: Json }) {
   const revisions = useRevisions(plugin).value;
   const active = status.activeRevision ?? 0;
   const isAbandoned = ["RolledBack", "Refused"].includes(status.state) && !spec.revision;
-  const to =
-    active && (isTried(plugin) || isAbandoned) ? active : revisions?.find((r) => r.number === previous(status))?.number;
+  const isPending = status.observedGeneration < metadata.generation;
+  const keepsActive = isTried(plugin) || isAbandoned || isPending;
+  const to = active && keepsActive ? active : revisions?.find((r) => r.number === previous(status))?.number;
   return (
     <>
       <Problem error={error} />
