@@ -54,14 +54,14 @@ pub(crate) fn up(size: Size) -> Result<()> {
     step("importing the example's image");
     server.import(&artifacts::image_file())?;
     step(&format!("applying {EXAMPLE}, once the plugins are compiled"));
-    // On the first start, a small host needs about a second to compile each plugin.
+    // On the first start, a small host needs about a second to compile each plugin, and each step needs some.
     wait("the namespace's ServiceAccount", Duration::from_mins(5), || {
         Ok(server.kubectl().args(["get", "serviceaccount", "default"]).output()?.status.success())
     })?;
     run(server.kubectl().args(["apply", "-f"]).arg(root().join(EXAMPLE)))?;
-    run(server.kubectl().args(["rollout", "status", "deployment/web", "--timeout=120s"]))?;
+    run(server.kubectl().args(["rollout", "status", "deployment/web", "--timeout=5m"]))?;
     let url = service_url(&server)?;
-    wait(&format!("{url} to respond"), Duration::from_secs(30), || Ok(fetch(url).is_ok()))?;
+    wait(&format!("{url} to respond"), Duration::from_mins(5), || Ok(fetch(url).is_ok()))?;
     summary(&server, url)
 }
 
