@@ -23,6 +23,7 @@ mod following;
 mod leadership;
 mod metrics;
 mod observed;
+mod proven;
 mod report;
 mod revisions;
 mod rollback;

@@ -46,7 +46,8 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
 
         // The state can be that of a newer revision, such as a shadow.
         let progress = condition(plugin, "Progressing");
-        if progress["status"] == "False" {
+        let reason = text(condition(plugin, "Ready"), "/reason");
+        if progress["status"] == "False" || ["ProbesFail", "ContextFails"].contains(&reason) {
             let cause = if state == "Degraded" { message } else { text(progress, "/message") };
             let remedy = format!("`orlop plugin logs {name}` shows the objects that fail");
             report.warning("plugin-degraded", &subject, &format!("Degraded: {cause}"), &remedy);
@@ -527,5 +528,13 @@ mod tests {
             leaders(&leases, now.parse().unwrap(), &mut report);
             assert_eq!(report.has("leader-missing"), is_missing);
         }
+    }
+
+    #[test]
+    fn a_degraded_admission_plugin_is_reported() {
+        let ready = json!({"type": "Ready", "status": "False", "reason": "ProbesFail"});
+        let mut report = Report::default();
+        plugins(&[json!({"status": {"state": "Degraded", "conditions": [ready]}})], &mut report);
+        assert!(report.has("plugin-degraded"));
     }
 }

@@ -232,7 +232,10 @@ impl Watcher {
             Ok((None, object))
         });
         match &outcome {
-            Ok(_) => active.health.succeeded(),
+            Ok(_) => {
+                active.health.succeeded();
+                active.health.set_proven(phase);
+            }
             Err(error) if size > ORDINARY_BYTES => active.health.count_oversized(error, Some(&key(request))),
             Err(error) => active.health.count(error, Some(&key(request))),
         }

@@ -6,14 +6,13 @@
 
 use super::PluginManager;
 use super::entry::{Entry, Rejected};
-use super::observed::{Observed, Peer, Proven};
+use super::observed::{Observed, Peer};
 use super::report::{PluginStatus, State};
 use super::revisions::ROLLED_BACK;
 use super::stage::Stage;
 use crate::scope::Scope;
 use crate::set::ActivePlugin;
 use orlop_client::Delta;
-use orlop_plugin::manifest::admission::Phase;
 use std::sync::Arc;
 
 /// Why the leader has activated a revision.
@@ -50,7 +49,7 @@ impl PluginManager {
         let observed = self.observed.lock().get(name).cloned();
         let Some(observed) = observed.filter(|observed| observed.uid == entry.uid) else { return false };
         entry.observed = observed;
-        entry.sync_proven();
+        entry.apply_proven();
 
         // A leader is ahead of the status. A new leader starts from its predecessor's decisions.
         let leads = self.leadership.leads_for(entry.kind());
@@ -135,27 +134,6 @@ impl PluginManager {
 impl Entry {
     pub(super) fn is_agreed(&self, plugin: &ActivePlugin) -> bool {
         plugin.number() > 0 && plugin.number() == self.agreed.number()
-    }
-
-    /// Tells the active revision in which phases any master has seen it work, and returns what this master reports.
-    pub(super) fn sync_proven(&self) -> Option<Proven> {
-        let reported = |number: u64| {
-            let all = self.observed.reports.iter().filter_map(|report| report.proven.as_ref());
-            all.filter(move |proven| proven.revision == number)
-        };
-
-        // While the revision loads after a restart, the earlier report must not be lost.
-        let Some(active) = self.active.as_ref().filter(|active| !active.builtin && active.number() > 0)
-        else {
-            return reported(self.agreed.number()).max_by_key(|proven| proven.phases.len()).cloned();
-        };
-        for phase in reported(active.number()).flat_map(|proven| &proven.phases) {
-            active.health.set_proven(*phase);
-        }
-
-        let mut phases = vec![Phase::Mutate, Phase::Validate];
-        phases.retain(|phase| active.health.is_proven(*phase));
-        (!phases.is_empty()).then(|| Proven { revision: active.number(), phases })
     }
 
     /// Whether the cluster has an active revision that this master does not run.

@@ -215,6 +215,7 @@ impl Entry {
     /// Replaces the active revision, and forgets the problems of the previous one.
     pub(super) fn set_active(&mut self, plugin: Arc<ActivePlugin>) {
         self.active = Some(plugin);
+        self.apply_proven();
         self.orphan = false;
         self.fallback_not_before = None;
         self.rollback_cause = None;

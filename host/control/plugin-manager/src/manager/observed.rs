@@ -8,7 +8,6 @@ use crate::scope::Scope;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
 use orlop_plugin::Kind;
-use orlop_plugin::manifest::admission::Phase;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -56,15 +55,9 @@ pub(crate) struct MasterReport {
     /// The scope of its active revision, while `status.admission` lacks that because release 0.2.0 leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) admission: Option<Scope>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) proven: Option<Proven>,
-}
-
-/// The phases in which a revision of a custom admission plugin has handled a request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Proven {
-    pub(super) revision: u64,
-    pub(super) phases: Vec<Phase>,
+    /// See [`super::proven`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) proven: Vec<String>,
 }
 
 /// Why an active revision must be rolled back.

@@ -137,7 +137,7 @@ impl PluginManager {
             policy,
             candidate,
             admission: scope,
-            proven: entry.sync_proven(),
+            proven: entry.proven(&self.identity),
         }
     }
 
@@ -257,7 +257,8 @@ fn deviation(
     if report.active_revision.unwrap_or(0) != number && !(is_builtin && is_own_build) {
         return Some((Deviation::Loading, format!("has not loaded revision {number} ({})", report.message)));
     }
-    if report.state == State::Suspended.as_str() && entry.is_called_on_followers() {
+    let is_degraded = report.state == State::Degraded.as_str() && entry.kind() == Some(Kind::Admission);
+    if is_degraded || report.state == State::Suspended.as_str() && entry.is_called_on_followers() {
         return Some((Deviation::Suspended, format!("reports: {}", report.message)));
     }
 

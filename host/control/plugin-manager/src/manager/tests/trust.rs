@@ -186,7 +186,7 @@ async fn a_plugin_that_loses_its_read_permission_is_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_revision_stays_proven_after_a_restart_and_its_successor_is_not() {
+async fn a_revision_stays_proven_after_a_restart_and_a_rollback() {
     use orlop_plugin::manifest::admission::Phase;
 
     let api = used_api();
@@ -194,18 +194,20 @@ async fn a_revision_stays_proven_after_a_restart_and_its_successor_is_not() {
     cluster.put("mine", &admission::plugin("Mine", admission::DENY));
     cluster.active_revision("mine", 1).await;
     cluster.active("mine").unwrap().health.set_proven(Phase::Mutate);
-    eventually("it is reported", || cluster.status("mine", "masters")[0]["proven"]["revision"] == 1)
-        .await
-        .unwrap();
+    eventually("it is reported", || cluster.status("mine", "masters")[0]["proven"].is_array()).await.unwrap();
     cluster.stop().await;
 
     let cluster = Cluster::start(api).await;
     let is_proven = |phase| cluster.active("mine").is_some_and(|active| active.health.is_proven(phase));
-    eventually("it is proven", || is_proven(Phase::Mutate)).await.unwrap();
-    assert!(!is_proven(Phase::Validate));
+    eventually("it is active", || cluster.active("mine").is_some()).await.unwrap();
+    assert!(is_proven(Phase::Mutate) && !is_proven(Phase::Validate));
 
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
     cluster.active_revision("mine", 2).await;
     assert!(!is_proven(Phase::Mutate));
+
+    cluster.fail("mine");
+    cluster.until("mine", "RolledBack").await;
+    assert!(is_proven(Phase::Mutate));
     cluster.stop().await;
 }
