@@ -19,10 +19,10 @@ fn previous_release(hosts: &Hosts) -> Result<String> {
     Ok(version.to_owned())
 }
 
-/// Creates a binary for an upgrade that must fail. It claims to be `ahead` releases newer than the current one. `more`
+/// Creates a binary that claims to be `ahead` releases newer than `base`, to test which upgrades are refused. `more`
 /// holds additional sed commands.
-fn unusable_release(hosts: &Hosts, name: &str, ahead: u32, more: &str) -> Result<String> {
-    let parts: Vec<u32> = OWN.split('.').map(str::parse).collect::<Result<_, _>>()?;
+fn future_release(hosts: &Hosts, name: &str, base: &str, ahead: u32, more: &str) -> Result<String> {
+    let parts: Vec<u32> = base.split('.').map(str::parse).collect::<Result<_, _>>()?;
     let version = format!("{}.{}.{}", parts[0], parts[1] + ahead, parts[2]);
     ensure!(version.len() == OWN.len(), "{version} has no room in the program");
     let script = format!(
@@ -84,28 +84,20 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     let keeper = containers("-n kept")?;
 
     // An upgrade that cannot work is rejected or rolled back.
-    let far = unusable_release(&hosts, "far", 2, "")?;
+    let far = future_release(&hosts, "far", &old, 2, "")?;
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
     hosts.says("upgrade --to machines.yaml", 1, "neither a Linux binary")?;
     hosts.says("upgrade --rollback", 1, "no earlier version is kept")?;
-    unusable_release(&hosts, "broken", 1, "s/node-name/node-nome/g")?;
+    future_release(&hosts, "broken", &old, 1, "s/node-name/node-nome/g")?;
     hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {old} again"))?;
     hosts.says("upgrade --to orlop --only node-1 --dry-run", 0, &format!("node-1: {old} -> {OWN}"))?;
     ensure!(versions(&hosts)? == [&*old; 5].join(" "));
 
     let tally = under_load(&hosts, hosts.lan.address(9), || {
-        // A worker may be newer than the masters, but not by two releases, even if it is started by hand.
+        // A worker may be newer than the masters.
         let before = containers("-l app=work")?;
         hosts.orlop("upgrade --to orlop --only worker-2", 0)?;
         hosts.says("doctor --strict", 1, "versions-mixed")?;
-        hosts.says("upgrade --to far --only worker-2", 1, "may be one release apart")?;
-        let stop = "kill $(cat /run/orlop-keep.pid); while [ -d /proc/$(cat /run/orlop-node.pid) ]; do sleep 0.1; done";
-        let said = hosts.on(
-            4,
-            &format!("{stop}; ! timeout 60 {} agent --node-name=worker-2 2>&1", hosts.path("far").display()),
-        )?;
-        ensure!(said.contains(&format!("this host has version {far} and the cluster has {old}")), "{said}");
-        hosts.says("cluster apply", 0, "worker-2: start")?;
 
         hosts.says("upgrade --to orlop", 0, &format!("4 of 5 machines were brought to {OWN}"))?;
         ensure!(versions(&hosts)? == [OWN; 5].join(" ") && containers("-l app=work")? == before);
@@ -139,7 +131,21 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     eventually("all masters to be endpoints", || {
         Ok((hosts.kubectl("get endpoints kubernetes -o jsonpath={..ip}")?.split(' ').count() == 3)
             .then_some(()))
-    })
+    })?;
+
+    // A worker may not be two releases ahead, even if it is started by hand.
+    future_release(&hosts, "next", &old, 1, "")?;
+    hosts.orlop("upgrade --to next --only worker-2", 0)?;
+    hosts.says("upgrade --to far --only worker-2", 1, "may be one release apart")?;
+    let stop =
+        "kill $(cat /run/orlop-keep.pid); while [ -d /proc/$(cat /run/orlop-node.pid) ]; do sleep 0.1; done";
+    let said = hosts.on(
+        4,
+        &format!("{stop}; ! timeout 60 {} agent --node-name=worker-2 2>&1", hosts.path("far").display()),
+    )?;
+    ensure!(said.contains(&format!("this host has version {far} and the cluster has {old}")), "{said}");
+    hosts.says("cluster apply", 0, "worker-2: start")?;
+    Ok(())
 }
 
 /// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `packaging` directory.
