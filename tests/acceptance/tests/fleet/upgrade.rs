@@ -136,7 +136,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     // A worker may not be two releases ahead, even if it is started by hand.
     future_release(&hosts, "next", &old, 1, "")?;
     hosts.orlop("upgrade --to next --only worker-2", 0)?;
-    hosts.says("upgrade --to far --only worker-2", 1, "may be one release apart")?;
+    hosts.says("upgrade --to far --only worker-2", 1, "at most one release apart")?;
     let stop =
         "kill $(cat /run/orlop-keep.pid); while [ -d /proc/$(cat /run/orlop-node.pid) ]; do sleep 0.1; done";
     let said = hosts.on(
