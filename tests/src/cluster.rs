@@ -62,7 +62,8 @@ pub struct Cluster {
     pub containerd: Option<Containerd>,
     netns: NetNs,
     dir: HostDir,
-    args: Vec<String>,
+    /// The flags of the next start.
+    pub args: Vec<String>,
     server: Option<Child>,
     time_to_serve: Duration,
 }

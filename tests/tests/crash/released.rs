@@ -1,13 +1,35 @@
-//! Data directories from earlier releases open without loss.
+//! Data directories from earlier releases open without loss. `tests/fixtures/data/README.md` describes their contents.
 
 use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, Options};
+use orlop_tests::{Cluster, Options, binary, plugin_cache, succeed};
 
-#[test]
-fn the_data_directory_of_4e9cf5e_opens_without_loss() -> Result<()> {
+const READER: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, namespace: kept}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: reader, namespace: kept}
+spec:
+  restartPolicy: Never
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+  containers:
+    - name: c
+      image: busybox
+      imagePullPolicy: Never
+      command: [sh, -c, 'cat /data/table; stat -c %u:%g /data/table; true']
+      volumeMounts: [{name: data, mountPath: /data}]
+";
+
+fn open(archive: &'static str, args: &[&str]) -> Result<Cluster> {
     // The directory also contains the images, so nothing is imported.
-    let options = Options { data: Some("4e9cf5e.tar.gz"), without_image: true, ..Options::default() };
-    let c = Cluster::start_with(options)?;
+    let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+    Cluster::start_with(Options { data: Some(archive), without_image: true, args, ..Options::default() })
+}
+
+fn objects_and_pods_are_intact(c: &Cluster) -> Result<()> {
     for (object, path, value) in [
         ("configmap/settings", "{.data.colour}", "blue"),
         ("secret/password", "{.data.word}", "aHVzaA=="),
@@ -15,19 +37,96 @@ fn the_data_directory_of_4e9cf5e_opens_without_loss() -> Result<()> {
     ] {
         ensure!(c.jsonpath(&["-n", "kept", object], path)? == value, "{object} {path}");
     }
+
     // To the containers this looks like a reboot: each restarts in its existing pod.
     c.wait_for(&["-n", "kept", "pod/keeper"], "{.status.containerStatuses[0].restartCount}", "1")?;
     c.kubectl(&["-n", "kept", "wait", "--for=condition=Ready", "pod/keeper", "--timeout=60s"])?;
     let seen = "cat /secret/word /settings/colour /scratch/note";
     let seen = c.kubectl(&["-n", "kept", "exec", "keeper", "--", "sh", "-c", seen])?;
     ensure!(seen == "hushbluehello\n", "{seen}");
-    let old = c.kubectl(&["-n", "kept", "logs", "keeper", "--previous"])?;
-    ensure!(old == "began\n", "{old}");
+
     c.kubectl(&["rollout", "status", "deployment/web", "--timeout=60s"])?;
-    // Both are deleted like pods of this version.
-    c.kubectl(&["delete", "namespace", "kept", "--timeout=60s"])?;
-    c.kubectl(&["delete", "deployment", "web", "--cascade=foreground", "--timeout=60s"])?;
     let images = c.orlop(&["image", "list"])?;
     ensure!(images.contains("docker.io/library/busybox:latest"), "{images}");
     Ok(())
+}
+
+fn pods_can_be_deleted(c: &Cluster) -> Result<()> {
+    c.kubectl(&["delete", "namespace", "kept", "--timeout=60s"])?;
+    c.kubectl(&["delete", "deployment", "web", "--cascade=foreground", "--timeout=60s"]).map(drop)
+}
+
+/// These releases keep the logs of containers in the data directory.
+fn release_0_1_opens(archive: &'static str) -> Result<()> {
+    let c = open(archive, &[])?;
+    objects_and_pods_are_intact(&c)?;
+
+    let old = c.kubectl(&["-n", "kept", "logs", "keeper", "--previous"])?;
+    ensure!(old == "began\n", "{old}");
+    pods_can_be_deleted(&c)
+}
+
+#[test]
+fn the_data_directory_of_4e9cf5e_opens_without_loss() -> Result<()> {
+    release_0_1_opens("4e9cf5e.tar.gz")
+}
+
+#[test]
+fn the_data_directory_of_665585d_opens_without_loss() -> Result<()> {
+    release_0_1_opens("665585d.tar.gz")
+}
+
+#[test]
+fn the_data_directory_of_d28ebe55_opens_without_loss() -> Result<()> {
+    // A scheduler would delete the history once the fixture is 90 days old.
+    let mut c = open("d28ebe55.tar.gz", &["--disable=scheduler"])?;
+    objects_and_pods_are_intact(&c)?;
+    history_is_intact(&c)?;
+
+    c.stop()?;
+    c.args.retain(|arg| arg != "--disable=scheduler");
+    c.restart()?;
+    volume_backup_is_restored(&c)?;
+    queue_is_intact(&c)?;
+    pods_can_be_deleted(&c)
+}
+
+/// Runs a command that has no `--data-dir`.
+fn orlop(c: &Cluster, line: &str) -> Result<String> {
+    succeed(c.command(binary()?).args(line.split(' ')).current_dir(c.dir()))
+}
+
+fn history_is_intact(c: &Cluster) -> Result<()> {
+    let report =
+        c.orlop(&["simulate", "--history=3650d", "--plugin-cache", &plugin_cache()?.to_string_lossy()])?;
+    ensure!(report.contains("the cluster's history: 7 jobs on 1 node"), "{report}");
+    Ok(())
+}
+
+fn volume_backup_is_restored(c: &Cluster) -> Result<()> {
+    let read = || {
+        c.apply(READER)?;
+        c.wait_for(&["-n", "kept", "pod/reader"], "{.status.phase}", "Succeeded")?;
+        let log = c.kubectl(&["-n", "kept", "logs", "reader"])?;
+        c.kubectl(&["-n", "kept", "delete", "pod/reader"]).map(|_| log)
+    };
+
+    // The first pod binds the new PVC.
+    read()?;
+    c.orlop(&["backup", "restore-volumes", &c.dir().join("backups").to_string_lossy()])?;
+
+    let log = read()?;
+    ensure!(log == "rows\n7:8\n", "{log}");
+    Ok(())
+}
+
+fn queue_is_intact(c: &Cluster) -> Result<()> {
+    let usage = orlop(c, "queue usage --by queue -o csv")?;
+    ensure!(usage.contains(r#""research",0.000504,0.005045"#), "{usage}");
+    ensure!(c.jsonpath(&["batchqueue/research"], "{.spec.parent}")? == "lab");
+
+    let jobs = orlop(c, "queue list -n kept")?;
+    ensure!(jobs.contains("Held"), "{jobs}");
+    orlop(c, "queue release -n kept job/held")?;
+    c.wait_for(&["-n", "kept", "job/held"], "{.status.succeeded}", "1")
 }
