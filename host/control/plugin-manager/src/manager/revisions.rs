@@ -83,8 +83,14 @@ impl RevisionStore {
     fn all(&self, plugin: &str) -> BTreeMap<u64, Arc<Object>> {
         let mut all: BTreeMap<u64, Arc<Object>> = BTreeMap::new();
         let mut made = self.made.lock();
+        let seen = self.cache.resource_version();
         let cached = self.cache.by_index(INDEX, plugin);
-        made.retain(|name, _| !cached.iter().any(|o| o.name() == name));
+
+        // Once the cache has seen the creation, it also knows whether the object was deleted afterwards.
+        made.retain(|name, object| {
+            object.meta().resource_version > seen && !cached.iter().any(|o| o.name() == name)
+        });
+
         let own = made.values().filter(|o| parts(o).0 == plugin).cloned();
         for object in own.chain(cached) {
             all.insert(number_of(&object), object);
@@ -406,4 +412,33 @@ fn body(plugin: &str, facts: &Facts) -> Value {
         }),
     );
     body
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_testkit::{MemoryApi, eventually};
+
+    #[tokio::test]
+    async fn a_revision_that_is_deleted_before_the_next_read_is_forgotten() {
+        let api = MemoryApi::new();
+        let revision = json!({ "apiVersion": "orlop.dev/v1", "kind": "PluginRevision", "metadata": { "name": "mine-1" } });
+        api.put(&REVISIONS, revision).unwrap();
+
+        // The informer is not running yet, so the store keeps its own copy.
+        let (store, informer) = RevisionStore::new(api.client(), Arc::default(), CancellationToken::new());
+        store.fetch("mine", 1).await;
+        assert_eq!(store.all("mine").len(), 1);
+
+        let delete = async {
+            store.synced().await;
+            let at = ResourceRef::new(&REVISIONS, "", "mine-1");
+            api.client().delete(at, &DeleteOptions::default()).await.unwrap();
+            eventually("the cache has seen the deletion", || store.cache.is_empty()).await.unwrap();
+        };
+        tokio::select! {
+            () = informer => unreachable!("the informer is never cancelled"),
+            () = delete => assert!(store.all("mine").is_empty()),
+        }
+    }
 }
