@@ -347,7 +347,10 @@ impl Writer {
         // The cached object may be stale, and only a commit would detect that. This write may be reverting a change
         // that was acknowledged a moment ago.
         if (query.dry_run || changes_nothing) && !fresh {
-            return Ok(Attempt::Refresh);
+            let stored = self.cache.read_from_store(row, target.namespace, target.name).await?;
+            if stored.as_ref().is_none_or(|stored| stored.object().meta().resource_version != revision) {
+                return Ok(Attempt::Again(stored));
+            }
         }
         let consumption =
             self.quotas.consumption(target, hooks.is_limited_by_quota(target, part), Some(&old), Some(&new));

@@ -276,3 +276,18 @@ fn match_conditions_skip_requests() {
         );
     });
 }
+
+#[test]
+fn an_unchanged_object_and_a_dry_run_are_admitted_once() {
+    run(async {
+        let f = start().await;
+        let mock = mock(|_, request| allow(request)).await;
+        f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
+        configure(&f, VALIDATING, "a", json!([mock.hook("/counts", &["UPDATE"], &["configmaps"])])).await;
+
+        for (query, patch) in [("", json!({})), ("?dryRun=All", json!({"data": {"new": "2"}}))] {
+            f.patch(&format!("{MAPS}/m{query}"), "merge-patch+json", &patch).await.ok();
+            assert_eq!(mock.asked().len(), 1, "{query}");
+        }
+    });
+}
