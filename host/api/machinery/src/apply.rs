@@ -138,31 +138,38 @@ pub fn apply(
         });
     }
     let root = typed::root(set, id);
-    let mut wanted = typed::field_set(set, id, config).difference(&STRIPPED);
+    let mut wanted = typed::field_set(set, id, config);
+    wanted.subtract(&STRIPPED, false);
     if let Some(reset) = reset {
-        wanted = wanted.recursive_difference(reset);
+        wanted.subtract(reset, true);
     }
     let own = managed.position(writer, true);
-    let last = own.and_then(|at| managed.entries.get(at)).map(|e| e.fields.clone()).unwrap_or_default();
+    let last = own.and_then(|at| managed.entries.get(at)).map(|entry| &entry.fields);
     let merged = typed::merge(set, root, &old, config);
-    let object = match prune(set, root, id, &merged, &managed, own, &last, &wanted) {
+    let object = match last.and_then(|last| prune(set, root, id, &merged, &managed, own, last, &wanted)) {
         // A section that is applied empty stays, even if its last field has just been removed.
         Some(pruned) => typed::merge(set, root, &pruned, config),
         None => merged,
     };
-    let comparison = compare(set, id, &old, &object).without(&STRIPPED, reset);
-    let changed = comparison.modified.union(&comparison.added);
-    // kubectl may take over the fields that it previously set with client-side apply.
-    let allowed = if force || writer.manager != "kubectl" {
-        FieldSet::default()
-    } else {
-        live.map_or_else(FieldSet::default, |live| client_side_applied(set, id, live))
-    };
-    let conflicts = find_conflicts(&managed, own, &changed.difference(&allowed));
-    if !force && !conflicts.is_empty() {
-        return Err(ApplyError::Conflicts(conflicts));
+
+    // The difference matters only to other managers, which conflict with it or lose its fields.
+    if managed.entries.len() > usize::from(own.is_some()) {
+        let comparison = compare(set, id, &old, &object).without(&STRIPPED, reset);
+        if !force {
+            let mut changed = comparison.modified.union(&comparison.added);
+            // kubectl may take over the fields that it previously set with client-side apply.
+            if let Some(live) = live.filter(|_| writer.manager == "kubectl") {
+                changed.subtract(&client_side_applied(set, id, live), false);
+            }
+
+            let conflicts = find_conflicts(&managed, own, &changed);
+            if !conflicts.is_empty() {
+                return Err(ApplyError::Conflicts(conflicts));
+            }
+        }
+        managed.release(&comparison, own);
     }
-    managed.release(&comparison, own);
+
     let unchanged = live.is_some() && object == old;
     match own.and_then(|at| managed.entries.get_mut(at)) {
         Some(entry) => {
@@ -280,7 +287,7 @@ fn prune(
     last: &FieldSet,
     wanted: &FieldSet,
 ) -> Option<Value> {
-    if last.difference(wanted).is_empty() {
+    if last == wanted || last.difference(wanted).is_empty() {
         return None;
     }
     let named = |fields: &FieldSet| typed::with_named_fields(set, root, fields);

@@ -222,9 +222,14 @@ pub(crate) static STRIPPED: LazyLock<FieldSet> = LazyLock::new(|| {
 
 /// A copy without `metadata.managedFields`.
 pub(crate) fn without_managed(object: &Value) -> Value {
-    let mut object = object.clone();
-    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove("managedFields");
-    }
-    object
+    let Some(members) = object.as_object() else { return object.clone() };
+
+    let copy = |key: &str, value: &Value| match value {
+        Value::Object(metadata) if key == "metadata" => {
+            let kept = metadata.iter().filter(|(key, _)| *key != "managedFields");
+            kept.map(|(key, value)| (key, value.clone())).collect()
+        }
+        _ => value.clone(),
+    };
+    members.iter().map(|(key, value)| (key, copy(key, value))).collect()
 }

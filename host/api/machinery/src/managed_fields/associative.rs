@@ -29,7 +29,7 @@ impl Walk<'_> {
     fn value(&mut self, view: View<'_>, value: &Value) {
         match (view, value) {
             (View::Struct(_) | View::Map(_), Value::Object(object)) => {
-                for (key, inner) in object {
+                for (key, inner) in object.iter().filter(|(_, inner)| inner.is_object() || inner.is_array()) {
                     self.path.push(PathElement::field(key));
                     self.value(typed::view(self.set, view.child(key), inner), inner);
                     self.path.pop();

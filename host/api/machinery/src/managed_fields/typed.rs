@@ -214,7 +214,8 @@ pub(crate) fn remove(
 pub(crate) fn merge(set: &SchemaSet, view: View<'_>, live: &Value, applied: &Value) -> Value {
     match (view, live, applied) {
         (View::Struct(_) | View::Map(_), Value::Object(old), Value::Object(new)) => {
-            let mut result = old.clone();
+            let untouched = old.iter().filter(|(key, _)| !new.contains_key(*key));
+            let mut result: Map<_, _> = untouched.map(|(key, value)| (key.clone(), value.clone())).collect();
             for (key, value) in new {
                 let node = view.child(key);
                 let merged = match old.get(key) {
