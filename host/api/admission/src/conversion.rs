@@ -15,7 +15,7 @@ use crate::webhook_client::{ClientConfigError, Dialer, HookClient};
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{StreamExt, TryStreamExt, stream};
-use orlop_apimachinery::{Object, Status};
+use orlop_apimachinery::{Object, Status, raw};
 use orlop_cacher::cache::{Delivery, Entry, EventType};
 use orlop_cacher::resources::conversion_webhook;
 use orlop_registry::Row;
@@ -72,6 +72,30 @@ fn to_view(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
     Object::from_value(&value).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
 }
 
+/// Like [`to_view`], for a stored object. A CRD's schema does not apply to the metadata, which is therefore not parsed.
+fn view_stored(row: &Row, stored: &Arc<Object>) -> Result<Arc<Object>, Status> {
+    if row.custom.is_none() {
+        return to_view(row, stored.to_value());
+    }
+    let failed =
+        |error| Status::internal(format!("cannot convert {} {:?}: {error}", row.kind, stored.name()));
+
+    let text = stored.bytes();
+    let content = raw::with_members(&text, &[("metadata", None)]);
+    let mut content: Value = serde_json::from_slice(&content).map_err(failed)?;
+    row.strategy.from_storage(&mut content);
+    set_type(&mut content, row);
+
+    let content = serde_json::to_vec(&content).map_err(failed)?;
+    let view = raw::with_members(&content, &[("metadata", raw::member(&text, "metadata"))]);
+
+    // Informers keep what they receive, so they should share the watch cache's copy.
+    if view == text {
+        return Ok(stored.clone());
+    }
+    Ok(Arc::new(Object::from_parts(view.into(), stored.meta().clone())))
+}
+
 fn has_version(object: &Object, api_version: &str) -> bool {
     let found = object.part("apiVersion");
     found.is_some_and(|found| found.get(1..found.len() - 1) == Some(api_version.as_bytes()))
@@ -94,10 +118,10 @@ impl Converter {
             return Ok(entry.object().clone());
         }
         let Some(conversion) = conversion_webhook(row) else {
-            return to_view(row, entry.object().to_value());
+            return view_stored(row, entry.object());
         };
         if has_version(entry.object(), &row.gvr.api_version()) {
-            return to_view(row, entry.object().to_value());
+            return view_stored(row, entry.object());
         }
         if let Some(known) = entry.converted(row) {
             return Ok(known);
@@ -117,7 +141,7 @@ impl Converter {
             return Ok(entries.iter().map(|entry| entry.object().clone()).collect());
         }
         let Some(conversion) = conversion_webhook(row) else {
-            return entries.iter().map(|entry| to_view(row, entry.object().to_value())).collect();
+            return entries.iter().map(|entry| view_stored(row, entry.object())).collect();
         };
         let wanted = row.gvr.api_version();
         let mut unconverted = entries.to_vec();
@@ -129,7 +153,7 @@ impl Converter {
         stream::iter(requests).buffer_unordered(MAX_CONCURRENT).try_collect::<Vec<()>>().await?;
         let view = |entry: &Arc<Entry>| match entry.converted(row) {
             Some(object) => Ok(object),
-            None => to_view(row, entry.object().to_value()),
+            None => view_stored(row, entry.object()),
         };
         entries.iter().map(view).collect()
     }

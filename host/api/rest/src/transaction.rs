@@ -57,7 +57,7 @@ impl Transactions {
         // The selectable fields of a custom resource can change at any time, so only built-in ones are used here.
         let cacher = self.cache.require(row)?;
         let declared = row.custom.is_none().then(|| cacher.fields());
-        let draft = if row.converts {
+        let draft = if row.converts && row.gvr != cacher.row().gvr {
             let mut value = object.clone();
             row.strategy.to_storage(&mut value);
             let value = self.converter.convert_custom(row, cacher.row(), value).await?;

@@ -6,6 +6,7 @@ use orlop_apimachinery::extent::Extent;
 use orlop_apimachinery::schema::{Field, ListType, Merge, Node, SchemaSet, Shape, StructType, TypeId};
 use orlop_apimachinery::status::MAX_CAUSES;
 use serde_json::{Map, Value};
+use std::fmt::Display;
 
 /// Fields that every object has, regardless of its schema.
 const OWN: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -22,7 +23,7 @@ pub(crate) fn preserves(schema: &Value) -> bool {
 pub fn prune(schema: &Value, value: &mut Value) -> Vec<String> {
     let mut unknown = Vec::new();
     if !schema.is_null() {
-        prune_at(schema, value, true, "", &mut unknown);
+        prune_at(schema, value, true, &"", &mut unknown);
     }
     unknown
 }
@@ -30,11 +31,17 @@ pub fn prune(schema: &Value, value: &mut Value) -> Vec<String> {
 /// Like [`prune`], for a nested value.
 pub(crate) fn prune_inner(schema: &Value, value: &mut Value) -> Vec<String> {
     let mut unknown = Vec::new();
-    prune_at(schema, value, false, "", &mut unknown);
+    prune_at(schema, value, false, &"", &mut unknown);
     unknown
 }
 
-fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: &mut Vec<String>) {
+/// Formats the path of an unknown field. Paths stay unformatted until then, because most objects have no such field.
+fn format_path(path: &dyn Display) -> String {
+    let text = path.to_string();
+    text.strip_prefix('.').unwrap_or(&text).to_owned()
+}
+
+fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &dyn Display, unknown: &mut Vec<String>) {
     match value {
         Value::Object(map) => {
             let properties = schema.get("properties").and_then(Value::as_object);
@@ -42,11 +49,11 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
             let open = preserves(schema) || additional.is_some_and(|a| *a == true);
             let embedded = root || is(schema, "x-kubernetes-embedded-resource");
             map.retain(|key, inner| {
-                let here = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                let here = format_args!("{path}.{key}");
                 if embedded && OWN.contains(&key.as_str()) {
                     // The object's own metadata was decoded by its type.
                     if !root && key == "metadata" {
-                        prune_metadata(inner, &here, unknown);
+                        prune_metadata(inner, &format_path(&here), unknown);
                     }
                     return true;
                 }
@@ -59,7 +66,7 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
                     return true;
                 }
                 if !open && unknown.len() < MAX_CAUSES {
-                    unknown.push(here);
+                    unknown.push(format_path(&here));
                 }
                 open
             });
@@ -67,7 +74,7 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
         Value::Array(items) => {
             let Some(schema) = schema.get("items").filter(|i| i.is_object()) else { return };
             for (index, item) in items.iter_mut().enumerate() {
-                prune_at(schema, item, false, &format!("{path}[{index}]"), unknown);
+                prune_at(schema, item, false, &format_args!("{path}[{index}]"), unknown);
             }
         }
         _ => {}
