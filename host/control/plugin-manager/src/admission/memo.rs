@@ -12,6 +12,7 @@ use super::{namespaces, wire};
 use bytes::Bytes;
 use json_patch::{Patch, PatchOperation};
 use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_plugin::admission::Request;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -107,6 +108,21 @@ pub(super) fn key(
     request: &AdmissionRequest,
     context: &[Bytes],
 ) -> Key {
+    hash(phase, request, &wire::object(manifest, request), &wire::old_object(manifest, request), context)
+}
+
+/// Like [`key`], for a request whose objects are already projected.
+pub(super) fn projected_key(phase: Phase, request: &AdmissionRequest, projected: &Request) -> Key {
+    hash(phase, request, &projected.object, &projected.old_object, &projected.context)
+}
+
+fn hash(
+    phase: Phase,
+    request: &AdmissionRequest,
+    object: &[u8],
+    old_object: &[u8],
+    context: &[impl AsRef<[u8]>],
+) -> Key {
     let mut hash = Sha256::new();
     let mut part = |bytes: &[u8]| {
         hash.update((bytes.len() as u64).to_le_bytes());
@@ -125,10 +141,10 @@ pub(super) fn key(
     ] {
         part(text.as_bytes());
     }
-    part(&wire::object(manifest, request));
-    part(&wire::old_object(manifest, request));
+    part(object);
+    part(old_object);
     for context in context {
-        part(context);
+        part(context.as_ref());
     }
     hash.finalize().into()
 }
@@ -214,7 +230,9 @@ mod tests {
         let manifest = json!({"phases": ["mutate"], "rules": [], "projection": ["spec"], "oldObject": true});
         let manifest = serde_json::from_value(manifest).unwrap();
         let context: Vec<Bytes> = context.iter().map(|c| Bytes::from_static(c.as_bytes())).collect();
-        super::key(phase, &manifest, request, &context)
+        let key = super::key(phase, &manifest, request, &context);
+        assert_eq!(key, projected_key(phase, request, &wire::request(&manifest, request, context)));
+        key
     }
 
     #[test]

@@ -222,12 +222,12 @@ impl Worker {
                         .zip(&context)
                         .any(|(declared, json)| declared.is_missing(json)) => {}
                 Ok(context) => {
-                    let remember = || memo::key(phase, manifest, &case.request, &context);
-                    case.key = manifest.memoize.then(remember);
+                    let request = wire::request(manifest, &case.request, context);
+                    case.key = manifest.memoize.then(|| memo::projected_key(phase, &case.request, &request));
                     if recall(link, case) {
                         continue;
                     }
-                    requests.push(wire::request(manifest, &case.request, context));
+                    requests.push(request);
                     asked.push(case);
                 }
                 Err(error) => {
