@@ -193,8 +193,7 @@ impl Template {
             .filter(|writer| writer.get("time").and_then(Value::as_str) == Some(&*meta.creation_timestamp));
         let times = 1 + times.count();
         let places = |text: &str, count: usize| {
-            let found = value.windows(text.len().max(1)).enumerate().filter(|(_, at)| *at == text.as_bytes());
-            let found: Vec<usize> = found.map(|(at, _)| at).collect();
+            let found: Vec<usize> = memchr::memmem::find_iter(&value, text).collect();
             // Any other occurrence may be a coincidence or a copy of the value.
             (found.len() == count).then_some(found)
         };
