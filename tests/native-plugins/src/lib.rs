@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use orlop_scheduler::framework::{
-    Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    PluginFactory, Prepared, Proposal, Reason, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced,
-    Verdict,
+    Binder, Call, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement,
+    PluginError, PluginFactory, Prepared, Proposal, Reason, RebalanceSettings, Reply, Rows, SchedulerPlugin,
+    Stale, Supervised, Synced, Verdict,
 };
 use orlop_sdk::scheduler as sdk;
 use orlop_sdk::scheduler::{BatchPlugin, PerNode};
@@ -171,6 +171,8 @@ pub fn convert(delta: &Delta) -> sdk::Delta {
     }
 }
 
+impl Supervised for Native {}
+
 impl SchedulerPlugin for Native {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
@@ -244,92 +246,74 @@ impl SchedulerPlugin for Native {
         Ok(stale(self.plugin.objects(full, changes.iter().map(change).collect())))
     }
 
-    fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        Ok(self.plugin.pre_enqueue(&json(pod)))
-    }
-
-    fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        Ok(self.plugin.sort_key(&json(pod)))
-    }
-
-    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
-        Ok(serde_json::to_vec(&self.plugin.offer_devices(&json(pod), slot)).unwrap_or_default())
-    }
-
-    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
-        Ok(self.plugin.score_devices(
-            &json(pod),
-            slot,
-            &serde_json::from_slice::<Vec<_>>(offer).unwrap_or_default(),
-        ))
-    }
-
-    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
-        self.plugin.prefer_devices(&json(pod), order.to_vec());
-        Ok(())
-    }
-
-    fn reserve(&mut self, p: &Placement) -> Result<(), PluginError> {
-        self.plugin.reserve(placement(p)).map_err(refused)
-    }
-
-    fn unreserve(&mut self, p: &Placement) -> Result<Vec<Decision>, PluginError> {
-        Ok(decisions(self.plugin.unreserve(placement(p))))
-    }
-
-    fn permit(&mut self, p: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        let (answer, others) = self.plugin.permit(placement(p));
-        Ok((verdict(answer), decisions(others)))
-    }
-
-    fn pre_bind(&mut self, p: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        let (answer, writes) = self.plugin.pre_bind(placement(p));
-        Ok((verdict(answer), encode(&writes)))
-    }
-
-    fn bind(&mut self, p: &Placement) -> Result<Binder, PluginError> {
-        Ok(match self.plugin.bind(placement(p)) {
-            sdk::Binder::Host => Binder::Host,
-            sdk::Binder::Next => Binder::Next,
-            sdk::Binder::Writes(writes) => Binder::Writes(encode(&writes)),
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Ok(match call {
+            Call::PreEnqueue { pod } => Reply::PreEnqueue(self.plugin.pre_enqueue(&json(pod))),
+            Call::SortKey { pod } => Reply::SortKey(self.plugin.sort_key(&json(pod))),
+            Call::OfferDevices { pod, slot } => Reply::OfferDevices(
+                serde_json::to_vec(&self.plugin.offer_devices(&json(pod), slot)).unwrap_or_default(),
+            ),
+            Call::ScoreDevices { pod, slot, offer } => Reply::ScoreDevices(self.plugin.score_devices(
+                &json(pod),
+                slot,
+                &serde_json::from_slice::<Vec<_>>(offer).unwrap_or_default(),
+            )),
+            Call::PreferDevices { pod, order } => {
+                self.plugin.prefer_devices(&json(pod), order.to_vec());
+                Reply::PreferDevices(())
+            }
+            Call::Reserve { placement: p } => {
+                Reply::Reserve(self.plugin.reserve(placement(p)).map_err(refused)?)
+            }
+            Call::Unreserve { placement: p } => {
+                Reply::Unreserve(decisions(self.plugin.unreserve(placement(p))))
+            }
+            Call::Permit { placement: p } => {
+                let (answer, others) = self.plugin.permit(placement(p));
+                Reply::Permit((verdict(answer), decisions(others)))
+            }
+            Call::PreBind { placement: p } => {
+                let (answer, writes) = self.plugin.pre_bind(placement(p));
+                Reply::PreBind((verdict(answer), encode(&writes)))
+            }
+            Call::Bind { placement: p } => Reply::Bind(match self.plugin.bind(placement(p)) {
+                sdk::Binder::Host => Binder::Host,
+                sdk::Binder::Next => Binder::Next,
+                sdk::Binder::Writes(writes) => Binder::Writes(encode(&writes)),
+            }),
+            Call::PostBind { placement: p } => {
+                self.plugin.post_bind(placement(p));
+                Reply::PostBind(())
+            }
+            Call::Eligible { pod, nodes, terminating } => {
+                Reply::Eligible(self.plugin.eligible(&json(pod), nodes, terminating))
+            }
+            Call::Victims { pod, pods } => Reply::Victims(self.plugin.victims(&json(pod), &candidates(pods))),
+            Call::Choose { pod, victims } => {
+                Reply::Choose(self.plugin.choose(&json(pod), &candidates(victims)))
+            }
+            Call::RebalanceSettings {} => {
+                let sdk::RebalanceSettings {
+                    interval_seconds,
+                    min_age_seconds,
+                    max_pods,
+                    max_evictions,
+                    dry_run,
+                } = self.plugin.rebalance_settings();
+                Reply::RebalanceSettings(RebalanceSettings {
+                    interval_seconds,
+                    min_age_seconds,
+                    max_pods,
+                    max_evictions,
+                    dry_run,
+                })
+            }
+            Call::Movable { pod } => Reply::Movable(self.plugin.movable(&json(pod))),
+            Call::ApproveMove { pod, proposal } => {
+                let Proposal { source, target, source_score, target_score, rejected_by } = proposal.clone();
+                let proposal = sdk::Proposal { source, target, source_score, target_score, rejected_by };
+                Reply::ApproveMove(self.plugin.approve_move(&json(pod), &proposal))
+            }
         })
-    }
-
-    fn post_bind(&mut self, p: &Placement) -> Result<(), PluginError> {
-        self.plugin.post_bind(placement(p));
-        Ok(())
-    }
-
-    fn eligible(
-        &mut self,
-        pod: &[u8],
-        nodes: u32,
-        terminating: bool,
-    ) -> Result<Result<u32, String>, PluginError> {
-        Ok(self.plugin.eligible(&json(pod), nodes, terminating))
-    }
-
-    fn victims(&mut self, pod: &[u8], pods: &CandidatePods) -> Result<Vec<u32>, PluginError> {
-        Ok(self.plugin.victims(&json(pod), &candidates(pods)))
-    }
-
-    fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
-        Ok(self.plugin.choose(&json(pod), &candidates(victims)))
-    }
-
-    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
-        let sdk::RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run } =
-            self.plugin.rebalance_settings();
-        Ok(RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run })
-    }
-
-    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
-        Ok(self.plugin.movable(&json(pod)))
-    }
-
-    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
-        let Proposal { source, target, source_score, target_score, rejected_by } = proposal.clone();
-        let proposal = sdk::Proposal { source, target, source_score, target_score, rejected_by };
-        Ok(self.plugin.approve_move(&json(pod), &proposal))
     }
 }

@@ -12,10 +12,8 @@ mod wire;
 
 pub use call::{Call, Failure, Outcome, Requests};
 pub use file::{Reader, RecordingError, open, write_entry, write_header};
-pub(crate) use scheduler::{
-    bound, decisions, eligible, explanation, mask, numbers, permitted, pre_bound, prepared, stale, synced,
-};
 pub use scheduler::{consent, failure_of, perform, rebalance_settings};
+pub(crate) use scheduler::{explanation, mask, numbers, prepared, reply, stale, synced};
 pub use wire::{
     AdmissionRequest, CandidatePods, Delta, Dictionary, ListColumn, ObjectChange, Placement, Proposal,
     S64Column, U32Column, bits, unpack_bits,

@@ -2,7 +2,7 @@
 //! The scheduler sends what either of them reads, and a [`View`] removes what one of them did not declare.
 
 use orlop_scheduler::columns::{self, ColumnSet, EXTENDED, EXTENDED_BASE, PODS, TABLE, dictionary};
-use orlop_scheduler::framework::{Delta, Descriptor, ObjectChange, Placement, Watch};
+use orlop_scheduler::framework::{Call, Delta, Descriptor, ObjectChange, Placement, Subject, Watch};
 use orlop_scheduler::projection::Projection;
 use std::borrow::Cow;
 
@@ -79,7 +79,27 @@ impl View {
         self.pod.as_ref().map_or(Cow::Borrowed(pod), |projection| projection.narrow(pod).into())
     }
 
-    pub(crate) fn placement<'a>(&self, placement: &'a Placement) -> Cow<'a, Placement> {
+    /// Passes the call to `f` with only the pod fields that the revision declared.
+    pub(crate) fn with_call<R>(&self, call: Call<'_>, f: impl FnOnce(Call<'_>) -> R) -> R {
+        let pod;
+        let placement;
+        let mut narrowed = call;
+        match narrowed.subject() {
+            Subject::Plugin => {}
+            Subject::Pod(argument) => {
+                pod = self.pod(argument);
+                *argument = &pod;
+            }
+            Subject::Placement(argument) => {
+                placement = self.placement(argument);
+                *argument = &placement;
+            }
+        }
+
+        f(narrowed)
+    }
+
+    fn placement<'a>(&self, placement: &'a Placement) -> Cow<'a, Placement> {
         match self.pod(&placement.fields) {
             Cow::Borrowed(_) => Cow::Borrowed(placement),
             Cow::Owned(fields) => Cow::Owned(Placement { fields: fields.into(), ..placement.clone() }),

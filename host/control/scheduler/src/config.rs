@@ -10,12 +10,11 @@ mod points;
 mod sorting;
 
 use crate::framework::Hooks;
+pub use crate::framework::PRIORITY_SORT;
 use crate::queue::Backoff;
 pub(crate) use overlay::{Overlays, Remarks};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-pub(crate) use sorting::EXCLUSIVE_HOOKS;
-pub use sorting::PRIORITY_SORT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

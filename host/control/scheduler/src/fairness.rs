@@ -336,8 +336,8 @@ mod tests {
     use super::*;
     use crate::engine::Action;
     use crate::framework::{
-        Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale,
-        Synced,
+        Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows,
+        SchedulerPlugin, Stale, Supervised, Synced,
     };
     use crate::profile::{Enabled, Profile};
     use crate::queue::Backoff;
@@ -352,12 +352,15 @@ mod tests {
         deliveries: Arc<Mutex<Vec<String>>>,
     }
 
+    impl Supervised for Watcher {
+        fn take_longest_call(&mut self) -> Duration {
+            std::mem::take(&mut self.longest_call)
+        }
+    }
+
     impl SchedulerPlugin for Watcher {
         fn descriptor(&self) -> &Descriptor {
             &self.descriptor
-        }
-        fn take_longest_call(&mut self) -> Duration {
-            std::mem::take(&mut self.longest_call)
         }
         fn reset(&mut self) -> Result<(), PluginError> {
             self.has_slow_object = false;
@@ -393,6 +396,12 @@ mod tests {
         }
         fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
             unreachable!("it rejects no node")
+        }
+        fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+            unreachable!("not declared")
+        }
+        fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+            Err(call.undeclared())
         }
     }
 

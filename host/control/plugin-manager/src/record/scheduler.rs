@@ -1,15 +1,16 @@
 //! Performs recorded scheduler calls, and defines how their results are serialized.
 
 use super::call::{Call, Failure, Outcome};
-use super::wire::{bits, unpack_bits};
+use super::wire::{bits, text, unpack_bits};
 use orlop_scheduler::framework::{
-    Binder, Decision, Explanation, PluginError, Prepared, Reason, RebalanceSettings, Rows, SchedulerPlugin,
-    Stale, Synced, Verdict,
+    Binder, Call as Hook, Decision, Explanation, PluginError, Prepared, Reason, RebalanceSettings, Reply,
+    Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use serde_json::{Value, json};
 
 /// Replays a recorded call. Calls for other kinds of plugins fail.
 pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
+    let mut run = |hook: Hook<'_>| of(plugin.call(hook), reply);
     match call {
         Call::Reset => of(plugin.reset(), |()| Value::Null),
         Call::Sync { delta } => of(plugin.sync(&delta.into()), synced),
@@ -27,34 +28,28 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
             let changes: Vec<_> = changes.iter().map(Into::into).collect();
             of(plugin.objects(*full, &changes), |s| stale(&s))
         }
-        Call::PreEnqueue { pod } => of(plugin.pre_enqueue(pod.as_bytes()), |held| json!(held)),
-        Call::SortKey { pod } => of(plugin.sort_key(pod.as_bytes()), numbers),
-        Call::OfferDevices { pod, slot } => {
-            of(plugin.offer_devices(pod.as_bytes(), *slot), |offer| String::from_utf8_lossy(&offer).into())
-        }
-        Call::ScoreDevices { pod, slot, offer } => {
-            of(plugin.score_devices(pod.as_bytes(), *slot, offer.as_bytes()), numbers)
-        }
-        Call::PreferDevices { pod, order } => {
-            of(plugin.prefer_devices(pod.as_bytes(), order), |()| Value::Null)
-        }
-        Call::Reserve { placement } => of(plugin.reserve(&placement.into()), |()| Value::Null),
-        Call::Unreserve { placement } => of(plugin.unreserve(&placement.into()), |d| decisions(&d)),
-        Call::Permit { placement } => of(plugin.permit(&placement.into()), permitted),
-        Call::PreBind { placement } => of(plugin.pre_bind(&placement.into()), pre_bound),
-        Call::Bind { placement } => of(plugin.bind(&placement.into()), bound),
-        Call::PostBind { placement } => of(plugin.post_bind(&placement.into()), |()| Value::Null),
+        Call::PreEnqueue { pod } => run(Hook::PreEnqueue { pod: pod.as_bytes() }),
+        Call::SortKey { pod } => run(Hook::SortKey { pod: pod.as_bytes() }),
+        Call::Reserve { placement } => run(Hook::Reserve { placement: &placement.into() }),
+        Call::Unreserve { placement } => run(Hook::Unreserve { placement: &placement.into() }),
+        Call::Permit { placement } => run(Hook::Permit { placement: &placement.into() }),
+        Call::PreBind { placement } => run(Hook::PreBind { placement: &placement.into() }),
+        Call::Bind { placement } => run(Hook::Bind { placement: &placement.into() }),
+        Call::PostBind { placement } => run(Hook::PostBind { placement: &placement.into() }),
         Call::Eligible { pod, nodes, terminating } => {
-            of(plugin.eligible(pod.as_bytes(), *nodes, *terminating), eligible)
+            run(Hook::Eligible { pod: pod.as_bytes(), nodes: *nodes, terminating: *terminating })
         }
-        Call::Victims { pod, pods } => of(plugin.victims(pod.as_bytes(), &pods.into()), numbers),
-        Call::Choose { pod, victims } => {
-            of(plugin.choose(pod.as_bytes(), &victims.into()), |chosen| json!(chosen))
+        Call::Victims { pod, pods } => run(Hook::Victims { pod: pod.as_bytes(), pods: &pods.into() }),
+        Call::Choose { pod, victims } => run(Hook::Choose { pod: pod.as_bytes(), victims: &victims.into() }),
+        Call::OfferDevices { pod, slot } => run(Hook::OfferDevices { pod: pod.as_bytes(), slot: *slot }),
+        Call::ScoreDevices { pod, slot, offer } => {
+            run(Hook::ScoreDevices { pod: pod.as_bytes(), slot: *slot, offer: offer.as_bytes() })
         }
-        Call::RebalanceSettings => of(plugin.rebalance_settings(), rebalance_settings),
-        Call::Movable { pod } => of(plugin.movable(pod.as_bytes()), consent),
+        Call::PreferDevices { pod, order } => run(Hook::PreferDevices { pod: pod.as_bytes(), order }),
+        Call::RebalanceSettings => run(Hook::RebalanceSettings {}),
+        Call::Movable { pod } => run(Hook::Movable { pod: pod.as_bytes() }),
         Call::ApproveMove { pod, proposal } => {
-            of(plugin.approve_move(pod.as_bytes(), &proposal.into()), consent)
+            run(Hook::ApproveMove { pod: pod.as_bytes(), proposal: &proposal.into() })
         }
         Call::Reconcile { .. } | Call::Exchange { .. } | Call::Mutate { .. } | Call::Validate { .. } => {
             Outcome::Failure(Failure {
@@ -62,6 +57,62 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
                 message: format!("a scheduler plugin has no {}", call.hook()),
             })
         }
+    }
+}
+
+impl From<Hook<'_>> for Call {
+    fn from(hook: Hook<'_>) -> Self {
+        match hook {
+            Hook::PreEnqueue { pod } => Self::PreEnqueue { pod: text(pod) },
+            Hook::SortKey { pod } => Self::SortKey { pod: text(pod) },
+            Hook::Reserve { placement } => Self::Reserve { placement: placement.into() },
+            Hook::Unreserve { placement } => Self::Unreserve { placement: placement.into() },
+            Hook::Permit { placement } => Self::Permit { placement: placement.into() },
+            Hook::PreBind { placement } => Self::PreBind { placement: placement.into() },
+            Hook::Bind { placement } => Self::Bind { placement: placement.into() },
+            Hook::PostBind { placement } => Self::PostBind { placement: placement.into() },
+            Hook::Eligible { pod, nodes, terminating } => {
+                Self::Eligible { pod: text(pod), nodes, terminating }
+            }
+            Hook::Victims { pod, pods } => Self::Victims { pod: text(pod), pods: pods.into() },
+            Hook::Choose { pod, victims } => Self::Choose { pod: text(pod), victims: victims.into() },
+            Hook::OfferDevices { pod, slot } => Self::OfferDevices { pod: text(pod), slot },
+            Hook::ScoreDevices { pod, slot, offer } => {
+                Self::ScoreDevices { pod: text(pod), slot, offer: text(offer) }
+            }
+            Hook::PreferDevices { pod, order } => {
+                Self::PreferDevices { pod: text(pod), order: order.to_vec() }
+            }
+            Hook::RebalanceSettings {} => Self::RebalanceSettings,
+            Hook::Movable { pod } => Self::Movable { pod: text(pod) },
+            Hook::ApproveMove { pod, proposal } => {
+                Self::ApproveMove { pod: text(pod), proposal: proposal.into() }
+            }
+        }
+    }
+}
+
+pub(crate) fn reply(reply: Reply) -> Value {
+    match reply {
+        Reply::Reserve(()) | Reply::PostBind(()) | Reply::PreferDevices(()) => Value::Null,
+        Reply::PreEnqueue(held) => json!(held),
+        Reply::SortKey(key) => numbers(key),
+        Reply::Unreserve(others) => decisions(&others),
+        Reply::Permit((permit, others)) => {
+            json!({ "verdict": verdict(&permit), "decisions": decisions(&others) })
+        }
+        Reply::PreBind((may, planned)) => json!({ "verdict": verdict(&may), "writes": writes(&planned) }),
+        Reply::Bind(Binder::Host) => json!("host"),
+        Reply::Bind(Binder::Next) => json!("next"),
+        Reply::Bind(Binder::Writes(planned)) => json!({ "writes": writes(&planned) }),
+        Reply::Eligible(Ok(nodes)) => json!({ "nodes": nodes }),
+        Reply::Eligible(Err(message)) => json!({ "never": message }),
+        Reply::Victims(positions) => numbers(positions),
+        Reply::Choose(chosen) => json!(chosen),
+        Reply::OfferDevices(offer) => text(&offer).into(),
+        Reply::ScoreDevices(scores) => numbers(scores),
+        Reply::RebalanceSettings(settings) => rebalance_settings(settings),
+        Reply::Movable(answer) | Reply::ApproveMove(answer) => consent(answer),
     }
 }
 
@@ -139,7 +190,7 @@ pub(crate) fn explanation(e: Explanation) -> Value {
     e.offsets.windows(2).map(of_row).collect()
 }
 
-pub(crate) fn decisions(decisions: &[Decision]) -> Value {
+fn decisions(decisions: &[Decision]) -> Value {
     decisions.iter().map(|d| json!({ "pod": d.pod, "rejected": d.rejected })).collect()
 }
 
@@ -154,34 +205,8 @@ pub(crate) fn verdict(verdict: &Verdict) -> Value {
     }
 }
 
-pub(crate) fn permitted((permit, others): (Verdict, Vec<Decision>)) -> Value {
-    json!({ "verdict": verdict(&permit), "decisions": decisions(&others) })
-}
-
 fn writes(writes: &[Vec<u8>]) -> Value {
-    writes
-        .iter()
-        .map(|w| serde_json::from_slice(w).unwrap_or_else(|_| Value::String(super::wire::text(w))))
-        .collect()
-}
-
-pub(crate) fn pre_bound((may, planned): (Verdict, Vec<Vec<u8>>)) -> Value {
-    json!({ "verdict": verdict(&may), "writes": writes(&planned) })
-}
-
-pub(crate) fn bound(binder: Binder) -> Value {
-    match binder {
-        Binder::Host => json!("host"),
-        Binder::Next => json!("next"),
-        Binder::Writes(planned) => json!({ "writes": writes(&planned) }),
-    }
-}
-
-pub(crate) fn eligible(answer: Result<u32, String>) -> Value {
-    match answer {
-        Ok(nodes) => json!({ "nodes": nodes }),
-        Err(message) => json!({ "never": message }),
-    }
+    writes.iter().map(|w| serde_json::from_slice(w).unwrap_or_else(|_| Value::String(text(w)))).collect()
 }
 
 /// Serializes a plugin's limits on rebalancing.

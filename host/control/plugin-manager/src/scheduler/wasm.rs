@@ -15,8 +15,8 @@ use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, w
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
 use orlop_scheduler::framework::{
-    Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    Prepared, Proposal, Reason, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Binder, Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reason, Reply, Rows,
+    SchedulerPlugin, Stale, Supervised, Synced,
 };
 use skip_cache::SkipCache;
 use std::time::{Duration, Instant};
@@ -127,7 +127,7 @@ impl WasmPlugin {
         convert_error(error)
     }
 
-    fn call<R>(
+    fn invoke<R>(
         &mut self,
         f: impl FnOnce(&mut Instance<SchedulerWorld>) -> Result<R, RuntimeError>,
     ) -> Result<R, PluginError> {
@@ -157,12 +157,12 @@ impl WasmPlugin {
         }
     }
 
-    /// Like [`Self::call`], for a call about pods, whose success resets the plugin's health.
+    /// Like [`Self::invoke`], for a call about pods, whose success resets the plugin's health.
     fn answer<R>(
         &mut self,
         f: impl FnOnce(&mut Instance<SchedulerWorld>) -> Result<R, RuntimeError>,
     ) -> Result<R, PluginError> {
-        let answer = self.call(f)?;
+        let answer = self.invoke(f)?;
         self.supervisor.ended(Ok(()));
         Ok(answer)
     }
@@ -184,11 +184,7 @@ fn refused<T>(answer: Result<T, String>) -> Result<T, PluginError> {
     answer.map_err(|message| PluginError::Refused { message })
 }
 
-impl SchedulerPlugin for WasmPlugin {
-    fn descriptor(&self) -> &Descriptor {
-        &self.descriptor
-    }
-
+impl Supervised for WasmPlugin {
     fn user(&self) -> &str {
         self.supervisor.user()
     }
@@ -212,6 +208,12 @@ impl SchedulerPlugin for WasmPlugin {
     fn take_longest_call(&mut self) -> Duration {
         std::mem::take(&mut self.longest_call)
     }
+}
+
+impl SchedulerPlugin for WasmPlugin {
+    fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
+    }
 
     fn reset(&mut self) -> Result<(), PluginError> {
         self.instance = None;
@@ -222,7 +224,7 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn sync(&mut self, delta: &Delta) -> Result<Synced, PluginError> {
-        let synced = self.call(|i| with_delta(delta, |delta| i.sync(delta)))?;
+        let synced = self.invoke(|i| with_delta(delta, |delta| i.sync(delta)))?;
         Ok(Synced { checksum: synced.checksum, stale: stale(synced.stale) })
     }
 
@@ -232,7 +234,7 @@ impl SchedulerPlugin for WasmPlugin {
         {
             return Ok(known);
         }
-        let answer = refused(self.call(|i| i.prepare(class, pod))?)?;
+        let answer = refused(self.invoke(|i| i.prepare(class, pod))?)?;
         let has = |flag: u32| answer.flags & flag != 0;
         if has(prepared::SKIP_FILTER) || has(prepared::REJECTED) {
             self.supervisor.ended(Ok(()));
@@ -251,7 +253,7 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn release(&mut self, class: u32) -> Result<(), PluginError> {
-        if self.silent.release(class) { Ok(()) } else { self.call(|i| i.release(class)) }
+        if self.silent.release(class) { Ok(()) } else { self.invoke(|i| i.release(class)) }
     }
 
     fn filter(&mut self, class: u32, asked: Rows<'_>) -> Result<Vec<u64>, PluginError> {
@@ -287,86 +289,61 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
-        self.call(|i| with_changes(changes, |changes| i.update_objects(full, changes))).map(stale)
+        self.invoke(|i| with_changes(changes, |changes| i.update_objects(full, changes))).map(stale)
     }
 
-    fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        self.answer(|i| i.pre_enqueue(pod))
-    }
-
-    fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        self.answer(|i| i.sort_key(pod))
-    }
-
-    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
-        self.answer(|i| i.offer_devices(pod, slot))
-    }
-
-    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
-        self.answer(|i| i.score_devices(pod, slot, offer))
-    }
-
-    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
-        self.answer(|i| i.prefer_devices(pod, order))
-    }
-
-    fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
-        refused(self.answer(|i| i.reserve(&placement(at)))?)
-    }
-
-    fn unreserve(&mut self, at: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.answer(|i| i.unreserve(&placement(at))).map(convert::decisions)
-    }
-
-    fn permit(&mut self, at: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        let (answer, others) = self.answer(|i| i.permit(&placement(at)))?;
-        Ok((verdict(answer), convert::decisions(others)))
-    }
-
-    fn pre_bind(&mut self, at: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        let (answer, writes) = self.answer(|i| i.pre_bind(&placement(at)))?;
-        Ok((verdict(answer), self.permitted(writes)?))
-    }
-
-    fn bind(&mut self, at: &Placement) -> Result<Binder, PluginError> {
-        let (code, writes) = self.answer(|i| i.bind(&placement(at)))?;
-        Ok(match code {
-            bind::HOST => Binder::Host,
-            bind::NEXT => Binder::Next,
-            _ => Binder::Writes(self.permitted(writes)?),
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Ok(match call {
+            Call::PreEnqueue { pod } => Reply::PreEnqueue(self.answer(|i| i.pre_enqueue(pod))?),
+            Call::SortKey { pod } => Reply::SortKey(self.answer(|i| i.sort_key(pod))?),
+            Call::OfferDevices { pod, slot } => {
+                Reply::OfferDevices(self.answer(|i| i.offer_devices(pod, slot))?)
+            }
+            Call::ScoreDevices { pod, slot, offer } => {
+                Reply::ScoreDevices(self.answer(|i| i.score_devices(pod, slot, offer))?)
+            }
+            Call::PreferDevices { pod, order } => {
+                Reply::PreferDevices(self.answer(|i| i.prefer_devices(pod, order))?)
+            }
+            Call::Reserve { placement: at } => {
+                Reply::Reserve(refused(self.answer(|i| i.reserve(&placement(at)))?)?)
+            }
+            Call::Unreserve { placement: at } => {
+                Reply::Unreserve(self.answer(|i| i.unreserve(&placement(at))).map(convert::decisions)?)
+            }
+            Call::Permit { placement: at } => {
+                let (answer, others) = self.answer(|i| i.permit(&placement(at)))?;
+                Reply::Permit((verdict(answer), convert::decisions(others)))
+            }
+            Call::PreBind { placement: at } => {
+                let (answer, writes) = self.answer(|i| i.pre_bind(&placement(at)))?;
+                Reply::PreBind((verdict(answer), self.permitted(writes)?))
+            }
+            Call::Bind { placement: at } => {
+                let (code, writes) = self.answer(|i| i.bind(&placement(at)))?;
+                Reply::Bind(match code {
+                    bind::HOST => Binder::Host,
+                    bind::NEXT => Binder::Next,
+                    _ => Binder::Writes(self.permitted(writes)?),
+                })
+            }
+            Call::PostBind { placement: at } => {
+                Reply::PostBind(self.answer(|i| i.post_bind(&placement(at)))?)
+            }
+            Call::Eligible { pod, nodes, terminating } => {
+                Reply::Eligible(self.answer(|i| i.eligible(pod, nodes, terminating))?)
+            }
+            Call::Victims { pod, pods: candidates } => {
+                Reply::Victims(self.answer(|i| i.victims(pod, &pods(candidates)))?)
+            }
+            Call::Choose { pod, victims } => Reply::Choose(self.answer(|i| i.choose(pod, &pods(victims)))?),
+            Call::RebalanceSettings {} => Reply::RebalanceSettings(
+                self.invoke(Instance::rebalance_settings).map(convert::rebalance_settings)?,
+            ),
+            Call::Movable { pod } => Reply::Movable(self.answer(|i| i.movable(pod))?),
+            Call::ApproveMove { pod, proposal } => Reply::ApproveMove(
+                self.answer(|i| with_proposal(proposal, |proposal| i.approve_move(pod, proposal)))?,
+            ),
         })
-    }
-
-    fn post_bind(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.answer(|i| i.post_bind(&placement(at)))
-    }
-
-    fn eligible(
-        &mut self,
-        pod: &[u8],
-        nodes: u32,
-        terminating: bool,
-    ) -> Result<Result<u32, String>, PluginError> {
-        self.answer(|i| i.eligible(pod, nodes, terminating))
-    }
-
-    fn victims(&mut self, pod: &[u8], candidates: &CandidatePods) -> Result<Vec<u32>, PluginError> {
-        self.answer(|i| i.victims(pod, &pods(candidates)))
-    }
-
-    fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
-        self.answer(|i| i.choose(pod, &pods(victims)))
-    }
-
-    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
-        self.call(Instance::rebalance_settings).map(convert::rebalance_settings)
-    }
-
-    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
-        self.answer(|i| i.movable(pod))
-    }
-
-    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
-        self.answer(|i| with_proposal(proposal, |proposal| i.approve_move(pod, proposal)))
     }
 }

@@ -2,26 +2,8 @@
 //! sort plugin.
 
 use super::{ConfigError, PluginSpec, ProfileSpec, SchedulerConfig, invalid};
-use crate::framework::Hooks;
+use crate::framework::{EXCLUSIVE_HOOKS, ExclusiveHook, Hooks, PRIORITY_SORT};
 use serde_json::{Map, Value};
-
-/// Orders the queue by priority, which is also the scheduler's behaviour without a queue sort plugin.
-pub const PRIORITY_SORT: &str = "PrioritySort";
-
-/// A hook at which plugins after the first are not called.
-pub(crate) struct ExclusiveHook {
-    pub(crate) hook: Hooks,
-    /// Its extension point, as a profile names it.
-    point: &'static str,
-    pub(crate) default_plugin: &'static str,
-}
-
-/// At `bind`, a plugin may pass a pod on to the next one; DefaultBinder never does.
-pub(crate) const EXCLUSIVE_HOOKS: [ExclusiveHook; 3] = [
-    ExclusiveHook { hook: Hooks::QUEUE_SORT, point: "queueSort", default_plugin: PRIORITY_SORT },
-    ExclusiveHook { hook: Hooks::POST_FILTER, point: "postFilter", default_plugin: "DefaultPreemption" },
-    ExclusiveHook { hook: Hooks::BIND, point: "bind", default_plugin: "DefaultBinder" },
-];
 
 impl SchedulerConfig {
     /// Rejects profiles that differ in their queue sort plugin or its arguments. `sorts` returns whether a plugin

@@ -1,7 +1,7 @@
 //! The source of plugins and planners.
 
-use super::{Hooks, PluginError, SchedulerPlugin};
-use crate::planner::{Planner, Role};
+use super::planner::{Planner, Role};
+use super::{EXCLUSIVE_HOOKS, Hooks, PluginError, SchedulerPlugin};
 use serde_json::Value;
 
 /// Creates plugins by name.
@@ -16,7 +16,7 @@ pub trait PluginFactory: Send + Sync + 'static {
 
     /// Whether the named plugin implements a hook. Called only for exclusive hooks.
     fn implements(&self, name: &str, hook: Hooks) -> bool {
-        crate::config::EXCLUSIVE_HOOKS.iter().any(|it| it.hook == hook && it.default_plugin == name)
+        EXCLUSIVE_HOOKS.iter().any(|it| it.hook == hook && it.default_plugin == name)
     }
 
     /// Returns a value that changes whenever [`PluginFactory::open`] would return a different plugin for the same

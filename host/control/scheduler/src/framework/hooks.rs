@@ -77,3 +77,21 @@ impl Hooks {
         self.0 & other.0 != 0
     }
 }
+
+/// Orders the queue by priority, which is also the scheduler's behaviour without a queue sort plugin.
+pub const PRIORITY_SORT: &str = "PrioritySort";
+
+/// A hook at which plugins after the first are not called.
+pub(crate) struct ExclusiveHook {
+    pub(crate) hook: Hooks,
+    /// Its extension point, as a profile names it.
+    pub(crate) point: &'static str,
+    pub(crate) default_plugin: &'static str,
+}
+
+/// At `bind`, a plugin may pass a pod on to the next one; DefaultBinder never does.
+pub(crate) const EXCLUSIVE_HOOKS: [ExclusiveHook; 3] = [
+    ExclusiveHook { hook: Hooks::QUEUE_SORT, point: "queueSort", default_plugin: PRIORITY_SORT },
+    ExclusiveHook { hook: Hooks::POST_FILTER, point: "postFilter", default_plugin: "DefaultPreemption" },
+    ExclusiveHook { hook: Hooks::BIND, point: "bind", default_plugin: "DefaultBinder" },
+];

@@ -5,8 +5,8 @@ use orlop_apimachinery::Object;
 use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::engine::{Action, BindResult, Engine};
 use orlop_scheduler::framework::{
-    Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, PluginError, Prepared, Rows, SchedulerPlugin,
-    Synced,
+    Call, Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, ObjectChange, PluginError, Prepared,
+    Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
 use orlop_scheduler::profile::{Enabled, Profile};
 use orlop_scheduler::queue::Backoff;
@@ -300,6 +300,8 @@ impl Faulty {
     }
 }
 
+impl Supervised for Faulty {}
+
 impl SchedulerPlugin for Faulty {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
@@ -333,6 +335,15 @@ impl SchedulerPlugin for Faulty {
     }
     fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
         unreachable!("it rejects no node")
+    }
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
+    }
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
+    }
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Err(call.undeclared())
     }
 }
 

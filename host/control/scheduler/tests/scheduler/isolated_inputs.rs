@@ -4,7 +4,8 @@ use crate::scripted::{object, on, run, summarize};
 use crate::world::{World, plugins};
 use orlop_scheduler::engine::Step;
 use orlop_scheduler::framework::{
-    Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale, Synced,
+    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows, SchedulerPlugin,
+    Stale, Supervised, Synced,
 };
 use orlop_scheduler::profile::Enabled;
 use serde_json::{Value, json};
@@ -37,12 +38,15 @@ impl Faulty {
     }
 }
 
+impl Supervised for Faulty {
+    fn take_longest_call(&mut self) -> Duration {
+        std::mem::take(&mut self.longest_call)
+    }
+}
+
 impl SchedulerPlugin for Faulty {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
-    }
-    fn take_longest_call(&mut self) -> Duration {
-        std::mem::take(&mut self.longest_call)
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         self.pods.clear();
@@ -85,6 +89,12 @@ impl SchedulerPlugin for Faulty {
     }
     fn explain(&mut self, class: u32, rows: &[u32]) -> Result<Explanation, PluginError> {
         self.inner.explain(class, rows)
+    }
+    fn overlay(&mut self, class: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
+        self.inner.overlay(class, delta)
+    }
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        self.inner.call(call)
     }
 }
 

@@ -4,8 +4,8 @@ use crate::scripted::{add_node, pod, put, run, summarize};
 use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::engine::Engine;
 use orlop_scheduler::framework::{
-    Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, PluginError, Prepared, Rows, SchedulerPlugin,
-    Synced,
+    Call, Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, ObjectChange, PluginError, Prepared,
+    Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
 use orlop_scheduler::profile::{Enabled, Profile};
 use orlop_scheduler::queue::Backoff;
@@ -34,12 +34,15 @@ fn slots(rows: Rows<'_>) -> Vec<u32> {
     }
 }
 
+impl Supervised for PoisonPlugin {
+    fn blame(&mut self) {
+        self.counts.blamed.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 impl SchedulerPlugin for PoisonPlugin {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
-    }
-    fn blame(&mut self) {
-        self.counts.blamed.fetch_add(1, Ordering::Relaxed);
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         Ok(())
@@ -71,6 +74,15 @@ impl SchedulerPlugin for PoisonPlugin {
     }
     fn explain(&mut self, _: u32, rows: &[u32]) -> Result<Explanation, PluginError> {
         Ok(Explanation { offsets: vec![0; rows.len() + 1], ..Explanation::default() })
+    }
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
+    }
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
+    }
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Err(call.undeclared())
     }
 }
 

@@ -1,7 +1,8 @@
 //! A plugin that records its calls.
 
 use orlop_scheduler::framework::{
-    Delta, Descriptor, Explanation, PluginError, Prepared, Rows, SchedulerPlugin, Synced,
+    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows, SchedulerPlugin,
+    Stale, Supervised, Synced,
 };
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
@@ -49,12 +50,15 @@ impl Listener {
     }
 }
 
+impl Supervised for Listener {
+    fn is_observed(&self) -> bool {
+        self.is_observed
+    }
+}
+
 impl SchedulerPlugin for Listener {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
-    }
-    fn is_observed(&self) -> bool {
-        self.is_observed
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         self.heard.note("reset".into());
@@ -97,5 +101,14 @@ impl SchedulerPlugin for Listener {
     }
     fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
         unreachable!("it rejects no node")
+    }
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
+    }
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
+    }
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Err(call.undeclared())
     }
 }

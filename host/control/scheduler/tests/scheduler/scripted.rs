@@ -4,8 +4,8 @@ use orlop_apimachinery::Object;
 use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::engine::{Action, BindResult, Engine};
 use orlop_scheduler::framework::{
-    Binder, Decision, Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, Placement, PluginError,
-    Prepared, Rows, SchedulerPlugin, Synced, Verdict,
+    Binder, Call, Decision, Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, ObjectChange,
+    Placement, PluginError, Prepared, Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced, Verdict,
 };
 use orlop_scheduler::profile::Enabled;
 use serde_json::{Value, json};
@@ -59,12 +59,15 @@ impl Scripted {
     }
 }
 
+impl Supervised for Scripted {
+    fn user(&self) -> &str {
+        "system:plugin:s"
+    }
+}
+
 impl SchedulerPlugin for Scripted {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
-    }
-    fn user(&self) -> &str {
-        "system:plugin:s"
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         Ok(())
@@ -93,41 +96,58 @@ impl SchedulerPlugin for Scripted {
     fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
         unreachable!("it rejects no node")
     }
-    fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        let pod: Value = serde_json::from_slice(pod).unwrap();
-        let name = pod["metadata"]["name"].as_str().unwrap();
-        let mut script = self.script.lock().unwrap();
-        script.calls.push(format!("pre-enqueue {name}"));
-        Ok(script.gates.get(name).cloned())
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
     }
-    fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        let pod: Value = serde_json::from_slice(pod).unwrap();
-        Ok(pod["metadata"]["name"].as_str().unwrap().bytes().rev().map(i64::from).collect())
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
     }
-    fn reserve(&mut self, placement: &Placement) -> Result<(), PluginError> {
-        self.note("reserve", placement);
-        let answer = self.script.lock().unwrap().reserve.pop_front().unwrap_or(Ok(()));
-        answer.map_err(|message| PluginError::Refused { message })
-    }
-    fn unreserve(&mut self, placement: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.note("unreserve", placement);
-        Ok(self.script.lock().unwrap().unreserve.pop_front().unwrap_or_default())
-    }
-    fn permit(&mut self, placement: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        self.note("permit", placement);
-        Ok(self.script.lock().unwrap().permit.pop_front().unwrap_or((Verdict::Allow, vec![])))
-    }
-    fn pre_bind(&mut self, placement: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        self.note("pre-bind", placement);
-        Ok(self.script.lock().unwrap().pre_bind.pop_front().unwrap_or((Verdict::Allow, vec![])))
-    }
-    fn bind(&mut self, placement: &Placement) -> Result<Binder, PluginError> {
-        self.note("bind", placement);
-        Ok(self.script.lock().unwrap().bind.pop_front().unwrap_or(Binder::Host))
-    }
-    fn post_bind(&mut self, placement: &Placement) -> Result<(), PluginError> {
-        self.note("post-bind", placement);
-        Ok(())
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Ok(match call {
+            Call::PreEnqueue { pod } => {
+                let pod: Value = serde_json::from_slice(pod).unwrap();
+                let name = pod["metadata"]["name"].as_str().unwrap();
+                let mut script = self.script.lock().unwrap();
+                script.calls.push(format!("pre-enqueue {name}"));
+                Reply::PreEnqueue(script.gates.get(name).cloned())
+            }
+            Call::SortKey { pod } => {
+                let pod: Value = serde_json::from_slice(pod).unwrap();
+                Reply::SortKey(
+                    pod["metadata"]["name"].as_str().unwrap().bytes().rev().map(i64::from).collect(),
+                )
+            }
+            Call::Reserve { placement } => {
+                self.note("reserve", placement);
+                let answer = self.script.lock().unwrap().reserve.pop_front().unwrap_or(Ok(()));
+                Reply::Reserve(answer.map_err(|message| PluginError::Refused { message })?)
+            }
+            Call::Unreserve { placement } => {
+                self.note("unreserve", placement);
+                Reply::Unreserve(self.script.lock().unwrap().unreserve.pop_front().unwrap_or_default())
+            }
+            Call::Permit { placement } => {
+                self.note("permit", placement);
+                Reply::Permit(
+                    self.script.lock().unwrap().permit.pop_front().unwrap_or((Verdict::Allow, vec![])),
+                )
+            }
+            Call::PreBind { placement } => {
+                self.note("pre-bind", placement);
+                Reply::PreBind(
+                    self.script.lock().unwrap().pre_bind.pop_front().unwrap_or((Verdict::Allow, vec![])),
+                )
+            }
+            Call::Bind { placement } => {
+                self.note("bind", placement);
+                Reply::Bind(self.script.lock().unwrap().bind.pop_front().unwrap_or(Binder::Host))
+            }
+            Call::PostBind { placement } => {
+                self.note("post-bind", placement);
+                Reply::PostBind(())
+            }
+            _ => return Err(call.undeclared()),
+        })
     }
 }
 

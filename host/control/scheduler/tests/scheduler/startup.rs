@@ -4,8 +4,8 @@ use crate::live::{Live, NODES, PODS, condition, node, node_of, pod};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::framework::{
-    Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, PluginError, PluginFactory, Prepared, Rows,
-    SchedulerPlugin, Synced,
+    Call, Delta, Descriptor, EventSet, Explanation, Hooks, Normalize, ObjectChange, PluginError,
+    PluginFactory, Prepared, Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::{Value, json};
@@ -33,10 +33,12 @@ struct LateStarter {
 }
 
 impl LateStarter {
-    fn call<T>(&self, answer: T) -> Result<T, PluginError> {
+    fn if_running<T>(&self, answer: T) -> Result<T, PluginError> {
         if self.runs { Ok(answer) } else { Err(refusal()) }
     }
 }
+
+impl Supervised for LateStarter {}
 
 impl SchedulerPlugin for LateStarter {
     fn descriptor(&self) -> &Descriptor {
@@ -44,16 +46,16 @@ impl SchedulerPlugin for LateStarter {
     }
     fn reset(&mut self) -> Result<(), PluginError> {
         self.runs = self.willing.load(Ordering::SeqCst);
-        self.call(())
+        self.if_running(())
     }
     fn sync(&mut self, _: &Delta) -> Result<Synced, PluginError> {
-        self.call(Synced::default())
+        self.if_running(Synced::default())
     }
     fn prepare(&mut self, _: u32, _: &[u8]) -> Result<Prepared, PluginError> {
-        self.call(Prepared { skip_filter: true, skip_score: true, ..Prepared::default() })
+        self.if_running(Prepared { skip_filter: true, skip_score: true, ..Prepared::default() })
     }
     fn release(&mut self, _: u32) -> Result<(), PluginError> {
-        self.call(())
+        self.if_running(())
     }
     fn filter(&mut self, _: u32, _: Rows<'_>) -> Result<Vec<u64>, PluginError> {
         Err(refusal())
@@ -69,6 +71,15 @@ impl SchedulerPlugin for LateStarter {
     }
     fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
         Err(refusal())
+    }
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
+    }
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
+    }
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Err(call.undeclared())
     }
 }
 

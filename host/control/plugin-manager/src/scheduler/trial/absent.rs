@@ -4,8 +4,8 @@
 //! It does not declare exclusive hooks, so the plugin that currently handles them keeps them.
 
 use orlop_scheduler::framework::{
-    Decision, Delta, Descriptor, Explanation, Hooks, ObjectChange, Placement, PluginError, Prepared, Rows,
-    SchedulerPlugin, Stale, Synced, Verdict,
+    Call, Delta, Descriptor, Explanation, Hooks, ObjectChange, PluginError, Prepared, Reply, Rows,
+    SchedulerPlugin, Stale, Supervised, Synced,
 };
 
 /// The hooks that are not declared. Rebalancing has no neutral result: a baseline would either cause or veto evictions.
@@ -38,17 +38,19 @@ fn all(rows: usize) -> Vec<u64> {
     vec![u64::MAX; rows.div_ceil(64)]
 }
 
-impl SchedulerPlugin for Absent {
-    fn descriptor(&self) -> &Descriptor {
-        &self.descriptor
-    }
-
+impl Supervised for Absent {
     fn user(&self) -> &str {
         &self.user
     }
 
     fn required(&self) -> bool {
         false
+    }
+}
+
+impl SchedulerPlugin for Absent {
+    fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
@@ -98,39 +100,7 @@ impl SchedulerPlugin for Absent {
         Ok(Stale::Nothing)
     }
 
-    fn pre_enqueue(&mut self, _pod: &[u8]) -> Result<Option<String>, PluginError> {
-        Ok(None)
-    }
-
-    fn offer_devices(&mut self, _pod: &[u8], _slot: u32) -> Result<Vec<u8>, PluginError> {
-        Ok(b"[]".to_vec())
-    }
-
-    fn score_devices(&mut self, _pod: &[u8], _slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
-        Ok(vec![0; serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(offer).map_or(0, |it| it.len())])
-    }
-
-    fn prefer_devices(&mut self, _pod: &[u8], _order: &[String]) -> Result<(), PluginError> {
-        Ok(())
-    }
-
-    fn reserve(&mut self, _placement: &Placement) -> Result<(), PluginError> {
-        Ok(())
-    }
-
-    fn unreserve(&mut self, _placement: &Placement) -> Result<Vec<Decision>, PluginError> {
-        Ok(Vec::new())
-    }
-
-    fn permit(&mut self, _placement: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        Ok((Verdict::Allow, Vec::new()))
-    }
-
-    fn pre_bind(&mut self, _placement: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        Ok((Verdict::Allow, Vec::new()))
-    }
-
-    fn post_bind(&mut self, _placement: &Placement) -> Result<(), PluginError> {
-        Ok(())
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        call.neutral_reply()
     }
 }

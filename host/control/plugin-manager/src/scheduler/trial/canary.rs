@@ -3,21 +3,18 @@
 //! Both revisions receive all updates, and the active one also prepares every class, so that it can take over
 //! immediately if the candidate fails. For the candidate's classes, the scheduler is told to skip nothing, because the
 //! revisions may disagree on that. Calls that the deciding revision skips are answered here.
-//!
-//! Both revisions reserve every pod, but only the deciding one is called for permits and writes. The active revision
-//! orders the queue, because sort keys of two revisions are not comparable, and sets the limits on rebalancing.
 
-mod placing;
+mod routing;
 
 use super::{Open, SyncState, entries, implied_mask, implied_scores, or_rejected};
 use crate::comparison::Comparison;
 use orlop_scheduler::framework::{
-    Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement, PluginError,
-    Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows, SchedulerPlugin,
+    Stale, Supervised, Synced,
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// A class that the candidate decides about.
 struct Class {
@@ -154,22 +151,6 @@ impl Canary {
         answer
     }
 
-    /// Makes a call about a pod without a class.
-    fn of_pod<T>(
-        &mut self,
-        pod: &[u8],
-        question: impl Fn(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
-    ) -> Result<T, PluginError> {
-        if self.is_mine(pod) {
-            let began = Instant::now();
-            if let Some(Ok(answer)) = self.try_candidate(&question) {
-                self.comparison.candidate.add(began.elapsed());
-                return Ok(answer);
-            }
-        }
-        question(self.active.as_mut())
-    }
-
     /// Prepares stale classes again on the revisions that skipped them.
     fn renew(&mut self, active: &Stale, candidate: &Stale) -> Result<(), PluginError> {
         let outdated = |(id, class): (&u32, &Class)| {
@@ -213,25 +194,13 @@ fn wrong_count(found: usize, rows: usize) -> Option<String> {
     (found != rows).then(|| format!("{found} scores for {rows} nodes"))
 }
 
-impl SchedulerPlugin for Canary {
-    fn descriptor(&self) -> &Descriptor {
-        self.active.descriptor()
+impl Supervised for Canary {
+    fn wrapped(&self) -> Option<&dyn Supervised> {
+        Some(self.active.as_ref())
     }
 
-    fn user(&self) -> &str {
-        self.active.user()
-    }
-
-    fn required(&self) -> bool {
-        self.active.required()
-    }
-
-    fn admits(&self) -> bool {
-        self.active.admits()
-    }
-
-    fn reject_output(&mut self, message: String) -> PluginError {
-        self.active.reject_output(message)
+    fn wrapped_mut(&mut self) -> Option<&mut dyn Supervised> {
+        Some(self.active.as_mut())
     }
 
     fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
@@ -243,20 +212,8 @@ impl SchedulerPlugin for Canary {
         PluginError::Refused { message: format!("its canary returned {message}") }
     }
 
-    fn blame(&mut self) {
-        self.active.blame();
-    }
-
-    fn take_longest_call(&mut self) -> Duration {
-        self.active.take_longest_call()
-    }
-
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
         self.expected = self.comparison.is_without_active().then(checksum);
-    }
-
-    fn is_observed(&self) -> bool {
-        true
     }
 
     fn needs_full_sync(&mut self) -> bool {
@@ -270,6 +227,12 @@ impl SchedulerPlugin for Canary {
             };
         }
         std::mem::take(&mut self.outdated) | resumes | self.active.needs_full_sync()
+    }
+}
+
+impl SchedulerPlugin for Canary {
+    fn descriptor(&self) -> &Descriptor {
+        self.active.descriptor()
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
@@ -394,77 +357,8 @@ impl SchedulerPlugin for Canary {
         Ok(both(stale, of_candidate))
     }
 
-    fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.pre_enqueue(pod))
-    }
-
-    fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        self.active.sort_key(pod)
-    }
-
-    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.offer_devices(pod, slot))
-    }
-
-    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.score_devices(pod, slot, offer))
-    }
-
-    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
-        self.of_pod(pod, |plugin| plugin.prefer_devices(pod, order))
-    }
-
-    fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.reserve_both(at)
-    }
-
-    fn unreserve(&mut self, at: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.unreserve_both(at)
-    }
-
-    fn permit(&mut self, at: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        self.permit_one(at)
-    }
-
-    fn pre_bind(&mut self, at: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        self.of_placement(at, || (Verdict::Allow, Vec::new()), |p| p.pre_bind(at)).1
-    }
-
-    fn bind(&mut self, at: &Placement) -> Result<Binder, PluginError> {
-        self.of_placement(at, || Binder::Next, |p| p.bind(at)).1
-    }
-
-    fn post_bind(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.post_bind_both(at)
-    }
-
-    fn eligible(
-        &mut self,
-        pod: &[u8],
-        nodes: u32,
-        terminating: bool,
-    ) -> Result<Result<u32, String>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.eligible(pod, nodes, terminating))
-    }
-
-    fn victims(&mut self, pod: &[u8], pods: &CandidatePods) -> Result<Vec<u32>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.victims(pod, pods))
-    }
-
-    fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
-        self.of_pod(pod, |plugin| plugin.choose(pod, victims))
-    }
-
-    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
-        self.active.rebalance_settings()
-    }
-
-    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.movable(pod))
-    }
-
-    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
-        self.of_pod(pod, |plugin| plugin.approve_move(pod, proposal))
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        self.route(call)
     }
 }
 

@@ -3,16 +3,15 @@
 //! Nothing waits for the candidate. If it falls behind it is out of sync, and the calls that are not compared are
 //! counted.
 
-use super::follower::{Answer, Follower, answer_of};
+use super::follower::{Follower, answer_of};
 use super::{Open, SyncState};
 use crate::comparison::Comparison;
 use crate::views::{self, View};
 use orlop_scheduler::framework::{
-    Binder, CandidatePods, Choice, Decision, Delta, Descriptor, Explanation, ObjectChange, Placement,
-    PluginError, Prepared, Proposal, RebalanceSettings, Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Call, Choice, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows,
+    SchedulerPlugin, Stale, Subject, Supervised, Synced,
 };
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -113,49 +112,6 @@ impl Shadow {
         }
         follows
     }
-
-    /// Makes a call about a pod, and queues the same call on the candidate for comparison.
-    fn ask<T: Clone + PartialEq + Debug + Send + 'static>(
-        &mut self,
-        what: impl FnOnce() -> String,
-        is_known: bool,
-        question: impl Fn(&mut dyn SchedulerPlugin, &View) -> Result<T, PluginError> + Send + 'static,
-    ) -> Result<T, PluginError> {
-        let (answer, took) = timed(|| question(self.active.as_mut(), &self.active_view));
-        if is_known && self.follows(true) {
-            let (what, active): (String, Answer<T>) = (what(), answer_of(&answer));
-            let view = self.candidate_view.clone();
-            self.send(1024, move |follower| {
-                follower.compare(&what, active, took, |plugin| question(plugin, &view))
-            });
-        }
-        answer
-    }
-
-    /// Like [`Self::ask`], for a pending pod.
-    fn call_for_pod<T: Clone + PartialEq + Debug + Send + 'static>(
-        &mut self,
-        hook: &str,
-        pod: &[u8],
-        question: impl Fn(&mut dyn SchedulerPlugin, &[u8]) -> Result<T, PluginError> + Send + 'static,
-    ) -> Result<T, PluginError> {
-        let copy = pod.to_vec();
-        let what = || format!("{hook} {}", String::from_utf8_lossy(pod));
-        self.ask(what, true, move |plugin, view| question(plugin, &view.pod(&copy)))
-    }
-
-    /// Like [`Self::ask`], for a pod that is being placed, which the candidate may not know.
-    fn call_placing<T: Clone + PartialEq + Debug + Send + 'static>(
-        &mut self,
-        hook: &str,
-        at: &Placement,
-        question: impl Fn(&mut dyn SchedulerPlugin, &Placement) -> Result<T, PluginError> + Send + 'static,
-    ) -> Result<T, PluginError> {
-        self.newest = self.newest.max(at.pod);
-        let placement = at.clone();
-        let what = || format!("{hook} {}/{} on {}", at.namespace, at.name, at.node);
-        self.ask(what, at.pod > self.since, move |plugin, view| question(plugin, &view.placement(&placement)))
-    }
 }
 
 impl Drop for Shadow {
@@ -188,6 +144,16 @@ fn owned(rows: Rows<'_>) -> Option<Vec<u32>> {
     }
 }
 
+/// Describes a call for users.
+fn describe(mut call: Call<'_>) -> String {
+    let hook = call.name();
+    match call.subject() {
+        Subject::Plugin => hook.to_owned(),
+        Subject::Pod(pod) => format!("{hook} {}", String::from_utf8_lossy(pod)),
+        Subject::Placement(at) => format!("{hook} {}/{} on {}", at.namespace, at.name, at.node),
+    }
+}
+
 /// Returns the result of a call and its duration.
 fn timed<T>(question: impl FnOnce() -> T) -> (T, Duration) {
     let began = Instant::now();
@@ -195,37 +161,13 @@ fn timed<T>(question: impl FnOnce() -> T) -> (T, Duration) {
     (answer, began.elapsed())
 }
 
-impl SchedulerPlugin for Shadow {
-    fn descriptor(&self) -> &Descriptor {
-        &self.descriptor
+impl Supervised for Shadow {
+    fn wrapped(&self) -> Option<&dyn Supervised> {
+        Some(self.active.as_ref())
     }
 
-    fn user(&self) -> &str {
-        self.active.user()
-    }
-
-    fn required(&self) -> bool {
-        self.active.required()
-    }
-
-    fn admits(&self) -> bool {
-        self.active.admits()
-    }
-
-    fn reject_output(&mut self, message: String) -> PluginError {
-        self.active.reject_output(message)
-    }
-
-    fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
-        self.active.invalid_score(class, message)
-    }
-
-    fn blame(&mut self) {
-        self.active.blame();
-    }
-
-    fn take_longest_call(&mut self) -> Duration {
-        self.active.take_longest_call()
+    fn wrapped_mut(&mut self) -> Option<&mut dyn Supervised> {
+        Some(self.active.as_mut())
     }
 
     fn names(&mut self, rows: &[u32], name: &dyn Fn(u32) -> Option<Arc<str>>) {
@@ -254,10 +196,6 @@ impl SchedulerPlugin for Shadow {
         self.send(weight, move |follower| follower.choose(&choice));
     }
 
-    fn is_observed(&self) -> bool {
-        true
-    }
-
     fn needs_full_sync(&mut self) -> bool {
         self.follows(false);
         if self.waiting.load(Ordering::Acquire) > 0 || !self.sync_state.backoff_passed() {
@@ -266,6 +204,12 @@ impl SchedulerPlugin for Shadow {
         self.sync_state = SyncState::resumed(self.active.descriptor());
         self.send(0, Follower::start);
         !matches!(self.sync_state, SyncState::Lost(_)) || self.active.needs_full_sync()
+    }
+}
+
+impl SchedulerPlugin for Shadow {
+    fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {
@@ -404,81 +348,24 @@ impl SchedulerPlugin for Shadow {
         self.active.objects(full, &self.active_view.objects(changes))
     }
 
-    fn pre_enqueue(&mut self, pod: &[u8]) -> Result<Option<String>, PluginError> {
-        self.call_for_pod("preEnqueue", pod, |plugin, pod| plugin.pre_enqueue(pod))
-    }
+    fn call(&mut self, mut call: Call<'_>) -> Result<Reply, PluginError> {
+        let (reply, took) = timed(|| self.active_view.with_call(call, |call| self.active.call(call)));
 
-    fn sort_key(&mut self, pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        self.call_for_pod("queueSort", pod, |plugin, pod| plugin.sort_key(pod))
-    }
+        let is_comparable = match call.subject() {
+            Subject::Plugin => false,
+            Subject::Pod(_) => true,
+            Subject::Placement(at) => {
+                self.newest = self.newest.max(at.pod);
+                at.pod > self.since
+            }
+        };
+        if is_comparable && self.follows(true) {
+            let description = describe(call);
+            let active = answer_of(&reply);
+            let deferred = self.candidate_view.with_call(call, |call| call.defer());
+            self.send(1024, move |follower| follower.compare(&description, active, took, deferred));
+        }
 
-    fn offer_devices(&mut self, pod: &[u8], slot: u32) -> Result<Vec<u8>, PluginError> {
-        self.call_for_pod("offerDevices", pod, move |plugin, pod| plugin.offer_devices(pod, slot))
-    }
-
-    fn score_devices(&mut self, pod: &[u8], slot: u32, offer: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let offer = offer.to_vec();
-        self.call_for_pod("scoreDevices", pod, move |plugin, pod| plugin.score_devices(pod, slot, &offer))
-    }
-
-    fn prefer_devices(&mut self, pod: &[u8], order: &[String]) -> Result<(), PluginError> {
-        let order = order.to_vec();
-        self.call_for_pod("preferDevices", pod, move |plugin, pod| plugin.prefer_devices(pod, &order))
-    }
-
-    fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.call_placing("reserve", at, |plugin, at| plugin.reserve(at))
-    }
-
-    fn unreserve(&mut self, at: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.call_placing("unreserve", at, |plugin, at| plugin.unreserve(at))
-    }
-
-    fn permit(&mut self, at: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        self.call_placing("permit", at, |plugin, at| plugin.permit(at))
-    }
-
-    fn pre_bind(&mut self, at: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        self.call_placing("preBind", at, |plugin, at| plugin.pre_bind(at))
-    }
-
-    fn bind(&mut self, at: &Placement) -> Result<Binder, PluginError> {
-        self.call_placing("bind", at, |plugin, at| plugin.bind(at))
-    }
-
-    fn post_bind(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.call_placing("postBind", at, |plugin, at| plugin.post_bind(at))
-    }
-
-    fn eligible(
-        &mut self,
-        pod: &[u8],
-        nodes: u32,
-        terminating: bool,
-    ) -> Result<Result<u32, String>, PluginError> {
-        self.call_for_pod("eligible", pod, move |plugin, pod| plugin.eligible(pod, nodes, terminating))
-    }
-
-    fn victims(&mut self, pod: &[u8], pods: &CandidatePods) -> Result<Vec<u32>, PluginError> {
-        let pods = pods.clone();
-        self.call_for_pod("victims", pod, move |plugin, pod| plugin.victims(pod, &pods))
-    }
-
-    fn choose(&mut self, pod: &[u8], victims: &CandidatePods) -> Result<u32, PluginError> {
-        let victims = victims.clone();
-        self.call_for_pod("choose", pod, move |plugin, pod| plugin.choose(pod, &victims))
-    }
-
-    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
-        self.active.rebalance_settings()
-    }
-
-    fn movable(&mut self, pod: &[u8]) -> Result<Result<(), String>, PluginError> {
-        self.call_for_pod("movable", pod, |plugin, pod| plugin.movable(pod))
-    }
-
-    fn approve_move(&mut self, pod: &[u8], proposal: &Proposal) -> Result<Result<(), String>, PluginError> {
-        let proposal = proposal.clone();
-        self.call_for_pod("approveMove", pod, move |plugin, pod| plugin.approve_move(pod, &proposal))
+        reply
     }
 }

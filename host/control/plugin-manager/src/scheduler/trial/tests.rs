@@ -345,6 +345,24 @@ fn both_revisions_reserve_a_pod_and_one_permits_it() {
 }
 
 #[test]
+fn both_revisions_reserve_with_the_same_device_order() {
+    for label in ["old", "new"] {
+        let mut stage = Stage::canary();
+        let at = placement(1, label);
+
+        stage.ask(|p| p.prefer_devices(&at.fields, &["b".to_owned(), "a".to_owned()])).unwrap();
+        stage.ask(|p| p.reserve(&at)).unwrap();
+
+        for part in [&stage.active, &stage.candidate] {
+            let asked = &part.lock().asked;
+            let placing: Vec<_> =
+                asked.iter().filter(|a| !a.starts_with("sync")).map(String::as_str).collect();
+            assert_eq!(placing, ["prefer b a", "reserve 1"], "{label}");
+        }
+    }
+}
+
+#[test]
 fn a_shadow_may_read_more_than_the_active_revision() {
     let section = json!({ "hooks": ["filter", "score", "reserve", "permit"],
         "columns": ["node.labels", "node.name"], "podFields": ["metadata.labels", "spec.priority"] });

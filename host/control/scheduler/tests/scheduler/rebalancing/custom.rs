@@ -3,8 +3,8 @@
 use super::{HOUR, squeezed};
 use crate::world::{World, plugins};
 use orlop_scheduler::framework::{
-    Delta, Descriptor, Explanation, PluginError, Prepared, Proposal, RebalanceSettings, Rows,
-    SchedulerPlugin, Synced,
+    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, RebalanceSettings, Reply,
+    Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
 use orlop_scheduler::profile::Enabled;
 use serde_json::{Value, json};
@@ -32,6 +32,8 @@ fn custom(
     let descriptor = Descriptor::from_manifest("Custom", &json!({"hooks": [hook]})).unwrap();
     Enabled::new(Box::new(Custom { descriptor, settings, answer }))
 }
+
+impl Supervised for Custom {}
 
 impl SchedulerPlugin for Custom {
     fn descriptor(&self) -> &Descriptor {
@@ -64,14 +66,19 @@ impl SchedulerPlugin for Custom {
     fn explain(&mut self, _: u32, _: &[u32]) -> Result<Explanation, PluginError> {
         unreachable!("not declared")
     }
-    fn rebalance_settings(&mut self) -> Result<RebalanceSettings, PluginError> {
-        Ok(self.settings)
+    fn overlay(&mut self, _: u32, _: &Delta) -> Result<Vec<u64>, PluginError> {
+        unreachable!("not declared")
     }
-    fn movable(&mut self, _: &[u8]) -> Result<Result<(), String>, PluginError> {
-        Ok(Ok(()))
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
     }
-    fn approve_move(&mut self, _: &[u8], _: &Proposal) -> Result<Result<(), String>, PluginError> {
-        self.answer.clone()
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Ok(match call {
+            Call::RebalanceSettings {} => Reply::RebalanceSettings(self.settings),
+            Call::Movable { .. } => Reply::Movable(Ok(())),
+            Call::ApproveMove { .. } => Reply::ApproveMove(self.answer.clone()?),
+            _ => return Err(call.undeclared()),
+        })
     }
 }
 

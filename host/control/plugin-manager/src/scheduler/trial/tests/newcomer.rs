@@ -2,6 +2,7 @@
 
 use super::super::Absent;
 use super::*;
+use orlop_scheduler::framework::Supervised;
 
 fn absent(beside: &dyn SchedulerPlugin) -> Box<dyn SchedulerPlugin> {
     Box::new(Absent::new(beside.descriptor().clone(), "system:plugin:new".to_owned()))

@@ -1,8 +1,8 @@
 //! A scripted plugin.
 
 use orlop_scheduler::framework::{
-    Binder, CandidatePods, Decision, Delta, Descriptor, Explanation, Hooks, Placement, PluginError, Prepared,
-    Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Binder, Call, Delta, Descriptor, Explanation, Hooks, ObjectChange, PluginError, Prepared, Reply, Rows,
+    SchedulerPlugin, Stale, Supervised, Synced, Verdict,
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -61,6 +61,8 @@ impl Player {
     }
 }
 
+impl Supervised for Player {}
+
 impl SchedulerPlugin for Player {
     fn descriptor(&self) -> &Descriptor {
         &self.descriptor
@@ -117,54 +119,49 @@ impl SchedulerPlugin for Player {
         })
     }
 
-    fn reserve(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.answer(format!("reserve {}", at.pod), |_| ())
-    }
-
-    fn unreserve(&mut self, at: &Placement) -> Result<Vec<Decision>, PluginError> {
-        self.answer(format!("unreserve {}", at.pod), |_| Vec::new())
-    }
-
-    fn permit(&mut self, at: &Placement) -> Result<(Verdict, Vec<Decision>), PluginError> {
-        let wait = || Verdict::Wait { timeout: Duration::from_secs(60), message: "for others".to_owned() };
-        self.answer(format!("permit {}", at.pod), |part| {
-            (if part.waits { wait() } else { Verdict::Allow }, Vec::new())
-        })
-    }
-
     fn overlay(&mut self, class: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
         self.answer(format!("overlay {class}"), |_| vec![u64::MAX; delta.rows.len().div_ceil(64)])
     }
 
-    fn pre_enqueue(&mut self, _pod: &[u8]) -> Result<Option<String>, PluginError> {
-        self.answer("preEnqueue".to_owned(), |_| None)
+    fn objects(&mut self, _: bool, _: &[ObjectChange]) -> Result<Stale, PluginError> {
+        unreachable!("it has no watches")
     }
 
-    fn sort_key(&mut self, _pod: &[u8]) -> Result<Vec<i64>, PluginError> {
-        self.answer("queueSort".to_owned(), |_| vec![0])
-    }
-
-    fn pre_bind(&mut self, at: &Placement) -> Result<(Verdict, Vec<Vec<u8>>), PluginError> {
-        self.answer(format!("preBind {}", at.pod), |_| (Verdict::Allow, Vec::new()))
-    }
-
-    fn bind(&mut self, at: &Placement) -> Result<Binder, PluginError> {
-        self.answer(format!("bind {}", at.pod), |_| Binder::Host)
-    }
-
-    fn post_bind(&mut self, at: &Placement) -> Result<(), PluginError> {
-        self.answer(format!("postBind {}", at.pod), |_| ())
-    }
-
-    fn eligible(&mut self, _: &[u8], nodes: u32, _: bool) -> Result<Result<u32, String>, PluginError> {
-        self.answer("eligible".to_owned(), |_| Ok(nodes))
-    }
-
-    fn victims(&mut self, _: &[u8], _: &CandidatePods) -> Result<Vec<u32>, PluginError> {
-        self.answer("victims".to_owned(), |_| Vec::new())
-    }
-
-    fn choose(&mut self, _: &[u8], _: &CandidatePods) -> Result<u32, PluginError> {
-        self.answer("choose".to_owned(), |_| 0)
+    fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {
+        Ok(match call {
+            Call::Reserve { placement: at } => {
+                Reply::Reserve(self.answer(format!("reserve {}", at.pod), |_| ())?)
+            }
+            Call::Unreserve { placement: at } => {
+                Reply::Unreserve(self.answer(format!("unreserve {}", at.pod), |_| Vec::new())?)
+            }
+            Call::Permit { placement: at } => {
+                let wait =
+                    || Verdict::Wait { timeout: Duration::from_secs(60), message: "for others".to_owned() };
+                Reply::Permit(self.answer(format!("permit {}", at.pod), |part| {
+                    (if part.waits { wait() } else { Verdict::Allow }, Vec::new())
+                })?)
+            }
+            Call::PreEnqueue { .. } => Reply::PreEnqueue(self.answer("preEnqueue".to_owned(), |_| None)?),
+            Call::SortKey { .. } => Reply::SortKey(self.answer("queueSort".to_owned(), |_| vec![0])?),
+            Call::PreBind { placement: at } => {
+                Reply::PreBind(self.answer(format!("preBind {}", at.pod), |_| (Verdict::Allow, Vec::new()))?)
+            }
+            Call::Bind { placement: at } => {
+                Reply::Bind(self.answer(format!("bind {}", at.pod), |_| Binder::Host)?)
+            }
+            Call::PostBind { placement: at } => {
+                Reply::PostBind(self.answer(format!("postBind {}", at.pod), |_| ())?)
+            }
+            Call::Eligible { nodes, .. } => {
+                Reply::Eligible(self.answer("eligible".to_owned(), |_| Ok(nodes))?)
+            }
+            Call::Victims { .. } => Reply::Victims(self.answer("victims".to_owned(), |_| Vec::new())?),
+            Call::Choose { .. } => Reply::Choose(self.answer("choose".to_owned(), |_| 0)?),
+            Call::PreferDevices { order, .. } => {
+                Reply::PreferDevices(self.answer(format!("prefer {}", order.join(" ")), |_| ())?)
+            }
+            _ => return Err(call.undeclared()),
+        })
     }
 }

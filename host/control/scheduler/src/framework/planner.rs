@@ -1,6 +1,6 @@
 //! The interface to planner plugins. It hides how they run.
 
-use crate::framework::PluginError;
+use super::PluginError;
 use orlop_sdk::planner::{GroupId, Status, Step, Time};
 use std::collections::BTreeMap;
 
