@@ -91,9 +91,6 @@ const RETRY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the permissions and latency of running plugins are rechecked.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
-/// The time after loading at which startup-only memory is released. The scheduler and the controllers are leading by
-/// then.
-const STARTUP_PERIOD: Duration = Duration::from_secs(20);
 /// How often unreferenced modules are removed from disk.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// How long startup waits for existing user plugins whose modules are not on this node.
@@ -325,9 +322,6 @@ impl PluginManager {
         audits.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut sweeps = tokio::time::interval(SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let started = tokio::time::sleep(STARTUP_PERIOD);
-        tokio::pin!(started);
-        let mut starting = true;
         dirty.lock().extend(self.builtins.iter().map(|(name, _)| (*name).to_owned()));
         loop {
             let mut names = std::mem::take(&mut *dirty.lock());
@@ -369,10 +363,6 @@ impl PluginManager {
                 }
                 _ = sweeps.tick(), if self.stager.modules.is_used() => {
                     self.sweep(&session).await;
-                }
-                () = &mut started, if starting => {
-                    starting = false;
-                    orlop_plugin::release_memory();
                 }
                 () = tokio::time::sleep(RETRY), if !all_written => {}
                 () = tokio::time::sleep(POLL_INTERVAL), if self.is_moving() => {}
