@@ -2,7 +2,7 @@
 //! request. The engine only merges tables as new ones are written, and deletions write very few.
 
 use crate::space::Space;
-use crate::state::memtables::MEMTABLE_BYTES;
+use crate::state::disk::MEMTABLE_BYTES;
 use crate::state::{Job, chain};
 use fjall::{AbstractTree, Keyspace};
 use std::sync::Arc;

@@ -4,13 +4,13 @@
 //! complete. A merge that hits a full disk stops all writes until a restart. So ordinary writes stop while there is
 //! still space for the engine's next merge and for deletions.
 
+use crate::state::disk::{L0_TABLES, MEMTABLE_BYTES, TABLE_BYTES};
 use fjall::{AbstractTree, Keyspace};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The size of the engine's largest merge: all tables of the first level and above. A store that 0.1.0 created has
-/// eight tables of 8 MiB and eight of 16 MiB there. A newer one usually has half of that.
-const LARGEST_MERGE: u64 = 192 << 20;
+/// The size of the engine's largest merge: all tables of the first level and above.
+const LARGEST_MERGE: u64 = L0_TABLES as u64 * (MEMTABLE_BYTES + TABLE_BYTES);
 
 /// Which writes the free space allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,5 +152,6 @@ mod tests {
         ] {
             assert_eq!(headroom(mib(free), mib(64 + 192), mib(64)), expected, "{free} MiB");
         }
+        assert_eq!(LARGEST_MERGE, mib(192));
     }
 }

@@ -5,7 +5,6 @@
 //! each step the worker publishes a [`View`] of the new state, then the events, then the responses.
 
 pub(crate) mod disk;
-pub(crate) mod memtables;
 
 use crate::published::Published;
 use crate::record::Progress;

@@ -1,7 +1,6 @@
 //! The state machine's storage in fjall: one keyspace per table, and one for Raft's own records.
 
 use super::Engine;
-use super::memtables::{self, MAX_MEMTABLE_BYTES, Memtables};
 use crate::directory::{Directory, OpenError, corrupt, engine};
 use crate::keyspace::{BLOCK_BYTES, LARGE_BLOCK_BYTES, keyspace_options, seal_if_full};
 use crate::record::Progress;
@@ -9,6 +8,7 @@ use crate::snapshot::{self, SnapshotError};
 use crate::space::Space;
 use crate::{journal, versions};
 use bytes::Bytes;
+use fjall::compaction::Leveled;
 use fjall::config::PartitioningPolicy;
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable};
 use orlop_store::{Table, TableError, Tables, Visit, Write};
@@ -21,8 +21,20 @@ const PROGRESS: &str = "progress";
 /// installation.
 const INSTALLING: &str = "installing";
 
-/// Maximum memtable size of the keyspaces with small records, which are cheap to flush.
+/// Maximum memtable size of a keyspace, in bytes.
+pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
+/// The same for the keyspaces with small records, which are cheap to flush.
 const SMALL_MEMTABLE_BYTES: u64 = 1 << 20;
+/// The size below which a memtable is not flushed early.
+const MIN_MEMTABLE_BYTES: u64 = 2 << 20;
+/// The ratio of a small keyspace's compressed size to that of its memtable. A smaller memtable needs more merging for
+/// each written byte.
+const DISK_TO_MEMTABLE_RATIO: u64 = 2;
+/// Number of flushed memtables that are merged at once.
+pub(crate) const L0_TABLES: u8 = 8;
+/// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables. The engine merges only once
+/// for each flush, and may move a single table, so it falls behind if tables are smaller than memtables.
+pub(crate) const TABLE_BYTES: u64 = 16 << 20;
 
 /// Bytes of records per batch when installing a snapshot, and between measurements of the tables' size.
 const STEP: usize = 1 << 20;
@@ -92,8 +104,6 @@ impl Tables for TablesView {
 pub(crate) struct Disk {
     db: Database,
     keyspaces: Arc<Keyspaces>,
-    /// Those of `current` and `old`.
-    memtables: [Memtables; 2],
     space: Arc<Space>,
     /// Bytes written since the tables were last measured.
     unmeasured: usize,
@@ -119,7 +129,10 @@ impl Disk {
             .manual_journal_persist(true)
             .open()
             .map_err(failed)?;
-        let levels = Arc::new(memtables::strategy());
+        // Keys arrive in random order, so a merge into the first level rewrites most of it. Keep that level small and
+        // the merged batches large.
+        let levels = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
+        let levels = Arc::new(levels);
         let tables = |memtable_bytes, block_bytes| {
             keyspace_options(memtable_bytes, block_bytes)
                 .compaction_strategy(levels.clone())
@@ -132,18 +145,14 @@ impl Disk {
             db.keyspace(name, || tables(memtable_bytes, block_bytes)).map_err(failed)
         };
         let keyspaces = Keyspaces {
-            current: open(Table::Current.name(), MAX_MEMTABLE_BYTES, BLOCK_BYTES)?,
-            old: open(Table::Old.name(), MAX_MEMTABLE_BYTES, LARGE_BLOCK_BYTES)?,
+            current: open(Table::Current.name(), MEMTABLE_BYTES, BLOCK_BYTES)?,
+            old: open(Table::Old.name(), MEMTABLE_BYTES, LARGE_BLOCK_BYTES)?,
             changes: open(Table::Changes.name(), SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
             meta: open(Table::Meta.name(), SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
             raft: open("raft", SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
         };
-        let memtables = [
-            Memtables::new(&keyspaces.current, BLOCK_BYTES),
-            Memtables::new(&keyspaces.old, LARGE_BLOCK_BYTES),
-        ];
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
-        let mut disk = Self { db, keyspaces, memtables, space, unmeasured: 0, _lock: directory.hold()? };
+        let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
         // The journal is synced before a table is written. If it is behind the tables, each table reflects a different
         // point in time. The first journal must not be empty, though later ones may be.
         let newest =
@@ -176,8 +185,8 @@ impl Disk {
     /// Commits a batch, and seals the memtables that it has filled.
     fn write(&self, batch: OwnedWriteBatch) -> fjall::Result<()> {
         batch.commit()?;
-        let Keyspaces { changes, meta, raft, .. } = &*self.keyspaces;
-        self.memtables.iter().try_for_each(|large| large.seal_if_full(&self.db))?;
+        let Keyspaces { current, old, changes, meta, raft } = &*self.keyspaces;
+        [current, old].into_iter().try_for_each(|large| seal_if_full(&self.db, large, MEMTABLE_BYTES))?;
         [changes, meta, raft]
             .into_iter()
             .try_for_each(|small| seal_if_full(&self.db, small, SMALL_MEMTABLE_BYTES))
@@ -207,6 +216,16 @@ impl Disk {
     }
 }
 
+/// Keeps the memtable of a small keyspace small. While flushes lag, it grows to its full size instead, because writes
+/// stall by the number of waiting memtables.
+fn flush_early(keyspace: &Keyspace) -> fjall::Result<()> {
+    let limit = MIN_MEMTABLE_BYTES.max(keyspace.disk_space() / DISK_TO_MEMTABLE_RATIO);
+    if keyspace.tree.active_memtable().size() >= limit && keyspace.sealed_memtable_count() == 0 {
+        keyspace.rotate_memtable()?;
+    }
+    Ok(())
+}
+
 impl Engine for Disk {
     fn tables(&self) -> Box<dyn Tables + Send + Sync> {
         Box::new(TablesView { snapshot: self.db.snapshot(), keyspaces: self.keyspaces.clone() })
@@ -227,7 +246,10 @@ impl Engine for Disk {
         if self.unmeasured >= STEP {
             self.unmeasured = 0;
             self.space.measure(&self.all());
-            self.memtables.iter_mut().try_for_each(Memtables::adjust).map_err(storage)?;
+            [&self.keyspaces.current, &self.keyspaces.old]
+                .into_iter()
+                .try_for_each(flush_early)
+                .map_err(storage)?;
         }
         Ok(())
     }
@@ -267,7 +289,6 @@ impl Engine for Disk {
 
 #[cfg(test)]
 mod tests {
-    use super::memtables::MIN_MEMTABLE_BYTES;
     use super::*;
 
     fn open(directory: &Directory) -> (Disk, Progress) {
