@@ -25,11 +25,6 @@ const INSTALLING: &str = "installing";
 pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
 /// The same for the keyspaces with small records, which are cheap to flush.
 const SMALL_MEMTABLE_BYTES: u64 = 1 << 20;
-/// The size below which a memtable is not flushed early.
-const MIN_MEMTABLE_BYTES: u64 = 2 << 20;
-/// The ratio of a small keyspace's compressed size to that of its memtable. A smaller memtable needs more merging for
-/// each written byte.
-const DISK_TO_MEMTABLE_RATIO: u64 = 2;
 /// Number of flushed memtables that are merged at once.
 pub(crate) const L0_TABLES: u8 = 8;
 /// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables. The engine merges only once
@@ -216,16 +211,6 @@ impl Disk {
     }
 }
 
-/// Keeps the memtable of a small keyspace small. While flushes lag, it grows to its full size instead, because writes
-/// stall by the number of waiting memtables.
-fn flush_early(keyspace: &Keyspace) -> fjall::Result<()> {
-    let limit = MIN_MEMTABLE_BYTES.max(keyspace.disk_space() / DISK_TO_MEMTABLE_RATIO);
-    if keyspace.tree.active_memtable().size() >= limit && keyspace.sealed_memtable_count() == 0 {
-        keyspace.rotate_memtable()?;
-    }
-    Ok(())
-}
-
 impl Engine for Disk {
     fn tables(&self) -> Box<dyn Tables + Send + Sync> {
         Box::new(TablesView { snapshot: self.db.snapshot(), keyspaces: self.keyspaces.clone() })
@@ -246,10 +231,6 @@ impl Engine for Disk {
         if self.unmeasured >= STEP {
             self.unmeasured = 0;
             self.space.measure(&self.all());
-            [&self.keyspaces.current, &self.keyspaces.old]
-                .into_iter()
-                .try_for_each(flush_early)
-                .map_err(storage)?;
         }
         Ok(())
     }
@@ -342,21 +323,18 @@ mod tests {
     }
 
     #[test]
-    fn a_small_store_flushes_its_memtable_early_and_keeps_the_records() {
+    fn a_full_memtable_is_flushed_and_keeps_its_records() {
         let path = tempfile::tempdir().unwrap();
         let directory = Directory::claim(path.path()).unwrap();
         let (mut disk, progress) = open(&directory);
-        let record = |number: u8| vec![number; STEP / 4];
+        let record = |number: u8| vec![number; STEP];
         let sizes: Vec<u64> = (0..12)
             .map(|number| {
                 disk.commit(vec![(Table::Current, vec![number], Some(record(number)))], &progress).unwrap();
                 disk.keyspaces.current.tree.active_memtable().size()
             })
             .collect();
-        assert!(
-            sizes[6] > MIN_MEMTABLE_BYTES / 2 && sizes[7] == 0 && sizes[11] < MIN_MEMTABLE_BYTES,
-            "{sizes:?}"
-        );
+        assert!(sizes[6] > MEMTABLE_BYTES / 2 && sizes[7] == 0 && sizes[11] < MEMTABLE_BYTES, "{sizes:?}");
 
         disk.sync().unwrap();
         drop(disk);
