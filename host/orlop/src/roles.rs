@@ -1,6 +1,7 @@
 //! Starts and stops the components of a process: a master ([`master`]), which is also a node, or a worker ([`agent`]).
 
 pub(crate) mod agent;
+mod api_server;
 mod backups;
 mod certificates;
 mod cloud;
@@ -17,12 +18,14 @@ mod masters;
 mod node;
 pub(crate) mod notes;
 mod paths;
+mod plugin_host;
 mod pod_network;
 mod policy_files;
 mod role_label;
 mod runtime;
 mod runtime_class;
 mod settings;
+mod storage;
 mod store;
 mod store_health;
 mod taints;

@@ -8,7 +8,7 @@ use orlop_raft::Role;
 use orlop_record::Record;
 use std::sync::Arc;
 
-pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<Exporter>> {
+pub(super) fn start(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<Exporter>> {
     let (layout, member) = (&master.node.layout, master.backend.member().cloned());
     let master_files = MasterFiles {
         master: master.node.name.clone(),

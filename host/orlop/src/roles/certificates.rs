@@ -2,6 +2,7 @@
 
 use super::Tasks;
 use super::master::Master;
+use super::store::StoreBackend;
 use async_trait::async_trait;
 use orlop_apimachinery::UserInfo;
 use orlop_apiserver::ApiServer;
@@ -9,7 +10,6 @@ use orlop_join::signer;
 use orlop_keys::{Keys, Members};
 use orlop_pki::Pki;
 use orlop_raft::RaftStore;
-use orlop_store::Store;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -28,8 +28,9 @@ impl Members for StoreMembers {
 pub(super) fn keep(
     pki: Pki,
     name: &str,
-    kubeconfig: (PathBuf, String),
-    (store, member): (Arc<dyn Store>, Option<Arc<RaftStore>>),
+    kubeconfig: PathBuf,
+    url: &str,
+    backend: &StoreBackend,
     api: &ApiServer,
     tasks: &Tasks,
 ) -> Arc<Keys> {
@@ -39,7 +40,9 @@ pub(super) fn keep(
     });
     let client = api.loopback(UserInfo::master("system:certificate-signer"));
     tasks.tracker.spawn(signer::run(client.clone(), sign, tasks.cancel.clone()));
-    let keys = Keys::new(pki, store, client, Box::new(StoreMembers(member)), name, kubeconfig);
+
+    let members = Box::new(StoreMembers(backend.member().cloned()));
+    let keys = Keys::new(pki, backend.store(), client, members, name, (kubeconfig, url.to_owned()));
     tasks.tracker.spawn(keys.clone().run(tasks.cancel.clone()));
     keys
 }

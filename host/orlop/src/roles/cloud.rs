@@ -6,7 +6,7 @@ use anyhow::Result;
 use orlop_apimachinery::UserInfo;
 
 /// The cloud controllers take part in leader election once there is a cloud plugin.
-pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
+pub(super) fn start(master: &Master<'_>) -> Result<()> {
     if !master.args.node.runs(Component::ControllerManager) {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use orlop_apiserver::TokenIssuers;
 use orlop_dashboard::{Issuer, Options};
 use serde_json::Value;
 
-pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
+pub(super) fn start(master: &Master<'_>) -> Result<()> {
     if !master.args.node.runs(Component::Dashboard) {
         return Ok(());
     }

@@ -28,8 +28,10 @@ const DRAIN_DELAY: Duration = Duration::from_millis(500);
 pub(super) fn serve(
     api: &Arc<ApiServer>,
     backend: &StoreBackend,
-    (listener, tls): (TcpListener, Arc<rustls::ServerConfig>),
-    (own, address): (IpAddr, Option<Ipv4Addr>),
+    listener: TcpListener,
+    tls: Arc<rustls::ServerConfig>,
+    own: IpAddr,
+    address: Option<Ipv4Addr>,
     tasks: &Tasks,
 ) -> Result<()> {
     // The port must stay open while this host has the virtual IP, because a closed port refuses connections.

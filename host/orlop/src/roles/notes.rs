@@ -62,7 +62,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
 }
 
 /// Keeps the note of the store's members up to date.
-pub(super) fn of_master(master: &Master<'_>) {
+pub(super) fn start(master: &Master<'_>) {
     let Some(store) = master.backend.member().cloned() else { return };
     let data = master.node.layout.data().to_owned();
     master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {

@@ -14,7 +14,7 @@ static NODES: Gvr = Gvr::new("", "v1", "nodes");
 pub(super) const LABEL: &str = orlop_apimachinery::node_network::CONTROL_PLANE;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) fn of_master(master: &Master<'_>) {
+pub(super) fn start(master: &Master<'_>) {
     let client = master.api.loopback(UserInfo::master("system:apiserver"));
     master.tasks.tracker.spawn(keep(client, master.node.name.clone(), master.tasks.cancel.clone()));
 }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 static RUNTIME_CLASSES: Gvr = Gvr::new("node.k8s.io", "v1", "runtimeclasses");
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn of_master(master: &Master<'_>) {
+pub(super) fn start(master: &Master<'_>) {
     let client = master.api.loopback(UserInfo::master("system:apiserver"));
     master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(create(client)));
 }

@@ -3,6 +3,7 @@
 use super::Tasks;
 use super::joining::Candidate;
 use super::settings::NodeSettings;
+use crate::cli::store::StoreArgs;
 use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
@@ -77,14 +78,15 @@ pub(super) enum StoreBackend {
 
 impl StoreBackend {
     /// Connects to the external etcd, if the flags specify one. `is_new` is set if the data directory had no cluster
-    /// keys.
+    /// keys, and `joins` if another master has created the cluster.
     pub(super) async fn external(
-        args: &ServerArgs,
+        args: &StoreArgs,
         layout: &Layout,
         is_new: bool,
+        joins: bool,
         tasks: &Tasks,
     ) -> Result<Option<Self>> {
-        let etcd = &args.store.etcd;
+        let etcd = &args.etcd;
         if !etcd.is_given() {
             return Ok(None);
         }
@@ -101,11 +103,11 @@ impl StoreBackend {
         };
         let is_empty = store.range(Range { detail: Detail::Count, ..Span::all().into() }).await?.count == 0;
         let prefix = &etcd.etcd_prefix;
-        match (is_empty, is_new && args.join.is_none()) {
+        match (is_empty, is_new && !joins) {
             (false, true) => bail!(Code::FlagsConflict.error(format!(
                 "etcd already holds a cluster under {prefix}; join it with --join, or choose another --etcd-prefix"
             ))),
-            (true, false) if layout.external_store().exists() || layout.kubeconfig().exists() || args.join.is_some() => {
+            (true, false) if layout.external_store().exists() || layout.kubeconfig().exists() || joins => {
                 bail!(Code::FlagsConflict.error(format!(
                     "etcd has no data under {prefix}; pass this cluster's --etcd-servers and --etcd-prefix"
                 )))
@@ -118,17 +120,18 @@ impl StoreBackend {
     /// Opens this master's Raft member, and waits until it is ready. The etcd API runs in `tasks`, and the store itself
     /// in `store_tasks`.
     pub(super) async fn own(
-        args: &ServerArgs,
+        args: &StoreArgs,
         node: &NodeSettings,
         pki: &Pki,
         ports: Ports,
         candidate: Option<&Candidate>,
-        (tasks, store_tasks): (&Tasks, &Tasks),
+        tasks: &Tasks,
+        store_tasks: &Tasks,
     ) -> Result<Self> {
         let mut options = Options {
             name: node.name.clone(),
             join: candidate.and_then(|candidate| candidate.invitation),
-            quota_bytes: args.store.store_quota,
+            quota_bytes: args.store_quota,
             client_url: ports
                 .clients
                 .as_ref()

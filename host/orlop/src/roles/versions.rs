@@ -23,7 +23,7 @@ fn mark(data: &std::path::Path) {
 }
 
 /// Checks a master's version against all ready nodes before it serves.
-pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
+pub(super) async fn start(master: &Master<'_>) -> Result<()> {
     let own = Version::own();
     let client = master.api.loopback(UserInfo::master("system:apiserver"));
     for node in nodes(&*client, Some(0)).await? {
