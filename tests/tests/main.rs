@@ -10,6 +10,7 @@ mod dashboard;
 mod doctor;
 mod examples;
 mod growth;
+mod guides;
 mod life;
 mod machines;
 mod plugins;

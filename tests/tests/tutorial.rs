@@ -1,9 +1,7 @@
 //! Runs each tutorial as a reader would: its commands in one shell, with their output compared to the documented one.
 
-mod markdown;
-
 use anyhow::{Context, Result, ensure};
-use markdown::{Block, blocks, fits, links};
+use orlop_tests::markdown::{Block, blocks, fits, links};
 use orlop_tests::{Cluster, Machines, binary, capture, eventually, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -55,6 +55,8 @@ const TO_TEST: &[Need] = &[
 const TO_ACCEPT: &[Need] = &[
     Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "/usr/sbin/sshd", package: "openssh-server" },
+    Need { program: "age", package: "age" },
+    Need { program: "zstd", package: "zstd" },
     // Compilers of plugins in other languages.
     Need { program: "clang", package: "clang" },
     Need { program: "wasm-ld", package: "lld" },

@@ -1,38 +1,54 @@
 //! Markdown code blocks, links, and expected output.
 
-/// A fenced block: its language and its lines.
-pub(crate) struct Block {
-    pub(crate) language: String,
-    pub(crate) lines: Vec<String>,
+/// A fenced block.
+pub struct Block {
+    /// The anchor of the heading above it.
+    pub anchor: String,
+    /// The word after the opening fence.
+    pub language: String,
+    /// The lines between the fences.
+    pub lines: Vec<String>,
 }
 
 impl Block {
     /// Whether the block's lines appear consecutively in a text, ignoring indentation.
-    pub(crate) fn is_in(&self, text: &str) -> bool {
+    pub fn is_in(&self, text: &str) -> bool {
         let wanted: Vec<&str> = self.lines.iter().map(|line| line.trim()).collect();
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         !wanted.is_empty() && lines.windows(wanted.len()).any(|window| window == wanted)
     }
 }
 
-pub(crate) fn blocks(markdown: &str) -> Vec<Block> {
+/// The fenced blocks of a page, including those that are indented in a list.
+pub fn blocks(markdown: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let mut open: Option<Block> = None;
-    for line in markdown.lines() {
-        match (&mut open, line.strip_prefix("```")) {
-            (None, Some(language)) => {
-                open = Some(Block { language: language.to_owned(), lines: Vec::new() });
-            }
-            (Some(_), Some(_)) => blocks.extend(open.take()),
-            (Some(block), None) => block.lines.push(line.to_owned()),
-            (None, None) => {}
+    let mut heading = "";
+    let mut lines = markdown.lines();
+    while let Some(line) = lines.next() {
+        if line.starts_with('#') {
+            heading = line.trim_start_matches(['#', ' ']);
         }
+        let Some((indent, language)) = line.split_once("```").filter(|(before, _)| before.trim().is_empty())
+        else {
+            continue;
+        };
+
+        let body = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
+        blocks.push(Block {
+            anchor: anchor(heading),
+            language: language.to_owned(),
+            lines: body.take_while(|line| !line.starts_with("```")).map(str::to_owned).collect(),
+        });
     }
     blocks
 }
 
+fn anchor(heading: &str) -> String {
+    heading.to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
+}
+
 /// Whether a line matches the expected one. `…` matches any text, and all whitespace is equivalent.
-pub(crate) fn fits(promise: &str, line: &str) -> bool {
+pub fn fits(promise: &str, line: &str) -> bool {
     let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (promise, line) = (squeeze(promise), squeeze(line));
     let parts: Vec<&str> = promise.split('…').map(str::trim).collect();
@@ -49,7 +65,7 @@ pub(crate) fn fits(promise: &str, line: &str) -> bool {
 }
 
 /// The files that a page links to, outside of its blocks.
-pub(crate) fn links(markdown: &str) -> Vec<String> {
+pub fn links(markdown: &str) -> Vec<String> {
     let prose = markdown.split("```").step_by(2);
     prose
         .flat_map(|text| text.split("](").skip(1))
