@@ -87,7 +87,7 @@ enum Command {
     },
     /// Regenerate the SDK's bindings after a change in wit/
     Bindings,
-    /// Build the dashboard after a change in host/ops/dashboard/web
+    /// Build the dashboard after a change in host/ops/dashboard/web or host/api/responses
     Dashboard,
     /// Regenerate the generated pages in docs/reference after a change to the API or the command line
     ApiSupport,

@@ -55,7 +55,7 @@ pub struct JobSpec {
 }
 
 /// Where a job is in its life.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 pub enum JobPhase {
     /// It starts when its turn comes.
     #[default]
@@ -73,7 +73,7 @@ pub enum JobPhase {
 }
 
 /// If several of a job's groups wait, the fields about waiting describe the oldest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 #[serde(default, rename_all = "camelCase")]
 pub struct JobStatus {
     /// Its BatchQueue.
@@ -86,9 +86,11 @@ pub struct JobStatus {
     pub phase: JobPhase,
     /// Why it waits or was stopped, as one word.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[ts(as = "Option<_>", optional)]
     pub reason: String,
     /// The same, as a sentence.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[ts(as = "Option<_>", optional)]
     pub message: String,
     /// The number of its pods that wait.
     pub waiting_pods: u32,
@@ -98,26 +100,34 @@ pub struct JobStatus {
     pub requests: Quantities,
     /// How long a group may run.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub time_limit: Option<Span>,
     /// Since when it has been in the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub submit_time: Option<Timestamp>,
     /// Its place among all waiting groups, from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub position: Option<u32>,
     /// When it is expected to start.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub expected_start_time: Option<Timestamp>,
     /// Whether capacity is reserved for it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<_>", optional)]
     pub reserved: bool,
     /// The time by which the reserved capacity is free, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub reservation_time: Option<Timestamp>,
     /// When its oldest running group started.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub start_time: Option<Timestamp>,
     /// The nodes on which it runs or has a reservation; at most 32.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<_>", optional)]
     pub nodes: Vec<String>,
 }

@@ -22,7 +22,7 @@ pub struct BatchQueue {
 }
 
 /// The guarantee, limit, budgets and pause of a queue cover its descendants too.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ts_rs::TS)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueueSpec {
     /// The name of another BatchQueue, or empty.
@@ -54,7 +54,7 @@ impl QueueSpec {
 }
 
 /// A limit on the usage of one resource in each period.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ts_rs::TS)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Budget {
     /// Such as `cpu` or `nvidia.com/gpu`.
@@ -68,7 +68,7 @@ pub struct Budget {
 }
 
 /// A calendar period in UTC.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 pub enum Period {
     /// From midnight.
     Day,
@@ -84,7 +84,7 @@ pub enum Period {
 }
 
 /// The counts include the queue's descendants.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueueStatus {
     /// The number of groups that wait. A job that is not a gang has a group for each pod.

@@ -31,7 +31,7 @@ pub struct ReservationSpec {
 }
 
 /// A period of time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 pub struct Window {
     /// When it begins.
     pub start: Timestamp,

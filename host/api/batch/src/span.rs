@@ -14,7 +14,8 @@ const DAY: Millis = 24 * HOUR;
 const MAX_TIME: Millis = 50 * 365 * DAY;
 
 /// A duration in Go's syntax that can start with days, such as `30d`, `1d12h` or `90s`. In milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ts_rs::TS)]
+#[ts(as = "String")]
 pub struct Span(pub Millis);
 
 /// A text is not a [`Span`].

@@ -54,7 +54,7 @@ pub struct Submission {
 }
 
 /// An object in the pod's namespace.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Owner {
     /// Such as `batch/v1`.
@@ -65,6 +65,7 @@ pub struct Owner {
     pub name: String,
     /// Its UID.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[ts(as = "Option<_>", optional)]
     pub uid: String,
 }
 

@@ -19,6 +19,7 @@ use orlop_auth::authn::{Authenticator, Certificate};
 use orlop_auth::authz::UnionAuthorizer;
 use orlop_cacher::status;
 use orlop_store::Store;
+use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -97,10 +98,11 @@ pub(crate) fn without_secret(path: &str) -> std::borrow::Cow<'_, str> {
     }
 }
 
-fn json(value: &Value) -> Response<ResponseBody> {
-    let mut response = respond(200, "application/json", body::full(value.to_string()));
+fn json(value: &impl Serialize) -> Result<Response<ResponseBody>, Status> {
+    let text = serde_json::to_string(value).map_err(|error| Status::internal(error.to_string()))?;
+    let mut response = respond(200, "application/json", body::full(text));
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    Ok(response)
 }
 
 /// Handles [`DashboardRoute::Public`].
@@ -115,9 +117,7 @@ pub(crate) async fn public(
             response.headers_mut().insert(header::LOCATION, HeaderValue::from_static("/dashboard/"));
             Ok(response)
         }
-        (&Method::POST, Some("redeem")) => {
-            Ok(json(&logins::redeem(dashboard, &request.body().await?).await?))
-        }
+        (&Method::POST, Some("redeem")) => json(&logins::redeem(dashboard, &request.body().await?).await?),
         (&Method::GET | &Method::HEAD, Some(name)) => {
             Ok(pages.file(name, &request.headers).ok_or_else(status::no_such_path)?.map(body::full))
         }
@@ -137,14 +137,13 @@ pub(crate) async fn api_request(
     }
     let body = request.body().await?;
     let requester = logins::Requester { user, certificate, headers: &request.headers };
-    let answer = match (&request.method, request.path.strip_prefix(API_PREFIX).unwrap_or_default()) {
-        (&Method::POST, "login") => logins::begin(dashboard, &requester, &body).await?,
-        (&Method::DELETE, "login") => logins::end(dashboard, &requester).await?,
-        (&Method::POST, "link") => logins::link(dashboard, &requester, &body).await?,
+    match (&request.method, request.path.strip_prefix(API_PREFIX).unwrap_or_default()) {
+        (&Method::POST, "login") => json(&logins::begin(dashboard, &requester, &body).await?),
+        (&Method::DELETE, "login") => json(&logins::end(dashboard, &requester).await?),
+        (&Method::POST, "link") => json(&logins::link(dashboard, &requester, &body).await?),
         (method, name) => {
             let (method, query) = (method.clone(), request.query.firsts());
-            pages.answer(PageRequest { user, method, name, query, body }).await?
+            json(&pages.answer(PageRequest { user, method, name, query, body }).await?)
         }
-    };
-    Ok(json(&answer))
+    }
 }

@@ -3,18 +3,17 @@
 //! A decision stores only a few nodes and the log a fixed number of pods, so neither time nor memory grows with the
 //! cluster. Nothing is recorded until [`Decisions::keep`] is called.
 
-mod state;
-
-pub(crate) use state::truncated;
-pub use state::{
+pub use orlop_responses::scheduling::{
     Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection, SchedulingState, Shortage,
     Wait,
 };
 
 use crate::inbox::Inbox;
 use crate::pod::Uid;
+use orlop_responses::decisions::{
+    NodeVerdicts, RecordedDecision, Refusal, Verdict, VerdictColumn, VerdictRow,
+};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,39 +65,52 @@ pub struct Verdicts {
 }
 
 impl Verdicts {
-    /// Returns the JSON that clients receive.
+    /// Expands the results into the form that clients receive.
     #[must_use]
-    pub fn to_json(&self) -> Value {
-        let name = |plugin: usize| self.judges.get(plugin).and_then(Option::as_deref);
-        let plugin_column =
-            |v: &PluginColumn| json!({"name": name(v.plugin), "rejects": v.rejects, "weight": v.weight});
-        let is_heard =
-            |plugin: &usize| self.plugin_columns.iter().any(|plugin_column| plugin_column.plugin == *plugin);
-        let silent: Vec<&str> = (0..self.judges.len()).filter(|at| !is_heard(at)).filter_map(name).collect();
-        let row = |(row, (node, total)): (usize, &(Arc<str>, Option<i64>))| {
-            let cell = |(plugin_column, at): (&PluginColumn, usize)| {
-                let cell = self.cells.get(at).copied().unwrap_or(0);
-                let reason = self.reasons.iter().find(|(of, _)| *of == at).map(|(_, text)| text);
-                json!({
-                    "passes": plugin_column.rejects.map(|_| cell & REJECTS == 0),
-                    "score": (plugin_column.weight != 0 && total.is_some()).then_some(cell & !REJECTS),
-                    "reason": reason,
-                })
-            };
-            let cells: Vec<Value> =
-                self.plugin_columns.iter().zip(row * self.plugin_columns.len()..).map(cell).collect();
-            json!({"node": node, "total": total, "cells": cells})
+    pub fn to_response(&self) -> NodeVerdicts {
+        let name = |plugin: usize| self.judges.get(plugin).and_then(Option::as_deref).map(str::to_owned);
+        let column = |it: &PluginColumn| VerdictColumn {
+            name: name(it.plugin),
+            rejects: it.rejects,
+            weight: it.weight,
         };
-        json!({
-            "nodes": self.nodes,
-            "feasible": self.feasible,
-            "matching": self.matching,
-            "refusal": self.refusal.as_ref().map(|(by, cause)| json!({"plugin": name(*by), "reason": cause})),
-            "plugins": self.plugin_columns.iter().map(plugin_column).collect::<Vec<_>>(),
-            "silent": silent,
-            "rows": self.rows.iter().enumerate().map(row).collect::<Vec<_>>(),
-        })
+        let is_silent = |plugin: &usize| self.plugin_columns.iter().all(|column| column.plugin != *plugin);
+
+        NodeVerdicts {
+            nodes: self.nodes,
+            feasible: self.feasible,
+            matching: self.matching,
+            refusal: self.refusal.clone().map(|(plugin, reason)| Refusal { plugin: name(plugin), reason }),
+            plugins: self.plugin_columns.iter().map(column).collect(),
+            silent: (0..self.judges.len()).filter(is_silent).filter_map(name).collect(),
+            rows: self
+                .rows
+                .iter()
+                .enumerate()
+                .map(|(at, (node, total))| self.row(at, node, *total))
+                .collect(),
+        }
     }
+
+    fn row(&self, row: usize, node: &str, total: Option<i64>) -> VerdictRow {
+        let verdict = |(column, at): (&PluginColumn, usize)| {
+            let cell = self.cells.get(at).copied().unwrap_or(0);
+            Verdict {
+                passes: column.rejects.map(|_| cell & REJECTS == 0),
+                score: (column.weight != 0 && total.is_some()).then_some(cell & !REJECTS),
+                reason: self.reasons.iter().find(|(of, _)| *of == at).map(|(_, text)| text.clone()),
+            }
+        };
+
+        let cells = self.plugin_columns.iter().zip(row * self.plugin_columns.len()..).map(verdict).collect();
+        VerdictRow { node: node.to_owned(), total, cells }
+    }
+}
+
+/// Limits the length of a plugin's text.
+pub(crate) fn truncated(text: &str) -> String {
+    const MAX_CHARS: usize = 1024;
+    text.chars().take(MAX_CHARS).collect()
 }
 
 /// One attempt to place a pod.
@@ -215,18 +227,17 @@ impl Decisions {
 
     /// Returns this master's decisions about a pod, oldest first.
     #[must_use]
-    pub fn of(&self, uid: &str) -> Vec<Value> {
+    pub fn of(&self, uid: &str) -> Vec<RecordedDecision> {
         let now = jiff::Timestamp::now();
-        let shown = |decision: &Decision| {
-            json!({
-                "id": decision.id.to_string(),
-                "time": format!("{:.3}", now.checked_sub(decision.at.elapsed()).unwrap_or(now)),
-                "profile": decision.profile,
-                "node": decision.node,
-                "attempts": decision.attempts,
-                "message": decision.message,
-                "verdicts": decision.verdicts.to_json(),
-            })
+        let shown = |decision: &Decision| RecordedDecision {
+            id: decision.id.to_string(),
+            time: format!("{:.3}", now.checked_sub(decision.at.elapsed()).unwrap_or(now)),
+            profile: decision.profile.to_string(),
+            node: decision.node.as_deref().map(str::to_owned),
+            bound: false,
+            attempts: decision.attempts,
+            message: decision.message.as_deref().map(str::to_owned),
+            verdicts: decision.verdicts.to_response(),
         };
         self.0.log.lock().of.get(uid).into_iter().flatten().map(shown).collect()
     }
@@ -285,8 +296,8 @@ mod tests {
         for node in [Some("a"), None, None, None, Some("b"), Some("c")] {
             log.note(&first, decision(node));
         }
-        let kept: Vec<Value> = log.of("first").iter().map(|d| json!([d["node"], d["attempts"]])).collect();
-        assert_eq!(kept, [json!([null, 3]), json!(["b", 1]), json!(["c", 1])]);
+        let kept: Vec<_> = log.of("first").into_iter().map(|it| (it.node, it.attempts)).collect();
+        assert_eq!(kept, [(None, 3), (Some("b".to_owned()), 1), (Some("c".to_owned()), 1)]);
         (0..MAX_PODS).for_each(|i| log.note(&i.to_string().into(), decision(None)));
         assert!(log.of("first").is_empty() && log.of("0").len() == 1);
         assert_eq!(log.0.log.lock().of.len(), MAX_PODS);

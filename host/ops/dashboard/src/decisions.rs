@@ -17,7 +17,7 @@ mod scheduling;
 mod tests;
 
 pub(crate) use explanation::counted;
-pub use explanation::{Explanation, explain_from_status};
+pub use explanation::explain_from_status;
 
 use crate::{Options, UserRequest, status};
 use explanation::SchedulerView;
@@ -26,9 +26,9 @@ use futures::stream::FuturesUnordered;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::ResourceRef;
-use orlop_scheduler::decisions::{Question, SchedulingState};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use orlop_responses::decisions::{PodDecisions, RecordedDecision};
+use orlop_scheduler::decisions::Question;
+use serde_json::Value;
 use std::time::Duration;
 
 static PODS: Gvr = Gvr::new("", "v1", "pods");
@@ -40,16 +40,14 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum length of a node name, in bytes.
 const MAX_NAME: usize = 253;
 
-/// `?namespace&pod` returns the pod's [`Explanation`].
-pub(crate) async fn why(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
-    Ok(answer(user_request, options).await?["why"].take())
-}
-
 /// `?namespace&pod` returns `recorded` and `why`. `&now[&node][&offset]` adds `now` or `error`.
 ///
 /// Masters query each other with `&here`. Then other masters are not queried, and `why` is omitted; `&state` adds the
 /// scheduler's `state` instead.
-pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+pub(crate) async fn answer(
+    user_request: &UserRequest<'_>,
+    options: &Options,
+) -> Result<PodDecisions, Status> {
     let (namespace, name, node) =
         (user_request.text("namespace"), user_request.text("pod"), user_request.text("node"));
     let is_name = |text: &str| {
@@ -83,27 +81,22 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) ->
     if !has("here") {
         query.ask_others(user_request, options, &mut answer, &mut recorded).await;
     }
-    recorded.sort_by(|a, b| a["time"].as_str().cmp(&b["time"].as_str()));
+    recorded.sort_by(|a, b| a.time.cmp(&b.time));
     for decision in &mut recorded {
-        decision["bound"] = query.is_binding(decision).into();
+        decision.bound = query.is_binding(decision);
     }
+
     if !has("here") {
-        let state = answer.as_object_mut().and_then(|fields| fields.remove("state"));
-        let state = state.and_then(|state| SchedulingState::deserialize(state).ok());
-        let view = SchedulerView { state, recorded: &recorded, sees_nodes };
-        answer["why"] = json!(explanation::explain(&*client, &pod, &view).await);
+        let view = SchedulerView { state: answer.state.take(), recorded: &recorded, sees_nodes };
+        answer.why = Some(explanation::explain(&*client, &pod, &view).await);
     }
+
     if !sees_nodes {
         for decision in &mut recorded {
-            let chosen = decision["node"].clone();
-            if let Some(rows) = decision["verdicts"]["rows"].as_array_mut() {
-                rows.retain(|row| row["node"] == chosen);
-            }
+            decision.verdicts.rows.retain(|row| decision.node.as_ref() == Some(&row.node));
         }
     }
-    answer["recorded"] = recorded.into();
-    answer["seesNodes"] = sees_nodes.into();
-    Ok(answer)
+    Ok(PodDecisions { recorded, sees_nodes, ..answer })
 }
 
 /// What a request needs from the masters.
@@ -120,29 +113,33 @@ impl Query<'_> {
     }
 
     /// Returns whether a recorded decision led to the pod's binding.
-    fn is_binding(&self, decision: &Value) -> bool {
-        decision["node"] == text(self.pod, "/spec/nodeName") && decision["message"].is_null()
+    fn is_binding(&self, decision: &RecordedDecision) -> bool {
+        decision.node.as_deref() == Some(text(self.pod, "/spec/nodeName")) && decision.message.is_none()
     }
 
-    async fn ask_here(&self, options: &Options) -> Value {
+    async fn ask_here(&self, options: &Options) -> PodDecisions {
         let is_here = options.decisions.is_here();
-        let mut answer = json!({"schedules": is_here, "uid": self.question.uid});
+        let mut answer = PodDecisions {
+            schedules: is_here,
+            uid: Some(self.question.uid.clone()),
+            ..PodDecisions::default()
+        };
         if !is_here || !(self.state || self.replays()) {
             return answer;
         }
         match tokio::time::timeout(QUERY_TIMEOUT, options.decisions.ask(self.question.clone())).await {
             Ok(Ok(result)) => {
                 if self.state {
-                    answer["state"] = json!(result.state);
+                    answer.state = Some(result.state);
                 }
                 match result.verdicts {
-                    Some(Ok(verdicts)) => answer["now"] = verdicts.to_json(),
-                    Some(Err(error)) => answer["error"] = error.to_string().into(),
+                    Some(Ok(verdicts)) => answer.now = Some(verdicts.to_response()),
+                    Some(Err(error)) => answer.error = Some(error.to_string()),
                     None => {}
                 }
             }
-            Ok(Err(error)) => answer["error"] = error.to_string().into(),
-            Err(_) => answer["error"] = "the scheduler is busy; try again".into(),
+            Ok(Err(error)) => answer.error = Some(error.to_string()),
+            Err(_) => answer.error = Some("the scheduler is busy; try again".to_owned()),
         }
         answer
     }
@@ -152,11 +149,11 @@ impl Query<'_> {
         &self,
         user_request: &UserRequest<'_>,
         options: &Options,
-        answer: &mut Value,
-        recorded: &mut Vec<Value>,
+        answer: &mut PodDecisions,
+        recorded: &mut Vec<RecordedDecision>,
     ) {
-        let is_complete = |answer: &Value, recorded: &[Value]| {
-            answer["schedules"] == true
+        let is_complete = |answer: &PodDecisions, recorded: &[RecordedDecision]| {
+            answer.schedules
                 && (self.state || self.replays() || recorded.iter().any(|decision| self.is_binding(decision)))
         };
         if is_complete(answer, recorded) {
@@ -177,16 +174,16 @@ impl Query<'_> {
         while let Some(theirs) = others.next().await {
             let Ok(mut theirs) = theirs else { continue };
             // The pod may have been replaced by another with the same name. Older masters send no UID.
-            if theirs["uid"].as_str().is_some_and(|uid| uid != self.question.uid) {
+            if theirs.uid.as_deref().is_some_and(|uid| uid != self.question.uid) {
                 continue;
             }
-            for decision in theirs["recorded"].as_array().into_iter().flatten() {
-                if !recorded.iter().any(|known| known["id"] == decision["id"]) {
-                    recorded.push(decision.clone());
+            for decision in theirs.recorded.drain(..) {
+                if !recorded.iter().any(|known| known.id == decision.id) {
+                    recorded.push(decision);
                 }
             }
-            if theirs["schedules"] == true {
-                *answer = theirs.take();
+            if theirs.schedules {
+                *answer = theirs;
             }
             if is_complete(answer, recorded) {
                 break;

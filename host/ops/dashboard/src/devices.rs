@@ -2,7 +2,8 @@
 
 use crate::{UserRequest, internal, status};
 use orlop_apimachinery::Status;
-use orlop_device_report::{Problem, Report, Snapshot};
+use orlop_device_report::{Report, Snapshot};
+use orlop_responses::devices::{DeviceInventory, PodReference, ProblemRow};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -26,21 +27,19 @@ pub(crate) async fn compute<T: Send + 'static>(
 }
 
 /// `?namespace&node&filter&offset`. The namespace selects the pods with problems, and is where a tenant's claims are read.
-pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<DeviceInventory, Status> {
     let (start, offset) = (Instant::now(), user_request.number("offset")?);
     let [namespace, node, filter] =
         ["namespace", "node", "filter"].map(|it| user_request.text(it).to_owned());
     let snapshot = Snapshot::read(&*user_request.client(), &namespace).await.map_err(status)?;
-    let mut page = compute(move || {
+    compute(move || {
         let mut report = Report::of_cluster(&snapshot);
         report.pods.retain(|pod| namespace.is_empty() || pod.namespace == namespace);
         report.devices.retain(|it| node.is_empty() || it.node.as_ref() == Some(&node));
         report.extended_resources.retain(|it| node.is_empty() || it.node == node);
-        page(report, &filter.to_lowercase(), offset)
+        page(report, &filter.to_lowercase(), offset, start)
     })
-    .await?;
-    page["milliseconds"] = json!(start.elapsed().as_millis());
-    Ok(page)
+    .await
 }
 
 /// Whether a text of the row contains `filter`, which is in lower case.
@@ -56,27 +55,42 @@ fn matches(row: &impl Serialize, filter: &str) -> bool {
     filter.is_empty() || contains(&json!(row), filter)
 }
 
-fn page(mut report: Report, filter: &str, offset: usize) -> Value {
+fn page(mut report: Report, filter: &str, offset: usize, start: Instant) -> DeviceInventory {
     let mut states = BTreeMap::new();
-    report.devices.iter().for_each(|device| *states.entry(device.state).or_insert(0) += 1);
+    for device in &report.devices {
+        *states.entry(device.state.clone()).or_insert(0) += 1;
+    }
+
     report.devices.retain(|row| matches(row, filter));
     report.extended_resources.retain(|row| matches(row, filter));
+    let problems = problems(&report);
+
+    DeviceInventory {
+        states,
+        rows: report.devices.len().max(report.extended_resources.len()),
+        devices: report.devices.into_iter().skip(offset).take(PAGE).collect(),
+        extended_resources: report.extended_resources.into_iter().skip(offset).take(PAGE).collect(),
+        problem_count: problems.len(),
+        problems: problems.into_iter().take(PAGE).collect(),
+        hidden: report.hidden,
+        milliseconds: start.elapsed().as_millis(),
+    }
+}
+
+/// Lists the problems of pools and nodes, and then those of pods.
+fn problems(report: &Report) -> Vec<ProblemRow> {
     // The pods of one workload have the same problem.
     let mut groups = BTreeMap::new();
-    for (pod, Problem { cause, .. }) in report.pods.iter().filter_map(|it| Some((it, it.problem.as_ref()?))) {
-        groups.entry((&pod.namespace, cause)).or_insert((pod, 0)).1 += 1;
+    for pod in &report.pods {
+        let Some(problem) = &pod.problem else { continue };
+        let row = groups.entry((&pod.namespace, &problem.cause)).or_insert_with(|| ProblemRow {
+            problem: problem.into(),
+            pod: Some(PodReference { namespace: pod.namespace.clone(), name: pod.name.clone() }),
+            count: None,
+        });
+        *row.count.get_or_insert(0) += 1;
     }
-    let of_pods = groups.values().map(|(pod, count)| {
-        json!({"problem": pod.problem, "pod": {"namespace": pod.namespace, "name": pod.name}, "count": count})
-    });
-    let problems = report.problems.iter().map(|problem| json!({"problem": problem})).chain(of_pods);
-    json!({
-        "states": states,
-        "devices": Vec::from_iter(report.devices.iter().skip(offset).take(PAGE)),
-        "extendedResources": Vec::from_iter(report.extended_resources.iter().skip(offset).take(PAGE)),
-        "rows": report.devices.len().max(report.extended_resources.len()),
-        "problems": Vec::from_iter(problems.take(PAGE)),
-        "problemCount": report.problems.len() + groups.len(),
-        "hidden": report.hidden,
-    })
+
+    let others = report.problems.iter().map(|it| ProblemRow { problem: it.into(), pod: None, count: None });
+    others.chain(groups.into_values()).collect()
 }

@@ -15,7 +15,8 @@ mod replay;
 mod search;
 mod simulate;
 
-pub use decisions::{Explanation, explain_from_status};
+pub use decisions::explain_from_status;
+pub use orlop_responses::sessions::Issuer;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -24,8 +25,10 @@ use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
 use orlop_apiserver::{ApiServer, PageRequest, Pages};
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ApiError};
+use orlop_responses::sessions::User;
 use orlop_scheduler::Decisions;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
@@ -34,16 +37,6 @@ use tokio_util::task::TaskTracker;
 
 /// The user that the dashboard acts as when it reads on behalf of several users.
 const USER: &str = "system:dashboard";
-
-/// An OpenID Connect issuer at which users can log in.
-#[derive(Clone, Debug, serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Issuer {
-    /// `iss`
-    pub url: String,
-    /// `aud`
-    pub client_id: String,
-}
 
 /// The dashboard's dependencies and settings.
 pub struct Options {
@@ -132,6 +125,10 @@ impl UserRequest<'_> {
     }
 }
 
+fn to_json(response: impl Serialize) -> Result<Value, Status> {
+    serde_json::to_value(response).map_err(internal)
+}
+
 fn unavailable(why: impl Into<String>) -> Status {
     Status::failure(Reason::ServiceUnavailable, why.into())
 }
@@ -157,33 +154,37 @@ impl Pages for Dashboard {
         let api = self.api.upgrade().ok_or_else(|| unavailable("the server is shutting down"))?;
         let user_request = UserRequest { api, request };
         match (&user_request.request.method, user_request.request.name) {
-            (&Method::GET, "user") => Ok(
-                json!({"name": user_request.request.user.name, "groups": user_request.request.user.groups}),
-            ),
-            (&Method::GET, "overview") => Ok(self.tallies.answer(&user_request, &self.options).await),
+            (&Method::GET, "user") => {
+                let user = user_request.request.user;
+                to_json(User { name: user.name.clone(), groups: user.groups.clone() })
+            }
+            (&Method::GET, "overview") if user_request.request.query.contains_key("nodes") => {
+                to_json(self.tallies.allocation(&user_request, &self.options).await)
+            }
+            (&Method::GET, "overview") => to_json(self.tallies.counts(&user_request, &self.options).await),
             (&Method::GET, "search") => {
                 let _turn = self.searches.acquire().await;
-                search::answer(&user_request).await
+                to_json(search::answer(&user_request).await?)
             }
             (&Method::GET, "queues") => {
                 let _turn = self.plans.acquire().await;
-                queues::page::answer(&user_request).await
+                to_json(queues::page::answer(&user_request).await?)
             }
             (&Method::GET, "devices") => {
                 let _turn = self.inventories.acquire().await;
-                devices::answer(&user_request).await
+                to_json(devices::answer(&user_request).await?)
             }
-            (&Method::GET, "decisions") => decisions::answer(&user_request, &self.options).await,
-            (&Method::GET, "why") => decisions::why(&user_request, &self.options).await,
+            (&Method::GET, "decisions") => to_json(decisions::answer(&user_request, &self.options).await?),
+            (&Method::GET, "why") => to_json(decisions::answer(&user_request, &self.options).await?.why),
             (&Method::POST, "replay") => {
                 let _turn = self.replays.acquire().await;
-                replay::answer(&user_request, &self.options).await
+                to_json(replay::answer(&user_request, &self.options).await?)
             }
             (&Method::POST, "simulate") => {
                 let _turn = self.replays.acquire().await;
-                simulate::answer(&user_request, &self.options).await
+                to_json(simulate::answer(&user_request, &self.options).await?)
             }
-            (&Method::GET, "module") => modules::answer(&user_request, &self.options).await,
+            (&Method::GET, "module") => to_json(modules::answer(&user_request, &self.options).await?),
             _ => Err(Status::failure(Reason::NotFound, "the dashboard has no such path")),
         }
     }

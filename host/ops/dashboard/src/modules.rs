@@ -7,7 +7,8 @@ use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
 use orlop_plugin_manager::object::unpack_text;
-use serde_json::{Value, json};
+use orlop_responses::plugins::PluginModule;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
 
@@ -73,7 +74,10 @@ pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<
 }
 
 /// `?digest=sha256:HEX`. Whoever may list revisions can already read the modules that they hold inline.
-pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+pub(crate) async fn answer(
+    user_request: &UserRequest<'_>,
+    options: &Options,
+) -> Result<PluginModule, Status> {
     if !user_request.may_list(&REVISIONS, "").await {
         return Err(Status::failure(
             Reason::Forbidden,
@@ -84,7 +88,6 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) ->
     let module =
         tokio::task::spawn_blocking(move || modules.find(&digest).map(|module| STANDARD.encode(module)));
     let module = module.await.map_err(internal)?;
-    Ok(
-        json!({ "module": module.ok_or_else(|| Status::failure(Reason::NotFound, "this master has no such module"))? }),
-    )
+    let module = module.ok_or_else(|| Status::failure(Reason::NotFound, "this master has no such module"))?;
+    Ok(PluginModule { module })
 }

@@ -5,12 +5,12 @@ mod counter;
 mod health;
 
 use crate::{Options, UserRequest};
-use allocation::Allocation;
+use allocation::Ledgers;
 use counter::Counters;
 use health::{Judged, KINDS, Kind};
 use orlop_client::Delta;
+use orlop_responses::overview::{Allocation, ObjectCounts, StateCounts, UnhealthyObject};
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -50,17 +50,21 @@ impl Counts {
     }
 
     /// Returns the counts for one namespace, or for all if `namespace` is empty.
-    fn shown(&self, namespace: &str) -> Value {
-        let (mut states, mut troubled, mut named) = (BTreeMap::<&str, u64>::new(), 0, Vec::new());
+    fn shown(&self, namespace: &str) -> StateCounts {
+        let mut counts = StateCounts::default();
         for (of, tally) in self.0.iter().filter(|(of, _)| namespace.is_empty() || *of == namespace) {
             for (state, count) in tally.states.iter().filter(|(_, count)| **count > 0) {
-                *states.entry(state).or_default() += count;
+                *counts.states.entry(state).or_default() += count;
             }
-            troubled += tally.problems.len();
-            let first = tally.problems.iter().take(MAX_LISTED - named.len());
-            named.extend(first.map(|(name, why)| json!({"namespace": of, "name": name, "why": why})));
+            counts.troubled += tally.problems.len();
+            let first = tally.problems.iter().take(MAX_LISTED - counts.troubles.len());
+            counts.troubles.extend(first.map(|(name, why)| UnhealthyObject {
+                namespace: of.clone(),
+                name: name.clone(),
+                why: why.clone(),
+            }));
         }
-        json!({"states": states, "troubled": troubled, "troubles": named})
+        counts
     }
 }
 
@@ -68,16 +72,21 @@ impl Counts {
 #[derive(Default)]
 pub(crate) struct Tallies {
     states: Counters<Counts>,
-    allocation: Allocation,
+    allocation: Ledgers,
 }
 
 impl Tallies {
-    /// Returns the counts of each resource that the user can list, or null for one that is still being counted. With
-    /// `?nodes=NAMES`, returns the allocated resources of those nodes instead.
-    pub(crate) async fn answer(&self, user_request: &UserRequest<'_>, options: &Options) -> Value {
-        if user_request.request.query.contains_key("nodes") {
-            return self.allocation.answer(user_request, options, Instant::now() + TIMEOUT).await;
-        }
+    /// Returns the allocated resources of the nodes in `?nodes=NAMES`.
+    pub(crate) async fn allocation(
+        &self,
+        user_request: &UserRequest<'_>,
+        options: &Options,
+    ) -> Option<Allocation> {
+        self.allocation.answer(user_request, options, Instant::now() + TIMEOUT).await
+    }
+
+    /// Returns the counts of each resource that the user can list.
+    pub(crate) async fn counts(&self, user_request: &UserRequest<'_>, options: &Options) -> ObjectCounts {
         let mut shown = Vec::new();
         for kind in &KINDS {
             let namespace = if kind.namespaced { user_request.text("namespace") } else { "" };
@@ -88,12 +97,14 @@ impl Tallies {
                 shown.push((kind, namespace, counter));
             }
         }
-        let (deadline, mut answer) = (Instant::now() + TIMEOUT, Map::new());
+
+        let deadline = Instant::now() + TIMEOUT;
+        let mut answer = BTreeMap::new();
         for (kind, namespace, counter) in shown {
             let counts = counter.counted(deadline).await.map(|counts| counts.lock().shown(namespace));
-            answer.insert(kind.gvr.resource.to_string(), counts.into());
+            answer.insert(kind.gvr.resource.to_string(), counts);
         }
-        answer.into()
+        ObjectCounts(answer)
     }
 }
 
@@ -108,6 +119,7 @@ fn count(kind: &Kind, counts: &Mutex<Counts>, delta: &Delta) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn counts_follow_changes_and_keep_to_their_namespace() {
@@ -117,13 +129,16 @@ mod tests {
         (0..7).for_each(|i| counts.change(("a", &format!("p{i}")), None, ill()));
         counts.change(("b", "q"), None, healthy());
         counts.change(("a", "p0"), ill(), healthy());
-        let all = counts.shown("");
+        let all = json!(counts.shown(""));
         assert_eq!((&all["states"], &all["troubled"]), (&json!({"Failing": 6, "Running": 2}), &json!(6)));
         assert_eq!(
             (all["troubles"].as_array().unwrap().len(), &all["troubles"][0]["name"]),
             (MAX_LISTED, &json!("p1"))
         );
-        assert_eq!(counts.shown("b"), json!({"states": {"Running": 1}, "troubled": 0, "troubles": []}));
+        assert_eq!(
+            json!(counts.shown("b")),
+            json!({"states": {"Running": 1}, "troubled": 0, "troubles": []})
+        );
         counts.change(("b", "q"), healthy(), None);
         assert!(!counts.0.contains_key("b"));
     }

@@ -1,12 +1,11 @@
 //! The batch queue as `orlop queue`, `orlop why` and the Queues page show it.
 
 mod advice;
-mod job;
 pub(crate) mod page;
 #[cfg(test)]
 mod tests;
 mod tree;
 
-pub use advice::{Advice, amounts, moment, relative};
-pub use job::Job;
-pub use tree::{Queue, QueueTree};
+pub use advice::{advise, amounts, moment, relative};
+pub use orlop_responses::queues::{Advice, Job, Queue};
+pub use tree::QueueTree;

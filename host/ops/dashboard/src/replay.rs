@@ -5,7 +5,7 @@ use crate::modules::{Modules, runnable_revision};
 use crate::{Options, UserRequest, internal};
 use flate2::read::MultiGzDecoder;
 use orlop_apimachinery::Status;
-use serde_json::{Value, json};
+use orlop_responses::plugins::ReplayResult;
 use std::io::{self, Read};
 use std::process::Stdio;
 use std::time::Duration;
@@ -18,7 +18,10 @@ const MAX_SHOWN: usize = 200_000;
 const TIMEOUT: Duration = Duration::from_secs(50);
 
 /// `?revision=NAME`, with a recording in gzip as the body.
-pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+pub(crate) async fn answer(
+    user_request: &UserRequest<'_>,
+    options: &Options,
+) -> Result<ReplayResult, Status> {
     let revision = runnable_revision(user_request).await?;
     let (packed, modules) = (user_request.request.body.clone(), Modules::of(options));
     let prepare = move || {
@@ -46,7 +49,7 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) ->
     let out = out.map_err(internal)?;
     let text = |bytes| String::from_utf8_lossy(bytes).chars().take(MAX_SHOWN).collect::<String>();
     match out.status.code() {
-        Some(code @ (0 | 1)) => Ok(json!({"same": code == 0, "report": text(&out.stdout)})),
+        Some(code @ (0 | 1)) => Ok(ReplayResult { same: code == 0, report: text(&out.stdout) }),
         _ => Err(Status::bad_request(format!("the replay failed: {}", text(&out.stderr).trim()))),
     }
 }

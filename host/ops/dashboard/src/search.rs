@@ -3,7 +3,7 @@
 use crate::{UserRequest, status};
 use orlop_apimachinery::{Object, Status};
 use orlop_client::{ApiResource, ListOptions};
-use serde_json::{Value, json};
+use orlop_responses::search::{SearchMatch, SearchResults};
 
 const MAX_TEXT: usize = 256;
 const OF_ONE_KIND: usize = 8;
@@ -33,7 +33,7 @@ fn is_searched(resource: &ApiResource) -> bool {
         && resource.gvr.resource != "events"
 }
 
-pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<SearchResults, Status> {
     let text = user_request.text("q");
     let words: Vec<&str> = text.split_whitespace().take(8).collect();
     if words.is_empty() || text.len() > MAX_TEXT {
@@ -69,22 +69,26 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Stat
             tokio::task::yield_now().await;
         }
         found.extend(best.into_iter().map(|(rank, object)| {
-            let shown = json!({
-                "group": gvr.group, "resource": gvr.resource, "kind": resource.gvk.kind,
-                "namespace": object.namespace(), "name": object.name(),
-            });
+            let shown = SearchMatch {
+                group: gvr.group.to_string(),
+                resource: gvr.resource.to_string(),
+                kind: resource.gvk.kind.to_string(),
+                namespace: object.namespace().to_owned(),
+                name: object.name().to_owned(),
+            };
             // Objects that users created rank before those that controllers created.
             ((rank, object.controller_ref().is_some()), shown)
         }));
     }
     found.sort_by_key(|(rank, _)| *rank);
-    let items: Vec<Value> = found.into_iter().take(MAX_RESULTS).map(|(_, shown)| shown).collect();
-    Ok(json!({"items": items, "total": total}))
+    let items = found.into_iter().take(MAX_RESULTS).map(|(_, shown)| shown).collect();
+    Ok(SearchResults { items, total })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn each_word_must_match() {

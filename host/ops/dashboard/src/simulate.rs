@@ -6,6 +6,7 @@ use crate::{Options, UserRequest, internal, status};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{ErrorChain, Status};
+use orlop_responses::simulation::SimulationReport;
 use orlop_simulator::{Error, Snapshot, Span};
 use serde_json::{Value, json};
 use std::process::Stdio;
@@ -17,14 +18,20 @@ const TIMEOUT: Duration = Duration::from_secs(50);
 const MAX_ERROR: usize = 2000;
 
 /// `?revision=NAME&window=DURATION`, and `weight=N` or `without=1`.
-pub(crate) async fn answer(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+pub(crate) async fn answer(
+    user_request: &UserRequest<'_>,
+    options: &Options,
+) -> Result<SimulationReport<Value>, Status> {
     let timed_out = "the simulation timed out; choose a shorter period, or run `orlop simulate --history`";
     tokio::time::timeout(TIMEOUT, simulate(user_request, options))
         .await
         .map_err(|_| Status::bad_request(timed_out))?
 }
 
-async fn simulate(user_request: &UserRequest<'_>, options: &Options) -> Result<Value, Status> {
+async fn simulate(
+    user_request: &UserRequest<'_>,
+    options: &Options,
+) -> Result<SimulationReport<Value>, Status> {
     let spec = runnable_revision(user_request).await?["spec"].take();
     let window: Span =
         user_request.text("window").parse().map_err(|e| Status::bad_request(format!("window: {e}")))?;

@@ -6,7 +6,7 @@ import { build } from "esbuild";
 
 const onlyChecks = process.argv.includes("--check");
 const run = (program, ...args) => execFileSync(`node_modules/.bin/${program}`, args, { stdio: "inherit" });
-run("prettier", onlyChecks ? "--check" : "--write", "--log-level=warn", "src", "build.mjs");
+run("prettier", onlyChecks ? "--check" : "--write", "--log-level=warn", "src", "!src/responses.ts", "build.mjs");
 run("tsc");
 
 const libraries = new Set();

@@ -1,12 +1,13 @@
 //! A snapshot, parsed and indexed.
 
-use crate::extended::{self, Amounts, Requester};
+use crate::extended::{self, Amounts};
 use crate::pod;
 use crate::snapshot::Snapshot;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::{Object, resources};
 use orlop_devices::api::{DeviceRequestAllocationResult, ResourceClaim, ResourceSliceSpec};
 use orlop_devices::{Allocator, Inventory, NodeRef};
+use orlop_responses::devices::Requester;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashSet};

@@ -6,146 +6,65 @@ use crate::problem::{Kind, Problem};
 use orlop_apimachinery::Quantity;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::toleration::Taint;
-use orlop_devices::api::{DeviceClass, Quantities};
+use orlop_devices::api::DeviceClass;
 use orlop_devices::{Classes, Located};
-use serde::Serialize;
+use orlop_responses::devices::{Capacity, Device, DeviceState, Holder};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-/// Whether a device can be allocated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub enum State {
-    /// No claim holds it.
-    Free,
-    /// Claims hold shares of it.
-    Shared,
-    /// One claim holds all of it.
-    Allocated,
-    /// It has no visible holder, and only a claim that tolerates its taints can get it.
-    Tainted,
-    /// It has no visible holder, but cannot be allocated. A note gives the reason.
-    Unavailable,
-    /// It is allocated, but no longer published.
-    Missing,
-    /// It has no visible holder, but may have one that the user cannot see.
-    #[default]
-    Unknown,
+fn named(driver: &str, pool: &str, name: &str) -> Device {
+    Device { driver: driver.to_owned(), pool: pool.to_owned(), name: name.to_owned(), ..Device::default() }
 }
 
-/// A device that is published or allocated.
-#[derive(Debug, Default, Serialize)]
-pub struct Device {
-    /// The driver's name.
-    pub driver: String,
-    /// The pool's name.
-    pub pool: String,
-    /// Its name in the pool.
-    pub name: String,
-    /// `None` if several nodes can use it, or its ResourceSlice is missing or hidden.
-    pub node: Option<String>,
-    /// The DeviceClasses that select it.
-    pub classes: Vec<String>,
-    /// Whether it can be allocated.
-    pub state: State,
-    /// Its capacities, by name.
-    pub capacity: BTreeMap<String, Capacity>,
-    /// The visible claims that have it.
-    pub holders: Vec<Holder>,
-    /// Each as `key=value:effect`.
-    pub taints: Vec<String>,
-    /// `Healthy`, `Unhealthy` or `Unknown`. Nodes report it only in the status of a pod that uses the device.
-    pub health: Option<String>,
-    /// Why it is unavailable or unhealthy.
-    pub notes: Vec<String>,
+/// Removes and returns what belongs to another node's device with the same ID.
+fn split_off_namesake(row: &mut Device, located: Located<'_>) -> Option<Device> {
+    let is_elsewhere = |holder: &mut Holder| {
+        let claim = format!("{}/{}", holder.namespace, holder.claim);
+        !holder.admin_access && located.holds().iter().all(|hold| *hold.claim != claim)
+    };
+    let holders: Vec<_> = row.holders.extract_if(.., is_elsewhere).collect();
+    if holders.is_empty() {
+        return None;
+    }
+
+    let blank = named(&row.driver, &row.pool, &row.name);
+    if row.holders.is_empty() {
+        return Some(Device { holders, ..std::mem::replace(row, blank) });
+    }
+    Some(Device { holders, state: row.state.clone(), ..blank })
 }
 
-/// One capacity of a device.
-#[derive(Debug, Serialize)]
-pub struct Capacity {
-    /// What the device has.
-    pub total: Quantity,
-    /// What claims consume. `None` unless the device can be shared, and the user can list all claims.
-    pub consumed: Option<Quantity>,
-}
-
-/// A claim's use of a device.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Holder {
-    /// The namespace of the claim and its pods.
-    pub namespace: String,
-    /// The claim's name.
-    pub claim: String,
-    /// The pods for which it is reserved.
-    pub pods: Vec<String>,
-    /// What it consumes, or `None` if it has the whole device.
-    pub share: Option<Quantities>,
-    /// Admin access does not keep other claims from the device.
-    pub admin_access: bool,
-}
-
-impl Device {
-    /// Returns `driver/pool/device`.
-    #[must_use]
-    pub fn id(&self) -> String {
-        format!("{}/{}/{}", self.driver, self.pool, self.name)
+/// Adds what its ResourceSlice says, after the holders.
+fn describe(row: &mut Device, cluster: &Cluster<'_>, located: Located<'_>, is_overlapped: bool) {
+    let (snapshot, device) = (cluster.snapshot, located.device);
+    row.node = located.node_name().map(str::to_owned);
+    for (name, capacity) in &device.capacity {
+        let shares = located.holds().iter().filter_map(|hold| match &hold.share {
+            Some(share) => share.get(name).copied(),
+            None => Some(capacity.value),
+        });
+        let is_known = device.allow_multiple_allocations && snapshot.claims.is_complete();
+        let consumed = is_known.then(|| shares.reduce(Quantity::add).unwrap_or_default());
+        row.capacity.insert(name.clone(), Capacity { total: capacity.value, consumed });
     }
-
-    fn new(driver: &str, pool: &str, name: &str) -> Self {
-        Self { driver: driver.to_owned(), pool: pool.to_owned(), name: name.to_owned(), ..Self::default() }
+    let taints = || device.taints.iter().map(Taint::from_value);
+    row.taints.extend(taints().map(|Taint { key, value, effect }| match value {
+        "" => format!("{key}:{effect}"),
+        _ => format!("{key}={value}:{effect}"),
+    }));
+    row.notes.extend(located.pool.problem().map(|problem| format!("its pool cannot be used: {problem}")));
+    row.notes.extend(is_overlapped.then(|| "an overlapping partition is allocated".to_owned()));
+    let node = located.node_name().filter(|_| snapshot.nodes.is_complete());
+    if node.is_some_and(|name| cluster.nodes.get(name).is_none_or(|node| !node.is_ready)) {
+        row.notes.push("its node is not ready".to_owned());
     }
-
-    /// Removes and returns what belongs to another node's device with the same ID.
-    fn split_off_namesake(&mut self, located: Located<'_>) -> Option<Self> {
-        let is_elsewhere = |holder: &mut Holder| {
-            let claim = format!("{}/{}", holder.namespace, holder.claim);
-            !holder.admin_access && located.holds().iter().all(|hold| *hold.claim != claim)
-        };
-        let holders: Vec<_> = self.holders.extract_if(.., is_elsewhere).collect();
-        if holders.is_empty() {
-            return None;
-        }
-
-        let blank = Self::new(&self.driver, &self.pool, &self.name);
-        if self.holders.is_empty() {
-            return Some(Self { holders, ..std::mem::replace(self, blank) });
-        }
-        Some(Self { holders, state: self.state, ..blank })
-    }
-
-    /// Adds what its ResourceSlice says, after the holders.
-    fn describe(&mut self, cluster: &Cluster<'_>, located: Located<'_>, is_overlapped: bool) {
-        let (snapshot, device) = (cluster.snapshot, located.device);
-        self.node = located.node_name().map(str::to_owned);
-        for (name, capacity) in &device.capacity {
-            let shares = located.holds().iter().filter_map(|hold| match &hold.share {
-                Some(share) => share.get(name).copied(),
-                None => Some(capacity.value),
-            });
-            let is_known = device.allow_multiple_allocations && snapshot.claims.is_complete();
-            let consumed = is_known.then(|| shares.reduce(Quantity::add).unwrap_or_default());
-            self.capacity.insert(name.clone(), Capacity { total: capacity.value, consumed });
-        }
-        let taints = || device.taints.iter().map(Taint::from_value);
-        self.taints.extend(taints().map(|Taint { key, value, effect }| match value {
-            "" => format!("{key}:{effect}"),
-            _ => format!("{key}={value}:{effect}"),
-        }));
-        self.notes
-            .extend(located.pool.problem().map(|problem| format!("its pool cannot be used: {problem}")));
-        self.notes.extend(is_overlapped.then(|| "an overlapping partition is allocated".to_owned()));
-        let node = located.node_name().filter(|_| snapshot.nodes.is_complete());
-        if node.is_some_and(|name| cluster.nodes.get(name).is_none_or(|node| !node.is_ready)) {
-            self.notes.push("its node is not ready".to_owned());
-        }
-        self.state = match self.state {
-            held @ (State::Allocated | State::Shared) => held,
-            _ if !self.notes.is_empty() => State::Unavailable,
-            _ if taints().any(|taint| matches!(taint.effect, "NoSchedule" | "NoExecute")) => State::Tainted,
-            _ if snapshot.claims.is_complete() => State::Free,
-            _ => State::Unknown,
-        };
-    }
+    row.state = match &row.state {
+        held @ (DeviceState::Allocated | DeviceState::Shared) => held.clone(),
+        _ if !row.notes.is_empty() => DeviceState::Unavailable,
+        _ if taints().any(|taint| matches!(taint.effect, "NoSchedule" | "NoExecute")) => DeviceState::Tainted,
+        _ if snapshot.claims.is_complete() => DeviceState::Free,
+        _ => DeviceState::Unknown,
+    };
 }
 
 pub(crate) fn list(cluster: &Cluster<'_>, classes: &mut Classes) -> Vec<Device> {
@@ -153,12 +72,12 @@ pub(crate) fn list(cluster: &Cluster<'_>, classes: &mut Classes) -> Vec<Device> 
     for located in cluster.inventory.pools().flat_map(|(_, pool)| pool.devices()) {
         let (id, Located { slice, device, .. }) = (located.id(), located);
         let mut row =
-            held.remove(&id).unwrap_or_else(|| Device::new(&slice.driver, &slice.pool.name, &device.name));
-        if let Some(namesake) = row.split_off_namesake(located) {
+            held.remove(&id).unwrap_or_else(|| named(&slice.driver, &slice.pool.name, &device.name));
+        if let Some(namesake) = split_off_namesake(&mut row, located) {
             held.insert(id.clone(), namesake);
         }
         row.classes = classes.of_device(&slice.driver, device);
-        row.describe(cluster, located, overlapped.contains(&id));
+        describe(&mut row, cluster, located, overlapped.contains(&id));
         all.push(row);
     }
     all.extend(held.into_values());
@@ -175,12 +94,12 @@ fn held(cluster: &Cluster<'_>) -> BTreeMap<String, Device> {
             let (id, admin_access) = (device_id(result), result.admin_access == Some(true));
             let is_missing = cluster.missing.contains(&id);
             let device =
-                held.entry(id).or_insert_with(|| Device::new(&result.driver, &result.pool, &result.device));
+                held.entry(id).or_insert_with(|| named(&result.driver, &result.pool, &result.device));
             device.state = match result.share_id {
-                _ if is_missing => State::Missing,
-                _ if admin_access => device.state,
-                Some(_) => State::Shared,
-                None => State::Allocated,
+                _ if is_missing => DeviceState::Missing,
+                _ if admin_access => device.state.clone(),
+                Some(_) => DeviceState::Shared,
+                None => DeviceState::Allocated,
             };
             device.holders.push(Holder {
                 namespace: claim.object.namespace().to_owned(),
@@ -229,7 +148,7 @@ fn overlapped(cluster: &Cluster<'_>) -> HashSet<String> {
 /// Reports the pools that cannot be used, or that have lost allocated devices, and the claims that cannot be read.
 pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem> {
     let mut missing: HashMap<(&str, &str), BTreeSet<&str>> = HashMap::new();
-    for device in devices.iter().filter(|device| device.state == State::Missing) {
+    for device in devices.iter().filter(|device| device.state == DeviceState::Missing) {
         missing.entry((&device.driver, &device.pool)).or_default().insert(&device.name);
     }
     let problems = cluster.inventory.pools().filter_map(|(id, pool)| {

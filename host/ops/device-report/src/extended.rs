@@ -4,48 +4,18 @@ use crate::cluster::Cluster;
 use crate::problem::{Kind, Problem};
 use orlop_apimachinery::resources::{self, ResourceList};
 use orlop_devices::extended::IMPLICIT_PREFIX;
-use serde::Serialize;
+use orlop_responses::devices::ExtendedResource;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Positive numbers of devices, by resource.
 pub(crate) type Amounts = BTreeMap<String, i64>;
 
-/// One resource of one node.
-#[derive(Debug, Serialize)]
-pub struct ExtendedResource {
-    /// For example `nvidia.com/gpu`.
-    pub name: String,
-    /// The node's name.
-    pub node: String,
-    /// The number of devices.
-    pub capacity: i64,
-    /// The number of healthy devices.
-    pub allocatable: i64,
-    /// `None` unless the user can list all pods.
-    pub free: Option<i64>,
-    /// The visible pods that have some.
-    pub holders: Vec<Requester>,
-}
-
-/// A placed pod's request for an extended resource.
-#[derive(Clone, Debug, Serialize)]
-pub struct Requester {
-    /// The pod's namespace.
-    pub namespace: String,
-    /// The pod's name.
-    pub pod: String,
-    /// The number of devices.
-    pub count: i64,
-}
-
-impl ExtendedResource {
-    pub(crate) fn problem(&self) -> Option<Problem> {
-        let Self { name, node, capacity, allocatable, .. } = self;
-        let kind = if *allocatable == 0 { Kind::DriverDown } else { Kind::Unhealthy };
-        let cause = format!("{allocatable} of its {capacity} {name} are healthy");
-        (allocatable < capacity).then(|| Problem::new(format!("node {node}"), (kind, cause)))
-    }
+pub(crate) fn problem(resource: &ExtendedResource) -> Option<Problem> {
+    let ExtendedResource { name, node, capacity, allocatable, .. } = resource;
+    let kind = if *allocatable == 0 { Kind::DriverDown } else { Kind::Unhealthy };
+    let cause = format!("{allocatable} of its {capacity} {name} are healthy");
+    (allocatable < capacity).then(|| Problem::new(format!("node {node}"), (kind, cause)))
 }
 
 pub(crate) fn is_device(resource: &str) -> bool {

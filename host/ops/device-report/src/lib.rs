@@ -17,21 +17,18 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use devices::{Capacity, Device, Holder, State};
-pub use extended::{ExtendedResource, Requester};
-pub use pod::{PodClaim, PodReport, uses_devices};
+pub use pod::{PodReport, uses_devices};
 pub use problem::{Kind, Problem};
 pub use snapshot::Snapshot;
 
 use cluster::Cluster;
 use orlop_apimachinery::json::pointer::text;
+use orlop_responses::devices::{Device, ExtendedResource, Holder};
 use search::Search;
-use serde::Serialize;
 use serde_json::Value;
 
 /// See the crate.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default)]
 pub struct Report {
     /// The devices of DRA drivers, by driver and pool.
     pub devices: Vec<Device>,
@@ -53,7 +50,7 @@ impl Report {
         let devices = devices::list(&cluster, &mut search.classes);
         let extended_resources = extended::list(&cluster);
         let mut problems = devices::problems(&cluster, &devices);
-        problems.extend(extended_resources.iter().filter_map(ExtendedResource::problem));
+        problems.extend(extended_resources.iter().filter_map(extended::problem));
         let pods = cluster.pods.iter().map(|pod| PodReport::new(&cluster, &mut search, pod, None)).collect();
         Self { devices, extended_resources, problems, pods, hidden: snapshot.hidden() }
     }

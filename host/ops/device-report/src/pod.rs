@@ -7,8 +7,9 @@ use crate::{extended, message};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::{items, list, text};
 use orlop_devices::api::{DeviceRequest, ResourceClaimSpec};
+use orlop_responses::devices::PodClaim;
+use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,7 @@ pub(crate) fn parse(pod: &Object) -> Option<Value> {
 }
 
 /// See the module.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct PodReport {
     /// The pod's namespace.
     pub namespace: String,
@@ -64,17 +65,6 @@ pub struct PodReport {
     pub claims: Vec<PodClaim>,
     /// `None` if nothing is known to be wrong with its devices.
     pub problem: Option<Problem>,
-}
-
-/// A ResourceClaim of a pod.
-#[derive(Debug, Serialize)]
-pub struct PodClaim {
-    /// The object's name.
-    pub name: String,
-    /// The DeviceClasses of its requests.
-    pub classes: BTreeSet<String>,
-    /// Whether it has its devices.
-    pub allocated: bool,
 }
 
 impl PodReport {

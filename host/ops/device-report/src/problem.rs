@@ -1,7 +1,7 @@
 //! The kinds of problems, each with its remedy.
 
 use orlop_devices::{Cause, DemandError, Unsatisfied};
-use serde::Serialize;
+use orlop_responses::devices::DeviceProblem;
 
 /// A kind of problem, and what was observed.
 pub(crate) type Diagnosis = (Kind, String);
@@ -147,10 +147,9 @@ impl From<&DemandError> for Kind {
 }
 
 /// A problem in the form of the doctor's findings. Its texts start in lower case and have no full stop.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct Problem {
     /// Determines the code and the remedy.
-    #[serde(skip)]
     pub kind: Kind,
     /// Identifies the problem for scripts.
     pub code: &'static str,
@@ -160,6 +159,17 @@ pub struct Problem {
     pub cause: String,
     /// What to do.
     pub remedy: &'static str,
+}
+
+impl From<&Problem> for DeviceProblem {
+    fn from(problem: &Problem) -> Self {
+        Self {
+            code: problem.code.to_owned(),
+            subject: problem.subject.clone(),
+            cause: problem.cause.clone(),
+            remedy: problem.remedy.to_owned(),
+        }
+    }
 }
 
 impl Problem {

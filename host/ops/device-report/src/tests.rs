@@ -1,7 +1,8 @@
 use crate::snapshot::{Listed, Scope};
-use crate::{Kind, Report, Snapshot, State, message};
+use crate::{Kind, Report, Snapshot, message};
 use orlop_apimachinery::Object;
 use orlop_devices::{DemandError, PoolProblem, SelectorError, Unsatisfied};
+use orlop_responses::devices::DeviceState as State;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -85,7 +86,7 @@ fn diagnosis(snapshot: &Snapshot, pod: &Value) -> Option<Kind> {
 }
 
 fn states(report: &Report) -> Vec<State> {
-    report.devices.iter().map(|device| device.state).collect()
+    report.devices.iter().map(|device| device.state.clone()).collect()
 }
 
 #[test]

@@ -6,21 +6,13 @@ mod metrics;
 mod table;
 
 use crate::meter::Outcome;
-use metrics::Metric;
-use serde::Serialize;
-use std::collections::BTreeSet;
+use orlop_responses::simulation::{SimulationReport, VariantRuns};
 use std::io;
 
-/// The results of one variant, one run for each seed.
-#[derive(Debug, Serialize)]
-pub(crate) struct VariantResult {
-    pub(crate) name: String,
-    pub(crate) notes: BTreeSet<String>,
-    pub(crate) runs: Vec<Outcome>,
-}
+pub(crate) type VariantResult = VariantRuns<Outcome>;
 
 /// The results of an experiment.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct Report {
     pub(crate) input: String,
     /// The size of the workload with the first seed.
@@ -28,7 +20,6 @@ pub struct Report {
     pub(crate) pods: u64,
     pub(crate) nodes: usize,
     /// Whether it is a fill experiment, in which times mean nothing.
-    #[serde(skip)]
     pub(crate) is_fill: bool,
     pub(crate) notes: Vec<String>,
     pub(crate) variants: Vec<VariantResult>,
@@ -38,19 +29,22 @@ impl Report {
     /// Returns the report as JSON: the rows of the table in `metrics`, and every run in `variants`.
     #[must_use]
     pub fn json(&self) -> String {
-        #[derive(Serialize)]
-        struct Json<'a> {
-            summary: String,
-            metrics: Vec<Metric>,
-            remarks: Vec<String>,
-            #[serde(flatten)]
-            report: &'a Report,
-        }
-        let json = Json {
+        let variants = self.variants.iter().map(|variant| VariantRuns {
+            name: variant.name.clone(),
+            notes: variant.notes.clone(),
+            runs: variant.runs.iter().collect(),
+        });
+
+        let json = SimulationReport {
             summary: self.summary(),
             metrics: metrics::of(self),
             remarks: self.remarks(),
-            report: self,
+            input: self.input.clone(),
+            jobs: self.jobs,
+            pods: self.pods,
+            nodes: self.nodes,
+            notes: self.notes.clone(),
+            variants: variants.collect(),
         };
         serde_json::to_string_pretty(&json).unwrap_or_default() + "\n"
     }

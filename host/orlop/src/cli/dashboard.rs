@@ -2,6 +2,7 @@
 
 use super::{ApiAccess, block_on, client};
 use anyhow::{Context, Result, bail, ensure};
+use orlop_responses::sessions::LoginCode;
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -18,19 +19,12 @@ pub(crate) struct DashboardArgs {
     api: ApiAccess,
 }
 
-#[derive(serde::Deserialize)]
-struct Login {
-    code: String,
-    user: String,
-    until: i64,
-}
-
 pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
     ensure!((1..=12 * 3600).contains(&args.duration.as_secs()), "--duration must be between 1s and 12h");
-    let (server, Login { code, user, until }) = block_on(login(args))?;
+    let (server, LoginCode { code, user, until }) = block_on(login(args))?;
     // The code is in the URL fragment, which browsers do not send to any server.
     let address = format!("{}/dashboard/#login={code}", server.trim_end_matches('/'));
-    let until = jiff::Timestamp::from_second(until)?.to_zoned(jiff::tz::TimeZone::system());
+    let until = jiff::Timestamp::from_second(until.try_into()?)?.to_zoned(jiff::tz::TimeZone::system());
     eprintln!(
         "This URL logs you in as {user} until {}. It can be used once, within five minutes:",
         until.strftime("%H:%M %Z")
@@ -49,7 +43,7 @@ pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
 }
 
 /// Requests a one-time login code, and returns it with the server's URL.
-async fn login(args: &DashboardArgs) -> Result<(String, Login)> {
+async fn login(args: &DashboardArgs) -> Result<(String, LoginCode)> {
     let mut config = args.api.kubeconfigs().config().await?;
     config.read_timeout = Some(Duration::from_secs(70));
     let server = config.cluster_url.to_string();

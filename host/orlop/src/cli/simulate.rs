@@ -7,6 +7,7 @@ use super::{ApiAccess, block_on, plugin};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use http::Method;
+use orlop_responses::plugins::PluginModule;
 use orlop_simulator::{Experiment, Format, Input, Modules, PluginChange, Snapshot, Span, Variant};
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -186,9 +187,10 @@ async fn fetch(args: &SimulateArgs, variants: &[Variant]) -> Result<Snapshot> {
     for plugin in snapshot.plugins.iter_mut().filter(|plugin| !plugin.builtin && plugin.module.is_none()) {
         // If no master serves it, the simulator asks for --module, and only if a profile enables the plugin.
         let path = format!("/dashboard/api/module?digest={}", plugin.digest);
-        let response = client.raw(Method::GET, &path, Bytes::new()).await.ok();
-        let response = response.and_then(|body| serde_json::from_slice::<serde_json::Value>(&body).ok());
-        plugin.module = response.and_then(|response| Some(response["module"].as_str()?.to_owned()));
+        let Ok(body) = client.raw(Method::GET, &path, Bytes::new()).await else { continue };
+        let response: PluginModule =
+            serde_json::from_slice(&body).with_context(|| format!("invalid response to {path}"))?;
+        plugin.module = Some(response.module);
     }
     snapshot.fetch_watched(&client, modules).await?;
     write(args.save.as_deref(), |file| Ok(serde_json::to_writer(file, &snapshot)?))?;

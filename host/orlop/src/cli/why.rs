@@ -9,6 +9,8 @@ use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::Reason;
 use orlop_client::{ApiError, HttpsClient};
+use orlop_responses::explanation::Explanation;
+use serde::Deserialize;
 use serde_json::Value;
 
 #[derive(clap::Args, Debug)]
@@ -37,7 +39,7 @@ enum Format {
 
 pub(crate) fn run(args: &WhyArgs) -> Result<()> {
     let name = pod_name(&args.pod)?;
-    let explanation = block_on(async {
+    let response = block_on(async {
         let kubeconfigs = args.api.kubeconfigs();
         let namespace = match &args.namespace {
             Some(namespace) => namespace.clone(),
@@ -46,9 +48,13 @@ pub(crate) fn run(args: &WhyArgs) -> Result<()> {
         check_name("namespace", &namespace)?;
         fetch(&kubeconfigs.https_client().await?, &namespace, name).await
     })?;
+    let explanation =
+        Explanation::deserialize(&response).context("the server's response is not an explanation")?;
+
     terminal::print(&match args.output {
         Format::Text => text::render(&explanation, jiff::Timestamp::now()),
-        Format::Json => terminal::json(&explanation)?,
+        // The response also has the fields that only a newer server knows.
+        Format::Json => terminal::json(&response)?,
     })
 }
 
@@ -85,11 +91,8 @@ async fn fetch(client: &HttpsClient, namespace: &str, name: &str) -> Result<Valu
         }
     };
     match client.raw(Method::GET, &path, Bytes::new()).await {
-        Ok(body) => {
-            let explanation =
-                serde_json::from_slice(&body).ok().filter(|it: &Value| it["summary"].is_string());
-            explanation.with_context(|| format!("the server's response to {path} is not an explanation"))
-        }
+        Ok(body) => serde_json::from_slice(&body)
+            .with_context(|| format!("the server's response to {path} is not an explanation")),
         // The server may lack this path. If the error is about the pod instead, reading the pod repeats it.
         Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {
             let explanation = orlop_dashboard::explain_from_status(client, namespace, name).await;

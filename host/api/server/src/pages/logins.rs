@@ -13,9 +13,9 @@ use orlop_apimachinery::{Reason, Status, UserInfo};
 use orlop_auth::authn::{Certificate, bearer};
 use orlop_auth::authz::Attributes;
 use orlop_pki::ClientIdentity;
+use orlop_responses::sessions::{Link, LoginCode, Logout, Session};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -125,7 +125,7 @@ pub(super) async fn begin(
     dashboard: &Dashboard,
     requester: &Requester<'_>,
     body: &[u8],
-) -> Result<Value, Status> {
+) -> Result<LoginCode, Status> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct LoginRequest {
@@ -142,27 +142,27 @@ pub(super) async fn begin(
     let until = login.until.min(now() + CODE_LIFETIME);
     let code =
         passes::issue(&*dashboard.store, (Purpose::Code, &requester.user.name), until, text(&login)?).await?;
-    Ok(json!({"code": code, "user": requester.user.name, "until": login.until}))
+    Ok(LoginCode { code, user: requester.user.name.clone(), until: login.until })
 }
 
 /// Redeems a code for a session.
-pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Session, Status> {
     let used = || ended("this login was used already or has expired; run `orlop dashboard` again");
     let code = Pass::parse(Purpose::Code, std::str::from_utf8(body).unwrap_or_default()).ok_or_else(used)?;
     let meaning = code.take(&*dashboard.store).await?.ok_or_else(used)?;
     let Login { proof, until } = parse(&meaning)?;
     let user = proof.user(dashboard).await.ok_or_else(used)?;
     let pass = passes::issue(&*dashboard.store, (Purpose::Session, &user.name), until, meaning).await?;
-    Ok(json!({"token": format!("{SESSION}{pass}"), "until": until}))
+    Ok(Session { token: format!("{SESSION}{pass}"), until })
 }
 
 /// Ends the requester's session, including its links.
-pub(super) async fn end(dashboard: &Dashboard, requester: &Requester<'_>) -> Result<Value, Status> {
+pub(super) async fn end(dashboard: &Dashboard, requester: &Requester<'_>) -> Result<Logout, Status> {
     let token = bearer(requester.headers).unwrap_or_default();
     let Some(pass) = token.strip_prefix(SESSION).and_then(|pass| Pass::parse(Purpose::Session, pass)) else {
-        return Ok(json!({"ended": false}));
+        return Ok(Logout { ended: false });
     };
-    Ok(json!({"ended": pass.take(&*dashboard.store).await?.is_some()}))
+    Ok(Logout { ended: pass.take(&*dashboard.store).await?.is_some() })
 }
 
 /// Issues a link.
@@ -170,7 +170,7 @@ pub(super) async fn link(
     dashboard: &Dashboard,
     requester: &Requester<'_>,
     body: &[u8],
-) -> Result<Value, Status> {
+) -> Result<Link, Status> {
     let to: Destination = parse(body)?;
     let is_name = |text: &str| {
         (1..=330).contains(&text.len())
@@ -186,7 +186,7 @@ pub(super) async fn link(
     let pass =
         passes::issue(&*dashboard.store, (Purpose::Link, &requester.user.name), until, text(&(proof, to))?)
             .await?;
-    Ok(json!({"path": format!("{LINKS}{pass}/"), "until": until}))
+    Ok(Link { path: format!("{LINKS}{pass}/"), until })
 }
 
 /// Resolves the link at the start of a path to its creator and the API path that it stands for.

@@ -53,7 +53,7 @@ proptest! {
             add_pod(&mut engine, &pod, now);
             while engine.cycle(now) {}
             let chosen = bindings(&engine.take_actions()).pop().map(|(_, node)| node);
-            let decision = log.of(&uid).pop().unwrap();
+            let decision = json!(log.of(&uid).pop().unwrap());
             prop_assert_eq!(decision["node"].as_str(), chosen.as_deref());
             prop_assert_eq!(decision["message"].is_string(), chosen.is_none());
             prop_assert_eq!(&decision["verdicts"]["feasible"], wanted.len());
@@ -87,7 +87,7 @@ proptest! {
             } else {
                 prop_assert!(matches!(answer.state, SchedulingState::Bound { .. }), "{answer:?}");
             }
-            let answer = answer.verdicts.unwrap().unwrap().to_json();
+            let answer = json!(answer.verdicts.unwrap().unwrap().to_response());
             prop_assert_eq!(totals(&answer), wanted, "the pod does not stand in its own way");
             let mut cells = items(&answer, "rows").iter().flat_map(|row| items(row, "cells"));
             prop_assert!(cells.all(|cell| (cell["passes"] == false) == cell["reason"].is_string()));

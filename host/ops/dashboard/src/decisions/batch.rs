@@ -1,12 +1,13 @@
 //! Explains a pod that was submitted to a batch queue, from its QueuedJob. Everything is read as the user.
 
-use super::explanation::{Explanation, State, condition, sentence};
+use super::explanation::{condition, sentence};
 use super::scheduling;
-use crate::queues::{Advice, Job, QueueTree};
+use crate::queues::{Advice, Job, QueueTree, advise};
 use jiff::Timestamp;
 use orlop_apimachinery::json::pointer::{list, text};
 use orlop_batch::{BATCH_QUEUES, JOB_LABEL, QUEUED_JOBS, reason};
 use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use orlop_responses::explanation::{Explanation, PodState};
 use serde_json::Value;
 
 pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
@@ -26,7 +27,7 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
 fn is_in_queue(pod: &Value, explanation: &Explanation) -> bool {
     scheduling::is_pending(pod)
         && list(pod, "/spec/schedulingGates").is_empty()
-        && !matches!(explanation.state, State::Waiting | State::Binding)
+        && !matches!(explanation.state, PodState::Waiting | PodState::Binding)
 }
 
 /// Replaces the explanation, which describes the scheduler's ordinary queue. Without the job, it uses the pod's condition.
@@ -34,7 +35,7 @@ fn explain(pod: &Value, job: Option<&Job>, tree: &QueueTree, now: Timestamp, exp
     let scheduled = condition(pod, "PodScheduled");
     let advice = match job {
         Some(job) => {
-            let mut advice = Advice::new(job, tree, now);
+            let mut advice = advise(job, tree, now);
             advice.details.insert(0, format!("The pod belongs to the QueuedJob {}.", job.name));
             advice
         }
@@ -45,7 +46,7 @@ fn explain(pod: &Value, job: Option<&Job>, tree: &QueueTree, now: Timestamp, exp
         },
         None => return,
     };
-    explanation.conclude(State::InBatchQueue, advice.summary);
+    explanation.conclude(PodState::InBatchQueue, advice.summary);
     (explanation.details, explanation.hints) = (advice.details, advice.hints);
     (explanation.fit, explanation.node) = (None, None);
 }
@@ -70,7 +71,7 @@ mod tests {
             let mut explanation = of_pod(&pod, &SchedulerView::default());
             assert!(is_in_queue(&pod, &explanation));
             explain(&pod, job, &QueueTree::default(), Timestamp::UNIX_EPOCH, &mut explanation);
-            assert_eq!((explanation.state, &*explanation.summary), (State::InBatchQueue, summary));
+            assert_eq!((explanation.state, &*explanation.summary), (PodState::InBatchQueue, summary));
             assert!(!explanation.details.concat().contains("could not be queried"));
         }
         for spec in [json!({"nodeName": "n"}), json!({"schedulingGates": [{"name": "g"}]})] {

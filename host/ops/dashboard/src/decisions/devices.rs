@@ -1,32 +1,17 @@
 //! Adds a pod's devices, or why it cannot get any. Everything is read as the user.
 
-use super::explanation::{Explanation, State, sentence};
-use super::fit::Fit;
+use super::explanation::sentence;
+use super::fit;
 use crate::devices::compute;
 use crate::status;
 use orlop_apimachinery::Status;
 use orlop_client::ApiClient;
-use orlop_device_report::{
-    Device, ExtendedResource, Kind, PodClaim, PodReport, Problem, Report, Snapshot, uses_devices,
-};
-use serde::Serialize;
+use orlop_device_report::{Kind, PodReport, Problem, Report, Snapshot, uses_devices};
+use orlop_responses::devices::{DeviceState, PodDevices};
+use orlop_responses::explanation::{Explanation, PodState};
 use serde_json::Value;
 
 const MAX_DEVICES: usize = 16;
-
-/// The devices that a pod has or waits for.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Devices {
-    claims: Vec<PodClaim>,
-    devices: Vec<Device>,
-    /// The number of devices that are left out.
-    more: usize,
-    /// Those of the pod's node, or of the closest nodes.
-    extended_resources: Vec<ExtendedResource>,
-    problem: Option<Problem>,
-    hidden: Vec<&'static str>,
-}
 
 pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
     if !uses_devices(pod) {
@@ -44,36 +29,47 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
     let problem = problem.filter(|_| {
         !matches!(
             explanation.state,
-            State::Queued | State::Retrying | State::Nominated | State::Waiting | State::Binding
+            PodState::Queued
+                | PodState::Retrying
+                | PodState::Nominated
+                | PodState::Waiting
+                | PodState::Binding
         )
     });
     if let Some(problem) = &problem {
         explain(problem, explanation);
     }
-    if devices.iter().any(|device| device.state == orlop_device_report::State::Unknown) {
+    if devices.iter().any(|device| device.state == DeviceState::Unknown) {
         let detail = "A device in the state Unknown may be held by a claim that you cannot list.";
         explanation.details.push(detail.to_owned());
     }
     let more = devices.len().saturating_sub(MAX_DEVICES);
     devices.truncate(MAX_DEVICES);
-    explanation.devices = Some(Devices { claims, devices, more, extended_resources, problem, hidden });
+    explanation.devices = Some(PodDevices {
+        claims,
+        devices,
+        more,
+        extended_resources,
+        problem: problem.as_ref().map(Into::into),
+        hidden: hidden.into_iter().map(str::to_owned).collect(),
+    });
 }
 
 async fn read(client: &dyn ApiClient, pod: &Value, explanation: &Explanation) -> Result<Report, Status> {
     let closest = explanation.fit.iter().flat_map(|fit| &fit.closest).map(|close| close.node.clone());
     let nodes = explanation.node.clone().map_or_else(|| closest.collect(), |node| vec![node]);
     let snapshot = Snapshot::read_nodes(client, &explanation.namespace, nodes).await.map_err(status)?;
-    let (pod, message) = (pod.clone(), explanation.fit.as_ref().map(Fit::message));
+    let (pod, message) = (pod.clone(), explanation.fit.as_ref().map(fit::message));
     compute(move || Report::of_pod(&snapshot, &pod, message.as_deref())).await
 }
 
 fn explain(Problem { kind, cause, remedy, .. }: &Problem, explanation: &mut Explanation) {
-    let is_short = explanation.fit.as_ref().is_some_and(Fit::lacks_only_amounts);
-    match (explanation.state, kind) {
+    let is_short = explanation.fit.as_ref().is_some_and(fit::lacks_only_amounts);
+    match (&explanation.state, kind) {
         // The amounts of a device plugin's resource already say this.
         (_, Kind::NoDriver | Kind::TooFew | Kind::InUse) if is_short => return,
         (_, Kind::OtherNodes) => {}
-        (State::Unschedulable | State::Gated, _) => {
+        (PodState::Unschedulable | PodState::Gated, _) => {
             explanation.summary = sentence("The pod cannot get its devices", cause);
             explanation.hints.retain(|_| !is_short);
         }

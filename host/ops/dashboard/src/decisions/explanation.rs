@@ -1,75 +1,12 @@
 //! The answer to "why is this pod in this state?", as `orlop why` and the dashboard show it.
 
-use super::fit::Fit;
-use super::placement::Placement;
-use super::related::Event;
 use super::{PODS, batch, devices, placement, related, runtime, scheduling};
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_client::{ApiClient, ApiError, ResourceRef};
-use orlop_scheduler::decisions::{SchedulingState, Wait};
-use serde::Serialize;
+use orlop_responses::decisions::RecordedDecision;
+use orlop_responses::explanation::Explanation;
+use orlop_scheduler::decisions::SchedulingState;
 use serde_json::Value;
-
-/// A pod's state in one word.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) enum State {
-    /// The pod has no node, and neither the scheduler nor the pod's status gives a reason.
-    #[default]
-    Unknown,
-    OtherScheduler,
-    Gated,
-    /// It waits for its next attempt.
-    Queued,
-    /// It waits for the planner to start its QueuedJob.
-    InBatchQueue,
-    Unschedulable,
-    /// It waits for the victims of its preemption to terminate.
-    Nominated,
-    SchedulerError,
-    /// Nodes fit, but its last attempt failed.
-    Retrying,
-    /// It waits in Permit or PreBind.
-    Waiting,
-    Binding,
-    NotRunning,
-    NotReady,
-    Running,
-    Succeeded,
-    Failed,
-    Terminating,
-}
-
-/// Explains a pod's state to one user. It serializes to the output of `orlop why -o json`.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Explanation {
-    pub(super) namespace: String,
-    pub(super) pod: String,
-    pub(super) state: State,
-    pub(super) summary: String,
-    pub(super) details: Vec<String>,
-    /// What the user can do.
-    pub(super) hints: Vec<String>,
-    /// The pod's node, or the one that is reserved or nominated for it.
-    pub(super) node: Option<String>,
-    /// The name of its QueuedJob, if it was submitted to a batch queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) queued_job: Option<String>,
-    pub(super) sees_nodes: bool,
-    pub(super) fit: Option<Fit>,
-    pub(super) waiting: Vec<Wait>,
-    pub(super) placement: Option<Placement>,
-    /// Only for an unfinished pod that requests devices.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) devices: Option<devices::Devices>,
-    pub(super) events: Vec<Event>,
-}
-
-impl Explanation {
-    pub(super) fn conclude(&mut self, state: State, summary: impl Into<String>) {
-        (self.state, self.summary) = (state, summary.into());
-    }
-}
 
 /// What the masters know about a pod, before it is reduced to what the user may see.
 #[derive(Default)]
@@ -77,7 +14,7 @@ pub(super) struct SchedulerView<'a> {
     /// `None` if no scheduler was queried, or none responded.
     pub(super) state: Option<SchedulingState>,
     /// The recorded decisions, oldest first.
-    pub(super) recorded: &'a [Value],
+    pub(super) recorded: &'a [RecordedDecision],
     /// Whether the user may list Nodes.
     pub(super) sees_nodes: bool,
 }

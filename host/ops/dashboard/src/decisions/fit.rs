@@ -1,84 +1,53 @@
 //! Puts the scheduler's diagnosis of a queued pod in words, and removes what the user may not see.
 
-use super::explanation::{Explanation, State, counted, sentence};
+use super::explanation::{counted, sentence};
+use orlop_responses::explanation::{CloseNode, Explanation, Fit, PodState, Reason};
 use orlop_scheduler::decisions::{Diagnosis, ReasonCount, RejectedNode, Rejection, Shortage};
-use serde::Serialize;
 use serde_json::Value;
 
 /// The plugin that allocates the devices of claims.
 const DEVICES_PLUGIN: &str = "DynamicResources";
 
-/// How a pod fits the current nodes. See [`Diagnosis`] for the counts.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Fit {
-    nodes: u32,
-    feasible: u32,
-    large_enough: Option<u32>,
-    resolvable: u32,
-    pub(super) reasons: Vec<Reason>,
-    /// Empty unless the user may list Nodes.
-    pub(super) closest: Vec<CloseNode>,
+pub(super) fn from_diagnosis(diagnosis: &Diagnosis, sees_nodes: bool) -> Fit {
+    let reason = |ReasonCount { nodes, rejection }: &ReasonCount| Reason {
+        plugin: rejection.plugin.clone(),
+        reason: rejection.reason.clone(),
+        nodes: *nodes,
+        text: rejection.shortage.as_ref().map(|shortage| of_nodes(shortage, *nodes)),
+        resource: rejection.shortage.clone(),
+    };
+    let close = |RejectedNode { node, rejections }: &RejectedNode| {
+        let words = |it: &Rejection| it.shortage.as_ref().map_or_else(|| it.reason.clone(), of_node);
+        CloseNode { node: node.clone(), reasons: rejections.iter().map(words).collect() }
+    };
+    Fit {
+        nodes: diagnosis.nodes,
+        feasible: diagnosis.feasible,
+        large_enough: diagnosis.large_enough,
+        resolvable: diagnosis.resolvable,
+        reasons: diagnosis.reasons.iter().map(reason).collect(),
+        closest: diagnosis.closest.iter().filter(|_| sees_nodes).map(close).collect(),
+    }
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct Reason {
-    pub(super) plugin: String,
-    reason: String,
-    nodes: u32,
-    /// `resource` in words.
-    text: Option<String>,
-    resource: Option<Shortage>,
+/// Returns the reasons in the form of the `PodScheduled` condition's message.
+pub(super) fn message(fit: &Fit) -> String {
+    let reasons = fit.reasons.iter().map(|it| match fit.large_enough {
+        Some(_) => format!("{} {}", it.nodes, it.reason),
+        None => it.reason.clone(),
+    });
+    format!("0/{} nodes are available: {}.", fit.nodes, reasons.collect::<Vec<_>>().join(", "))
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct CloseNode {
-    pub(super) node: String,
-    pub(super) reasons: Vec<String>,
-}
-
-impl Fit {
-    pub(super) fn new(diagnosis: &Diagnosis, sees_nodes: bool) -> Self {
-        let reason = |ReasonCount { nodes, rejection }: &ReasonCount| Reason {
-            plugin: rejection.plugin.clone(),
-            reason: rejection.reason.clone(),
-            nodes: *nodes,
-            text: rejection.shortage.as_ref().map(|shortage| of_nodes(shortage, *nodes)),
-            resource: rejection.shortage.clone(),
-        };
-        let close = |RejectedNode { node, rejections }: &RejectedNode| {
-            let words = |it: &Rejection| it.shortage.as_ref().map_or_else(|| it.reason.clone(), of_node);
-            CloseNode { node: node.clone(), reasons: rejections.iter().map(words).collect() }
-        };
-        Self {
-            nodes: diagnosis.nodes,
-            feasible: diagnosis.feasible,
-            large_enough: diagnosis.large_enough,
-            resolvable: diagnosis.resolvable,
-            reasons: diagnosis.reasons.iter().map(reason).collect(),
-            closest: diagnosis.closest.iter().filter(|_| sees_nodes).map(close).collect(),
-        }
-    }
-
-    /// Returns the reasons in the form of the `PodScheduled` condition's message.
-    pub(super) fn message(&self) -> String {
-        let reasons = self.reasons.iter().map(|it| match self.large_enough {
-            Some(_) => format!("{} {}", it.nodes, it.reason),
-            None => it.reason.clone(),
-        });
-        format!("0/{} nodes are available: {}.", self.nodes, reasons.collect::<Vec<_>>().join(", "))
-    }
-
-    /// Whether nodes have too little of an extended resource, and none is rejected for a claim.
-    pub(super) fn lacks_only_amounts(&self) -> bool {
-        self.reasons.iter().all(|it| it.plugin != DEVICES_PLUGIN)
-            && self.reasons.iter().flat_map(|it| &it.resource).any(|it| it.name.contains('/'))
-    }
+/// Whether nodes have too little of an extended resource, and none is rejected for a claim.
+pub(super) fn lacks_only_amounts(fit: &Fit) -> bool {
+    fit.reasons.iter().all(|it| it.plugin != DEVICES_PLUGIN)
+        && fit.reasons.iter().flat_map(|it| &it.resource).any(|it| it.name.contains('/'))
 }
 
 /// Explains a pod that fits on no node.
 pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Explanation) {
-    explanation.conclude(State::Unschedulable, summary(diagnosis));
+    explanation.conclude(PodState::Unschedulable, summary(diagnosis));
     let Some(large_enough) = diagnosis.large_enough.filter(|_| diagnosis.nodes > 0) else { return };
     let Explanation { details, hints, .. } = explanation;
     let is_rejected_by = |plugin: &str| diagnosis.reasons.iter().any(|it| it.rejection.plugin == plugin);

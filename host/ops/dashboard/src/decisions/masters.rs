@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::{HttpsClient, HttpsConfig, ResourceRef, ServerAddress};
+use orlop_responses::decisions::PodDecisions;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use std::time::Duration;
@@ -22,7 +23,11 @@ pub(super) async fn addresses(user_request: &UserRequest<'_>) -> Vec<ServerAddre
     subset["addresses"].as_array().into_iter().flatten().take(16).filter_map(address).collect()
 }
 
-pub(super) async fn ask(options: &Options, master: ServerAddress, path: &str) -> Result<Value, Status> {
+pub(super) async fn ask(
+    options: &Options,
+    master: ServerAddress,
+    path: &str,
+) -> Result<PodDecisions, Status> {
     let own = HttpsConfig::from_kubeconfig(&options.kubeconfig, None, "orlop-dashboard");
     let cancel = options.cancel.child_token();
     let _closes = cancel.clone().drop_guard();
@@ -38,7 +43,5 @@ pub(super) async fn ask(options: &Options, master: ServerAddress, path: &str) ->
     let client = client.map_err(|e| unavailable(e.to_string()))?;
     let answer = tokio::time::timeout(TIMEOUT, client.raw(Method::GET, path, Bytes::new())).await;
     let answer = answer.map_err(|e| unavailable(e.to_string()))?.map_err(status)?;
-    let fields: serde_json::Map<String, Value> =
-        serde_json::from_slice(&answer).map_err(|e| unavailable(e.to_string()))?;
-    Ok(fields.into())
+    serde_json::from_slice(&answer).map_err(|e| unavailable(e.to_string()))
 }

@@ -3,12 +3,12 @@
 //! Everything is read as the user. An object that cannot be read is left out.
 
 use super::NODES;
-use super::explanation::{Explanation, State, condition, sentence};
+use super::explanation::{condition, sentence};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::pointer::{items, number, text};
 use orlop_apimachinery::toleration::{Taint, any_tolerates};
 use orlop_client::{ApiClient, ListOptions, ResourceRef};
-use serde::Serialize;
+use orlop_responses::explanation::{Explanation, PodState, RelatedEvent};
 use serde_json::Value;
 
 static EVENTS: Gvr = Gvr::new("", "v1", "events");
@@ -18,17 +18,6 @@ const MAX_CLAIMS: usize = 8;
 /// The reason of the TaintToleration plugin, which does not name the taints.
 const UNTOLERATED: &str = "node(s) had untolerated taint(s)";
 
-#[derive(Debug, Serialize)]
-pub(super) struct Event {
-    /// `KIND/NAME`
-    object: String,
-    reason: String,
-    message: String,
-    count: i64,
-    /// When it last occurred.
-    time: String,
-}
-
 pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
     let reasons = explanation.fit.iter().flat_map(|fit| &fit.reasons).map(|reason| &reason.plugin);
     let waits = explanation.waiting.iter().map(|wait| &wait.plugin);
@@ -36,20 +25,21 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
         add_claims(client, pod, explanation).await;
     }
     add_taints(client, pod, explanation).await;
-    let is_on_node = matches!(explanation.state, State::NotRunning | State::NotReady | State::Terminating);
+    let is_on_node =
+        matches!(explanation.state, PodState::NotRunning | PodState::NotReady | PodState::Terminating);
     if is_on_node {
         add_node(client, explanation).await;
     }
     // In the other states, Events would only repeat the scheduler's answer.
-    let lacks_claim = explanation.state == State::Gated && !pod["spec"]["resourceClaims"].is_null();
+    let lacks_claim = explanation.state == PodState::Gated && !pod["spec"]["resourceClaims"].is_null();
     if is_on_node
         || lacks_claim
-        || matches!(explanation.state, State::Failed | State::OtherScheduler | State::Unknown)
+        || matches!(explanation.state, PodState::Failed | PodState::OtherScheduler | PodState::Unknown)
     {
         let is_placed = explanation.node.is_some();
         let is_relevant = |event: &Value| match text(event, "/reason") {
             "FailedScheduling" => !is_placed,
-            "Pulling" => explanation.state == State::NotRunning,
+            "Pulling" => explanation.state == PodState::NotRunning,
             _ => event["type"] == "Warning",
         };
         explanation.events = events(client, "Pod", pod, is_relevant).await;
@@ -63,7 +53,7 @@ async fn events(
     kind: &str,
     object: &Value,
     is_relevant: impl Fn(&Value) -> bool,
-) -> Vec<Event> {
+) -> Vec<RelatedEvent> {
     let options = ListOptions {
         namespace: text(object, "/metadata/namespace").to_owned(),
         field_selector: format!("involvedObject.uid={}", text(object, "/metadata/uid")),
@@ -74,7 +64,7 @@ async fn events(
     let event = |event: Value| {
         let times =
             ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
-        Event {
+        RelatedEvent {
             object: format!("{kind}/{}", text(object, "/metadata/name")),
             reason: text(&event, "/reason").to_owned(),
             message: text(&event, "/message").to_owned(),
@@ -87,7 +77,7 @@ async fn events(
                 .to_owned(),
         }
     };
-    let mut events: Vec<Event> =
+    let mut events: Vec<RelatedEvent> =
         list.items.iter().map(|it| it.to_value()).filter(is_relevant).map(event).collect();
     events.sort_by(|a, b| a.time.cmp(&b.time));
     events

@@ -1,7 +1,8 @@
 //! Explains a pod that no longer needs a scheduler, from its status.
 
-use super::explanation::{Explanation, State, condition, counted, sentence};
+use super::explanation::{condition, counted, sentence};
 use orlop_apimachinery::json::pointer::{flag, items, number, text};
+use orlop_responses::explanation::{Explanation, PodState};
 use serde_json::Value;
 
 pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
@@ -15,7 +16,7 @@ pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
     if is_deleted {
         terminating(pod, &on_node, explanation);
     } else if phase == "Succeeded" {
-        explanation.conclude(State::Succeeded, format!("The pod has completed{on_node}."));
+        explanation.conclude(PodState::Succeeded, format!("The pod has completed{on_node}."));
     } else if phase == "Failed" {
         let summary = match text(pod, "/status/reason") {
             "" => followed_by(format!("The pod has failed{on_node}."), problems.next()),
@@ -23,9 +24,9 @@ pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
                 sentence(&format!("The pod has failed{on_node} ({reason})"), text(pod, "/status/message"))
             }
         };
-        explanation.conclude(State::Failed, summary);
+        explanation.conclude(PodState::Failed, summary);
     } else if phase == "Running" && ready["status"] == "True" {
-        explanation.conclude(State::Running, format!("The pod is running and ready{on_node}."));
+        explanation.conclude(PodState::Running, format!("The pod is running and ready{on_node}."));
     } else if phase == "Running" && items(pod, "/status/containerStatuses").any(is_running) {
         let summary = format!("The pod is running{on_node}, but is not ready.");
         let cause = problems.next().unwrap_or_else(|| match text(ready, "/message") {
@@ -33,14 +34,14 @@ pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
                 .to_owned(),
             message => sentence("Its Ready condition reports", message),
         });
-        explanation.conclude(State::NotReady, format!("{summary} {cause}"));
+        explanation.conclude(PodState::NotReady, format!("{summary} {cause}"));
     } else {
         let summary = format!("The pod is placed{on_node}, but is not running.");
         let cause = problems.next().unwrap_or_else(|| match text(pod, "/status/message") {
             "" => "The node has not reported on its containers yet.".to_owned(),
             message => sentence("The node reports", message),
         });
-        explanation.conclude(State::NotRunning, format!("{summary} {cause}"));
+        explanation.conclude(PodState::NotRunning, format!("{summary} {cause}"));
     }
     explanation.details.extend(problems);
     for (kind, start) in
@@ -63,7 +64,7 @@ fn is_running(container: &Value) -> bool {
 }
 
 fn terminating(pod: &Value, on_node: &str, explanation: &mut Explanation) {
-    explanation.conclude(State::Terminating, format!("The pod is being deleted{on_node}."));
+    explanation.conclude(PodState::Terminating, format!("The pod is being deleted{on_node}."));
     if number(pod, "/metadata/deletionGracePeriodSeconds") > 0 {
         let deadline = text(pod, "/metadata/deletionTimestamp");
         explanation.details.push(format!(

@@ -1,9 +1,10 @@
 //! Explains a pod that has no node yet.
 
-use super::explanation::{Explanation, SchedulerView, State, condition, counted, sentence};
+use super::explanation::{SchedulerView, condition, counted, sentence};
 use super::fit;
 use orlop_apimachinery::duration::GoDuration;
 use orlop_apimachinery::json::pointer::{items, text};
+use orlop_responses::explanation::{Explanation, PodState};
 use orlop_scheduler::decisions::{Diagnosis, ExtensionPoint, Nomination, SchedulingState, Wait};
 use serde_json::Value;
 use std::time::Duration;
@@ -18,25 +19,26 @@ pub(super) fn is_pending(pod: &Value) -> bool {
 pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
     let gates: Vec<&str> = items(pod, "/spec/schedulingGates").map(|gate| text(gate, "/name")).collect();
     if !gates.is_empty() {
-        explanation.conclude(State::Gated, sentence("The pod has scheduling gates", &gates.join(", ")));
+        explanation.conclude(PodState::Gated, sentence("The pod has scheduling gates", &gates.join(", ")));
         let hint = "The controller or user that added a gate must remove it from `spec.schedulingGates`.";
         return explanation.hints.push(hint.to_owned());
     }
     let Some(state) = &view.state else { return from_status(pod, explanation) };
     match state {
         SchedulingState::Unknown => {
-            explanation.conclude(State::Queued, "The scheduler has not seen the pod yet.")
+            explanation.conclude(PodState::Queued, "The scheduler has not seen the pod yet.")
         }
         SchedulingState::Ignored => other_scheduler(pod, explanation),
         SchedulingState::Gated { message } => {
-            explanation.conclude(State::Gated, sentence("A plugin keeps the pod out of the queue", message));
+            explanation
+                .conclude(PodState::Gated, sentence("A plugin keeps the pod out of the queue", message));
         }
         SchedulingState::Queued { diagnosis, nomination } => {
             queued(pod, view, diagnosis, nomination.as_ref(), explanation);
         }
         SchedulingState::Failing { plugin, message } => {
             let start = format!("The required plugin {plugin} fails for this pod");
-            explanation.conclude(State::SchedulerError, sentence(&start, message));
+            explanation.conclude(PodState::SchedulerError, sentence(&start, message));
             let hint = "An administrator can see the plugin's state with `orlop plugin list`.";
             explanation.hints.push(hint.to_owned());
         }
@@ -46,13 +48,13 @@ pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut E
                 "Node {node} is reserved, but the pod is not bound: it waits for {}.",
                 plugins.join(" and ")
             );
-            explanation.conclude(State::Waiting, summary);
+            explanation.conclude(PodState::Waiting, summary);
             explanation.details.extend(waits.iter().map(describe_wait));
             explanation.node = Some(node.clone());
             explanation.waiting.clone_from(waits);
         }
         SchedulingState::Bound { node } => {
-            explanation.conclude(State::Binding, format!("The pod is being bound to node {node}."));
+            explanation.conclude(PodState::Binding, format!("The pod is being bound to node {node}."));
             explanation.node = Some(node.clone());
         }
     }
@@ -81,7 +83,7 @@ fn other_scheduler(pod: &Value, explanation: &mut Explanation) {
     let name = text(pod, "/spec/schedulerName");
     let summary =
         format!("The pod uses the scheduler {name:?}, which is not one of Orlop's scheduler profiles.");
-    explanation.conclude(State::OtherScheduler, summary);
+    explanation.conclude(PodState::OtherScheduler, summary);
     match text(condition(pod, "PodScheduled"), "/message") {
         "" => explanation.details.push("No scheduler has reported on the pod.".to_owned()),
         message => explanation.details.push(sentence("The last report on the pod", message)),
@@ -99,29 +101,28 @@ fn queued(
     nomination: Option<&Nomination>,
     explanation: &mut Explanation,
 ) {
-    explanation.fit = Some(fit::Fit::new(diagnosis, view.sees_nodes));
+    explanation.fit = Some(fit::from_diagnosis(diagnosis, view.sees_nodes));
     explanation.node = nomination.map(|nomination| nomination.node.clone());
     let scheduled = condition(pod, "PodScheduled");
     if diagnosis.feasible > 0 {
         let fits = format!("The pod fits on {} of {}", diagnosis.feasible, counted(diagnosis.nodes, "node"));
-        let undone = view.recorded.last().filter(|decision| decision["node"].is_string());
+        let undone = view.recorded.last().filter(|decision| decision.node.is_some());
         let error = (scheduled["reason"] == "SchedulerError").then(|| text(scheduled, "/message"));
-        match undone.and_then(|decision| decision["message"].as_str()).or(error) {
+        match undone.and_then(|decision| decision.message.as_deref()).or(error) {
             Some(message) => {
                 // Upstream reports a rejection after the choice of a node as if that were the only node.
                 let message = message.strip_prefix("0/1 nodes are available: 1 ").unwrap_or(message);
                 let start = format!("{fits}, but its last attempt failed");
-                explanation.conclude(State::Retrying, sentence(&start, message));
+                explanation.conclude(PodState::Retrying, sentence(&start, message));
             }
-            None => {
-                explanation.conclude(State::Queued, format!("{fits}, and waits for its turn in the queue."))
-            }
+            None => explanation
+                .conclude(PodState::Queued, format!("{fits}, and waits for its turn in the queue.")),
         }
     } else if let Some(Nomination { node, terminating: victims @ 1.. }) = nomination {
         let victims = counted(*victims, "lower-priority pod");
         let summary =
             format!("Node {node} is nominated for the pod, which waits for {victims} to terminate there.");
-        explanation.conclude(State::Nominated, summary);
+        explanation.conclude(PodState::Nominated, summary);
     } else {
         fit::explain(pod, diagnosis, explanation);
         if let Some(Nomination { node, .. }) = nomination {
@@ -157,19 +158,19 @@ fn from_status(pod: &Value, explanation: &mut Explanation) {
     match text(scheduled, "/reason") {
         _ if !nominated.is_empty() => {
             let summary = format!("Node {nominated} is nominated for the pod, which is not bound yet.");
-            explanation.conclude(State::Nominated, summary);
+            explanation.conclude(PodState::Nominated, summary);
             explanation.node = Some(nominated.to_owned());
         }
         "Unschedulable" => {
-            explanation.conclude(State::Unschedulable, sentence("The last attempt failed", message))
+            explanation.conclude(PodState::Unschedulable, sentence("The last attempt failed", message))
         }
         "SchedulerError" => {
-            explanation.conclude(State::SchedulerError, sentence("The last attempt failed", message))
+            explanation.conclude(PodState::SchedulerError, sentence("The last attempt failed", message))
         }
         _ => {
             let summary =
                 format!("The scheduler {:?} has not reported on the pod.", text(pod, "/spec/schedulerName"));
-            explanation.conclude(State::Unknown, summary);
+            explanation.conclude(PodState::Unknown, summary);
         }
     }
     explanation.details.push(

@@ -1,4 +1,5 @@
 use super::explanation::{SchedulerView, of_pod};
+use orlop_responses::decisions::RecordedDecision;
 use orlop_scheduler::decisions::{
     Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection, SchedulingState, Shortage,
     Wait,
@@ -9,7 +10,12 @@ fn pod(spec: Value, status: Value) -> Value {
     json!({"metadata": {"namespace": "team", "name": "p"}, "spec": spec, "status": status})
 }
 
-fn explain(pod: &Value, state: Option<SchedulingState>, recorded: &[Value], sees_nodes: bool) -> Value {
+fn explain(
+    pod: &Value,
+    state: Option<SchedulingState>,
+    recorded: &[RecordedDecision],
+    sees_nodes: bool,
+) -> Value {
     json!(of_pod(pod, &SchedulerView { state, recorded, sees_nodes }))
 }
 
@@ -98,18 +104,25 @@ fn it_says_whether_waiting_can_help() {
     assert_eq!(pending(queued(Diagnosis::default()))["summary"], "The cluster has no nodes.");
 }
 
-fn decision(rival_total: i64) -> Value {
+fn decision(rival_total: i64) -> RecordedDecision {
     let row = |node: &str, total: Value, scores: [i64; 2]| json!({"node": node, "total": total, "cells": [{"score": null}, {"score": scores[0]}, {"score": scores[1]}]});
-    json!({"node": "own", "bound": true, "verdicts": {
+    let verdicts = json!({
         "nodes": 3,
         "feasible": 2,
+        "silent": [],
         "plugins": [{"name": "Filter", "weight": 0}, {"name": "A", "weight": 1}, {"name": "B", "weight": 2}],
         "rows": [
             row("own", json!(190), [90, 50]),
             row("secret-rejected", Value::Null, [0, 0]),
             row("secret-rival", json!(rival_total), [77, 40]),
         ],
-    }})
+    });
+    RecordedDecision {
+        node: Some("own".to_owned()),
+        bound: true,
+        verdicts: serde_json::from_value(verdicts).unwrap(),
+        ..RecordedDecision::default()
+    }
 }
 
 #[test]
@@ -191,7 +204,11 @@ fn every_scheduling_state_is_explained() {
 #[test]
 fn a_pod_that_permit_rejected_is_not_reported_as_fitting() {
     let state = queued(Diagnosis { nodes: 1, feasible: 1, ..Diagnosis::default() });
-    let undone = json!({"node": "n", "message": "0/1 nodes are available: 1 the gang is incomplete."});
+    let undone = RecordedDecision {
+        node: Some("n".to_owned()),
+        message: Some("0/1 nodes are available: 1 the gang is incomplete.".to_owned()),
+        ..RecordedDecision::default()
+    };
     let why = explain(&pod(json!({}), json!({})), Some(state), &[undone], false);
     assert_eq!(why["state"], "Retrying");
     assert_eq!(

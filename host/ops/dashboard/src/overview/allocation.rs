@@ -7,8 +7,9 @@ use orlop_apimachinery::quantity::{Format, Quantity};
 use orlop_apimachinery::resources::{self, ResourceList};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::Delta;
+use orlop_responses::overview::{Allocation, NodeAllocation};
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -34,11 +35,9 @@ impl Sums {
         self.0.retain(|_, sums| !sums.is_empty());
     }
 
-    /// Adds the fields to a JSON object, in cores, bytes and units.
-    fn write(&self, to: &mut Value) {
-        for (field, sums) in &self.0 {
-            to[field] = sums.iter().map(|(name, sum)| (&**name, *sum as f64 / 1e9)).collect();
-        }
+    /// Returns one field, in cores, bytes and units.
+    fn amounts(&self, field: &str) -> BTreeMap<String, f64> {
+        self.0.get(field).into_iter().flatten().map(|(name, sum)| (name.clone(), *sum as f64 / 1e9)).collect()
     }
 }
 
@@ -121,56 +120,56 @@ fn count_pod(ledger: &Mutex<Ledger>, delta: &Delta) {
 }
 
 /// Renders the total, and the nodes in the comma-separated `names`. `*` selects all nodes.
-fn shown(nodes: &Ledger, pods: Option<&Ledger>, names: &str) -> Value {
-    let both = |node: &Sums, pods: Option<&Sums>| {
-        let mut fields = json!({});
-        std::iter::once(node).chain(pods).for_each(|sums| sums.write(&mut fields));
-        fields
+fn shown(nodes: &Ledger, pods: Option<&Ledger>, names: &str) -> Allocation {
+    let both = |node: &Sums, pods: Option<&Sums>| NodeAllocation {
+        allocatable: node.amounts("allocatable"),
+        requests: pods.map(|sums| sums.amounts("requests")).unwrap_or_default(),
+        limits: pods.map(|sums| sums.amounts("limits")).unwrap_or_default(),
     };
     let one = |(name, sums): (&String, &Sums)| {
         (name.clone(), both(sums, pods.and_then(|pods| pods.nodes.get(name))))
     };
-    let selected: Map<String, Value> = match names {
+
+    let selected = match names {
         "*" => nodes.nodes.iter().map(one).collect(),
         _ => names.split(',').filter_map(|name| nodes.nodes.get_key_value(name)).map(one).collect(),
     };
     let total = both(&nodes.total, pods.map(|pods| &pods.total));
-    json!({"total": total, "nodes": selected, "seesPods": pods.is_some()})
+    Allocation { total, nodes: selected, sees_pods: pods.is_some() }
 }
 
 #[derive(Default)]
-pub(super) struct Allocation(Counters<Ledger>);
+pub(super) struct Ledgers(Counters<Ledger>);
 
-impl Allocation {
-    /// Returns the sums, or null while they are being counted. They have no nodes unless the user can list nodes, and
+impl Ledgers {
+    /// Returns the sums, or `None` while they are being counted. They have no nodes unless the user can list nodes, and
     /// no requests or limits unless the user can also list the pods of all namespaces.
     pub(super) async fn answer(
         &self,
         user_request: &UserRequest<'_>,
         options: &Options,
         deadline: Instant,
-    ) -> Value {
+    ) -> Option<Allocation> {
         if !user_request.may_list(&NODES, "").await {
-            return shown(&Ledger::default(), None, "");
+            return Some(shown(&Ledger::default(), None, ""));
         }
         let sees_pods = user_request.may_list(&PODS, "").await;
         let nodes = self.0.get(&NODES, (user_request, options), count_node);
         let pods = sees_pods.then(|| self.0.get(&PODS, (user_request, options), count_pod));
-        let Some(nodes) = nodes.counted(deadline).await else { return Value::Null };
-        let names = user_request.text("nodes");
-        match pods {
-            None => shown(&nodes.lock(), None, names),
-            Some(pods) => match pods.counted(deadline).await {
-                Some(pods) => shown(&nodes.lock(), Some(&pods.lock()), names),
-                None => Value::Null,
-            },
-        }
+
+        let nodes = nodes.counted(deadline).await?;
+        let pods = match &pods {
+            Some(pods) => Some(pods.counted(deadline).await?),
+            None => None,
+        };
+        Some(shown(&nodes.lock(), pods.map(Mutex::lock).as_deref(), user_request.text("nodes")))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use std::sync::Arc;
 
     fn delta(old: Option<&Value>, new: Option<&Value>) -> Delta {
@@ -206,7 +205,8 @@ mod tests {
             let node = json!({"metadata": {"name": name}, "status": {"allocatable": {"cpu": "4"}}});
             count_node(&nodes, &delta(None, Some(&node)));
         }
-        let requests = || shown(&nodes.lock(), Some(&pods.lock()), "a")["nodes"]["a"]["requests"].take();
+        let requests =
+            || json!(shown(&nodes.lock(), Some(&pods.lock()), "a"))["nodes"]["a"]["requests"].take();
         let of = |cpu: f64| json!({"cpu": cpu, "nvidia.com/gpu": 2.0, "pods": 1.0});
         let mut before = None;
         for (now, wanted) in [
@@ -224,12 +224,12 @@ mod tests {
         assert!(pods.lock().nodes.is_empty() && pods.lock().total.0.is_empty());
 
         count_pod(&pods, &delta(None, Some(&pod("b", "1", "Running"))));
-        let all = shown(&nodes.lock(), Some(&pods.lock()), "*");
+        let all = json!(shown(&nodes.lock(), Some(&pods.lock()), "*"));
         let limits = json!({"nvidia.com/gpu": 2.0});
         assert_eq!(all["total"], json!({"allocatable": {"cpu": 8.0}, "requests": of(1.0), "limits": limits}));
         assert_eq!(all["nodes"]["b"]["requests"], of(1.0));
         assert_eq!(
-            shown(&nodes.lock(), None, "b,gone")["nodes"],
+            json!(shown(&nodes.lock(), None, "b,gone"))["nodes"],
             json!({"b": {"allocatable": {"cpu": 4.0}}})
         );
     }

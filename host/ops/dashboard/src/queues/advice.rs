@@ -1,37 +1,23 @@
 //! Explains a job's state in sentences, and suggests what to do.
 
-use super::{Job, Queue, QueueTree};
+use super::{Advice, Job, Queue, QueueTree};
 use crate::decisions::counted;
 use jiff::Timestamp;
 use orlop_batch::{JobPhase, Quantities, Span, TIME_LIMIT_ANNOTATION, reason};
-use serde::Serialize;
 use serde_json::Value;
 
 /// The maximum number of names in a sentence.
 const MAX_NAMES: usize = 8;
 
-/// The explanation of a job's state.
-#[derive(Debug, Default, Serialize)]
-pub struct Advice {
-    /// The state and its reason.
-    pub summary: String,
-    /// Its requests, its place in the plan, and the limits of its queues.
-    pub details: Vec<String>,
-    /// What the user can do.
-    pub hints: Vec<String>,
-}
-
-impl Advice {
-    /// Explains `job`. The tree is empty if the user cannot read BatchQueues.
-    #[must_use]
-    pub fn new(job: &Job, tree: &QueueTree, now: Timestamp) -> Self {
-        let mut details = Vec::from_iter(requests(job));
-        details.extend(schedule(job, now));
-        if job.status.waiting_pods > 0 {
-            details.extend(tree.ancestry(&job.status.queue).filter_map(limits));
-        }
-        Self { summary: summary(job), details, hints: hints(job, tree) }
+/// Explains `job`. The tree is empty if the user cannot read BatchQueues.
+#[must_use]
+pub fn advise(job: &Job, tree: &QueueTree, now: Timestamp) -> Advice {
+    let mut details = Vec::from_iter(requests(job));
+    details.extend(schedule(job, now));
+    if job.status.waiting_pods > 0 {
+        details.extend(tree.ancestry(&job.status.queue).filter_map(limits));
     }
+    Advice { summary: summary(job), details, hints: hints(job, tree) }
 }
 
 fn summary(job: &Job) -> String {

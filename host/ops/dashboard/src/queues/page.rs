@@ -1,13 +1,13 @@
 //! The data of the Queues page. The API lists jobs only by name, so the browser would need all of them to find the front
 //! of the queue. The size of this response does not depend on the number of jobs.
 
-use super::{Advice, Job, QueueTree};
+use super::{Job, QueueTree, advise};
 use crate::{UserRequest, internal, status};
 use jiff::Timestamp;
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_batch::{ADVANCE_RESERVATIONS, AdvanceReservation, BATCH_QUEUES, JobPhase, QUEUED_JOBS, Window};
 use orlop_client::{ApiClient, ListOptions};
-use serde_json::{Value, json};
+use orlop_responses::queues::{QueuePlan, SelectedJob, UpcomingReservation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) struct Selection {
 
 /// `?namespace&queue&phase&offset&job`. Everything is read as the user. If the user cannot list the jobs, the response
 /// has `forbidden`, and still has the queues.
-pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Status> {
+pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<QueuePlan, Status> {
     let text = |name| user_request.text(name).to_owned();
     let offset = user_request.number("offset")?;
     let selection = Selection { queue: text("queue"), phase: text("phase"), offset, job: text("job") };
@@ -48,10 +48,11 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<Value, Stat
         let tree = QueueTree::new(queues.iter().filter_map(|queue| queue.parse().ok()));
         let jobs: Vec<Job> = jobs.iter().filter_map(|job| job.parse().ok()).collect();
         let now = Timestamp::now();
-        let mut page = page(&tree, &jobs, &selection, now);
-        page["reservations"] = upcoming(&reservations, now);
-        page["forbidden"] = forbidden.into();
-        page
+        QueuePlan {
+            reservations: upcoming(&reservations, now),
+            forbidden,
+            ..page(&tree, &jobs, &selection, now)
+        }
     };
     tokio::task::spawn_blocking(build).await.map_err(internal)
 }
@@ -61,7 +62,7 @@ async fn list(client: &dyn ApiClient, gvr: &Gvr, namespace: &str) -> Result<Vec<
     Ok(client.list(gvr, &options).await.map_err(status)?.items)
 }
 
-pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Timestamp) -> Value {
+pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Timestamp) -> QueuePlan {
     let queues = tree.selected_by(&selection.queue);
     let mut jobs: Vec<&Job> =
         all.iter().filter(|job| selection.queue.is_empty() || queues.contains(&*job.status.queue)).collect();
@@ -80,21 +81,24 @@ pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Ti
         [] => tree.queues(),
         subtree => subtree,
     };
-    json!({
-        "now": now,
-        "queues": shown_queues[..shown_queues.len().min(MAX_QUEUES)],
-        "queueCount": shown_queues.len(),
-        "phases": phases.iter().map(|(phase, jobs)| (phase, jobs.len())).collect::<BTreeMap<_, _>>(),
-        "jobs": listed[offset..listed.len().min(offset + PAGE)],
-        "offset": offset,
-        "total": listed.len(),
-        "timeline": timeline(&jobs, selected),
-        "selected": selected.map(|job| json!({"job": job, "advice": Advice::new(job, tree, now)})),
-    })
+
+    QueuePlan {
+        now,
+        queues: shown_queues.iter().take(MAX_QUEUES).cloned().collect(),
+        queue_count: shown_queues.len(),
+        phases: phases.iter().map(|(phase, jobs)| (phase.clone(), jobs.len())).collect(),
+        jobs: listed.iter().skip(offset).take(PAGE).copied().cloned().collect(),
+        offset,
+        total: listed.len(),
+        timeline: timeline(&jobs, selected),
+        selected: selected.map(|job| SelectedJob { job: job.clone(), advice: advise(job, tree, now) }),
+        reservations: Vec::new(),
+        forbidden: None,
+    }
 }
 
 /// Chooses the running jobs that end first, the waiting jobs that have a reservation or start first, and `selected`.
-fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Value {
+fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Vec<Job> {
     let runs = |job: &Job| job.status.running_pods > 0 && job.status.start_time.is_some();
     let is_planned = |job: &Job| {
         job.status.phase == JobPhase::Waiting
@@ -112,19 +116,19 @@ fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Value {
     shown.sort_by_key(|job| {
         (!runs(job), if runs(job) { job.deadline() } else { start(job) }.unwrap_or(Timestamp::MAX))
     });
-    json!(shown)
+    shown.into_iter().cloned().collect()
 }
 
 /// Returns the advance reservations that begin first, with their windows that have not ended.
-pub(super) fn upcoming(reservations: &[Arc<Object>], now: Timestamp) -> Value {
+pub(super) fn upcoming(reservations: &[Arc<Object>], now: Timestamp) -> Vec<UpcomingReservation> {
     let with_windows = |object: &Arc<Object>| {
         let spec = object.parse::<AdvanceReservation>().ok()?.spec;
         let mut windows: Vec<Window> = spec.windows.into_iter().filter(|window| window.end > now).collect();
         windows.sort_by_key(|window| window.start);
         windows.truncate(MAX_WINDOWS);
         let is_maintenance = spec.queues.is_empty() && spec.namespaces.is_empty();
-        let shown = json!({"name": object.name(), "isMaintenance": is_maintenance, "windows": windows});
-        Some((windows.first()?.start, shown))
+        let shown = UpcomingReservation { name: object.name().to_owned(), is_maintenance, windows };
+        Some((shown.windows.first()?.start, shown))
     };
     let mut upcoming: Vec<_> = reservations.iter().filter_map(with_windows).collect();
     upcoming.sort_by_key(|(start, _)| *start);

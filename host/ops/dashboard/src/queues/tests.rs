@@ -59,7 +59,7 @@ fn jobs_are_in_the_order_of_the_plan() {
     ];
     let tree = tree(&[("lab", json!({})), ("gpu", json!({"parent": "lab"}))]);
     let selection = Selection { queue: "lab".to_owned(), ..Selection::default() };
-    let page = page(&tree, &jobs, &selection, minute(10));
+    let page = json!(page(&tree, &jobs, &selection, minute(10)));
     assert_eq!(names(&page["jobs"]), ["running", "second", "tenth", "far-old", "far-new", "blocked"]);
     assert_eq!(page["phases"], json!({"Running": 1, "Waiting": 4, "Blocked": 1}));
 }
@@ -82,7 +82,7 @@ fn a_page_is_bounded_and_keeps_the_reservation_and_the_selected_job() {
     let jobs: Vec<Job> = waiting.chain(running).collect();
     let (phase, job) = ("Waiting".to_owned(), "lab/w900".to_owned());
     let selection = Selection { phase, job, offset: usize::MAX, ..Selection::default() };
-    let page = page(&QueueTree::default(), &jobs, &selection, minute(0));
+    let page = json!(page(&QueueTree::default(), &jobs, &selection, minute(0)));
     assert_eq!(
         (names(&page["jobs"]).len(), &page["offset"], &page["total"]),
         (50, &json!(950), &json!(1000))
@@ -102,7 +102,7 @@ fn past_windows_are_left_out() {
         )
     };
     let all = [reservation("later", &[0, 30]), reservation("over", &[0]), reservation("open", &[50, 8])];
-    let shown = upcoming(&all, minute(10));
+    let shown = json!(upcoming(&all, minute(10)));
     assert_eq!(names(&shown), ["open", "later"]);
     assert_eq!(shown[1]["windows"], json!([{"start": minute(30), "end": minute(35)}]));
 }
@@ -119,7 +119,7 @@ fn a_waiting_job_is_explained_with_its_reservation_and_all_limits_above_it() {
         "timeLimit": "1h", "reserved": true, "reservationTime": minute(90), "expectedStartTime": minute(30),
         "nodes": ["n1", "n2"],
     });
-    let advice = Advice::new(&job("train", status), &tree, minute(0));
+    let advice = advise(&job("train", status), &tree, minute(0));
     assert_eq!(
         advice.summary,
         "The job waits in the queue gpu at position 1 (Resources). Too few CPUs are free."
@@ -146,7 +146,7 @@ fn a_blocked_job_gets_a_hint_that_fits_its_queues() {
         ("gpu", "CannotFit", "`orlop queue cancel train -n lab`"),
     ] {
         let job = job("train", json!({"phase": "Blocked", "queue": queue, "reason": reason}));
-        let hints = Advice::new(&job, &tree, minute(0)).hints;
+        let hints = advise(&job, &tree, minute(0)).hints;
         assert!(hints.len() == 1 && hints[0].contains(expected), "{hints:?}");
     }
 }

@@ -1,59 +1,7 @@
 //! The hierarchy of BatchQueues, including the queues that have a cycle or an unknown parent.
 
-use super::job::Metadata;
-use orlop_apimachinery::json::pointer::text;
-use orlop_batch::{Quantities, QueueSpec, QueueStatus};
-use serde::{Deserialize, Serialize};
+use super::Queue;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A BatchQueue. It deserializes from the API's object.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(from = "Stored")]
-pub struct Queue {
-    /// Its name.
-    pub name: String,
-    /// The number of queues above it in a [`QueueTree`].
-    pub depth: usize,
-    /// `Ready`, `Paused`, the reason why it is not ready, or `Pending` until the scheduler has checked it.
-    pub state: String,
-    /// Why it is not ready, or empty.
-    pub problem: String,
-    /// Its spec.
-    pub spec: QueueSpec,
-    /// Its status.
-    pub status: QueueStatus,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: Metadata,
-    spec: QueueSpec,
-    status: QueueStatus,
-}
-
-impl From<Stored> for Queue {
-    fn from(Stored { metadata, spec, status }: Stored) -> Self {
-        let (state, problem) = match status.conditions.iter().find(|condition| condition["type"] == "Ready") {
-            None => ("Pending", ""),
-            Some(ready) if ready["status"] == "True" => (if spec.paused { "Paused" } else { "Ready" }, ""),
-            Some(ready) => (ready["reason"].as_str().unwrap_or("NotReady"), text(ready, "/message")),
-        };
-        let (state, problem) = (state.to_owned(), problem.to_owned());
-        Self { name: metadata.name, depth: 0, state, problem, spec, status }
-    }
-}
-
-impl Queue {
-    /// Returns the requests of its running jobs. The number of pods is included only if it has a guarantee or limit.
-    #[must_use]
-    pub fn allocated(&self) -> Quantities {
-        let counts_pods = self.spec.guaranteed.contains_key("pods") || self.spec.limit.contains_key("pods");
-        let mut allocated = self.status.allocated.clone();
-        allocated.retain(|name, _| counts_pods || name != "pods");
-        allocated
-    }
-}
 
 /// All queues, each followed by its descendants.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 // API requests as the logged-in user. The token stays in session storage and is sent in a header, so no other page can use it.
 
-/** An object of the API, or a part of one. */
+/** An object of the Kubernetes API, or a part of one. Orlop's own responses have types in responses.ts. */
 export type Json = any;
 export type Query = Record<string, string | number | undefined>;
 
@@ -50,7 +50,8 @@ export async function request(path: string, { method, query, body, type, accept,
   throw new ApiError(response.status, message, status.details?.causes);
 }
 
-export const call = async (path: string, options?: Options): Promise<Json> => (await request(path, options)).json();
+export const call = async <T = Json>(path: string, options?: Options): Promise<NoInfer<T>> =>
+  (await request(path, options)).json();
 
 export const MANAGER = { fieldManager: "orlop-dashboard" };
 

@@ -55,9 +55,9 @@ function useRounds<T>(key: unknown[], round: (show: Show<T>, signal: AbortSignal
 export const useAnswer = <T = Json>(key: unknown[], ask: (signal: AbortSignal) => Promise<T>) =>
   useFollowed<T>(key, async (show, signal) => show({ value: await ask(signal) }));
 
-export const usePolled = (path: string, query: Options["query"], pause: (value: Json) => number) =>
-  useRounds<Json>([path, query], async (show, signal) => {
-    const value = await call(path, { query, signal });
+export const usePolled = <T>(path: string, query: Options["query"], pause: (value: T) => number) =>
+  useRounds<T>([path, query], async (show, signal) => {
+    const value = await call<T>(path, { query, signal });
     show({ value });
     return pause(value);
   });

@@ -12,6 +12,7 @@ import { Overview } from "./pages/overview";
 import { Search } from "./pages/search";
 import type { QueuesPage } from "./queues/queues";
 import { find, listPage, MENU, objectPage, ofKind } from "./resources";
+import type { User } from "./responses";
 import { arrive, logOut } from "./session";
 import * as shared from "./shared";
 import { forgetLogin, offerLogin } from "./tabs";
@@ -172,7 +173,7 @@ function switchTheme() {
 
 let lastKey = "";
 
-function Frame({ user }: { user?: Json }) {
+function Frame({ user }: { user?: User }) {
   const [address, setAddress] = useState(location.hash);
   const [namespace, setNamespace] = useState<string>(localStorage.namespace ?? "");
   const [open, setOpen] = useState<"menu" | "search" | "keys">();
@@ -271,7 +272,7 @@ function Frame({ user }: { user?: Json }) {
 
 /** The page loads its data in parallel with the request for the user's identity. */
 function App({ failure }: { failure?: Error }) {
-  const [user, setUser] = useState<Json>();
+  const [user, setUser] = useState<User>();
   const [out, setOut] = useState(failure && { error: failure as Error | undefined });
   useEvent("unauthorized", () => {
     if (!out) setOut({ error: token() ? new Error("Your session has expired.") : undefined });

@@ -1,11 +1,7 @@
 // Obtains a token: from the URL of `orlop dashboard`, or through the OpenID Connect code flow with PKCE.
 import { base64url, call, random, token, withQuery } from "./api";
+import type { Issuer, Session } from "./responses";
 import { borrowLogin, endLoginInAllTabs, keepLogin } from "./tabs";
-
-export interface Issuer {
-  url: string;
-  clientId: string;
-}
 
 const here = () => location.origin + location.pathname;
 
@@ -70,7 +66,7 @@ export async function arrive() {
   if (!location.hash.startsWith("#login=")) return borrowLogin();
   const code = location.hash.slice("#login=".length);
   history.replaceState(null, "", here());
-  keepLogin((await call("redeem", { method: "POST", body: code, type: "text/plain" })).token);
+  keepLogin((await call<Session>("redeem", { method: "POST", body: code, type: "text/plain" })).token);
 }
 
 export async function logOut() {

@@ -73,7 +73,7 @@ export const Problem = ({ error, children }: { error?: Error; children?: Childre
   ) : null;
 
 /** Renders live data, or says that it is missing or stale. */
-export function Loaded<T>({ live, children }: { live: Live<T>; children: (value: T) => Children }) {
+export function Loaded<T>({ live, children }: { live: Live<T | undefined>; children: (value: T) => Children }) {
   const isStale = live.value !== undefined;
   return (
     <>

@@ -1,8 +1,9 @@
 //! Line charts in SVG.
 
 use super::html::Escaped;
-use super::metrics::Unit;
+use super::metrics;
 use crate::span::{DAY, HOUR, MINUTE, SECOND, to_seconds};
+use orlop_responses::simulation::Unit;
 use std::fmt::{self, Write};
 
 const WIDTH: f64 = 480.0;
@@ -57,7 +58,7 @@ impl Axis {
             let label = if self.unit == Unit::Share {
                 format!("{:.0} %", value * 100.0)
             } else {
-                self.unit.format(value)
+                metrics::format(self.unit, value)
             };
             (self.position(value), label)
         })

@@ -2,8 +2,9 @@
 
 use super::Report;
 use super::chart::Chart;
-use super::metrics::{self, Unit};
+use super::metrics;
 use crate::meter::{Outcome, Point};
+use orlop_responses::simulation::Unit;
 use std::fmt::{self, Write};
 
 const STYLE: &str = include_str!("style.css");

@@ -4,57 +4,29 @@
 use super::Report;
 use crate::meter::{NamespaceOutcome, Outcome, ResourceOutcome, Waits};
 use crate::span::{Span, from_seconds};
-use serde::Serialize;
+use orlop_responses::simulation::{Metric, Unit};
 
 /// The number of namespaces in the table. JSON has all of them.
 const MAX_NAMESPACES: usize = 8;
 const ALLOCATED: &str = "Allocated at the end";
 const FRAGMENTATION: &str = "Fragmentation";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Unit {
-    Count,
-    Number,
-    Seconds,
-    /// From 0 to 1.
-    Share,
-}
-
-impl Unit {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "counts are small and positive"
-    )]
-    pub(super) fn format(self, value: f64) -> String {
-        match self {
-            Self::Count if value < 10.0 && value.fract() != 0.0 => format!("{value:.1}"),
-            Self::Count => grouped(value.round() as u64),
-            Self::Number => format!("{value:.2}"),
-            Self::Seconds => {
-                from_seconds(value).map_or_else(|| "over 50 years".to_owned(), |time| Span(time).to_string())
-            }
-            Self::Share => format!("{:.2} %", value * 100.0),
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts are small and positive")]
+pub(super) fn format(unit: Unit, value: f64) -> String {
+    match unit {
+        Unit::Count if value < 10.0 && value.fract() != 0.0 => format!("{value:.1}"),
+        Unit::Count => grouped(value.round() as u64),
+        Unit::Number => format!("{value:.2}"),
+        Unit::Seconds => {
+            from_seconds(value).map_or_else(|| "over 50 years".to_owned(), |time| Span(time).to_string())
         }
+        Unit::Share => format!("{:.2} %", value * 100.0),
     }
 }
 
 /// Separates thousands with commas.
 pub(super) fn grouped(count: u64) -> String {
     if count < 1000 { count.to_string() } else { format!("{},{:03}", grouped(count / 1000), count % 1000) }
-}
-
-/// One row.
-#[derive(Debug, Serialize)]
-pub(super) struct Metric {
-    pub(super) section: String,
-    pub(super) name: String,
-    pub(super) unit: Unit,
-    /// One for each variant; `None` if it has no such value.
-    pub(super) values: Vec<Option<f64>>,
-    /// The values as the table shows them.
-    pub(super) texts: Vec<String>,
 }
 
 struct Rows<'a> {
@@ -75,7 +47,7 @@ impl Rows<'_> {
         if values.iter().any(Option::is_some) {
             let texts = values
                 .iter()
-                .map(|value| value.map_or_else(|| "-".to_owned(), |value| unit.format(value)))
+                .map(|value| value.map_or_else(|| "-".to_owned(), |value| format(unit, value)))
                 .collect();
             self.rows.push(Metric {
                 section: self.section.clone(),

@@ -6,7 +6,7 @@ use super::{Format, Scope};
 use crate::cli::terminal::{self, Block, printable};
 use anyhow::{Context, Result};
 use jiff::Timestamp;
-use orlop_dashboard::queues::{Advice, Job, QueueTree, moment};
+use orlop_dashboard::queues::{Advice, Job, QueueTree, advise, moment};
 use serde_json::json;
 
 #[derive(clap::Args, Debug)]
@@ -30,7 +30,7 @@ pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
         tree => tree?,
     };
     let now = Timestamp::now();
-    let advice = Advice::new(&job, &tree, now);
+    let advice = advise(&job, &tree, now);
     terminal::print(&match args.output {
         Format::Text => render(&job, &advice, now),
         Format::Json => {

@@ -1,83 +1,78 @@
-//! Renders an explanation for a terminal. It reads JSON, so that it also shows the states of newer servers.
+//! Renders an explanation for a terminal.
 
 use super::devices;
 use crate::cli::terminal::{Block, join, printable, table};
 use jiff::Timestamp;
 use orlop_apimachinery::duration::GoDuration;
-use orlop_apimachinery::json::pointer::{items, number, text};
-use serde_json::Value;
+use orlop_responses::explanation::{Explanation, Fit, PodState, RelatedEvent, Score};
 use std::time::Duration;
 
-pub(super) fn render(why: &Value, now: Timestamp) -> String {
-    let lines = |pointer| items(why, pointer).filter_map(Value::as_str).map(printable).collect::<Block>();
-    let title = format!("Pod {}/{}: {}", text(why, "/namespace"), text(why, "/pod"), text(why, "/state"));
-    let blocks = [
-        vec![printable(&title), printable(text(why, "/summary"))],
-        lines("/details"),
-        reasons(why),
-        closest(why),
-        devices::claims(why),
-        devices::devices(why),
-        devices::extended_resources(why),
-        scores(why),
-        events(why, now),
-        lines("/hints"),
-    ];
+pub(super) fn render(why: &Explanation, now: Timestamp) -> String {
+    let lines = |texts: &[String]| texts.iter().map(|text| printable(text)).collect::<Block>();
+    let title = format!("Pod {}/{}: {}", why.namespace, why.pod, why.state);
+
+    let mut blocks = vec![vec![printable(&title), printable(&why.summary)], lines(&why.details)];
+    if let Some(fit) = &why.fit {
+        blocks.extend([reasons(fit), closest(fit)]);
+    }
+    if let Some(pod) = &why.devices {
+        blocks.extend([devices::claims(pod), devices::devices(pod), devices::extended_resources(pod)]);
+    }
+    blocks.extend([scores(why), events(&why.events, now), lines(&why.hints)]);
     join(&blocks)
 }
 
-fn reasons(why: &Value) -> Block {
+fn reasons(fit: &Fit) -> Block {
     let mut rows = Vec::new();
-    for reason in items(why, "/fit/reasons") {
-        let words = match text(reason, "/text") {
-            "" => text(reason, "/reason").to_owned(),
-            amounts => format!("{}: {amounts}", text(reason, "/reason")),
+    for reason in &fit.reasons {
+        let words = match &reason.text {
+            None => reason.reason.clone(),
+            Some(amounts) => format!("{}: {amounts}", reason.reason),
         };
-        rows.push(vec![number(reason, "/nodes").to_string(), text(reason, "/plugin").to_owned(), words]);
+        rows.push(vec![reason.nodes.to_string(), reason.plugin.clone(), words]);
     }
     table(&["NODES", "REJECTED BY", "REASON"], rows)
 }
 
-fn closest(why: &Value) -> Block {
+fn closest(fit: &Fit) -> Block {
     let mut rows = Vec::new();
-    for node in items(why, "/fit/closest") {
-        for (at, reason) in items(node, "/reasons").filter_map(Value::as_str).enumerate() {
-            let name = if at == 0 { text(node, "/node") } else { "" };
-            rows.push(vec![name.to_owned(), reason.to_owned()]);
+    for node in &fit.closest {
+        for (at, reason) in node.reasons.iter().enumerate() {
+            let name = if at == 0 { &node.node } else { "" };
+            rows.push(vec![name.to_owned(), reason.clone()]);
         }
     }
     table(&["CLOSEST NODES", "REASONS"], rows)
 }
 
 /// The scores matter only if the scheduler had a choice, and the pod has no other problem.
-fn scores(why: &Value) -> Block {
-    if why["placement"]["runnerUp"].is_null() || !matches!(text(why, "/state"), "Running" | "Succeeded") {
-        return Block::new();
-    }
-    let rival = why["placement"]["runnerUp"]["node"].as_str();
-    let head: Vec<&str> = ["SCORED BY", "WEIGHT", text(why, "/node")].into_iter().chain(rival).collect();
-    let row = |score: &Value| {
-        let numbers = ["/weight", "/score", "/runnerUp"].map(|at| number(score, at).to_string());
-        std::iter::once(text(score, "/plugin").to_owned()).chain(numbers).take(head.len()).collect()
+fn scores(why: &Explanation) -> Block {
+    let is_healthy = matches!(why.state, PodState::Running | PodState::Succeeded);
+    let Some(placement) = why.placement.as_ref().filter(|_| is_healthy) else { return Block::new() };
+    let Some(runner_up) = &placement.runner_up else { return Block::new() };
+
+    let mut head = vec!["SCORED BY", "WEIGHT", why.node.as_deref().unwrap_or_default()];
+    head.extend(runner_up.node.as_deref());
+    let row = |score: &Score| {
+        let numbers = [score.weight, score.score].into_iter().chain(score.runner_up);
+        std::iter::once(score.plugin.clone()).chain(numbers.map(|number| number.to_string())).collect()
     };
-    table(&head, items(why, "/placement/scores").map(row).collect())
+    table(&head, placement.scores.iter().map(row).collect())
 }
 
-fn events(why: &Value, now: Timestamp) -> Block {
-    let row = |event: &Value| {
-        let age = text(event, "/time").parse::<Timestamp>().map_or("<unknown>".to_owned(), |time| {
+fn events(events: &[RelatedEvent], now: Timestamp) -> Block {
+    let row = |event: &RelatedEvent| {
+        let age = event.time.parse::<Timestamp>().map_or("<unknown>".to_owned(), |time| {
             let seconds = u64::try_from(now.duration_since(time).as_secs()).unwrap_or(0);
             GoDuration::from(Duration::from_secs(seconds)).to_string()
         });
-        let seen = match number(event, "/count") {
+        let seen = match event.count {
             ..=1 => age,
             count => format!("{age} (x{count})"),
         };
-        std::iter::once(seen)
-            .chain(["/object", "/reason", "/message"].map(|at| text(event, at).to_owned()))
-            .collect()
+        vec![seen, event.object.clone(), event.reason.clone(), event.message.clone()]
     };
-    table(&["LAST SEEN", "OBJECT", "EVENT", "MESSAGE"], items(why, "/events").map(row).collect())
+    table(&["LAST SEEN", "OBJECT", "EVENT", "MESSAGE"], events.iter().map(row).collect())
 }
 
 #[cfg(test)]
@@ -89,13 +84,15 @@ mod tests {
     fn an_explanation_is_aligned_and_has_no_control_characters() {
         let why = json!({
             "namespace": "team", "pod": "p", "state": "Unschedulable", "summary": "No\u{1b}[2J node.",
-            "details": ["One\ndetail."], "hints": [],
+            "details": ["One\ndetail."], "hints": [], "seesNodes": true, "waiting": [],
             "fit": {
+                "nodes": 12, "feasible": 0, "resolvable": 0,
                 "reasons": [{"nodes": 12, "plugin": "Fit", "reason": "Insufficient cpu", "text": "needs 2 CPUs"}],
                 "closest": [{"node": "n1", "reasons": ["a", "b\r\u{202e}"]}],
             },
             "events": [{"time": "1970-01-01T00:00:10Z", "count": 2, "object": "Pod/p", "reason": "R", "message": "m"}],
         });
+        let why = serde_json::from_value(why).unwrap();
         let expected = [
             "Pod team/p: Unschedulable",
             "No [2J node.",

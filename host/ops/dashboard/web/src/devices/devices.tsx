@@ -1,14 +1,14 @@
 // The views of devices, which are loaded on demand. They import code only from this directory and from ../shared.
-import type { Json } from "../api";
+import type { DeviceInventory, PodDevices } from "../responses";
 import { Card, Loaded, number, Table, useKept, usePolled, useState, withCode } from "../shared";
 import { PodLink, Tables } from "./tables";
 
 const PAGE = 50;
 
 /** The server reads all pods for each response, so a large cluster is polled less often. */
-const pause = ({ milliseconds }: Json) => 2000 + 10 * milliseconds;
+const pause = ({ milliseconds }: DeviceInventory) => 2000 + 10 * milliseconds;
 
-const Problems = ({ problems, problemCount }: Json) => (
+const Problems = ({ problems, problemCount }: DeviceInventory) => (
   <Card
     title="Problems"
     side={
@@ -19,11 +19,11 @@ const Problems = ({ problems, problemCount }: Json) => (
       )
     }>
     <Table label="Problems" heads={["Object", "Cause", "What to do"]}>
-      {problems.map(({ problem: { subject, cause, remedy }, pod, count }: Json) => (
+      {problems.map(({ problem: { subject, cause, remedy }, pod, count }) => (
         <tr>
           <th scope="row">
             {pod ? <PodLink {...pod} /> : subject}
-            {count > 1 && <div class="muted">and {number(count - 1)} more</div>}
+            {count && count > 1 && <div class="muted">and {number(count - 1)} more</div>}
           </th>
           <td class="long">{cause}</td>
           <td class="long">{withCode(remedy)}</td>
@@ -34,10 +34,10 @@ const Problems = ({ problems, problemCount }: Json) => (
 );
 
 /** The devices of the cluster, or of one node. */
-function Inventory({ namespace, node }: Json) {
+function Inventory({ namespace, node }: { namespace?: string; node?: string }) {
   const [{ filter, offset }, select] = useState({ filter: "", offset: 0 });
   const live = useKept(usePolled("api/devices", { namespace, node, filter, offset }, pause));
-  const counts = (states: Json) =>
+  const counts = (states: DeviceInventory["states"]) =>
     Object.entries<number>(states)
       .map(([state, count]) => `${number(count)} ${state.toLowerCase()}`)
       .join(", ");
@@ -88,7 +88,7 @@ function Inventory({ namespace, node }: Json) {
 }
 
 /** `ofPod` is the `devices` of a pod's explanation. */
-const Devices = ({ ofPod, ...scope }: { ofPod?: Json; namespace?: string; node?: string }) =>
+const Devices = ({ ofPod, ...scope }: { ofPod?: PodDevices; namespace?: string; node?: string }) =>
   ofPod ? (
     <Tables {...ofPod} side={ofPod.more > 0 && <a href="#/devices">{number(ofPod.more)} more</a>} />
   ) : (

@@ -1,11 +1,11 @@
 // The tables of devices, which the Devices page and a pod's explanation share.
 import type { ComponentChildren } from "preact";
-import type { Json } from "../api";
+import type { Capacity, DeviceInventory, Holder, PodReference } from "../responses";
 import { Badge, Card, known, Meter, None, number, objectPage, quantity, Table } from "../shared";
 
 const CLAIMS = { group: "resource.k8s.io", name: "resourceclaims" };
 const CLASSES = { group: "resource.k8s.io", name: "deviceclasses" };
-const TONES: Json = {
+const TONES: Record<string, string> = {
   Free: "good",
   Healthy: "good",
   Shared: "info",
@@ -17,9 +17,10 @@ const TONES: Json = {
 const MAX_LINES = 6;
 
 const State = ({ state }: { state: string }) => <Badge state={state} tone={TONES[state] ?? "bad"} />;
-const NodeLink = ({ name }: Json) => (name ? <a href={objectPage(known("nodes"), { name })}>{name}</a> : <None />);
+const NodeLink = ({ name }: { name: string | null }) =>
+  name ? <a href={objectPage(known("nodes"), { name })}>{name}</a> : <None />;
 
-export const PodLink = ({ namespace, name }: Json) => (
+export const PodLink = ({ namespace, name }: PodReference) => (
   <a href={objectPage(known("pods"), { namespace, name }, "why")}>
     {namespace}/{name}
   </a>
@@ -40,7 +41,7 @@ function Lines({ of }: { of: ComponentChildren[] }) {
   );
 }
 
-function holderLines({ namespace, claim, pods, share, adminAccess }: Json) {
+function holderLines({ namespace, claim, pods, share, adminAccess }: Holder) {
   const amounts = Object.entries(share ?? {}).map((entry) => entry.join(" "));
   const part = adminAccess ? "admin access" : amounts.join(", ");
   const href = objectPage(CLAIMS, { namespace, name: claim });
@@ -51,7 +52,7 @@ function holderLines({ namespace, claim, pods, share, adminAccess }: Json) {
         {part && ` (${part})`}
       </a>,
     ];
-  return pods.map((name: string) => (
+  return pods.map((name) => (
     <>
       <PodLink namespace={namespace} name={name} /> (
       <a href={href} title={claim}>
@@ -62,7 +63,7 @@ function holderLines({ namespace, claim, pods, share, adminAccess }: Json) {
   ));
 }
 
-const capacityLine = ([name, { total, consumed }]: [string, Json]) => (
+const capacityLine = ([name, { total, consumed }]: [string, Capacity]) => (
   <>
     {name}{" "}
     {consumed ? (
@@ -73,48 +74,50 @@ const capacityLine = ([name, { total, consumed }]: [string, Json]) => (
   </>
 );
 
-/** `side` goes next to the title of the DRA devices. */
-export const Tables = ({ devices, extendedResources, side }: Json) => (
+interface TablesProps extends Pick<DeviceInventory, "devices" | "extendedResources"> {
+  /** Goes next to the title of the DRA devices. */
+  side: ComponentChildren;
+}
+
+export const Tables = ({ devices, extendedResources, side }: TablesProps) => (
   <>
     {devices.length > 0 && (
       <Card title="DRA devices" side={side}>
         <Table
           label="DRA devices"
           heads={["Device", "Node", "Classes", "State", "Capacity", "Held by", "Health and taints"]}>
-          {devices.map(
-            ({ driver, pool, name, node, classes, state, capacity, holders, health, notes, taints }: Json) => (
-              <tr>
-                <th scope="row">
-                  {name}{" "}
-                  <div class="muted">
-                    {driver}
-                    {pool !== node && `/${pool}`}
-                  </div>
-                </th>
-                <td>
-                  <NodeLink name={node} />
-                </td>
-                <Lines
-                  of={classes.map((name: string) => (
-                    <a href={objectPage(CLASSES, { name })}>{name}</a>
-                  ))}
-                />
-                <td>
-                  <State state={state} />
-                </td>
-                <Lines of={Object.entries(capacity).map(capacityLine)} />
-                <Lines of={holders.flatMap(holderLines)} />
-                <Lines of={[health && <State state={health} />, ...notes, ...taints]} />
-              </tr>
-            ),
-          )}
+          {devices.map(({ driver, pool, name, node, classes, state, capacity, holders, health, notes, taints }) => (
+            <tr>
+              <th scope="row">
+                {name}{" "}
+                <div class="muted">
+                  {driver}
+                  {pool !== node && `/${pool}`}
+                </div>
+              </th>
+              <td>
+                <NodeLink name={node} />
+              </td>
+              <Lines
+                of={classes.map((name) => (
+                  <a href={objectPage(CLASSES, { name })}>{name}</a>
+                ))}
+              />
+              <td>
+                <State state={state} />
+              </td>
+              <Lines of={Object.entries(capacity).map(capacityLine)} />
+              <Lines of={holders.flatMap(holderLines)} />
+              <Lines of={[health && <State state={health} />, ...notes, ...taints]} />
+            </tr>
+          ))}
         </Table>
       </Card>
     )}
     {extendedResources.length > 0 && (
       <Card title="Extended resources" side={<span class="muted">advertised by device plugins</span>}>
         <Table label="Extended resources" heads={["Resource", "Node", "Healthy", "Free", "Held by"]}>
-          {extendedResources.map(({ name, node, capacity, allocatable, free, holders }: Json) => (
+          {extendedResources.map(({ name, node, capacity, allocatable, free, holders }) => (
             <tr>
               <th scope="row">{name}</th>
               <td>
@@ -128,7 +131,7 @@ export const Tables = ({ devices, extendedResources, side }: Json) => (
               </td>
               <td>{free === null ? <State state="Unknown" /> : number(free)}</td>
               <Lines
-                of={holders.map(({ namespace, pod, count }: Json) => (
+                of={holders.map(({ namespace, pod, count }) => (
                   <>
                     <PodLink namespace={namespace} name={pod} /> ({number(count)})
                   </>

@@ -63,7 +63,7 @@ function Chart({ series: { title, unit, values }, start, step }: Json) {
 /** Renders nothing if the user cannot read the metrics. */
 export function Charts() {
   const [range, setRange] = useState(RANGES[0]);
-  const { value } = usePolled("/metrics/history", { range, name: SERIES }, () => 15_000);
+  const { value } = usePolled<Json>("/metrics/history", { range, name: SERIES }, () => 15_000);
   const [last, setLast] = useState<Json>();
   if (value && value !== last) setLast(value);
   if (!last) return null;

@@ -1,6 +1,7 @@
 import { call, hasCode } from "../api";
 import { useAnswer } from "../live";
-import { leaveFor, type Issuer } from "../session";
+import type { Issuer } from "../responses";
+import { leaveFor } from "../session";
 import { forgetLogin, keepLogin } from "../tabs";
 import { Icon, Problem, useEvent, useWork } from "../ui";
 

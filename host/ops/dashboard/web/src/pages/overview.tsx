@@ -1,7 +1,7 @@
 // The cluster's health. The server computes the counts, so the response is about a kilobyte for any cluster size.
-import type { Json } from "../api";
 import { usePolled } from "../live";
 import { known, listPage, objectPage } from "../resources";
+import type { ObjectCounts, StateCounts } from "../responses";
 import { Card, Head, Icon, Loaded, number, plural, toneOf } from "../ui";
 import { Charts } from "./charts";
 import { Events } from "./events";
@@ -13,8 +13,8 @@ const ORDER =
   );
 const TONES = ["good", "info", "plain", "warn", "bad"];
 
-function Tile({ name, counts }: { name: string; counts: Json }) {
-  const states = Object.entries<number>(counts?.states ?? {});
+function Tile({ name, counts }: { name: string; counts: StateCounts | null }) {
+  const states = Object.entries(counts?.states ?? {});
   const tone = (state: string) => (name === "jobs" && state === "Suspended" ? "info" : toneOf(state));
   states.sort(([a], [b]) => TONES.indexOf(tone(a)) - TONES.indexOf(tone(b)));
   return (
@@ -37,11 +37,11 @@ function Tile({ name, counts }: { name: string; counts: Json }) {
   );
 }
 
-function Troubles({ name, counts }: { name: string; counts: Json }) {
+function Troubles({ name, counts }: { name: string; counts: StateCounts }) {
   const resource = known(name);
   return (
     <>
-      {counts.troubles.map((trouble: Json) => (
+      {counts.troubles.map((trouble) => (
         <li>
           <span class="muted">{resource.kind.replace("PersistentVolume", "")}</span>
           <a href={objectPage(resource, trouble, /nodes are available|^no nodes/.test(trouble.why) ? "why" : "")}>
@@ -63,11 +63,11 @@ function Troubles({ name, counts }: { name: string; counts: Json }) {
   );
 }
 
-function Verdict({ all, isStale }: { all: Json; isStale: boolean }) {
+function Verdict({ all, isStale }: { all: ObjectCounts; isStale: boolean }) {
   const names = ORDER.filter((name) => name in all);
   const troubled = names.filter((name) => all[name]?.troubled);
-  const count = troubled.reduce((sum, name) => sum + all[name].troubled, 0);
-  const inWords = (name: string) => plural(all[name].troubled, known(name).kind);
+  const count = troubled.reduce((sum, name) => sum + all[name]!.troubled, 0);
+  const inWords = (name: string) => plural(all[name]!.troubled, known(name).kind);
   const [tone, title, detail] = isStale
     ? ["plain", "Unknown", "The cluster is not responding."]
     : count
@@ -97,7 +97,9 @@ function Verdict({ all, isStale }: { all: Json; isStale: boolean }) {
 }
 
 export function Overview({ namespace }: { namespace: string }) {
-  const live = usePolled("api/overview", { namespace }, (all) => (Object.values(all).includes(null) ? 100 : 2000));
+  const live = usePolled<ObjectCounts>("api/overview", { namespace }, (all) =>
+    Object.values(all).includes(null) ? 100 : 2000,
+  );
   return (
     <>
       <Head title={namespace ? `Overview of ${namespace}` : "Overview"} />

@@ -2,6 +2,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { call, lines, request, type Json } from "../api";
 import { known, pathOfObject } from "../resources";
+import type { ReplayResult } from "../responses";
 import { Badge, Card, download, Loaded, plural, Problem, useWork } from "../ui";
 import { useRevisions } from "./plugin";
 
@@ -14,7 +15,7 @@ export function Replay({ plugin }: { plugin: Json }) {
   const revisions = useRevisions(plugin);
   const [recording, setRecording] = useState<Blob>();
   const [calls, setCalls] = useState<number>();
-  const [result, setResult] = useState<Json>();
+  const [result, setResult] = useState<ReplayResult & { revision: string }>();
   const [recorder, player] = [useWork(), useWork()];
   const stop = useRef<AbortController | undefined>(undefined);
   useEffect(() => () => stop.current?.abort(), []);
@@ -54,7 +55,7 @@ export function Replay({ plugin }: { plugin: Json }) {
     setResult(undefined);
     player.run(async () => {
       const options = { method: "POST", query: { revision }, body: recording, type: "application/gzip" };
-      setResult({ revision, ...(await call("api/replay", options)) });
+      setResult({ revision, ...(await call<ReplayResult>("api/replay", options)) });
     });
   };
   return (

@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
-import { call, sleep, type Json } from "../api";
+import { call, sleep } from "../api";
 import { useAnswer } from "../live";
 import { listPage, MENU, objectPage } from "../resources";
+import type { SearchResults } from "../responses";
 import { Dialog, number, Problem } from "../ui";
 
 export function Search({ namespace, onClose }: { namespace: string; onClose: () => void }) {
@@ -10,15 +11,15 @@ export function Search({ namespace, onClose }: { namespace: string; onClose: () 
   const q = text.trim();
   const { value, error } = useAnswer([q], async (signal) => {
     await sleep(150);
-    return q ? call("api/search", { query: { q, namespace }, signal }) : undefined;
+    return q ? call<SearchResults>("api/search", { query: { q, namespace }, signal }) : undefined;
   });
   const lists = Object.values(MENU).flatMap((group) =>
     group.map((resource) => ({ kind: "List", name: resource.title, href: listPage(resource) })),
   );
   const pages = [...lists, { kind: "Page", name: "Queues", href: "#/queues" }];
-  const found: Json[] = [
+  const found: { kind: string; name: string; namespace?: string; href: string }[] = [
     ...pages.filter(({ name }) => q && name.toLowerCase().startsWith(q.toLowerCase())),
-    ...(value?.items ?? []).map((o: Json) => ({ ...o, href: objectPage({ group: o.group, name: o.resource }, o) })),
+    ...(value?.items ?? []).map((o) => ({ ...o, href: objectPage({ group: o.group, name: o.resource }, o) })),
   ];
   const go = (at: number) => {
     if (!found[at]) return;
@@ -63,7 +64,7 @@ export function Search({ namespace, onClose }: { namespace: string; onClose: () 
           : value
             ? `${number(value.total)} found`
             : !error && "Searching…"}
-        {value?.total > value?.items.length && "; another word narrows it down"}
+        {value && value.total > value.items.length && "; another word narrows it down"}
       </p>
     </Dialog>
   );

@@ -2,22 +2,23 @@
 import { useState } from "preact/hooks";
 import { call, type Json, type Query } from "../api";
 import { useAnswer } from "../live";
+import type { Metric, SimulationReport } from "../responses";
 import { Card, Loaded, Problem, Table } from "../ui";
 import { useRevisions } from "./plugin";
 
 const WINDOWS = { "1h": "Last hour", "24h": "Last day", "7d": "Last 7 days", "30d": "Last 30 days" };
 const WITHOUT = "without";
 
-function Report({ report: { summary, remarks, variants, metrics } }: Json) {
-  const differs = ({ texts }: Json) => new Set(texts).size > 1;
+function Report({ report: { summary, remarks, variants, metrics } }: { report: SimulationReport<unknown> }) {
+  const differs = ({ texts }: Metric) => new Set(texts).size > 1;
   return (
     <Card title="Results">
       <p class="lead">{summary}</p>
       <p class="muted">
         {metrics.some(differs) ? "The rows that differ are highlighted." : "The results are the same."}
       </p>
-      <Table label="Results" class="results" heads={["Metric", ...variants.map(({ name }: Json) => name)]}>
-        {metrics.map((metric: Json, at: number) => [
+      <Table label="Results" class="results" heads={["Metric", ...variants.map(({ name }) => name)]}>
+        {metrics.map((metric, at) => [
           metric.section !== metrics[at - 1]?.section && (
             <tr>
               <td colSpan={variants.length + 1}>
@@ -27,13 +28,13 @@ function Report({ report: { summary, remarks, variants, metrics } }: Json) {
           ),
           <tr class={differs(metric) ? "differs" : ""}>
             <th scope="row">{metric.name}</th>
-            {metric.texts.map((text: string) => (
+            {metric.texts.map((text) => (
               <td>{text}</td>
             ))}
           </tr>,
         ])}
       </Table>
-      {remarks.map((remark: string) => (
+      {remarks.map((remark) => (
         <p class="notice">{remark}</p>
       ))}
     </Card>
@@ -51,7 +52,7 @@ export function Simulate({ plugin }: { plugin: Json }) {
   const [asked, ask] = useState<{ query: Query; at: number }>();
   // Leaving the page or cancelling aborts the request.
   const result = useAnswer([asked], async (signal) =>
-    asked ? call("api/simulate", { method: "POST", query: asked.query, signal }) : null,
+    asked ? call<SimulationReport<unknown>>("api/simulate", { method: "POST", query: asked.query, signal }) : null,
   );
   const isRunning = !!asked && !result.value && !result.error;
   const submit = (event: Event) => {

@@ -5,6 +5,7 @@ import { call, type Json } from "../api";
 import { useAnswer } from "../live";
 import { amounts, amountText } from "../quantity";
 import { isKnown, known, listPage, objectPage, pathOf, planPage, referencePage } from "../resources";
+import type { Link } from "../responses";
 import { Age, Badge, Card, Facts, Problem, Table, useWork } from "../ui";
 import { Events } from "./events";
 import { Fields, usePrinted } from "./fields";
@@ -146,7 +147,7 @@ function Containers({ resource, object }: Shown) {
 function Ports({ resource, object: { metadata, spec } }: Shown) {
   const ports: Json[] = spec.ports ?? spec.containers?.flatMap((container: Json) => container.ports ?? []) ?? [];
   const tcp = ports.filter((p) => p.protocol === "TCP").map((p) => p.port ?? p.containerPort);
-  const [links, setLinks] = useState<Json[]>([]);
+  const [links, setLinks] = useState<(Link & { name: string })[]>([]);
   const work = useWork();
   const submit = (event: Event) => {
     event.preventDefault();
@@ -154,7 +155,7 @@ function Ports({ resource, object: { metadata, spec } }: Shown) {
     const name = `${form.get("tls") ? "https:" : ""}${metadata.name}:${form.get("port")}`;
     const body = { namespace: metadata.namespace, resource: resource.name, name };
     work.run(async () => {
-      const made = await call("api/link", { method: "POST", body });
+      const made = await call<Link>("api/link", { method: "POST", body });
       setLinks([...links.filter((link) => link.name !== name), { ...made, name }]);
     });
   };

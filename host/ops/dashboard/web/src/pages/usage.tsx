@@ -14,6 +14,7 @@ import {
   type Amounts,
 } from "../quantity";
 import { isKnown, known, pathOf, type Resource } from "../resources";
+import type { Allocation } from "../responses";
 import { Card, None, Problem, Table } from "../ui";
 import type { Column } from "./list";
 
@@ -57,7 +58,7 @@ export const useMetrics = (resource: Resource, { metadata: { namespace, name } }
 
 /** The sums of the nodes in a comma-separated list, or `*`. The value is null while the server is counting. */
 const useAllocation = (nodes: () => string | undefined) =>
-  useLatest(nodes, 3000, (nodes, signal) => call("api/overview", { query: { nodes }, signal }));
+  useLatest(nodes, 3000, (nodes, signal) => call<Allocation | null>("api/overview", { query: { nodes }, signal }));
 
 /** The objects whose amounts a list needs. */
 export interface Wanted {
@@ -152,7 +153,7 @@ const usageNote = (error?: Error) =>
 /** The requested share of all nodes' resources. */
 export function ClusterResources() {
   const { total, seesPods } = useAllocation(() => NO_NODES).value ?? {};
-  if (!seesPods || !total.allocatable) return null;
+  if (!seesPods || !total?.allocatable) return null;
   const names = resourceNames(total.allocatable, total.requests).filter(
     (name) => MEASURED.includes(name) || isExtended(name),
   );
@@ -163,7 +164,7 @@ export function ClusterResources() {
           <span class="muted">
             {resourceTitle(name)} {name !== "pods" && "requested"}
           </span>
-          <Meter name={name} value={total.requests?.[name] ?? 0} of={total.allocatable[name]} />
+          <Meter name={name} value={total.requests?.[name] ?? 0} of={total.allocatable?.[name]} />
         </div>
       ))}
     </section>

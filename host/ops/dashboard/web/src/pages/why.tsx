@@ -3,30 +3,40 @@ import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
 import { useAnswer, useKept, usePolled } from "../live";
 import { known, objectPage, planPage } from "../resources";
+import type {
+  Explanation,
+  NodeVerdicts,
+  PodDecisions,
+  PodState,
+  RecordedDecision,
+  Verdict,
+  VerdictColumn,
+  VerdictRow,
+} from "../responses";
 import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
 import { Devices } from "./devices";
 
 const PAGE = 25;
-const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score ?? 0) * plugins[at].weight;
+const points = (row: VerdictRow, plugins: VerdictColumn[], at: number) =>
+  (row.cells[at].score ?? 0) * plugins[at].weight;
 
 /** The decision in a sentence. */
-function story({ node, verdicts: { nodes, feasible, rows, plugins } }: Json) {
+function story({ node, verdicts: { nodes, feasible, rows, plugins } }: RecordedDecision) {
   const fit = nodes === 1 ? "It was the only node." : `${number(feasible)} of ${plural(nodes, "node")} were feasible.`;
-  const own = rows.find((row: Json) => row.node === node);
-  const [rival] = rows
-    .filter((row: Json) => row !== own && row.total !== null)
-    .sort((a: Json, b: Json) => b.total - a.total);
+  const scored = rows.filter((row): row is VerdictRow & { total: number } => row.total !== null);
+  const own = scored.find((row) => row.node === node);
+  const [rival] = scored.filter((row) => row !== own).sort((a, b) => b.total - a.total);
   if (!own || !rival) return fit;
   if (rival.total > own.total)
     return `${fit} ${rival.node} had more points, but the node that preemption nominated took precedence.`;
   if (rival.total === own.total)
     return `${fit} It had ${own.total} points, the same as ${rival.node}, and was chosen at random among equal scores.`;
   const lead = (at: number) => points(own, plugins, at) - points(rival, plugins, at);
-  const most = plugins.reduce((best: number, _: Json, at: number) => (lead(at) > lead(best) ? at : best), 0);
+  const most = plugins.reduce((best, _, at) => (lead(at) > lead(best) ? at : best), 0);
   return `${fit} It had ${plural(own.total - rival.total, "point")} more than ${rival.node}; ${plugins[most].name} made most of the difference.`;
 }
 
-function Cell({ cell, name, weight }: Json) {
+function Cell({ cell, name, weight }: VerdictColumn & { cell: Verdict }) {
   if (cell.passes === false)
     return (
       <td class="out">
@@ -44,7 +54,7 @@ function Cell({ cell, name, weight }: Json) {
   return <td class="muted">{cell.passes ? "passes" : "–"}</td>;
 }
 
-function Matrix({ verdicts, chosen, label }: Json) {
+function Matrix({ verdicts, chosen, label }: { verdicts: NodeVerdicts; chosen: string | null; label: string }) {
   const { plugins, rows, silent, refusal, nodes } = verdicts;
   if (refusal)
     return (
@@ -53,9 +63,9 @@ function Matrix({ verdicts, chosen, label }: Json) {
       </p>
     );
   if (!rows.length) return null;
-  const head = ({ name, weight, rejects }: Json) => (
+  const head = ({ name, weight, rejects }: VerdictColumn) => (
     <>
-      {name.split(/(?<=[a-z])(?=[A-Z])/).map((word: string) => [word, <wbr />])}
+      {name?.split(/(?<=[a-z])(?=[A-Z])/).map((word) => [word, <wbr />])}
       <small>
         {[weight && `weight ${weight}`, rejects && `rejects ${number(rejects)} of ${number(nodes)}`]
           .filter(Boolean)
@@ -67,15 +77,15 @@ function Matrix({ verdicts, chosen, label }: Json) {
     <>
       <Table label={label} class="matrix" heads={["Node", "Points", ...plugins.map(head)]}>
         {rows
-          .toSorted((a: Json, b: Json) => (b.total ?? -1) - (a.total ?? -1))
-          .map((row: Json) => (
+          .toSorted((a, b) => (b.total ?? -1) - (a.total ?? -1))
+          .map((row) => (
             <tr key={row.node} class={row.node === chosen ? "chosen" : ""}>
               <th scope="row">
                 <a href={objectPage(known("nodes"), { name: row.node })}>{row.node}</a>{" "}
                 {row.node === chosen && <Badge state="chosen" tone="good" />}
               </th>
               <td>{row.total === null ? <Badge state="out" tone="bad" /> : <strong>{number(row.total)}</strong>}</td>
-              {row.cells.map((cell: Json, at: number) => (
+              {row.cells.map((cell, at) => (
                 <Cell cell={cell} {...plugins[at]} />
               ))}
             </tr>
@@ -91,7 +101,7 @@ function Matrix({ verdicts, chosen, label }: Json) {
   );
 }
 
-const TITLES: Record<string, string> = {
+const TITLES: Partial<Record<PodState, string>> = {
   Unschedulable: "Why no node fits",
   Waiting: "Waiting for a plugin",
   InBatchQueue: "Waiting in a queue",
@@ -102,18 +112,19 @@ const TITLES: Record<string, string> = {
 export const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code>{part}</code> : part));
 
 /** The server writes the sentences, and omits the names of nodes that the user cannot list. */
-function Explanation({ why: { state, summary, details, hints, fit, events, namespace, queuedJob } }: Json) {
+function Status({ why }: { why: Explanation }) {
+  const { state, summary, details, hints, fit, events, namespace, queuedJob } = why;
   return (
     <Card
       title={TITLES[state] ?? "Status"}
       side={queuedJob && <a href={planPage(namespace, queuedJob)}>Show in the plan</a>}>
       <p class="lead">{withCode(summary)}</p>
-      {details.map((text: string) => (
+      {details.map((text) => (
         <p>{withCode(text)}</p>
       ))}
-      {fit?.reasons.length > 0 && (
+      {fit && fit.reasons.length > 0 && (
         <Table label="Reasons" heads={["Nodes", "Reason", "Plugin"]}>
-          {fit.reasons.map(({ nodes, reason, text, plugin }: Json) => (
+          {fit.reasons.map(({ nodes, reason, text, plugin }) => (
             <tr>
               <td>
                 {number(nodes)} of {number(fit.nodes)}
@@ -127,15 +138,15 @@ function Explanation({ why: { state, summary, details, hints, fit, events, names
           ))}
         </Table>
       )}
-      {fit?.closest.length > 0 && (
+      {fit && fit.closest.length > 0 && (
         <Table label="Closest nodes" heads={["Closest nodes", "Reasons"]}>
-          {fit.closest.map(({ node, reasons }: Json) => (
+          {fit.closest.map(({ node, reasons }) => (
             <tr>
               <th scope="row">
                 <a href={objectPage(known("nodes"), { name: node })}>{node}</a>
               </th>
               <td class="long">
-                {reasons.map((reason: string) => (
+                {reasons.map((reason) => (
                   <div>{reason}</div>
                 ))}
               </td>
@@ -145,7 +156,7 @@ function Explanation({ why: { state, summary, details, hints, fit, events, names
       )}
       {events.length > 0 && (
         <Table label="Related Events" heads={["Last seen", "Reason", "Object", "Message"]}>
-          {events.map(({ object, reason, message, count, time }: Json) => (
+          {events.map(({ object, reason, message, count, time }) => (
             <tr>
               <td>
                 <Age since={time} /> {count > 1 && <span class="muted">×{count}</span>}
@@ -157,14 +168,14 @@ function Explanation({ why: { state, summary, details, hints, fit, events, names
           ))}
         </Table>
       )}
-      {hints.map((text: string) => (
+      {hints.map((text) => (
         <p class="notice">{withCode(text)}</p>
       ))}
     </Card>
   );
 }
 
-function Decision({ decision, seesNodes }: Json) {
+function Decision({ decision, seesNodes }: { decision: RecordedDecision; seesNodes: boolean }) {
   const { node, bound, time, attempts, profile, message, verdicts } = decision;
   const title = !node
     ? "No feasible node"
@@ -198,10 +209,10 @@ function Now({ pod }: Json) {
   const { namespace, name } = pod.metadata;
   const [asked, ask] = useState(pod.spec.nodeName ? undefined : { node: "", offset: 0, round: 0 });
   const live = useAnswer([asked], async (signal) => {
-    if (!asked) return null;
+    if (!asked) return undefined;
     await sleep(asked.node ? 200 : 0);
     const query = { namespace, pod: name, now: 1, node: asked.node, offset: asked.offset };
-    return call("api/decisions", { query, signal });
+    return call<PodDecisions>("api/decisions", { query, signal });
   });
   const side = (
     <div class="row">
@@ -235,7 +246,7 @@ function Now({ pod }: Json) {
                   {number(now.feasible)} of {plural(now.nodes, "node")} fit{now.feasible === 1 && "s"} now.
                 </p>
                 <Matrix verdicts={now} chosen={pod.spec.nodeName} label="Current results" />
-                {now.matching > PAGE && (
+                {now.matching !== null && now.matching > PAGE && (
                   <div class="row end pager">
                     <span class="muted">
                       {number(asked.offset + 1)}–{number(asked.offset + now.rows.length)} of {number(now.matching)}
@@ -259,21 +270,21 @@ function Now({ pod }: Json) {
   );
 }
 
-const isSettled = (why: Json) => ["Running", "Succeeded"].includes(why.state) && !why.devices?.problem;
+const isSettled = (why: Explanation) => ["Running", "Succeeded"].includes(why.state) && !why.devices?.problem;
 
 export function Why({ pod }: { pod: Json }) {
   const { namespace, name } = pod.metadata;
   const { nodeName } = pod.spec;
   const query = { namespace, pod: name, on: nodeName };
-  const live = useKept(usePolled("api/decisions", query, ({ why }) => (isSettled(why) ? 60_000 : 3000)));
+  const live = useKept(usePolled<PodDecisions>("api/decisions", query, ({ why }) => (isSettled(why) ? 60_000 : 3000)));
   return (
     <Loaded live={live}>
       {({ why, recorded, seesNodes }) => (
         <>
           {/* For a healthy pod, a decision with all its nodes says the same in more detail. */}
-          {!(isSettled(why) && seesNodes && recorded.length) && <Explanation key="why" why={why} />}
+          {!(isSettled(why) && seesNodes && recorded.length) && <Status key="why" why={why} />}
           {why.devices && <Devices key="devices" ofPod={why.devices} />}
-          {recorded.toReversed().map((decision: Json) => (
+          {recorded.toReversed().map((decision) => (
             <Decision key={decision.id} decision={decision} seesNodes={seesNodes} />
           ))}
           {!recorded.length && nodeName && (

@@ -1,27 +1,30 @@
 // The addresses, times and durations of the Queues page.
-import type { Json, Query } from "../api";
+import type { Query } from "../api";
+import type { Job, QueuePlan } from "../responses";
 import { withQuery } from "../shared";
 
 /** The response of `api/queues`, with the page's query and its namespace. */
 export interface View {
-  data: Json;
+  data: QueuePlan;
   query: Query;
   namespace: string;
   /** The phase that the table of jobs shows, or empty. */
-  phase: Json;
+  phase: string;
   /** Requests the jobs again, with other parameters. */
   list: (changes: Query) => void;
 }
 
 export const pageWith = ({ query }: View, changes: Query) => withQuery("#/queues", { ...query, ...changes });
-export const keyOf = ({ namespace, name }: Json) => `${namespace}/${name}`;
+export const keyOf = ({ namespace, name }: Job) => `${namespace}/${name}`;
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1e3, 60e3, 3600e3, 86400e3];
 const UNITS: Record<string, number> = { d: DAY, h: HOUR, m: MINUTE, s: SECOND, ms: 1 };
 
 /** Parses a time limit such as `1d12h` into milliseconds. No limit is Infinity. */
-export const limitOf = ({ timeLimit }: Json): number =>
-  timeLimit ? [...timeLimit.matchAll(/([\d.]+)(ms|[dhms])/g)].reduce((sum, [, n, u]) => sum + n * UNITS[u], 0) : 1 / 0;
+export const limitOf = ({ timeLimit }: Job): number =>
+  timeLimit
+    ? [...timeLimit.matchAll(/([\d.]+)(ms|[dhms])/g)].reduce((sum, [, n, u]) => sum + Number(n) * UNITS[u], 0)
+    : 1 / 0;
 
 /** Shows the two largest units. */
 function duration(milliseconds: number) {

@@ -1,11 +1,12 @@
 // The table of jobs, the explanation of one job, and the actions of `orlop queue`.
-import type { Json } from "../api";
+import type { Json, Query } from "../api";
+import type { Job, JobPhase } from "../responses";
 import { Action, Badge, call, Card, Facts, find, hasCode, known, None, number, objectPage, patch } from "../shared";
 import { pathOf, plural, Problem, referencePage, Table, tell, useWork, withCode } from "../shared";
 import { keyOf, pageWith, relative, type View } from "./common";
 
 const PAGE = 50;
-const TONES: Json = {
+const TONES: Record<JobPhase, string> = {
   Running: "good",
   Waiting: "info",
   Held: "warn",
@@ -15,10 +16,10 @@ const TONES: Json = {
 };
 
 /** Returns whether the owner was deleted. Whoever creates a pod can name any owner, so it must be in the namespace. */
-async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }: Json) {
+async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }: Job) {
   const group = apiVersion.split("/").at(-2) ?? "";
   const resource = uid && (await find((resource) => resource.group === group && resource.kind === kind));
-  if (!resource?.namespaced) return false;
+  if (!resource || !resource.namespaced) return false;
   const body = { preconditions: { uid }, propagationPolicy: "Background" };
   return call(pathOf(resource, namespace, name), { method: "DELETE", body }).then(
     () => true,
@@ -26,7 +27,7 @@ async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }
   );
 }
 
-function Actions({ job, view }: { job: Json; view: View }) {
+function Actions({ job, view }: { job: Job; view: View }) {
   const { namespace, name, hold, owner, phase } = job;
   const work = useWork();
   const toggle = async () => {
@@ -90,10 +91,10 @@ export function Selected({ view }: { view: View }) {
   return (
     <Card title={keyOf(job)} side={close}>
       <p class="lead">{advice.summary}</p>
-      {advice.details.map((text: string) => (
+      {advice.details.map((text) => (
         <p>{text}</p>
       ))}
-      {advice.hints.map((text: string) => (
+      {advice.hints.map((text) => (
         <p class="notice">{withCode(text)}</p>
       ))}
       <Facts of={facts} />
@@ -102,7 +103,7 @@ export function Selected({ view }: { view: View }) {
   );
 }
 
-function Start({ job: { phase, startTime, expectedStartTime }, now }: Json) {
+function Start({ job: { phase, startTime = "", expectedStartTime = "" }, now }: { job: Job; now: number }) {
   const expected = phase === "Waiting" && Math.max(now, Date.parse(expectedStartTime));
   const time = /Running|Terminating/.test(phase) ? Date.parse(startTime) : expected;
   return time ? <time title={new Date(time).toLocaleString()}>{relative(time, now)}</time> : <None />;
@@ -110,7 +111,7 @@ function Start({ job: { phase, startTime, expectedStartTime }, now }: Json) {
 
 export function Jobs({ view }: { view: View }) {
   const { jobs, phases, offset, total, now } = view.data;
-  const go = (changes: Json) => () => view.list(changes);
+  const go = (changes: Query) => () => view.list(changes);
   const chosen = view.phase;
   const filters = (
     <div class="switch" role="group" aria-label="Phase">
@@ -126,7 +127,7 @@ export function Jobs({ view }: { view: View }) {
     <Card title="Jobs" side={filters}>
       {jobs.length ? (
         <Table label="Jobs" heads={heads}>
-          {jobs.map((job: Json) => (
+          {jobs.map((job) => (
             <tr key={keyOf(job)}>
               <th scope="row">
                 <a href={pageWith(view, { job: keyOf(job) })}>{view.namespace ? job.name : keyOf(job)}</a>

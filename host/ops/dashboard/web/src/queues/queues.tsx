@@ -1,5 +1,6 @@
 // The Queues page, which is loaded on demand. It imports code only from this directory and from ../shared.
-import type { Json, Query } from "../api";
+import type { Query } from "../api";
+import type { QueuePlan } from "../responses";
 import { Head, Loaded, useKept, usePolled, useState } from "../shared";
 import { type View } from "./common";
 import { Jobs, Selected } from "./jobs";
@@ -10,13 +11,13 @@ import { Tree } from "./tree";
 declare const STYLE: string;
 
 /** The server reads all jobs for each response, so a long queue is polled less often. */
-const pause = ({ phases }: Json) => 2000 + Object.values<number>(phases).reduce((a, b) => a + b, 0) / 10;
+const pause = ({ phases }: QueuePlan) => 2000 + Object.values(phases).reduce((a, b) => a + b, 0) / 10;
 
 function Queues({ query, namespace }: { query: Query; namespace: string }) {
   const [listing, setListing] = useState<Query>({});
   const live = useKept(usePolled("api/queues", { ...query, namespace, ...listing }, pause));
   const list = (changes: Query) => setListing({ ...listing, ...changes });
-  const view: View = { data: live.value, query, namespace, phase: listing.phase ?? "", list };
+  const view: View = { data: live.value!, query, namespace, phase: String(listing.phase ?? ""), list };
   const filters = [query.queue && `queue ${query.queue}`, namespace && `namespace ${namespace}`].filter(Boolean);
   return (
     <>

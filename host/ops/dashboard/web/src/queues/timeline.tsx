@@ -1,5 +1,5 @@
 // The plan as a timeline, with a row for each advance reservation and job.
-import type { Json } from "../api";
+import type { Job } from "../responses";
 import { Card, number, objectPage, useState } from "../shared";
 import { DAY, HOUR, keyOf, limitOf, MINUTE, pageWith, relative, type View } from "./common";
 
@@ -19,9 +19,21 @@ interface Bar {
   end: number;
 }
 
-function barsOf(job: Json, now: number) {
+interface Row {
+  name: string;
+  note: string;
+  href: string;
+  isSelected?: boolean;
+  bars: Bar[];
+  /** When the reserved capacity is free at the latest. */
+  freeBy?: number;
+}
+
+function barsOf(job: Job, now: number) {
   const [bars, limit] = [[] as Bar[], limitOf(job)];
-  const [started, expected] = [job.startTime, job.expectedStartTime ?? job.reservationTime].map(Date.parse);
+  const [started, expected] = [job.startTime, job.expectedStartTime ?? job.reservationTime].map((time = "") =>
+    Date.parse(time),
+  );
   if (job.runningPods && started) bars.push({ kind: "running", start: started, end: Math.max(now, started + limit) });
   const start = Math.max(now, expected);
   if (job.waitingPods && start) bars.push({ kind: job.reserved ? "reserved" : "expected", start, end: start + limit });
@@ -49,19 +61,19 @@ export function Timeline({ view }: { view: View }) {
   const { data, query, namespace } = view;
   const [scale, setScale] = useState(0);
   const now = Date.parse(data.now);
-  const jobs = (data.timeline as Json[]).map((job) => ({
+  const jobs = data.timeline.map((job) => ({
     name: job.owner.name || job.name,
     note: namespace ? "" : job.namespace,
     href: pageWith(view, { job: keyOf(job) }),
     isSelected: keyOf(job) === query.job,
     bars: barsOf(job, now),
-    freeBy: job.reserved && Math.max(now, Date.parse(job.reservationTime)),
+    freeBy: job.reserved && job.reservationTime ? Math.max(now, Date.parse(job.reservationTime)) : undefined,
   }));
-  const reservations = (data.reservations as Json[]).map(({ name, isMaintenance, windows }) => ({
+  const reservations = data.reservations.map(({ name, isMaintenance, windows }) => ({
     name,
     note: isMaintenance ? "maintenance" : "",
     href: objectPage({ group: "orlop.dev", name: "advancereservations" }, { name }),
-    bars: windows.map(({ start, end }: Json): Bar => ({
+    bars: windows.map(({ start, end }): Bar => ({
       kind: "window",
       start: Date.parse(start),
       end: Date.parse(end),
@@ -76,8 +88,8 @@ export function Timeline({ view }: { view: View }) {
   const percent = (time: number) => Math.max(0, Math.min(100, (100 * (time - from)) / (to - from)));
   const at = (time: number) => ({ left: `${percent(time)}%` });
   const marks = ticks(from, to);
-  const row = ({ name, note, href, isSelected, bars, freeBy }: Json) => {
-    const visible = (bars as Bar[]).filter(({ start }) => start < to);
+  const row = ({ name, note, href, isSelected, bars, freeBy = 0 }: Row) => {
+    const visible = bars.filter(({ start }) => start < to);
     return (
       <li key={href} class={isSelected ? "selected" : ""}>
         <a href={href} title={`${name} ${note}`}>

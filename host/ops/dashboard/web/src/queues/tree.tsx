@@ -1,13 +1,13 @@
 // The hierarchy of queues.
-import type { Json } from "../api";
+import type { Budget, Queue } from "../responses";
 import { amounts, amountText, Badge, Card, Meter, None, number, objectPage, resourceNames } from "../shared";
 import { resourceTitle, Table, useState } from "../shared";
 import { pageWith, type View } from "./common";
 
 const FIRST_ROWS = 12;
-const TONES: Json = { Ready: "good", Paused: "warn", Pending: "plain" };
+const TONES: Record<string, string> = { Ready: "good", Paused: "warn", Pending: "plain" };
 
-function Share({ name, queue: { spec, status } }: Json) {
+function Share({ name, queue: { spec, status } }: { name: string; queue: Queue }) {
   const [used = 0, guaranteed, limit] = [status.allocated, spec.guaranteed, spec.limit].map((it) => amounts(it)[name]);
   return (
     <td>
@@ -17,7 +17,7 @@ function Share({ name, queue: { spec, status } }: Json) {
   );
 }
 
-const budgetText = ({ hours, resource, period, perUser }: Json) =>
+const budgetText = ({ hours, resource, period, perUser }: Budget) =>
   `${number(hours)} ${resourceTitle(resource)} hours per ${perUser ? "user and " : ""}${period.toLowerCase()}`;
 
 export function Tree({ view }: { view: View }) {
@@ -29,8 +29,8 @@ export function Tree({ view }: { view: View }) {
         There are no queues. An administrator creates a BatchQueue, and users add the label orlop.dev/queue to a Job.
       </p>
     );
-  const shown: Json[] = isComplete ? queues : queues.slice(0, FIRST_ROWS);
-  const lists = shown.flatMap(({ spec, status }) => [
+  const shown = isComplete ? queues : queues.slice(0, FIRST_ROWS);
+  const lists: Record<string, unknown>[] = shown.flatMap(({ spec, status }) => [
     { ...status.allocated, pods: undefined },
     spec.guaranteed,
     spec.limit,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// How far the scheduler has got with a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "state")]
 pub enum SchedulingState {
     /// The pod is not in the scheduler's cache.
@@ -48,6 +49,7 @@ pub enum SchedulingState {
 
 /// A node that preemption or another component nominated for a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Nomination {
     /// The node.
     pub node: String,
@@ -57,6 +59,7 @@ pub struct Nomination {
 
 /// Where a plugin can delay a binding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum ExtensionPoint {
     /// The message is the plugin's reason when the wait began.
     Permit,
@@ -66,6 +69,7 @@ pub enum ExtensionPoint {
 
 /// A plugin that delays a binding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Wait {
     /// The plugin's name.
@@ -82,6 +86,7 @@ pub struct Wait {
 
 /// How a pod fits the current nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Diagnosis {
     /// The number of nodes.
@@ -107,6 +112,7 @@ pub struct Diagnosis {
 
 /// A reason, and the number of nodes that count for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ReasonCount {
     /// The number of nodes.
     pub nodes: u32,
@@ -116,6 +122,7 @@ pub struct ReasonCount {
 
 /// A node with the reasons of all plugins that reject it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RejectedNode {
     /// The node.
     pub node: String,
@@ -125,6 +132,7 @@ pub struct RejectedNode {
 
 /// One reason of one plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Rejection {
     /// The plugin's name.
     pub plugin: String,
@@ -136,6 +144,7 @@ pub struct Rejection {
 
 /// A resource of which a node has too little. CPU is in millicores, and memory in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Shortage {
     /// The resource's name.
     pub name: String,
@@ -145,10 +154,4 @@ pub struct Shortage {
     pub free: i64,
     /// What the empty node offers.
     pub allocatable: i64,
-}
-
-/// Limits the length of a plugin's text.
-pub(crate) fn truncated(text: &str) -> String {
-    const MAX_CHARS: usize = 1024;
-    text.chars().take(MAX_CHARS).collect()
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A QueuedJob. It deserializes from the API's object, and serializes to one flat object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(from = "Stored")]
 pub struct Job {
     /// Its namespace.
