@@ -43,6 +43,7 @@ fn generate() -> String {
     declarations.visit::<sessions::Session>();
     declarations.visit::<sessions::User>();
     declarations.visit::<simulation::SimulationReport<()>>();
+    declarations.visit::<orlop_telemetry::history::MetricsHistory>();
 
     let lines = declarations.0.values().flat_map(|declaration| declaration.lines());
     lines.fold(HEADER.to_owned(), |text, line| text + line.trim_end() + "\n")

@@ -38,7 +38,7 @@ pub const RETENTION: Duration = Duration::from_secs(RECORDS * STEPS[3]);
 static HISTORY: OnceLock<History> = OnceLock::new();
 
 /// The history of all series, as the API serves it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ts_rs::TS)]
 pub struct MetricsHistory {
     /// The time of the first values, in seconds since the Unix epoch.
     pub start: u64,
@@ -49,7 +49,7 @@ pub struct MetricsHistory {
 }
 
 /// The values of one metric over time.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ts_rs::TS)]
 pub struct Series {
     /// The identifier of the series.
     pub name: &'static str,

@@ -394,6 +394,23 @@ values: Array<number | null>,
 texts: Array<string>, };
 
 /**
+ * The history of all series, as the API serves it.
+ */
+export type MetricsHistory = {
+/**
+ * The time of the first values, in seconds since the Unix epoch.
+ */
+start: number,
+/**
+ * Seconds between two values.
+ */
+step: number,
+/**
+ * All series.
+ */
+series: Array<Series>, };
+
+/**
  * Amounts by resource name, in cores, bytes and units.
  */
 export type NodeAllocation = { allocatable?: { [key in string]: number }, requests?: { [key in string]: number }, limits?: { [key in string]: number }, };
@@ -805,6 +822,27 @@ total: number, };
  * The job that the query names.
  */
 export type SelectedJob = { job: Job, advice: Advice, };
+
+/**
+ * The values of one metric over time.
+ */
+export type Series = {
+/**
+ * The identifier of the series.
+ */
+name: string,
+/**
+ * The display name.
+ */
+title: string,
+/**
+ * `count`, `per_second`, `seconds`, `bytes` or `cores`
+ */
+unit: string,
+/**
+ * The values, oldest first. `None` marks a gap.
+ */
+values: Array<number | null>, };
 
 /**
  * The response of `redeem`.

@@ -1,7 +1,7 @@
 // Charts of the metrics that the masters keep for a month.
 import { useState } from "preact/hooks";
-import type { Json } from "../api";
 import { usePolled } from "../live";
+import type { MetricsHistory, Series } from "../responses";
 import { Card } from "../ui";
 
 const SERIES =
@@ -17,20 +17,20 @@ function withUnit(value: number, unit: string) {
   return `${short(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
-function Chart({ series: { title, unit, values }, start, step }: Json) {
+function Chart({ series: { title, unit, values }, start, step }: { series: Series; start: number; step: number }) {
   const [pointed, point] = useState<number>();
-  const top = Math.max(0, ...values);
-  const at = pointed ?? values.findLastIndex((value: Json) => value !== null);
+  const top = Math.max(0, ...values.filter((value) => value !== null));
+  const at = pointed ?? values.findLastIndex((value) => value !== null);
   const x = (index: number) => ((index * 100) / Math.max(1, values.length - 1)).toFixed(2);
   // A master that was down leaves a gap.
   const runs: number[][] = [];
-  values.forEach((value: Json, i: number) => {
+  values.forEach((value, i) => {
     if (value === null) return;
     if (i === 0 || values[i - 1] === null) runs.push([]);
     runs.at(-1)!.push(i);
   });
   const line = (run: number[]) =>
-    `M${run.map((i) => `${x(i)} ${(39 - (values[i] * 35) / (top || 1)).toFixed(1)}`).join("L")}h0`;
+    `M${run.map((i) => `${x(i)} ${(39 - (values[i]! * 35) / (top || 1)).toFixed(1)}`).join("L")}h0`;
   const move = (event: PointerEvent) => {
     const { left, width } = (event.currentTarget as Element).getBoundingClientRect();
     point(Math.round(((event.clientX - left) / width) * (values.length - 1)));
@@ -63,13 +63,13 @@ function Chart({ series: { title, unit, values }, start, step }: Json) {
 /** Renders nothing if the user cannot read the metrics. */
 export function Charts() {
   const [range, setRange] = useState(RANGES[0]);
-  const { value } = usePolled<Json>("/metrics/history", { range, name: SERIES }, () => 15_000);
-  const [last, setLast] = useState<Json>();
+  const { value } = usePolled<MetricsHistory>("/metrics/history", { range, name: SERIES }, () => 15_000);
+  const [last, setLast] = useState<MetricsHistory>();
   if (value && value !== last) setLast(value);
   if (!last) return null;
   // The few samples of a new cluster fill the whole width.
-  const firsts = last.series.map(({ values }: Json) => values.findIndex((value: Json) => value !== null));
-  const first = Math.min(...firsts.filter((at: number) => at >= 0));
+  const firsts = last.series.map(({ values }) => values.findIndex((value) => value !== null));
+  const first = Math.min(...firsts.filter((at) => at >= 0));
   if (first === Infinity) return null;
   const start = last.start + first * last.step;
   const ranges = (
@@ -86,7 +86,7 @@ export function Charts() {
       title={`History since ${new Date(start * 1000).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}`}
       side={ranges}>
       <div class="tiles">
-        {last.series.map((series: Json) => (
+        {last.series.map((series) => (
           <Chart
             key={series.name}
             start={start}
