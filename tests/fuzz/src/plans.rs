@@ -55,8 +55,8 @@ pub(crate) fn seeds() -> Result<Vec<Vec<u8>>> {
     let seed = |responses: &Vec<Value>| {
         let seed = responses.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").into_bytes();
         let (engine, _) = pass(&seed)?;
-        let has_steps = engine.last_pass().is_some_and(|pass| pass.steps.len() >= 2);
-        ensure!(has_steps, "a seed is not a valid pass: {:?}", engine.planner_failure());
+        let has_steps = engine.batch().last_pass().is_some_and(|pass| pass.steps.len() >= 2);
+        ensure!(has_steps, "a seed is not a valid pass: {:?}", engine.batch().planner_failure());
         Ok(seed)
     };
     passes.iter().map(seed).collect()
@@ -67,15 +67,15 @@ fn pass(input: &[u8]) -> Result<(Engine, Vec<u8>)> {
     let request = Arc::new(OnceLock::new());
     let (mut engine, _) = standalone::engine(&standalone::merge(None, [], &Builtin.names())?, &Builtin, 0)?;
     let now = Instant::now();
-    engine.set_clock(now, 3_600_000);
-    engine.keep_passes();
+    engine.batch_mut().set_clock(now, 3_600_000);
+    engine.batch_mut().keep_passes();
     let responses = input.split(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
-    engine.set_planner(Role::Active, Some(Box::new(Scripted(responses, Arc::clone(&request)))));
+    engine.batch_mut().set_planner(Role::Active, Some(Box::new(Scripted(responses, Arc::clone(&request)))));
     let node =
         json!({ "metadata": { "name": "a" }, "status": { "allocatable": { "cpu": "4", "pods": "110" } } });
     engine.node("a", Some(&Object::from_value(&node)?));
     let queue = Object::from_value(&json!({ "metadata": { "name": "q" }, "spec": { "namespaces": ["*"] } }))?;
-    engine.batch_object(BatchKind::Queue, "", "q", Some(&queue), now);
+    engine.batch_mut().object(BatchKind::Queue, "", "q", Some(&queue), now);
     for ((job, node), index) in GANGS.into_iter().flat_map(|gang| [(gang, 0), (gang, 1)]) {
         let name = format!("{job}-{index}");
         let owner = json!({ "apiVersion": "batch/v1", "kind": "Job", "name": job, "uid": job });
@@ -95,7 +95,10 @@ fn pass(input: &[u8]) -> Result<(Engine, Vec<u8>)> {
         engine.pod("n", &name, Some(&Arc::new(Object::from_value(&pod)?)), now);
     }
     engine.objects_changed(now);
-    while engine.cycle(now) && engine.last_pass().is_none() && engine.planner_failure().is_none() {}
+    while engine.cycle(now)
+        && engine.batch().last_pass().is_none()
+        && engine.batch().planner_failure().is_none()
+    {}
     Ok((engine, request.get().cloned().unwrap_or_default()))
 }
 
@@ -110,7 +113,10 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
         bound % 2 == 0 && stopped % 2 == 0,
         "a gang was split: {bound} pods were bound, {stopped} were stopped"
     );
-    ensure!(engine.last_pass().is_some() || engine.planner_failure().is_some(), "the pass did not end");
-    ensure!(engine.last_pass().is_some() || bound + stopped == 0, "a failed pass was carried out");
+    ensure!(
+        engine.batch().last_pass().is_some() || engine.batch().planner_failure().is_some(),
+        "the pass did not end"
+    );
+    ensure!(engine.batch().last_pass().is_some() || bound + stopped == 0, "a failed pass was carried out");
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The actions that the engine requests, and their results.
 
-use crate::batch::Publication;
 use crate::pod::Uid;
+use orlop_batch::{JobStatus, QueueStatus, UsageRecord};
 use orlop_client::write::Reference;
 use std::sync::Arc;
 
@@ -127,7 +127,7 @@ pub enum Action {
         /// The same, for the user.
         message: Arc<str>,
     },
-    /// Writes objects of the batch queue. The result is reported to [`Engine::published`](crate::Engine::published).
+    /// Writes objects of the batch queue. The result is reported to [`Batch::published`](crate::batch::Batch::published).
     Publish(Vec<Publication>),
     /// Performs a plugin's writes in order, as the plugin's user. The result is reported to
     /// [`Engine::written`](crate::Engine::written).
@@ -164,6 +164,36 @@ pub enum Action {
         action: &'static str,
         /// The message for the user.
         message: Arc<str>,
+    },
+}
+
+/// A write of one of the batch queue's objects.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Publication {
+    /// Creates, updates or deletes a QueuedJob.
+    Job {
+        /// Its namespace and name.
+        key: Key,
+        /// `None` deletes it.
+        status: Option<Box<JobStatus>>,
+        /// Whether it is expected to exist.
+        exists: bool,
+        /// Whether the status has a new problem, which its owner gets as an Event.
+        warns: bool,
+    },
+    /// Replaces the status of a BatchQueue.
+    Queue {
+        /// Its name.
+        name: String,
+        /// The status.
+        status: QueueStatus,
+    },
+    /// Creates or replaces a QueueUsage.
+    Usage {
+        /// Its name.
+        name: String,
+        /// The record.
+        record: UsageRecord,
     },
 }
 

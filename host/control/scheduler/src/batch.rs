@@ -1,45 +1,56 @@
-//! The state of the batch queue: queues, jobs, their groups and pods, reservations and usage.
+//! The batch queue. [`Batch`] owns the life of a job, from the arrival of its pods until they have ended.
 //!
-//! It decides nothing about order or placement. The engine tells it about pods, and carries out a planner's plans on it.
-//!
-//! Invariants: a queued pod is a member of exactly one job, and of at most one group. The members of a waiting group have
-//! no node, and those of any other group have one. An account's allocation is the sum over its members that have a node.
+//! A queued pod never enters the scheduling queue. It gets a node only through a planner's plan. What the batch queue
+//! cannot do alone, it returns as a value for the engine to route.
 
+mod commit;
 mod feed;
 mod groups;
 mod jobs;
 mod ledger;
+mod members;
+mod pass;
+mod planning;
 mod queues;
 mod reservations;
+mod reserved;
 mod resources;
+mod search;
+mod state;
 mod status;
+mod stopping;
+#[cfg(test)]
+mod tests;
+mod what_if;
 
-pub(crate) use feed::Feed;
-pub(crate) use groups::{Group, Member};
-pub(crate) use ledger::AccountKey;
+pub use crate::action::Publication;
+pub(crate) use commit::Command;
 pub use ledger::record_name;
-pub(crate) use reservations::{Hold, Reservation};
-pub use status::Publication;
+pub(crate) use planning::PassLimit;
+pub(crate) use stopping::{Aborted, Stop};
 
-use crate::action::Key;
-use crate::pod::Uid;
+use crate::action::Action;
+use crate::framework::EventSet;
+use crate::framework::planner::{PassRecord, Planner, Role};
+use crate::placement::{Placer, State};
+use groups::{Group, Member};
 use jiff::Timestamp;
-use jobs::Job;
-use ledger::Ledger;
+use ledger::AccountKey;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
-use orlop_sdk::planner::{GroupId, Time};
-use queues::Queues;
-use reservations::Reservations;
-use resources::Resources;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use orlop_batch::{
+    ADVANCE_RESERVATIONS, BATCH_QUEUES, JobPhase, JobStatus, QUEUE_USAGES, QUEUED_JOBS, reason,
+};
+use orlop_sdk::planner::Time;
+use planning::Planning;
+use state::{Jobs, Timer};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The end of a group that has no time limit.
-pub(crate) const NEVER: Time = Time::MAX;
+const NEVER: Time = Time::MAX;
 /// The beginning of a reservation that waits for groups without a time limit. It is later than every deadline.
-pub(crate) const UNKNOWN: Time = NEVER - 1;
-pub(crate) const SECOND: Time = 1000;
+const UNKNOWN: Time = NEVER - 1;
+const SECOND: Time = 1000;
 
 /// The kinds of objects that the batch queue reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,138 +81,217 @@ impl BatchKind {
     }
 }
 
-/// Something that is due at a time.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Timer {
-    /// A running group reaches its time limit, the replacements for a gang's lost pods have waited too long, or the pods
-    /// of a terminating group are told again to stop.
-    Group(GroupId),
-    /// A job may try to start again, or its record is deleted.
-    Job(Key),
-}
-
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Batch {
-    pub(crate) resources: Resources,
-    pub(crate) queues: Queues,
-    pub(crate) reservations: Reservations,
-    pub(crate) ledger: Ledger,
-    jobs: HashMap<Key, Job>,
-    pub(crate) members: HashMap<Uid, Member>,
-    pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// The running and terminating groups, by when they will have ended.
-    pub(crate) deadlines: BTreeSet<(Time, GroupId)>,
-    /// The number of waiting groups that the planner sees.
-    pub(crate) startable: usize,
-    /// The reservations of the last plan.
-    pub(crate) holds: Vec<Hold>,
-    /// The groups that had a reservation under the previous leader, until the next plan.
-    restored_holds: Vec<GroupId>,
-    /// Whether a reservation was released since the engine last looked.
-    pub(crate) has_released: bool,
-    timers: BTreeSet<(Time, Timer)>,
-    /// The jobs whose pods may form new groups, in the order of their changes.
-    regroup: Vec<Key>,
-    /// Numbers groups and members.
-    serial: u64,
-    /// What the active and the shadow planner have yet to be told.
-    pub(crate) feeds: [Feed; 2],
-    /// Whether anything has changed since the last pass.
-    pub(crate) is_changed: bool,
-    /// Why there is no working planner.
-    planner_failure: Option<Arc<str>>,
-    /// What has to be written to the API. `None` if nothing is ever written.
-    outbox: Option<status::Outbox>,
+pub struct Batch {
+    jobs: Jobs,
+    planning: Planning,
+    /// An instant and its calendar time.
+    clock: Option<(Instant, Time)>,
+    /// Whether stored queues and usage have yet to arrive. Queued pods are left alone until then.
+    is_loading: bool,
+    /// Whether a round of publications is in progress.
+    is_publishing: bool,
 }
 
 impl Batch {
-    /// Records that an object was added, updated or deleted.
-    pub(crate) fn object(&mut self, kind: BatchKind, key: Key, object: Option<&Object>, now: Time) {
-        match kind {
-            BatchKind::Queue => {
-                self.queues.set(&key.1, object, &mut self.resources);
-                self.publish_queues();
+    /// Sets the calendar time of an instant, in milliseconds since 1970. Without it, the first instant is 1970.
+    pub const fn set_clock(&mut self, now: Instant, unix_millis: i64) {
+        self.clock = Some((now, unix_millis));
+    }
+
+    /// Installs or removes a planner. Running groups and reservations stay.
+    pub fn set_planner(&mut self, role: Role, planner: Option<Box<dyn Planner>>) {
+        self.planning.set_planner(&mut self.jobs, role, planner);
+    }
+
+    /// Records that an object of the batch queue was added, updated or deleted. Stored objects must precede the pods.
+    pub fn object(
+        &mut self,
+        kind: BatchKind,
+        namespace: &str,
+        name: &str,
+        object: Option<&Object>,
+        now: Instant,
+    ) {
+        let time = self.time(now);
+        self.jobs.object(kind, (namespace.into(), name.into()), object, time);
+    }
+
+    /// Sets how often a pass may ask the planner for statuses. The default is a second.
+    pub const fn set_report_interval(&mut self, interval: Duration) {
+        self.planning.report_interval = Some(interval);
+    }
+
+    /// Makes [`Self::last_pass`] available.
+    pub const fn keep_passes(&mut self) {
+        self.planning.keeps_passes = true;
+    }
+
+    /// Returns what the active planner decided last.
+    #[must_use]
+    pub const fn last_pass(&self) -> Option<&PassRecord> {
+        self.planning.last_pass.as_ref()
+    }
+
+    /// Returns why the last pass failed.
+    #[must_use]
+    pub fn planner_failure(&self) -> Option<&str> {
+        self.jobs.planner_failure.as_deref()
+    }
+
+    /// Returns the status that a QueuedJob should have.
+    #[must_use]
+    pub(crate) fn job_status(&self, placer: &Placer, namespace: &str, name: &str) -> Option<JobStatus> {
+        self.jobs.job_status(&(namespace.into(), name.into()), placer.table(), |uid| {
+            placer.pods().get(uid)?.slot()
+        })
+    }
+
+    /// Makes the engine request [`Action::Publish`], and leave queued pods alone until
+    /// [`Engine::batch_loaded`](crate::Engine::batch_loaded).
+    pub fn enable_publishing(&mut self) {
+        self.jobs.outbox.enable();
+        self.is_loading = true;
+    }
+
+    /// Handles the end of an [`Action::Publish`].
+    pub fn published(&mut self, failed: Vec<Publication>) {
+        self.is_publishing = false;
+        failed.into_iter().for_each(|publication| self.jobs.publication_failed(publication));
+    }
+
+    /// Returns the usage that is not stored yet, for a scheduler that stops.
+    pub fn final_usage(&mut self, now: Instant) -> Vec<Publication> {
+        let time = self.time(now);
+        if self.is_loading { Vec::new() } else { self.jobs.usage_publications(true, time) }
+    }
+
+    /// Limits the real time that the host spends on one pass. The engine then depends on a clock.
+    pub(crate) const fn limit_passes(&mut self, limit: PassLimit) {
+        self.planning.limit = Some(limit);
+    }
+
+    /// The number of passes so far.
+    #[must_use]
+    pub const fn passes(&self) -> u64 {
+        self.planning.passes
+    }
+
+    /// Begins no pass before this time, so that other pods get their turn and changes accumulate.
+    pub(crate) fn delay_pass(&mut self, until: Instant) {
+        self.planning.not_before = self.time(until);
+    }
+
+    /// Returns the calendar time.
+    fn time(&mut self, now: Instant) -> Time {
+        let (instant, time) = *self.clock.get_or_insert((now, 0));
+        let millis = |span: Duration| Time::try_from(span.as_millis()).unwrap_or(Time::MAX);
+        time + millis(now.saturating_duration_since(instant)) - millis(instant.saturating_duration_since(now))
+    }
+
+    /// Returns when the batch queue next has work.
+    pub(crate) fn next_wakeup(&self, placer: &Placer) -> Option<Instant> {
+        let (instant, time) = self.clock.filter(|_| !self.is_loading)?;
+        let round = self.jobs.next_round().filter(|_| !self.is_publishing);
+        let stale = self.jobs.is_stale().then_some(time);
+        let pass = self.planning.next_pass(&self.jobs, placer);
+
+        let at = [self.jobs.next_timer(), pass, round, stale].into_iter().flatten().min()?;
+        instant.checked_add(Duration::from_millis(at.saturating_sub(time).try_into().unwrap_or(0)))
+    }
+
+    /// Forms groups from the changes so far. Returns `false` while the stored objects are still loading.
+    pub(crate) fn refresh(&mut self, now: Instant) -> bool {
+        if !self.is_loading {
+            let time = self.time(now);
+            self.jobs.refresh(time);
+        }
+        !self.is_loading
+    }
+
+    /// Takes in the effects of expired timers, and returns whether the planner should make a pass.
+    pub(crate) fn prepare_pass(&mut self, placer: &Placer, now: Instant) -> bool {
+        let time = self.time(now);
+        self.jobs.refresh(time);
+        self.planning.next_pass(&self.jobs, placer).is_some_and(|at| at <= time)
+    }
+
+    /// Announces released reservations to other pods, and requests the writes that are due.
+    pub(crate) fn announce(&mut self, placer: &mut Placer, now: Instant) {
+        if std::mem::take(&mut self.jobs.has_released) {
+            // This is no news for the planner.
+            let is_current = self.planning.mark == placer.events().mark();
+            placer.events_mut().note(EventSet::POD_DELETE);
+            self.planning.mark += u64::from(is_current);
+        }
+
+        if !self.is_publishing
+            && let Some(at) = self.jobs.next_round()
+        {
+            let time = self.time(now);
+            if at <= time {
+                self.publish(placer, time);
             }
-            BatchKind::Reservation => self.reservations.set(&key.1, object),
-            BatchKind::Usage => {
-                if let Some(account) = self.ledger.stored(&key.1, object, &mut self.resources, now) {
-                    self.feeds.iter_mut().for_each(Feed::reset);
-                    if object.is_none() {
-                        // Without a record, a new leader would charge the pods that have ended again.
-                        self.publish_account(&account);
-                    }
+        }
+    }
+
+    /// Requests a round of writes, and tells the waiting pods of its jobs why they wait.
+    fn publish(&mut self, placer: &mut Placer, time: Time) {
+        let publications = self.jobs.round(placer.table(), |uid| placer.pods().get(uid)?.slot(), time);
+        for publication in &publications {
+            let Publication::Job { key, status: Some(status), .. } = publication else { continue };
+            let queue = &status.queue;
+            let job = &key.1;
+            let is_stable = status.phase != JobPhase::Waiting && status.phase != JobPhase::Running;
+            let message: Arc<str> = match is_stable {
+                true => status.message.as_str().into(),
+                false => {
+                    format!("The pod waits in the queue {queue:?}. `kubectl get queuedjob {job}` shows why.")
+                        .into()
+                }
+            };
+
+            // Autoscalers add nodes for unschedulable pods.
+            for (uid, needs_nodes) in self.jobs.waiting_members(key) {
+                if placer.pods().get(&uid).is_some_and(|pod| pod.state == State::Waiting && !pod.has_gates) {
+                    placer.status().condition(
+                        &uid,
+                        if needs_nodes { "Unschedulable" } else { reason::QUEUED },
+                        message.clone(),
+                    );
                 }
             }
-            BatchKind::Job => self.stored_job(key, object, now),
+        }
+
+        if !publications.is_empty() {
+            self.is_publishing = true;
+            placer.request(Action::Publish(publications));
         }
     }
 
-    /// Brings everything that is derived up to date. Until then, changes of many objects cost little.
-    pub(crate) fn refresh(&mut self, now: Time) {
-        self.refresh_queues();
-        if self.reservations.advance(now) {
-            (self.is_changed, self.has_released) = (true, true);
-        }
-        for key in std::mem::take(&mut self.regroup) {
-            self.form_groups(&key, now);
+    /// Must be called after a node changed.
+    pub(crate) fn node_changed(&mut self, events: EventSet) {
+        if events.intersects(EventSet::NODE_ADD.or(EventSet::NODE_DELETE).or(EventSet::NODE_LABELS)) {
+            self.jobs.reservations.nodes_changed();
+            self.planning.domains.clear();
         }
     }
 
-    pub(crate) fn refresh_queues(&mut self) {
-        if self.queues.resolve() {
-            self.feeds.iter_mut().for_each(|feed| feed.queues = true);
-            self.is_changed = true;
-            let waiting: Vec<GroupId> =
-                self.groups.values().filter(|g| g.is_waiting()).map(|g| g.id).collect();
-            waiting.into_iter().for_each(|id| self.review(id));
-            self.publish_all();
-        }
+    /// Must be called when a pod without a queue gets or leaves a node.
+    pub(crate) const fn capacity_changed(&mut self) {
+        self.planning.revision += 1;
     }
 
-    /// Whether [`Self::refresh`] has work to do, apart from what is due at [`Self::next_timer`].
-    pub(crate) fn is_stale(&self) -> bool {
-        !self.regroup.is_empty()
-            || self.queues.is_stale()
-            || self.reservations.is_stale()
-            || self.has_released
-    }
-
-    pub(crate) fn next_timer(&self) -> Option<Time> {
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.reservations.next_boundary()).min()
-    }
-
-    /// Returns a group whose timer has expired, and handles the expired timers of jobs.
-    pub(crate) fn next_expired(&mut self, now: Time) -> Option<GroupId> {
-        while self.timers.first().is_some_and(|(at, _)| *at <= now) {
-            match self.timers.pop_first()?.1 {
-                Timer::Group(id) => return Some(id),
-                Timer::Job(key) => self.job_timer(&key, now),
-            }
-        }
-        None
-    }
-
-    pub(crate) fn planner_failure(&self) -> Option<&str> {
-        self.planner_failure.as_deref()
-    }
-
-    /// Records why there is no working planner, or that there is one.
-    pub(crate) fn set_planner_failure(&mut self, failure: Option<Arc<str>>) {
-        if self.planner_failure != failure {
-            self.planner_failure = failure;
-            self.publish_all();
-        }
-    }
-
-    const fn next_serial(&mut self) -> u64 {
-        self.serial += 1;
-        self.serial
+    /// Must be called when the profiles or the devices have changed. It causes a pass.
+    pub(crate) const fn replan(&mut self) {
+        self.capacity_changed();
+        self.jobs.is_changed = true;
     }
 }
 
 /// Parses an RFC 3339 time.
-pub(crate) fn parse_time(text: &str) -> Option<Time> {
+fn parse_time(text: &str) -> Option<Time> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }
 

@@ -5,15 +5,16 @@
 //! plugin's scores are traversed.
 
 mod answers;
+mod choice;
 mod row_cache;
 mod unfit;
 
 pub(crate) use answers::Answers;
+pub(crate) use choice::{best_of, choose_among};
 pub(crate) use row_cache::RowResult;
-pub use unfit::Unfit;
+pub use unfit::{Preemption, Unfit};
 
 use crate::framework::Reason;
-use crate::profile::ClassDef;
 use crate::table::{Cursor, Slot};
 use serde_json::Value;
 use std::sync::Arc;
@@ -64,10 +65,10 @@ pub struct Class {
 }
 
 impl Class {
-    pub(crate) fn new(id: u32, def: &ClassDef, plugins: usize) -> Self {
+    pub(crate) fn new(id: u32, key: &Arc<[u8]>, pod: &Arc<Value>, plugins: usize) -> Self {
         Self {
-            key: def.key.clone(),
-            pod: def.pod.clone(),
+            key: key.clone(),
+            pod: pod.clone(),
             answers: std::iter::repeat_with(|| Answers::new(id)).take(plugins).collect(),
             cursor: Cursor::default(),
             feasible: Vec::new(),
@@ -81,8 +82,8 @@ impl Class {
     }
 
     /// Turns this class into another. The caller must have reset the results that do not apply to that one.
-    pub(crate) fn redefine(&mut self, def: &ClassDef) {
-        (self.key, self.pod, self.unfit) = (def.key.clone(), def.pod.clone(), None);
+    pub(crate) fn redefine(&mut self, key: &Arc<[u8]>, pod: &Arc<Value>) {
+        (self.key, self.pod, self.unfit) = (key.clone(), pod.clone(), None);
         self.invalidate_totals();
     }
 

@@ -8,7 +8,6 @@ pub use orlop_responses::scheduling::{
     Wait,
 };
 
-use crate::inbox::Inbox;
 use crate::pod::Uid;
 use orlop_responses::decisions::{
     NodeVerdicts, RecordedDecision, Refusal, Verdict, VerdictColumn, VerdictRow,
@@ -164,11 +163,13 @@ pub enum ExplainError {
     UnknownProfile(String),
     /// A plugin failed.
     #[error(transparent)]
-    Plugin(#[from] crate::profile::Failed),
+    Plugin(#[from] crate::error::Failed),
 }
 
 /// A query and the channel for its result.
 pub(crate) type PendingQuery = (Question, oneshot::Sender<Answer>);
+/// Passes a query to the scheduling thread.
+type QuerySink = Box<dyn Fn(PendingQuery) + Send>;
 
 #[derive(Default)]
 struct DecisionLog {
@@ -181,7 +182,7 @@ struct Shared {
     is_kept: AtomicBool,
     log: Mutex<DecisionLog>,
     /// The scheduler's inbox while it is running.
-    inbox: Mutex<Option<Arc<Inbox>>>,
+    inbox: Mutex<Option<QuerySink>>,
     /// The earliest time of the next query. The caller holds this lock during its query.
     turn: tokio::sync::Mutex<Option<tokio::time::Instant>>,
 }
@@ -242,7 +243,7 @@ impl Decisions {
         self.0.log.lock().of.get(uid).into_iter().flatten().map(shown).collect()
     }
 
-    pub(crate) fn answer_by(&self, inbox: Option<Arc<Inbox>>) {
+    pub(crate) fn answer_by(&self, inbox: Option<QuerySink>) {
         *self.0.inbox.lock() = inbox;
     }
 
@@ -265,7 +266,7 @@ impl Decisions {
         let began = tokio::time::Instant::now();
         *turn = Some(began + QUERY_INTERVAL);
         let (sender, answer) = oneshot::channel();
-        self.0.inbox.lock().as_ref().ok_or(ExplainError::NotRunning)?.ask((question, sender));
+        self.0.inbox.lock().as_ref().ok_or(ExplainError::NotRunning)?((question, sender));
         let answer = answer.await.map_err(|_| ExplainError::NotRunning)?;
         let pause = (began.elapsed() * 9).clamp(QUERY_INTERVAL, MAX_QUERY_INTERVAL);
         *turn = Some(tokio::time::Instant::now() + pause);

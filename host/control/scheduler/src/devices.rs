@@ -2,9 +2,6 @@
 //! has, counts devices for the batch queue, and releases claims after a failed placement.
 
 mod accounting;
-mod release;
-
-pub(crate) use release::release;
 
 use crate::action::Key;
 use crate::pod::Uid;

@@ -119,9 +119,12 @@ pub(crate) fn pending(depths: [usize; 4]) {
     }
 }
 
-pub(crate) fn planned(is_ok: bool, duration: std::time::Duration) {
-    METRICS
-        .passes
-        .with_label_values(&[if is_ok { "planned" } else { "error" }])
-        .observe(duration.as_secs_f64());
+/// Runs the active planner's pass, and records its result and duration.
+pub(crate) fn planned<T, E>(pass: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    let began = Instant::now();
+    let result = pass();
+
+    let label = if result.is_ok() { "planned" } else { "error" };
+    METRICS.passes.with_label_values(&[label]).observe(began.elapsed().as_secs_f64());
+    result
 }

@@ -227,7 +227,9 @@ impl SyncState {
         {
             let input = Input { owner, id: hash, bytes };
             let subject = Subject::Object(object.clone());
-            if let Screened::Isolated(reduced) = isolation.screen(&input, Kind::of(watch), &json, subject) {
+            if let Screened::Isolated(reduced) =
+                isolation.screen(&input, Kind::of(&watch.api_version, &watch.resource), &json, subject)
+            {
                 json = reduced.unwrap_or_default();
                 self.isolated.insert(key.clone());
             }
@@ -262,7 +264,7 @@ impl SyncState {
             let claimed = |field: &str| {
                 items(&pod["computed"][field]).find_map(|claim| self.isolated.get(&key(text(&claim["name"]))))
             };
-            let (_, (_, name)) = match Kind::of(watch) {
+            let (_, (_, name)) = match Kind::of(&watch.api_version, &watch.resource) {
                 Kind::ResourceClaim => claimed("resourceClaims")?,
                 Kind::VolumeClaim => claimed("requestedClaims")?,
                 _ => self

@@ -4,54 +4,13 @@
 //! its reservations and the pods that wait for it.
 
 use crate::config::{PluginSpec, ProfileSpec, SchedulerConfig};
+use crate::error::SchedulerError;
 use crate::framework::{Hooks, PluginFactory, SchedulerPlugin};
 use crate::objects::WatchKey;
 use crate::profile::{Enabled, Profile};
-use crate::scheduler::SchedulerError;
+pub use crate::profile::{Plan, Planned};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A profile to install.
-pub struct Plan {
-    /// `spec.schedulerName` of its pods.
-    pub name: String,
-    /// In the order in which they filter.
-    pub plugins: Vec<Planned>,
-    /// The order at hooks where it differs from the filter order.
-    pub orders: Vec<(Hooks, Vec<String>)>,
-}
-
-/// A plugin of a profile to install.
-pub enum Planned {
-    /// A newly opened plugin.
-    Opened(Enabled),
-    /// A plugin that the current profile of the same name already has.
-    Kept {
-        /// Its name.
-        name: String,
-        /// The score weight, at least 1.
-        weight: i64,
-    },
-}
-
-impl Plan {
-    /// Takes over kept plugins from earlier plans that opened them but were never installed.
-    pub(crate) fn take_over(plans: &mut [Self], earlier: Vec<Self>) {
-        for mut before in earlier {
-            let Some(plan) = plans.iter_mut().find(|plan| plan.name == before.name) else { continue };
-            for planned in &mut plan.plugins {
-                let Planned::Kept { name, weight } = planned else { continue };
-                let is_it =
-                    |p: &Planned| matches!(p, Planned::Opened(e) if e.plugin.descriptor().name == *name);
-                if let Some(at) = before.plugins.iter().position(is_it)
-                    && let Planned::Opened(enabled) = before.plugins.swap_remove(at)
-                {
-                    *planned = Planned::Opened(Enabled { weight: *weight, ..enabled });
-                }
-            }
-        }
-    }
-}
 
 /// The properties that determine whether a plugin can be kept.
 #[derive(Clone, Debug, PartialEq)]

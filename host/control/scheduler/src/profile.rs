@@ -21,11 +21,13 @@ mod verdicts;
 
 use crate::class::{Answers, Class};
 use crate::decisions::PluginNames;
+pub use crate::error::Failed;
 use crate::framework::{EventSet, Hooks, Reason, SchedulerPlugin};
 use crate::objects::WatchKey;
 use crate::projection::Projection;
 use crate::table::NodeTable;
-pub(crate) use gates::{CallError, Fits};
+pub use exchange::{Plan, Planned};
+pub(crate) use gates::{Blocked, CallError, Fits};
 use loaded::Loaded;
 pub(crate) use overlay::{FilterResult, Row};
 use serde_json::Value;
@@ -57,16 +59,6 @@ impl Enabled {
         let required = plugin.required();
         Self { plugin, hooks: Hooks(u32::MAX), weight: 1, required, user: "".into() }
     }
-}
-
-/// The failure of a required plugin, which keeps pods pending.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Failed {
-    /// The plugin's name.
-    pub plugin: String,
-    /// The message for the user, which includes the plugin's own.
-    pub message: String,
 }
 
 /// The enabled plugins of one scheduler name.
@@ -202,7 +194,9 @@ impl Profile {
             None => {
                 let id = self.next_class;
                 self.next_class = self.next_class.wrapping_add(1).max(1);
-                let class = self.recycle(id, def).unwrap_or_else(|| Class::new(id, def, self.plugins.len()));
+                let class = self
+                    .recycle(id, def)
+                    .unwrap_or_else(|| Class::new(id, &def.key, &def.pod, self.plugins.len()));
                 self.classes.insert(id, class);
                 self.by_key.insert(def.key.clone(), id);
                 id
@@ -244,7 +238,7 @@ impl Profile {
                 *answers = Answers::new(id);
             }
         }
-        class.redefine(def);
+        class.redefine(&def.key, &def.pod);
         Some(class)
     }
 

@@ -1,9 +1,9 @@
 //! The sources of the configuration: a file, and objects merged into it.
 
 use crate::config::{Overlays, Remarks, SchedulerConfig};
+use crate::error::SchedulerError;
 use crate::framework::{Hooks, PluginFactory};
 use crate::plan::UnusablePlugins;
-use crate::scheduler::SchedulerError;
 use std::collections::BTreeMap;
 
 /// The user-visible state of the effective configuration.

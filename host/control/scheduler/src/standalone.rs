@@ -2,9 +2,9 @@
 
 use crate::config::{ConfigError, Overlays};
 use crate::engine::Engine;
+use crate::error::SchedulerError;
 use crate::framework::PluginFactory;
 use crate::plan::{InstalledPlugins, UnusablePlugins, prepare};
-use crate::scheduler::SchedulerError;
 use crate::sources::{EffectiveConfig, Sources};
 use serde_json::Value;
 

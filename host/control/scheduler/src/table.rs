@@ -17,6 +17,7 @@ mod extended;
 mod footprint;
 mod node;
 mod overlay;
+pub mod placed_pods;
 mod usage;
 
 pub use changes::Cursor;
@@ -29,7 +30,7 @@ pub use usage::NodeUsage;
 use crate::columns::{self, COLUMNS, ColumnSet, LISTS, S64, U32, dictionary};
 use crate::framework::EventSet;
 use crate::objects::WatchedObjects;
-use crate::placed_pods::PlacedPods;
+use crate::table::placed_pods::PlacedPods;
 use cells::events_of;
 use changes::Changes;
 use dictionaries::{Dictionary, MIN_COMPACTED_SIZE};

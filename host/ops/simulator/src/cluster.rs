@@ -136,11 +136,12 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
         nodes: Vec::new(),
         node_numbers: HashMap::new(),
     };
-    cluster.engine.set_clock(cluster.origin, cluster.epoch());
+    let unix_millis = cluster.epoch();
+    cluster.engine.batch_mut().set_clock(cluster.origin, unix_millis);
     // Statuses are needed only for the jobs that never start.
     let interval =
         cluster.setup.workload.horizon.map_or(QUIET_PERIOD, |end| (end / 100).clamp(SECOND, QUIET_PERIOD));
-    cluster.engine.set_report_interval(Duration::from_millis(interval));
+    cluster.engine.batch_mut().set_report_interval(Duration::from_millis(interval));
     cluster.load_objects()?;
     cluster.plan_nodes();
     loop {
@@ -235,9 +236,9 @@ impl Cluster<'_> {
         for _ in 0..MAX_CYCLES_PER_POD * (self.engine.queue().len() + 100) {
             let now = self.instant();
             self.objects.flush(&mut self.engine, now);
-            let (passes, began) = (self.engine.passes(), Instant::now());
+            let (passes, began) = (self.engine.batch().passes(), Instant::now());
             let worked = self.engine.cycle(now);
-            if self.engine.passes() > passes {
+            if self.engine.batch().passes() > passes {
                 self.meter.pass_took(began.elapsed());
             }
             if let Some((plugin, message)) = self.failure.get().cloned() {

@@ -286,7 +286,7 @@ impl Experiment {
         let (factory, failure) = prepared.modules.factory();
         let (mut engine, _) = standalone::engine(&prepared.config, &factory, seed)?;
         if prepared.queued != Queued::None {
-            engine.set_planner(
+            engine.batch_mut().set_planner(
                 Role::Active,
                 Some(prepared.modules.open_planner(&prepared.planner_args, &failure)?),
             );

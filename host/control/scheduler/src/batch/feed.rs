@@ -1,6 +1,6 @@
 //! The changes that a planner has yet to be told about.
 
-use super::{AccountKey, Batch};
+use super::{AccountKey, Jobs};
 use orlop_sdk::planner::{Changes, DAY, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ const ACCOUNTS_PER_REQUEST: usize = 200;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Feed {
+pub(super) struct Feed {
     /// Whether the planner has the state. Otherwise no changes are recorded.
     is_synced: bool,
     pub(super) queues: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Feed {
 
 impl Feed {
     /// Makes the next pass begin with the full state.
-    pub(crate) fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 
@@ -42,10 +42,10 @@ impl Feed {
     }
 }
 
-impl Batch {
+impl Jobs {
     /// Passes a planner's pending changes to `send`, in parts. It receives `true` with the last part, which is `last` with
     /// the remaining changes added.
-    pub(crate) fn send_changes<R, E>(
+    pub(super) fn send_changes<R, E>(
         &mut self,
         role: usize,
         mut last: Changes,

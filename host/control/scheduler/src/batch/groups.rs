@@ -1,7 +1,7 @@
 //! Groups, and the pods that are their members.
 
 use super::queues::Block;
-use super::{AccountKey, Batch, NEVER, SECOND, Timer, UNKNOWN};
+use super::{AccountKey, Jobs, NEVER, SECOND, Timer, UNKNOWN};
 use crate::action::{Key, MAX_GRACE_SECONDS, Termination};
 use crate::pod::Uid;
 use orlop_batch::Submission;
@@ -13,25 +13,25 @@ use std::sync::Arc;
 const RESEND: Time = 30 * SECOND;
 
 /// A queued pod.
-pub(crate) struct Member {
-    pub(crate) job: Key,
-    pub(crate) group: Option<GroupId>,
+pub(super) struct Member {
+    pub(super) job: Key,
+    pub(super) group: Option<GroupId>,
     /// Its place in the order of arrival.
     pub(super) serial: u64,
-    pub(crate) submission: Arc<Submission>,
-    pub(crate) requests: Amounts,
+    pub(super) submission: Arc<Submission>,
+    pub(super) requests: Amounts,
     pub(super) created: Time,
     pub(super) priority: i32,
     pub(super) never_preempts: bool,
     /// Whether it has a node, and is therefore charged.
-    pub(crate) is_placed: bool,
+    pub(super) is_placed: bool,
     /// Whether it could be placed, or, once it is, whether it is not being deleted.
-    pub(crate) is_usable: bool,
+    pub(super) is_usable: bool,
 }
 
 impl Member {
     /// Returns a member that is not part of the batch queue yet.
-    pub(crate) fn new(
+    pub(super) fn new(
         job: Key,
         submission: Submission,
         created: Time,
@@ -59,37 +59,57 @@ impl Member {
     }
 }
 
+/// The life of a group. It ends in any state when its last member leaves.
+///
+/// ```text
+/// Blocked ⇄ Waiting → Starting ⇄ Running → Terminating
+/// ```
+///
+/// A running gang is starting again while the replacements for lost pods join it. Pods that already have a node form a
+/// running group at once.
+pub(super) enum GroupState {
+    /// The planner does not see it.
+    Blocked(Block),
+    /// The planner may start it.
+    Waiting,
+    /// Its pods have nodes, but `unready` of them cannot be bound yet. None is bound before all can be.
+    Starting {
+        unready: usize,
+    },
+    Running,
+    /// Its pods were told to stop. `unready` counts the replacements that the same plan started.
+    Terminating {
+        cause: Termination,
+        message: Arc<str>,
+        unready: usize,
+    },
+}
+
 /// Pods that start together.
-pub(crate) struct Group {
-    pub(crate) id: GroupId,
-    pub(crate) job: Key,
+pub(super) struct Group {
+    pub(super) id: GroupId,
+    pub(super) job: Key,
     /// That of its first member.
-    pub(crate) submission: Arc<Submission>,
+    pub(super) submission: Arc<Submission>,
     /// In the order of arrival.
-    pub(crate) members: BTreeMap<u64, Uid>,
-    pub(crate) requests: Amounts,
+    pub(super) members: BTreeMap<u64, Uid>,
+    pub(super) requests: Amounts,
     pub(super) largest: Amounts,
     /// The lowest of its members.
-    pub(crate) priority: i32,
+    pub(super) priority: i32,
     pub(super) never_preempts: bool,
     pub(super) submitted: Time,
-    pub(crate) time_limit: Option<Time>,
-    pub(crate) state: State,
+    pub(super) time_limit: Option<Time>,
+    state: GroupState,
     pub(super) started: Option<Time>,
     /// When it will have ended.
-    pub(crate) deadline: Time,
+    pub(super) deadline: Time,
     /// When its [`Timer::Group`] expires.
     pub(super) timer: Option<Time>,
     /// The running gang whose lost pods it replaces.
-    pub(crate) completes: Option<GroupId>,
+    pub(super) completes: Option<GroupId>,
     /// Its requests when it first had all its pods.
     pub(super) whole: Option<Amounts>,
-    /// The number of its pods that are not ready to be bound. None is bound before all are.
-    pub(crate) gathering: usize,
-    /// Why it was stopped.
-    pub(crate) stop: Option<(Termination, Arc<str>)>,
-    /// Why the planner does not see it.
-    pub(super) block: Option<Block>,
     /// When its reservation begins.
     pub(super) reserved: Option<Time>,
     /// What the planner last reported.
@@ -97,17 +117,73 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.state == State::Waiting
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.state, GroupState::Blocked(_) | GroupState::Waiting)
+    }
+
+    /// Whether it was started, and has not been stopped.
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(self.state, GroupState::Starting { .. } | GroupState::Running)
+    }
+
+    pub(super) const fn state(&self) -> &GroupState {
+        &self.state
+    }
+
+    /// Returns why the planner does not see it.
+    pub(super) const fn block(&self) -> Option<&Block> {
+        match &self.state {
+            GroupState::Blocked(block) => Some(block),
+            _ => None,
+        }
+    }
+
+    /// Blocks or unblocks a waiting group, which makes the planner's last report obsolete.
+    pub(super) fn set_block(&mut self, block: Option<Block>) {
+        self.state = block.map_or(GroupState::Waiting, GroupState::Blocked);
+        self.status = None;
+    }
+
+    /// Returns the number of its pods that have a node but are not ready to be bound.
+    pub(super) const fn unready(&self) -> usize {
+        match self.state {
+            GroupState::Starting { unready } | GroupState::Terminating { unready, .. } => unready,
+            GroupState::Blocked(_) | GroupState::Waiting | GroupState::Running => 0,
+        }
+    }
+
+    fn set_unready(&mut self, count: usize) {
+        match &mut self.state {
+            GroupState::Blocked(_) | GroupState::Waiting => {}
+            GroupState::Terminating { unready, .. } => *unready = count,
+            state if count == 0 => *state = GroupState::Running,
+            state => *state = GroupState::Starting { unready: count },
+        }
+    }
+
+    /// Counts one pod of a starting group as ready. Returns all its pods once that was the last.
+    pub(super) fn gather(&mut self) -> Vec<Uid> {
+        self.set_unready(self.unready().saturating_sub(1));
+        if self.unready() == 0 { self.members.values().cloned().collect() } else { Vec::new() }
+    }
+
+    /// Stops waiting for unready pods. Returns all its pods if there were any such.
+    pub(super) fn cancel_start(&mut self) -> Option<Vec<Uid>> {
+        if self.unready() == 0 {
+            return None;
+        }
+
+        self.set_unready(0);
+        Some(self.members.values().cloned().collect())
     }
 
     /// Whether the planner may start it.
-    pub(crate) fn is_startable(&self) -> bool {
-        self.is_waiting() && self.block.is_none()
+    pub(super) fn is_startable(&self) -> bool {
+        matches!(self.state, GroupState::Waiting)
     }
 
     /// Returns when it ends if it starts at `start`.
-    pub(crate) fn end(&self, start: Time) -> Time {
+    pub(super) fn end(&self, start: Time) -> Time {
         self.time_limit.map_or(NEVER, |limit| start.saturating_add(limit))
     }
 
@@ -126,7 +202,11 @@ impl Group {
             requests: self.requests.clone(),
             largest: self.largest.clone(),
             time_limit: self.time_limit,
-            state: self.state,
+            state: match self.state {
+                GroupState::Blocked(_) | GroupState::Waiting => State::Waiting,
+                GroupState::Starting { .. } | GroupState::Running => State::Running,
+                GroupState::Terminating { .. } => State::Terminating,
+            },
             started: self.started,
             deadline: Some(self.deadline).filter(|deadline| *deadline != NEVER),
             completes: self.completes,
@@ -145,7 +225,7 @@ impl Group {
     }
 }
 
-impl Batch {
+impl Jobs {
     /// Creates a waiting group, which the planner does not see before [`Self::review`].
     pub(super) fn new_group(&mut self, members: &[Uid], submitted: Time) -> Option<GroupId> {
         let id = self.next_serial();
@@ -161,15 +241,16 @@ impl Batch {
             never_preempts: false,
             submitted,
             time_limit: None,
-            state: State::Waiting,
+            state: GroupState::Blocked(Block {
+                phase: orlop_batch::JobPhase::Waiting,
+                reason: "",
+                message: String::new(),
+            }),
             started: None,
             deadline: NEVER,
             timer: None,
             completes: None,
             whole: None,
-            gathering: 0,
-            stop: None,
-            block: Some(Block { phase: orlop_batch::JobPhase::Waiting, reason: "", message: String::new() }),
             reserved: None,
             status: None,
         };
@@ -201,7 +282,7 @@ impl Batch {
             group.reserved = None;
             self.release_hold(id);
         }
-        self.publish_job(&group.job, false);
+        self.outbox.publish_job(&group.job, false);
         if !group.members.is_empty() {
             self.index(&group, true);
             self.groups.insert(id, group);
@@ -229,21 +310,24 @@ impl Batch {
             self.feeds.iter_mut().for_each(|feed| feed.group_changed(group.id));
             self.is_changed = true;
         }
-        self.tally(group, is_added);
+        self.outbox.tally(group, is_added);
     }
 
     /// Marks a group as running since `started`. Its members must be placed in the same cycle.
     pub(super) fn set_running(&mut self, id: GroupId, started: Time) {
         self.update_group(id, |group, _| {
-            (group.state, group.started, group.deadline) =
-                (State::Running, Some(started), group.end(started));
+            if group.is_waiting() {
+                group.state = GroupState::Running;
+            }
+            group.started = Some(started);
+            group.deadline = group.end(started);
             group.timer = Some(group.deadline).filter(|deadline| *deadline != NEVER);
-            (group.block, group.status) = (None, None);
+            group.status = None;
         });
     }
 
     /// Starts a waiting group. Returns the group that its pods are members of from now on.
-    pub(crate) fn start(&mut self, id: GroupId, now: Time) -> Option<GroupId> {
+    pub(super) fn start(&mut self, id: GroupId, now: Time) -> Option<GroupId> {
         let group = self.groups.get(&id)?;
         let members: Vec<Uid> = group.members.values().cloned().collect();
         let running = group.completes.unwrap_or(id);
@@ -254,7 +338,7 @@ impl Batch {
             self.join(running, &members);
         }
         let group = self.groups.get_mut(&running)?;
-        group.gathering += members.len();
+        group.set_unready(group.unready() + members.len());
         group.whole.get_or_insert_with(|| group.requests.clone());
         self.jobs.get_mut(&group.job)?.stop = None;
         let job = group.job.clone();
@@ -263,7 +347,7 @@ impl Batch {
     }
 
     /// Marks a group as stopped. Its pods end within their grace period.
-    pub(crate) fn stop(
+    pub(super) fn stop(
         &mut self,
         id: GroupId,
         cause: Termination,
@@ -273,7 +357,7 @@ impl Batch {
     ) {
         let Some(group) = self.groups.get(&id) else { return };
         let key = group.job.clone();
-        if let Some(job) = self.jobs.get_mut(&key).filter(|_| group.state == State::Running) {
+        if let Some(job) = self.jobs.get_mut(&key).filter(|_| group.is_running()) {
             job.stop = Some((cause.reason(), message.clone()));
             job.gang.take_if(|gang| *gang == id);
             if cause == Termination::Requeued {
@@ -281,18 +365,18 @@ impl Batch {
             }
         }
         self.update_group(id, |group, _| {
-            if group.state == State::Running {
+            if group.is_running() {
                 group.deadline = now + grace.min(MAX_GRACE_SECONDS * SECOND);
             }
-            (group.state, group.timer, group.stop) =
-                (State::Terminating, Some(now + RESEND), Some((cause, message)));
+            group.state = GroupState::Terminating { cause, message, unready: group.unready() };
+            group.timer = Some(now + RESEND);
         });
         self.job_changed(&key);
-        self.publish_job(&key, true);
+        self.outbox.publish_job(&key, true);
     }
 
     /// Keeps what the planner reported about a waiting group.
-    pub(crate) fn set_status(&mut self, status: Status) {
+    pub(super) fn set_status(&mut self, status: Status) {
         let Some(group) = self.groups.get_mut(&status.group).filter(|group| group.is_startable()) else {
             return;
         };
@@ -301,7 +385,7 @@ impl Batch {
             let is_urgent = cannot_fit(&status) != group.status.as_deref().is_some_and(cannot_fit);
             group.status = Some(Box::new(status));
             let job = group.job.clone();
-            self.publish_job(&job, is_urgent);
+            self.outbox.publish_job(&job, is_urgent);
         }
     }
 }

@@ -4,12 +4,12 @@
 //! While the gang runs, new pods replace those that it has lost, and any further pod is a group of its own.
 
 use super::queues::Block;
-use super::{Batch, Member, NEVER, SECOND, Timer, UNKNOWN, millis};
+use super::{Jobs, Member, NEVER, SECOND, Timer, UNKNOWN, millis};
 use crate::action::Key;
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
 use orlop_batch::{JobPhase, JobStatus, MAX_GANG_SIZE, QueuedJob, Submission, reason};
-use orlop_sdk::planner::{Amounts, GroupId, State, Time};
+use orlop_sdk::planner::{Amounts, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ fn read_job(object: &Object) -> QueuedJob {
     })
 }
 
-impl Batch {
+impl Jobs {
     /// Handles a change of a QueuedJob.
     pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
         let stored = object.map(read_job);
@@ -79,7 +79,7 @@ impl Batch {
         };
         let Some(QueuedJob { spec, status }) = stored else {
             job.stored = None;
-            return self.publish_job(&key, true);
+            return self.outbox.publish_job(&key, true);
         };
         if job.submission.is_none() && job.stored.is_none() {
             if status.phase != JobPhase::Running {
@@ -96,7 +96,7 @@ impl Batch {
     }
 
     /// Adds a pod. `placed` is the time since which it has had a node.
-    pub(crate) fn add_member(&mut self, uid: &Uid, mut member: Member, placed: Option<Time>, now: Time) {
+    pub(super) fn add_member(&mut self, uid: &Uid, mut member: Member, placed: Option<Time>, now: Time) {
         member.serial = self.next_serial();
         let key = member.job.clone();
         let job = self.jobs.entry(key.clone()).or_default();
@@ -113,7 +113,7 @@ impl Batch {
     }
 
     /// Makes a pod that got its node from an earlier leader or another client a member of a running group.
-    pub(crate) fn adopt(&mut self, uid: &Uid, since: Time, now: Time) {
+    pub(super) fn adopt(&mut self, uid: &Uid, since: Time, now: Time) {
         self.leave_group(uid, now);
         let Some(member) = self.members.get(uid) else { return };
         let (key, account, is_usable) = (member.job.clone(), member.account(), member.is_usable);
@@ -151,16 +151,16 @@ impl Batch {
     }
 
     /// Charges a pod that has ended before this scheduler saw it.
-    pub(crate) fn charge_ended(&mut self, submission: &Submission, requests: &Amounts, from: Time, to: Time) {
+    pub(super) fn charge_ended(&mut self, submission: &Submission, requests: &Amounts, from: Time, to: Time) {
         let account = (submission.queue.clone(), submission.user.clone());
         if self.ledger.charge_past(&account, requests, from, to) {
             self.feeds.iter_mut().for_each(|feed| feed.account_changed(&account, i64::MIN));
-            self.publish_account(&account);
+            self.outbox.publish_account(&account);
         }
     }
 
     /// Starts or stops charging for a pod.
-    pub(crate) fn set_placed(&mut self, uid: &Uid, is_placed: bool, now: Time) {
+    pub(super) fn set_placed(&mut self, uid: &Uid, is_placed: bool, now: Time) {
         let Some(member) = self.members.get_mut(uid).filter(|member| member.is_placed != is_placed) else {
             return;
         };
@@ -169,7 +169,7 @@ impl Batch {
         let (add, remove) = if is_placed { (&member.requests, &none) } else { (&none, &member.requests) };
         let first = self.ledger.allocate(&account, add, remove, now);
         self.feeds.iter_mut().for_each(|feed| feed.account_changed(&account, first));
-        self.publish_account(&account);
+        self.outbox.publish_account(&account);
     }
 
     /// Brings an account up to date.
@@ -179,7 +179,7 @@ impl Batch {
     }
 
     /// Records a change of a pod's requests, or of whether it is usable.
-    pub(crate) fn update_member(&mut self, uid: &Uid, requests: Amounts, is_usable: bool, now: Time) {
+    pub(super) fn update_member(&mut self, uid: &Uid, requests: Amounts, is_usable: bool, now: Time) {
         let Some(member) = self.members.get(uid) else { return };
         if member.requests == requests && member.is_usable == is_usable {
             return;
@@ -203,11 +203,10 @@ impl Batch {
     }
 
     /// Removes a pod that has ended or was deleted.
-    pub(crate) fn remove_member(&mut self, uid: &Uid, now: Time) {
+    pub(super) fn remove_member(&mut self, uid: &Uid, now: Time) {
         let Some(member) = self.members.get(uid) else { return };
         let group = member.group.and_then(|id| self.groups.get(&id));
-        let is_last =
-            group.filter(|it| it.state == State::Running && it.members.len() == 1 && it.gathering == 0);
+        let is_last = group.filter(|it| it.is_running() && it.members.len() == 1 && it.unready() == 0);
         // The run time of a cancelled job predicts nothing.
         if let Some(started) = is_last.filter(|_| member.is_usable).and_then(|group| group.started) {
             self.ledger.add_run_time(&member.account(), now - started);
@@ -224,7 +223,7 @@ impl Batch {
     }
 
     /// Takes a pod out of its group. A waiting group is dissolved.
-    pub(crate) fn leave_group(&mut self, uid: &Uid, now: Time) {
+    pub(super) fn leave_group(&mut self, uid: &Uid, now: Time) {
         let Some(group) = self.members.get(uid).and_then(|member| self.groups.get(&member.group?)) else {
             return;
         };
@@ -261,7 +260,7 @@ impl Batch {
     }
 
     /// Pauses a job after one of its pods could not be bound. Must be called before the pod leaves its group.
-    pub(crate) fn start_failed(&mut self, id: GroupId, message: Arc<str>, now: Time) {
+    pub(super) fn start_failed(&mut self, id: GroupId, message: Arc<str>, now: Time) {
         let Some(group) = self.groups.get(&id) else { return };
         let key = group.job.clone();
         let Some(job) = self.jobs.get_mut(&key).filter(|job| job.backoff.is_none()) else { return };
@@ -274,7 +273,7 @@ impl Batch {
     }
 
     /// Lets the replacements for a gang's lost pods wait longer.
-    pub(crate) fn extend_completion(&mut self, id: GroupId, now: Time) {
+    pub(super) fn extend_completion(&mut self, id: GroupId, now: Time) {
         self.update_group(id, |group, _| group.timer = Some(now + COMPLETION_TIMEOUT));
     }
 
@@ -282,7 +281,7 @@ impl Batch {
         if self.jobs.get_mut(key).is_some_and(|job| !std::mem::replace(&mut job.is_dirty, true)) {
             self.regroup.push(key.clone());
         }
-        self.publish_job(key, false);
+        self.outbox.publish_job(key, false);
     }
 
     pub(super) fn job_timer(&mut self, key: &Key, now: Time) {
@@ -290,7 +289,7 @@ impl Batch {
         if job.expires.is_some_and(|at| at <= now) && job.groups.is_empty() && job.ungrouped.is_empty() {
             let is_stored = job.stored.is_some();
             self.jobs.remove(key);
-            return self.publish_deletion(key, is_stored);
+            return self.outbox.publish_deletion(key, is_stored);
         }
         if job.backoff.take_if(|(until, _)| *until <= now).is_some() {
             self.review_job(key);
@@ -405,19 +404,20 @@ impl Batch {
             Ok(time_limit) => (time_limit, None),
             Err(block) => (group.time_limit, Some(block)),
         };
-        if (time_limit, &block) != (group.time_limit, &group.block) {
+        if time_limit != group.time_limit || block.as_ref() != group.block() {
             let (key, is_urgent) = (group.job.clone(), block.is_some());
             self.update_group(id, |group, _| {
-                (group.time_limit, group.block, group.status) = (time_limit, block, None)
+                group.time_limit = time_limit;
+                group.set_block(block);
             });
-            self.publish_job(&key, is_urgent);
+            self.outbox.publish_job(&key, is_urgent);
         }
     }
 
     fn review_job(&mut self, key: &Key) {
         let groups = self.jobs.get(key).map(|job| job.groups.clone()).unwrap_or_default();
         groups.into_iter().for_each(|id| self.review(id));
-        self.publish_job(key, true);
+        self.outbox.publish_job(key, true);
     }
 }
 

@@ -19,7 +19,7 @@ const DAILY: i64 = 62;
 const RUN_TIMES: usize = 4;
 
 /// The queue and the user.
-pub(crate) type AccountKey = (String, String);
+pub(super) type AccountKey = (String, String);
 
 #[derive(Default)]
 struct Account {
@@ -54,7 +54,7 @@ impl Account {
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Ledger {
+pub(super) struct Ledger {
     accounts: BTreeMap<AccountKey, Account>,
     /// The accounts that have an allocation.
     pub(super) active: BTreeSet<AccountKey>,

@@ -12,10 +12,10 @@ const MAX_DEPTH: usize = 32;
 
 /// Why the host keeps a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Block {
-    pub(crate) phase: JobPhase,
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
+pub(super) struct Block {
+    pub(super) phase: JobPhase,
+    pub(super) reason: &'static str,
+    pub(super) message: String,
 }
 
 /// The reason and the message of a queue that is not ready.
@@ -33,7 +33,7 @@ pub(super) struct Queue {
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Queues {
+pub(super) struct Queues {
     pub(super) all: BTreeMap<String, Queue>,
     is_stale: bool,
 }
@@ -96,7 +96,7 @@ impl Queues {
     }
 
     /// Returns the name of a valid queue and those of its ancestors.
-    pub(crate) fn path(&self, name: &str) -> &[String] {
+    pub(super) fn path(&self, name: &str) -> &[String] {
         self.all.get(name).and_then(|queue| queue.path.as_deref().ok()).unwrap_or_default()
     }
 

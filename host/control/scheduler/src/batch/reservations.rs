@@ -1,6 +1,6 @@
 //! Reserved capacity: the nodes of advance reservations, and the places that a plan keeps for waiting groups.
 
-use super::{Batch, NEVER};
+use super::{Jobs, NEVER};
 use crate::class::put_bit;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
@@ -12,39 +12,39 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The capacity that is kept for a waiting group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hold {
-    pub(crate) group: GroupId,
-    pub(crate) priority: i32,
+pub(super) struct Hold {
+    pub(super) group: GroupId,
+    pub(super) priority: i32,
     /// When the group starts. Groups with a deadline up to then have ended.
-    pub(crate) at: Time,
-    pub(crate) until: Time,
+    pub(super) at: Time,
+    pub(super) until: Time,
     /// Further groups that have ended.
-    pub(crate) without: BTreeSet<GroupId>,
+    pub(super) without: BTreeSet<GroupId>,
     /// The group's pods on each node.
-    pub(crate) pods: BTreeMap<Slot, Vec<Uid>>,
+    pub(super) pods: BTreeMap<Slot, Vec<Uid>>,
 }
 
 impl Hold {
     /// Whether a group that ends at `end` is gone when the reservation begins.
-    pub(crate) fn outlasts(&self, group: GroupId, end: Time) -> bool {
+    pub(super) fn outlasts(&self, group: GroupId, end: Time) -> bool {
         end <= self.at || self.without.contains(&group)
     }
 }
 
 /// An advance reservation.
-pub(crate) struct Reservation {
+pub(super) struct Reservation {
     selector: Selector,
     /// The starts and ends of the windows that have not ended.
-    pub(crate) windows: Vec<(Time, Time)>,
-    pub(crate) queues: Vec<String>,
+    pub(super) windows: Vec<(Time, Time)>,
+    pub(super) queues: Vec<String>,
     namespaces: Vec<String>,
     /// Its nodes, as a bit set over slots.
-    pub(crate) nodes: Vec<u64>,
+    pub(super) nodes: Vec<u64>,
 }
 
 impl Reservation {
     /// Whether pods of a namespace may use its nodes. `path` is their queue with its ancestors.
-    pub(crate) fn admits(&self, namespace: &str, path: &[String]) -> bool {
+    pub(super) fn admits(&self, namespace: &str, path: &[String]) -> bool {
         self.namespaces.iter().any(|it| it == namespace)
             || path.iter().any(|queue| self.queues.contains(queue))
     }
@@ -52,8 +52,8 @@ impl Reservation {
 
 /// All advance reservations, by name.
 #[derive(Default)]
-pub(crate) struct Reservations {
-    pub(crate) all: BTreeMap<String, Reservation>,
+pub(super) struct Reservations {
+    pub(super) all: BTreeMap<String, Reservation>,
     is_stale: bool,
     has_nodes: bool,
     /// When the next window begins or ends.
@@ -106,12 +106,12 @@ impl Reservations {
     }
 
     /// Must be called when a node was added or its labels changed.
-    pub(crate) const fn nodes_changed(&mut self) {
+    pub(super) const fn nodes_changed(&mut self) {
         self.has_nodes = false;
     }
 
     /// Finds each reservation's nodes, unless they are known.
-    pub(crate) fn select_nodes(&mut self, table: &NodeTable) {
+    pub(super) fn select_nodes(&mut self, table: &NodeTable) {
         if std::mem::replace(&mut self.has_nodes, true) {
             return;
         }
@@ -125,7 +125,7 @@ impl Reservations {
     }
 
     /// Returns the nodes that such pods must not use at some time in a period, and the name of a reservation among them.
-    pub(crate) fn closed(
+    pub(super) fn closed(
         &self,
         namespace: &str,
         path: &[String],
@@ -145,9 +145,9 @@ impl Reservations {
     }
 }
 
-impl Batch {
+impl Jobs {
     /// Replaces the reservations of the last plan.
-    pub(crate) fn set_holds(&mut self, holds: Vec<Hold>) {
+    pub(super) fn set_holds(&mut self, holds: Vec<Hold>) {
         let before = std::mem::replace(&mut self.holds, holds);
         let lacking = |these: &[Hold], those: &[Hold]| -> Vec<(GroupId, Time)> {
             let known: BTreeMap<GroupId, &Hold> = those.iter().map(|hold| (hold.group, hold)).collect();
@@ -164,7 +164,7 @@ impl Batch {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.reserved = reserved;
                 let job = group.job.clone();
-                self.publish_job(&job, true);
+                self.outbox.publish_job(&job, true);
             }
         }
     }

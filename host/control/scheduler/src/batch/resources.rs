@@ -11,7 +11,7 @@ const FIXED: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
 const MAX_RESOURCES_OF_PODS: usize = 64;
 
 /// See the module.
-pub(crate) struct Resources {
+pub(super) struct Resources {
     names: Vec<String>,
 }
 
@@ -22,23 +22,23 @@ impl Default for Resources {
 }
 
 impl Resources {
-    pub(crate) fn names(&self) -> &[String] {
+    pub(super) fn names(&self) -> &[String] {
         &self.names
     }
 
-    pub(crate) fn number(&mut self, name: &str) -> usize {
+    pub(super) fn number(&mut self, name: &str) -> usize {
         self.position(name).unwrap_or_else(|| {
             self.names.push(name.to_owned());
             self.names.len() - 1
         })
     }
 
-    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| known == name)
     }
 
     /// Returns the requests of a pod.
-    pub(crate) fn of_pod(&mut self, pod: &Footprint, table: &NodeTable) -> Amounts {
+    pub(super) fn of_pod(&mut self, pod: &Footprint, table: &NodeTable) -> Amounts {
         let mut amounts = Amounts(vec![pod.cpu, pod.memory, pod.ephemeral_storage, 1]);
         for (name, units) in &pod.extended {
             let is_offered =
@@ -51,13 +51,13 @@ impl Resources {
     }
 
     /// Returns the listed resources with their amounts, or the name of one whose quantity is invalid.
-    pub(crate) fn parse(&mut self, list: &Quantities) -> Result<Vec<(usize, i64)>, String> {
+    pub(super) fn parse(&mut self, list: &Quantities) -> Result<Vec<(usize, i64)>, String> {
         let parse =
             |(name, quantity): (&String, _)| Ok((self.number(name), amount(name, quantity).ok_or(name)?));
         list.iter().map(parse).collect()
     }
 
-    pub(crate) fn quantities(&self, amounts: &Amounts) -> Quantities {
+    pub(super) fn quantities(&self, amounts: &Amounts) -> Quantities {
         let quantity = |(resource, amount): (usize, i64)| {
             let name = self.names.get(resource)?;
             let quantity = match name.as_str() {
@@ -71,7 +71,7 @@ impl Resources {
     }
 
     /// Sums up the resources of these nodes.
-    pub(crate) fn capacity(&self, table: &NodeTable, slots: impl Iterator<Item = Slot> + Clone) -> Capacity {
+    pub(super) fn capacity(&self, table: &NodeTable, slots: impl Iterator<Item = Slot> + Clone) -> Capacity {
         let mut capacity = Capacity::default();
         for (resource, name) in self.names.iter().enumerate() {
             let Some((allocatable, requested)) = table.resource(name) else { continue };

@@ -4,13 +4,13 @@
 
 use super::jobs::Job;
 use super::ledger::record_name;
-use super::{AccountKey, Batch, Group, SECOND, UNKNOWN, span};
-use crate::action::Key;
+use super::{AccountKey, Group, Jobs, SECOND, UNKNOWN, span};
+use crate::action::{Key, Publication};
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use jiff::Timestamp;
-use orlop_batch::{JobPhase, JobStatus, QueueStatus, UsageRecord, reason};
-use orlop_sdk::planner::{Amounts, CANNOT_FIT, State, Time};
+use orlop_batch::{JobPhase, JobStatus, QueueStatus, reason};
+use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
@@ -25,36 +25,6 @@ const CHECKPOINT_INTERVAL: Time = 60 * SECOND;
 /// The maximum number of nodes in a status.
 const MAX_NODES: usize = 32;
 
-/// A write to the API.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Publication {
-    /// Creates, updates or deletes a QueuedJob.
-    Job {
-        /// Its namespace and name.
-        key: Key,
-        /// `None` deletes it.
-        status: Option<Box<JobStatus>>,
-        /// Whether it is expected to exist.
-        exists: bool,
-        /// Whether the status has a new problem, which its owner gets as an Event.
-        warns: bool,
-    },
-    /// Replaces the status of a BatchQueue.
-    Queue {
-        /// Its name.
-        name: String,
-        /// The status.
-        status: QueueStatus,
-    },
-    /// Creates or replaces a QueueUsage.
-    Usage {
-        /// Its name.
-        name: String,
-        /// The record.
-        record: UsageRecord,
-    },
-}
-
 #[derive(Default, PartialEq)]
 struct Tally {
     waiting: u64,
@@ -64,7 +34,7 @@ struct Tally {
 
 /// What has changed since it was written.
 #[derive(Default)]
-pub(super) struct Outbox {
+struct Pending {
     /// The urgent jobs, and the others.
     jobs: [VecDeque<Key>; 2],
     queued: [HashSet<Key>; 2],
@@ -82,19 +52,26 @@ fn timestamp(time: Time) -> Option<Timestamp> {
     Timestamp::from_second(time.div_euclid(SECOND)).ok()
 }
 
-impl Batch {
+/// Collects what has to be written to the API.
+#[derive(Default)]
+pub(super) struct Outbox {
+    /// `None` if nothing is ever written.
+    pending: Option<Pending>,
+}
+
+impl Outbox {
     /// Must be called before there is any job.
-    pub(crate) fn enable_publications(&mut self) {
-        self.outbox.get_or_insert_default();
+    pub(super) fn enable(&mut self) {
+        self.pending.get_or_insert_default();
     }
 
-    pub(crate) const fn is_published(&self) -> bool {
-        self.outbox.is_some()
+    pub(super) const fn is_enabled(&self) -> bool {
+        self.pending.is_some()
     }
 
     pub(super) fn publish_job(&mut self, key: &Key, is_urgent: bool) {
         let lane = usize::from(!is_urgent);
-        if let Some(outbox) = &mut self.outbox
+        if let Some(outbox) = &mut self.pending
             && outbox.queued[lane].insert(key.clone())
         {
             outbox.jobs[lane].push_back(key.clone());
@@ -102,34 +79,25 @@ impl Batch {
     }
 
     pub(super) fn publish_deletion(&mut self, key: &Key, is_stored: bool) {
-        if let Some(outbox) = self.outbox.as_mut().filter(|_| is_stored) {
+        if let Some(outbox) = self.pending.as_mut().filter(|_| is_stored) {
             outbox.deleted.insert(key.clone());
             self.publish_job(key, false);
         }
     }
 
     pub(super) fn publish_account(&mut self, key: &AccountKey) {
-        if let Some(outbox) = self.outbox.as_mut().filter(|outbox| !outbox.accounts.contains(key)) {
+        if let Some(outbox) = self.pending.as_mut().filter(|outbox| !outbox.accounts.contains(key)) {
             outbox.accounts.insert(key.clone());
         }
     }
 
     pub(super) fn publish_queues(&mut self) {
-        self.outbox.iter_mut().for_each(|outbox| outbox.has_queue_changes = true);
-    }
-
-    /// Publishes all queues at once, and the jobs, after something changed that any of them can depend on.
-    pub(super) fn publish_all(&mut self) {
-        let Some(outbox) = &mut self.outbox else { return };
-        (outbox.has_queue_changes, outbox.next_accounts) = (true, 0);
-        let mut keys: Vec<Key> = self.jobs.keys().cloned().collect();
-        keys.sort_unstable();
-        keys.iter().for_each(|key| self.publish_job(key, false));
+        self.pending.iter_mut().for_each(|outbox| outbox.has_queue_changes = true);
     }
 
     /// Counts a group in its queue, or stops counting it.
     pub(super) fn tally(&mut self, group: &Group, is_added: bool) {
-        let Some(outbox) = &mut self.outbox else { return };
+        let Some(outbox) = &mut self.pending else { return };
         let tally = outbox.tallies.entry(group.submission.queue.clone()).or_default();
         let count = if group.is_waiting() { &mut tally.waiting } else { &mut tally.running };
         *count = if is_added { *count + 1 } else { *count - 1 };
@@ -143,23 +111,34 @@ impl Batch {
         }
         outbox.has_queue_changes = true;
     }
+}
+
+impl Jobs {
+    /// Publishes all queues at once, and the jobs, after something changed that any of them can depend on.
+    pub(super) fn publish_all(&mut self) {
+        let Some(outbox) = &mut self.outbox.pending else { return };
+        (outbox.has_queue_changes, outbox.next_accounts) = (true, 0);
+        let mut keys: Vec<Key> = self.jobs.keys().cloned().collect();
+        keys.sort_unstable();
+        keys.iter().for_each(|key| self.outbox.publish_job(key, false));
+    }
 
     /// Makes a later round repeat a write that failed.
-    pub(crate) fn publication_failed(&mut self, publication: Publication) {
+    pub(super) fn publication_failed(&mut self, publication: Publication) {
         match publication {
             Publication::Job { key, status, .. } => {
                 self.jobs.get_mut(&key).into_iter().for_each(|job| job.stored = Some(Box::default()));
-                self.publish_deletion(&key, status.is_none());
-                self.publish_job(&key, false);
+                self.outbox.publish_deletion(&key, status.is_none());
+                self.outbox.publish_job(&key, false);
             }
-            Publication::Queue { .. } => self.publish_queues(),
-            Publication::Usage { record, .. } => self.publish_account(&(record.queue, record.user)),
+            Publication::Queue { .. } => self.outbox.publish_queues(),
+            Publication::Usage { record, .. } => self.outbox.publish_account(&(record.queue, record.user)),
         }
     }
 
     /// Returns when the next round has something to write.
-    pub(crate) fn next_round(&self) -> Option<Time> {
-        let outbox = self.outbox.as_ref()?;
+    pub(super) fn next_round(&self) -> Option<Time> {
+        let outbox = self.outbox.pending.as_ref()?;
         let jobs = outbox.jobs.iter().any(|lane| !lane.is_empty()).then_some(0);
         let accounts =
             (outbox.has_queue_changes || !outbox.accounts.is_empty()).then_some(outbox.next_accounts);
@@ -168,8 +147,8 @@ impl Batch {
     }
 
     /// Returns the records of all accounts whose usage is not stored yet.
-    pub(crate) fn usage_publications(&mut self, has_checkpoint: bool, now: Time) -> Vec<Publication> {
-        let Some(outbox) = &mut self.outbox else { return Vec::new() };
+    pub(super) fn usage_publications(&mut self, has_checkpoint: bool, now: Time) -> Vec<Publication> {
+        let Some(outbox) = &mut self.outbox.pending else { return Vec::new() };
         let mut accounts = std::mem::take(&mut outbox.accounts);
         if has_checkpoint {
             outbox.next_checkpoint = now + CHECKPOINT_INTERVAL;
@@ -186,13 +165,13 @@ impl Batch {
     }
 
     /// Returns the writes of a round. `node_of` returns the node of a pod.
-    pub(crate) fn round(
+    pub(super) fn round(
         &mut self,
         table: &NodeTable,
         node_of: impl Fn(&Uid) -> Option<Slot>,
         now: Time,
     ) -> Vec<Publication> {
-        let Some(outbox) = &mut self.outbox else { return Vec::new() };
+        let Some(outbox) = &mut self.outbox.pending else { return Vec::new() };
         outbox.next_round = now + ROUND;
         let mut publications = Vec::new();
         let has_checkpoint = outbox.next_checkpoint <= now;
@@ -205,7 +184,9 @@ impl Batch {
         }
         let limit = publications.len() + JOBS_PER_ROUND;
         for _ in 0..EXAMINED_PER_ROUND {
-            let Some(outbox) = self.outbox.as_mut().filter(|_| publications.len() < limit) else { break };
+            let Some(outbox) = self.outbox.pending.as_mut().filter(|_| publications.len() < limit) else {
+                break;
+            };
             let Some((lane, key)) = (0..2).find_map(|lane| Some((lane, outbox.jobs[lane].pop_front()?)))
             else {
                 break;
@@ -240,7 +221,7 @@ impl Batch {
 
     fn queue_publications(&self, now: Time) -> Vec<Publication> {
         let mut sums: BTreeMap<&String, Tally> = BTreeMap::new();
-        for (name, tally) in self.outbox.iter().flat_map(|outbox| &outbox.tallies) {
+        for (name, tally) in self.outbox.pending.iter().flat_map(|outbox| &outbox.tallies) {
             for name in std::iter::once(name).chain(self.queues.path(name).iter().skip(1)) {
                 let sum = sums.entry(name).or_default();
                 (sum.waiting, sum.running) = (sum.waiting + tally.waiting, sum.running + tally.running);
@@ -271,7 +252,7 @@ impl Batch {
     }
 
     /// Returns the members of a job that have no node, and for each whether more nodes would let it start.
-    pub(crate) fn waiting_members(&self, key: &Key) -> Vec<(Uid, bool)> {
+    pub(super) fn waiting_members(&self, key: &Key) -> Vec<(Uid, bool)> {
         let Some(job) = self.jobs.get(key) else { return Vec::new() };
         let groups =
             job.groups.iter().filter_map(|id| self.groups.get(id)).filter(|group| group.is_waiting());
@@ -285,7 +266,7 @@ impl Batch {
     }
 
     /// Returns the status that a job's QueuedJob should have.
-    pub(crate) fn job_status(
+    pub(super) fn job_status(
         &self,
         key: &Key,
         table: &NodeTable,
@@ -319,8 +300,7 @@ impl Batch {
         status.requests = self.resources.quantities(&requests);
         let submitted = groups().map(|group| group.submitted).chain(ungrouped().map(|member| member.created));
         status.submit_time = submitted.chain(job.requeued.last().copied()).min().and_then(timestamp);
-        let running =
-            groups().filter(|group| group.state == State::Running).min_by_key(|group| group.started);
+        let running = groups().filter(|group| group.is_running()).min_by_key(|group| group.started);
         let waiting = groups().find(|group| group.is_waiting());
         status.start_time = running.and_then(|group| timestamp(group.started?));
         status.time_limit = running.or(waiting).and_then(|group| group.time_limit).map(span);

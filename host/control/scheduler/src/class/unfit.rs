@@ -1,7 +1,5 @@
 //! Explains why a class fits on no node, with Kubernetes' messages.
 
-use crate::preemption::Preemption;
-
 /// Why a class fits on no node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfit {
@@ -19,6 +17,19 @@ pub struct Unfit {
     pub deallocates: bool,
     /// The events that may make the class schedulable.
     pub events: crate::framework::EventSet,
+}
+
+/// The outcome of a preemption attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Preemption {
+    /// The profile has no plugin for it.
+    Unavailable,
+    /// The pod may not preempt others, for this reason.
+    Ineligible(String),
+    /// A node was found; the pod is nominated for it.
+    Found,
+    /// No node was found. Holds the number of nodes per reason.
+    NotFound(Vec<(String, u32)>),
 }
 
 impl Unfit {

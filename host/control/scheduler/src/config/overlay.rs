@@ -126,7 +126,7 @@ fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>))
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SchedulerConfig;
+    use crate::config::SchedulerConfig;
 
     #[test]
     fn a_file_wins_and_the_built_in_configuration_loses() {

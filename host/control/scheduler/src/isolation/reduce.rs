@@ -1,7 +1,6 @@
 //! Reduces an isolated input to what the placement of other pods depends on.
 
 use super::Form;
-use crate::objects::WatchKey;
 use crate::projection::Projection;
 use orlop_apimachinery::json::items;
 use orlop_apimachinery::raw;
@@ -43,8 +42,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn of(watch: &WatchKey) -> Self {
-        match (watch.api_version.as_str(), watch.resource.as_str()) {
+    pub(crate) fn of(api_version: &str, resource: &str) -> Self {
+        match (api_version, resource) {
             (orlop_devices::API_VERSION, "resourceclaims") => Self::ResourceClaim,
             ("v1", "persistentvolumeclaims") => Self::VolumeClaim,
             _ => Self::Other,

@@ -1,8 +1,50 @@
 //! Replaces a profile while kept plugins retain their state.
 
-use super::{ClassDef, Profile, gates, loaded::Loaded};
-use crate::plan::{Plan, Planned};
+use super::{ClassDef, Enabled, Profile, gates, loaded::Loaded};
+use crate::framework::Hooks;
 use std::sync::Arc;
+
+/// A profile to install.
+pub struct Plan {
+    /// `spec.schedulerName` of its pods.
+    pub name: String,
+    /// In the order in which they filter.
+    pub plugins: Vec<Planned>,
+    /// The order at hooks where it differs from the filter order.
+    pub orders: Vec<(Hooks, Vec<String>)>,
+}
+
+/// A plugin of a profile to install.
+pub enum Planned {
+    /// A newly opened plugin.
+    Opened(Enabled),
+    /// A plugin that the current profile of the same name already has.
+    Kept {
+        /// Its name.
+        name: String,
+        /// The score weight, at least 1.
+        weight: i64,
+    },
+}
+
+impl Plan {
+    /// Takes over kept plugins from earlier plans that opened them but were never installed.
+    pub(crate) fn take_over(plans: &mut [Self], earlier: Vec<Self>) {
+        for mut before in earlier {
+            let Some(plan) = plans.iter_mut().find(|plan| plan.name == before.name) else { continue };
+            for planned in &mut plan.plugins {
+                let Planned::Kept { name, weight } = planned else { continue };
+                let is_it =
+                    |p: &Planned| matches!(p, Planned::Opened(e) if e.plugin.descriptor().name == *name);
+                if let Some(at) = before.plugins.iter().position(is_it)
+                    && let Planned::Opened(enabled) = before.plugins.swap_remove(at)
+                {
+                    *planned = Planned::Opened(Enabled { weight: *weight, ..enabled });
+                }
+            }
+        }
+    }
+}
 
 impl Profile {
     /// Whether the profile has all plugins that the plan keeps.

@@ -6,8 +6,8 @@ use crate::columns::{
 };
 use crate::framework::{Column, Delta, Descriptor, DictionaryDelta, ListColumn};
 use crate::isolation::Isolation;
-use crate::placed_pods::PlacedEntries;
 use crate::projection::Projection;
+use crate::table::placed_pods::PlacedEntries;
 
 /// The state of a mirror: its position in the log, and the dictionary entries that it has.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::{NodeTable, Slot};
 use crate::columns::{self, ColumnSet, S64, U32, dictionary};
-use crate::placed_pods::PlacedPod;
+use crate::table::placed_pods::PlacedPod;
 use std::sync::Arc;
 
 /// The resources that one pod occupies on a node, in the table's representation.

@@ -151,7 +151,7 @@ fn set(world: &mut World, resource: &str, key: &str, mut body: Value) -> Vec<Str
     body["metadata"] = json!({"namespace": namespace, "name": name, "uid": name});
 
     let watch = world.engine.watches().into_iter().find(|watch| watch.resource == resource).unwrap();
-    world.engine.watched(&watch, namespace, name, exists.then(|| object(&body)));
+    world.engine.plugins().watched(&watch, namespace, name, exists.then(|| object(&body)));
     world.engine.objects_changed(world.now);
     summarize(&run(&mut world.engine, world.now))
 }
@@ -284,7 +284,7 @@ fn small_objects_that_fill_the_memory_do_not_stop_a_neighbour() {
         for name in (0..6000).map(|number| format!("small-{number}")) {
             let small =
                 json!({"metadata": {"namespace": "tenant", "name": name}, "data": {"a": "x".repeat(1500)}});
-            world.engine.watched(&watch, "tenant", &name, Some(object(&small)));
+            world.engine.plugins().watched(&watch, "tenant", &name, Some(object(&small)));
         }
         world.engine.objects_changed(world.now);
 

@@ -14,6 +14,7 @@ mod explaining;
 mod isolated_inputs;
 mod isolation;
 mod lagging;
+mod layers;
 mod listener;
 mod live;
 mod placing;

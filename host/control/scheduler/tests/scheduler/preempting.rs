@@ -6,6 +6,7 @@ use orlop_scheduler::engine::{Action, Engine};
 use orlop_scheduler::framework::PluginFactory;
 use orlop_scheduler::profile::{Enabled, Profile};
 use orlop_scheduler::queue::Backoff;
+use orlop_scheduler::surroundings::Surrounding;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -42,7 +43,7 @@ fn budget(engine: &mut Engine, name: &str, app: &str, allowed: i64) {
         "spec": {"selector": {"matchLabels": {"app": app}}},
         "status": {"disruptionsAllowed": allowed},
     });
-    engine.budget("ns", name, Some(&object(&budget)));
+    engine.surrounding(Surrounding::PodDisruptionBudget, "ns", name, Some(&object(&budget)), Instant::now());
 }
 
 fn attempts(actions: &[Action]) -> usize {

@@ -30,7 +30,7 @@ fn squeezed(world: &mut World, change: impl FnOnce(&mut Value)) -> String {
 fn budget(world: &mut World, name: &str, selector: Value, allowed: i64) {
     let budget =
         json!({"metadata": {}, "spec": {"selector": selector}, "status": {"disruptionsAllowed": allowed}});
-    world.engine.budget("ns", name, Some(&object(&budget)));
+    world.engine.surrounding(Surrounding::PodDisruptionBudget, "ns", name, Some(&object(&budget)), world.now);
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl Objects {
             let is_in_scope = watch.namespace.is_empty() || watch.namespace == namespace;
             if watch.resource == resource && watch.api_version == api_version && is_in_scope {
                 let selected = object.filter(|object| selector.matches_with(|key| object.label(key)));
-                engine.watched(watch, namespace, name, selected.cloned());
+                engine.plugins().watched(watch, namespace, name, selected.cloned());
                 self.is_changed = true;
             }
         }
@@ -114,10 +114,10 @@ impl Cluster<'_> {
         if let Some(kind) = Surrounding::ALL.into_iter().find(|kind| is_it(&kind.gvr())) {
             self.engine.surrounding(kind, namespace, name, object.as_deref(), now);
         } else if is_it(&BATCH_QUEUES) {
-            self.engine.batch_object(BatchKind::Queue, namespace, name, object.as_deref(), now);
+            self.engine.batch_mut().object(BatchKind::Queue, namespace, name, object.as_deref(), now);
         } else if is_it(&ADVANCE_RESERVATIONS) {
             self.objects.has_reservations = true;
-            self.engine.batch_object(BatchKind::Reservation, namespace, name, object.as_deref(), now);
+            self.engine.batch_mut().object(BatchKind::Reservation, namespace, name, object.as_deref(), now);
         }
         self.objects.notify(&mut self.engine, (api_version, resource), (namespace, name), object.as_ref());
         match value {

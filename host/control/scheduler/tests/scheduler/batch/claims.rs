@@ -105,7 +105,7 @@ impl Lab {
         let now = self.instant();
         self.engine.surrounding(kind, namespace, name, stored.as_deref(), now);
         for watch in self.engine.watches().iter().filter(|watch| watch.resource == kind.gvr().resource) {
-            self.engine.watched(watch, namespace, name, stored.clone());
+            self.engine.plugins().watched(watch, namespace, name, stored.clone());
         }
         self.engine.objects_changed(now);
     }

@@ -228,7 +228,7 @@ fn a_planner_can_prefer_devices() {
             }
             Ok(response.to_string().into_bytes())
         });
-        lab.engine.set_planner(Role::Active, Some(Box::new(planner)));
+        lab.engine.batch_mut().set_planner(Role::Active, Some(Box::new(planner)));
         lab.submit("job", queued(1, 3, json!({})));
         lab.pass(0);
         lab
@@ -237,5 +237,5 @@ fn a_planner_can_prefer_devices() {
         devices(&run("device.attributes['gpu.example.com'].index > 5"), ""),
         ["n0/g0", "n0/g6", "n0/g7"]
     );
-    assert!(run("device.").engine.planner_failure().unwrap().contains("CEL compile error"));
+    assert!(run("device.").engine.batch().planner_failure().unwrap().contains("CEL compile error"));
 }

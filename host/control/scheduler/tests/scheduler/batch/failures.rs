@@ -85,7 +85,7 @@ fn a_failing_planner_starts_nothing_and_stops_nothing() {
         let mut lab = Lab::new(1);
         lab.submit("running", job(1, 2, HOUR));
         lab.pass(SECOND);
-        lab.engine.set_planner(Role::Active, Some(planner));
+        lab.engine.batch_mut().set_planner(Role::Active, Some(planner));
         lab.submit("a", job(1, 4, HOUR));
         lab.submit("b", job(1, 4, HOUR));
         lab.pass(2 * SECOND);
@@ -93,7 +93,7 @@ fn a_failing_planner_starts_nothing_and_stops_nothing() {
         assert!(lab.status("a").unwrap().message.contains(failure), "{:?}", lab.status("a"));
         lab.pass(0);
         assert_eq!(["running", "a", "b", "unqueued"].map(|job| lab.nodes_of(job).len()), [1, 0, 0, 1]);
-        lab.engine.set_planner(Role::Active, Some(builtin()));
+        lab.engine.batch_mut().set_planner(Role::Active, Some(builtin()));
         lab.pass(0);
         assert_eq!(lab.nodes_of("a").len(), 1);
     }
@@ -123,7 +123,7 @@ fn a_shadow_is_compared_and_has_no_effect() {
     }
     let (mut lab, compared) = (Lab::new(1), Arc::default());
     lab.queue("main", json!({"paused": true}));
-    lab.engine.set_planner(Role::Shadow, Some(Box::new(Eager(Arc::clone(&compared)))));
+    lab.engine.batch_mut().set_planner(Role::Shadow, Some(Box::new(Eager(Arc::clone(&compared)))));
     lab.submit("a", job(2, 4, HOUR));
     lab.pass(SECOND);
     assert_eq!((compared.lock()[0], lab.nodes_of("a").len()), ((0, 1), 0));

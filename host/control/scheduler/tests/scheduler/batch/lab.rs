@@ -214,7 +214,7 @@ impl Lab {
 
     fn announce(&mut self, kind: BatchKind, name: &str) {
         let (stored, now) = (self.objects.get(&(kind, name.to_owned())).map(object), self.instant());
-        self.engine.batch_object(
+        self.engine.batch_mut().object(
             kind,
             if kind == BatchKind::Job { "ns" } else { "" },
             name,
@@ -338,10 +338,10 @@ impl Lab {
         let plugins = plugins(&[]).into_iter().chain((self.more_plugins)()).collect();
         self.engine =
             Engine::new(vec![Profile::new("default-scheduler".to_owned(), plugins)], Backoff::default(), 7);
-        self.engine.publish_batch();
-        self.engine.set_clock(now, self.now);
-        self.engine.set_report_interval(Duration::from_secs(5));
-        self.engine.set_planner(Role::Active, Some(builtin()));
+        self.engine.batch_mut().enable_publishing();
+        self.engine.batch_mut().set_clock(now, self.now);
+        self.engine.batch_mut().set_report_interval(Duration::from_secs(5));
+        self.engine.batch_mut().set_planner(Role::Active, Some(builtin()));
         self.announce_devices();
         self.nodes.iter().for_each(|(name, node)| self.engine.node(name, Some(&object(node))));
         self.pods.iter().for_each(|(name, pod)| self.engine.pod("ns", name, Some(&object(&pod.value)), now));
@@ -443,7 +443,7 @@ impl Lab {
                         }
                     }
                 }
-                self.engine.published(Vec::new());
+                self.engine.batch_mut().published(Vec::new());
             }
             _ => {}
         }

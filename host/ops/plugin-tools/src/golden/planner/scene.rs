@@ -98,9 +98,11 @@ impl Scene {
             .map_err(|_| InputError::mismatch("now", "a time, such as 2026-03-02T09:00:00Z"))?;
         let (now, instant, calls) = (now.unwrap_or(DEFAULT_TIME), Instant::now(), Arc::default());
         let mut engine = workbench.engine().map_err(|error| InputError::Scheduler(Box::new(error)))?;
-        engine.set_clock(instant, now.as_millisecond());
-        engine.keep_passes();
-        engine.set_planner(Role::Active, Some(Box::new(Observed { planner, calls: Arc::clone(&calls) })));
+        engine.batch_mut().set_clock(instant, now.as_millisecond());
+        engine.batch_mut().keep_passes();
+        engine
+            .batch_mut()
+            .set_planner(Role::Active, Some(Box::new(Observed { planner, calls: Arc::clone(&calls) })));
 
         let mut nodes = BTreeSet::new();
         for node in objects(input, "nodes", |node| {
@@ -120,7 +122,7 @@ impl Scene {
         ] {
             objects
                 .iter()
-                .for_each(|object| engine.batch_object(kind, "", object.name(), Some(object), instant));
+                .for_each(|object| engine.batch_mut().object(kind, "", object.name(), Some(object), instant));
         }
         let mut scene = Self { engine, calls, instant, now, nodes, jobs: Vec::new(), names: BTreeSet::new() };
         jobs::read(input)?.into_iter().try_for_each(|job| scene.add(job))?;
@@ -153,7 +155,7 @@ impl Scene {
     /// Runs the engine until the planner has made one pass, or has failed.
     pub(crate) fn pass(&mut self) -> Result<Result<Pass, Failure>, InputError> {
         let is_done = |engine: &Engine, now: Timestamp| {
-            engine.last_pass().is_some_and(|pass| pass.now == now.as_millisecond())
+            engine.batch().last_pass().is_some_and(|pass| pass.now == now.as_millisecond())
         };
         while self.engine.cycle(self.instant)
             && !is_done(&self.engine, self.now)
@@ -166,7 +168,7 @@ impl Scene {
             }
         }
         let Calls { requests, failure } = std::mem::take(&mut *self.calls.lock());
-        match (failure, self.engine.last_pass()) {
+        match (failure, self.engine.batch().last_pass()) {
             (Some(failure), _) => Ok(Err(failure)),
             (None, Some(record)) => Ok(Ok(Pass { record: record.clone(), requests })),
             (None, None) => Err(InputError::missing("waiting")),

@@ -1,0 +1,170 @@
+//! Keeps the batch queue's members in step with the pods.
+
+use super::groups::Member;
+use super::{Aborted, Batch, parse_time};
+use crate::placement::{Binder, Placer, State};
+use crate::pod::Uid;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use orlop_batch::{JOB_LABEL, Submission};
+use orlop_sdk::planner::Time;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Returns when a pod got its node.
+fn bound_at(status: &Value) -> Option<Time> {
+    let is_it = |it: &&Value| it["type"] == "PodScheduled" && it["status"] == "True";
+    let condition = items(&status["conditions"]).find(is_it);
+    condition
+        .and_then(|it| parse_time(text(&it["lastTransitionTime"])))
+        .or_else(|| parse_time(text(&status["startTime"])))
+}
+
+/// Returns when a pod ended.
+fn ended_at(status: &Value) -> Option<Time> {
+    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+    let finished =
+        containers.filter_map(|it| parse_time(text(&it["state"]["terminated"]["finishedAt"]))).max();
+    finished.or_else(|| {
+        items(&status["conditions"]).filter_map(|it| parse_time(text(&it["lastTransitionTime"]))).max()
+    })
+}
+
+fn status_of(pod: &Object) -> Value {
+    pod.part("status").and_then(|status| serde_json::from_slice(&status).ok()).unwrap_or_default()
+}
+
+impl Batch {
+    pub(crate) fn is_member(&self, uid: &Uid) -> bool {
+        self.jobs.members.contains_key(uid)
+    }
+
+    /// Returns why a member waits, for its user.
+    pub(crate) fn wait_message(&self, placer: &Placer, uid: &Uid) -> Option<String> {
+        let (namespace, name) = &self.jobs.members.get(uid)?.job;
+        let status = self.job_status(placer, namespace, name)?;
+        Some(format!("it waits in the queue {:?}. {}", status.queue, status.message))
+    }
+
+    /// Whether a pod waits for a planner instead of in the scheduling queue.
+    pub(crate) fn is_queued(&self, uid: &Uid, pod: &Object) -> bool {
+        pod.label(JOB_LABEL).is_some()
+            && (self.jobs.members.contains_key(uid) || !matches!(Submission::of(pod), Ok(None)))
+    }
+
+    /// Ends the loading, and charges the pods that have ended. Returns the queued pods, in the order in which they must be
+    /// passed to [`Self::pod_changed`].
+    pub(crate) fn loaded(&mut self, placer: &mut Placer, ended: &[Arc<Object>], now: Instant) -> Vec<Uid> {
+        let time = self.time(now);
+        self.is_loading = false;
+        self.jobs.refresh(time);
+        for pod in ended {
+            if placer.pods().get(pod.uid()).is_some() {
+                continue;
+            }
+
+            let status = status_of(pod);
+            if let (Ok(Some((_, submission))), Some(from), Some(to)) =
+                (Submission::of(pod), bound_at(&status), ended_at(&status))
+            {
+                let footprint = placer.footprint_of(pod);
+                let requests = self.jobs.resources.of_pod(&footprint, placer.table());
+                self.jobs.charge_ended(&submission, &requests, from, to.min(time));
+            }
+        }
+
+        let queued = placer.pods().iter().filter(|(_, pod)| pod.object.label(JOB_LABEL).is_some());
+        let mut queued: Vec<_> = queued.map(|(uid, pod)| (pod.object.clone(), uid.clone())).collect();
+        queued.sort_by(|(a, _), (b, _)| {
+            let order = |pod: &Object| (pod.meta().creation_timestamp.clone(), pod.meta().resource_version);
+            order(a).cmp(&order(b)).then_with(|| (a.namespace(), a.name()).cmp(&(b.namespace(), b.name())))
+        });
+        queued.into_iter().map(|(_, uid)| uid).collect()
+    }
+
+    /// Must be called after a pod was added or changed, or lost its node.
+    #[must_use]
+    pub(crate) fn pod_changed(
+        &mut self,
+        placer: &mut Placer,
+        binder: &Binder,
+        uid: &Uid,
+        now: Instant,
+    ) -> Option<Aborted> {
+        if self.is_loading || placer.pods().get(uid).is_none_or(|pod| pod.object.label(JOB_LABEL).is_none()) {
+            return None;
+        }
+
+        let time = self.time(now);
+        let pod = placer.pods().get(uid)?;
+        let is_placed = pod.slot().is_some();
+        let is_usable = match pod.state {
+            State::Foreign => false,
+            State::Waiting => !pod.has_gates && !placer.devices().lacks_claims(uid),
+            State::Assumed(_) | State::Bound(_) => !pod.object.is_being_deleted(),
+        };
+
+        let mut requests = self.jobs.resources.of_pod(&pod.footprint, placer.table());
+        for (name, devices) in
+            placer.devices_mut().requests(uid, is_placed, |name| self.jobs.resources.position(name).is_some())
+        {
+            *requests.entry(self.jobs.resources.number(&name)) = devices;
+        }
+
+        let pod = placer.pods().get(uid)?;
+        let since = || bound_at(&status_of(&pod.object)).unwrap_or(time).min(time);
+        let Some(member) = self.jobs.members.get(uid) else {
+            let (job, submission) = match Submission::of(&pod.object) {
+                Ok(Some(found)) => found,
+                Err(error) if pod.state == State::Waiting => {
+                    let message = format!(
+                        "its annotation {} cannot be read: {error}",
+                        orlop_batch::SUBMISSION_ANNOTATION
+                    );
+                    placer.status().condition(uid, "SchedulerError", message.into());
+                    return None;
+                }
+                Ok(None) | Err(_) => return None,
+            };
+
+            let created = parse_time(&pod.object.meta().creation_timestamp).unwrap_or(time);
+            let never = pod.object.written("spec.preemptionPolicy").as_deref() == Some(b"\"Never\"");
+            let mut member =
+                Member::new((pod.key.0.clone(), job.into()), submission, created, pod.priority, never);
+            member.requests = requests;
+            member.is_usable = is_usable;
+
+            let since = is_placed.then(since);
+            self.jobs.refresh_queues();
+            self.jobs.add_member(uid, member, since, time);
+            return None;
+        };
+
+        let aborted = match (member.is_placed, is_placed) {
+            (false, true) => {
+                self.jobs.adopt(uid, since(), time);
+                None
+            }
+            (true, false) => self.lost_node(placer, binder, uid, "one of its pods was deleted".into(), now),
+            _ => None,
+        };
+        self.jobs.update_member(uid, requests, is_usable, time);
+        aborted
+    }
+
+    /// Must be called after a pod was forgotten.
+    #[must_use]
+    pub(crate) fn pod_deleted(
+        &mut self,
+        placer: &Placer,
+        binder: &Binder,
+        uid: &Uid,
+        now: Instant,
+    ) -> Option<Aborted> {
+        let group = self.jobs.members.get(uid)?.group;
+        let time = self.time(now);
+        self.jobs.remove_member(uid, time);
+        self.abort_start(placer, binder, group?, "one of its pods was deleted".into(), now)
+    }
+}

@@ -1,0 +1,148 @@
+//! The state of the batch queue: queues, jobs, their groups and pods, reservations and usage.
+//!
+//! It decides nothing about order or placement.
+//!
+//! Invariants: a queued pod is a member of exactly one job, and of at most one group. The members of a waiting group have
+//! no node, and those of any other group have one. An account's allocation is the sum over its members that have a node.
+
+use super::BatchKind;
+use super::feed::Feed;
+use super::groups::{Group, Member};
+use super::jobs::Job;
+use super::ledger::Ledger;
+use super::queues::Queues;
+use super::reservations::{Hold, Reservations};
+use super::resources::Resources;
+use super::status::Outbox;
+use crate::action::Key;
+use crate::pod::Uid;
+use orlop_apimachinery::Object;
+use orlop_sdk::planner::{GroupId, Time};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// Something that is due at a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timer {
+    /// A running group reaches its time limit, the replacements for a gang's lost pods have waited too long, or the pods
+    /// of a terminating group are told again to stop.
+    Group(GroupId),
+    /// A job may try to start again, or its record is deleted.
+    Job(Key),
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Jobs {
+    pub(super) resources: Resources,
+    pub(super) queues: Queues,
+    pub(super) reservations: Reservations,
+    pub(super) ledger: Ledger,
+    pub(super) jobs: HashMap<Key, Job>,
+    pub(super) members: HashMap<Uid, Member>,
+    pub(super) groups: BTreeMap<GroupId, Group>,
+    /// The running and terminating groups, by when they will have ended.
+    pub(super) deadlines: BTreeSet<(Time, GroupId)>,
+    /// The number of waiting groups that the planner sees.
+    pub(super) startable: usize,
+    /// The reservations of the last plan.
+    pub(super) holds: Vec<Hold>,
+    /// The groups that had a reservation under the previous leader, until the next plan.
+    pub(super) restored_holds: Vec<GroupId>,
+    /// Whether a reservation was released and other pods have not been told yet.
+    pub(super) has_released: bool,
+    pub(super) timers: BTreeSet<(Time, Timer)>,
+    /// The jobs whose pods may form new groups, in the order of their changes.
+    pub(super) regroup: Vec<Key>,
+    /// Numbers groups and members.
+    pub(super) serial: u64,
+    /// What the active and the shadow planner have yet to be told.
+    pub(super) feeds: [Feed; 2],
+    /// Whether anything has changed since the last pass.
+    pub(super) is_changed: bool,
+    /// Why there is no working planner.
+    pub(super) planner_failure: Option<Arc<str>>,
+    pub(super) outbox: Outbox,
+}
+
+impl Jobs {
+    /// Records that an object was added, updated or deleted.
+    pub(super) fn object(&mut self, kind: BatchKind, key: Key, object: Option<&Object>, now: Time) {
+        match kind {
+            BatchKind::Queue => {
+                self.queues.set(&key.1, object, &mut self.resources);
+                self.outbox.publish_queues();
+            }
+            BatchKind::Reservation => self.reservations.set(&key.1, object),
+            BatchKind::Usage => {
+                if let Some(account) = self.ledger.stored(&key.1, object, &mut self.resources, now) {
+                    self.feeds.iter_mut().for_each(Feed::reset);
+                    if object.is_none() {
+                        // Without a record, a new leader would charge the pods that have ended again.
+                        self.outbox.publish_account(&account);
+                    }
+                }
+            }
+            BatchKind::Job => self.stored_job(key, object, now),
+        }
+    }
+
+    /// Brings everything that is derived up to date. Until then, changes of many objects cost little.
+    pub(super) fn refresh(&mut self, now: Time) {
+        self.refresh_queues();
+        if self.reservations.advance(now) {
+            self.is_changed = true;
+            self.has_released = true;
+        }
+        for key in std::mem::take(&mut self.regroup) {
+            self.form_groups(&key, now);
+        }
+    }
+
+    pub(super) fn refresh_queues(&mut self) {
+        if self.queues.resolve() {
+            self.feeds.iter_mut().for_each(|feed| feed.queues = true);
+            self.is_changed = true;
+            let waiting: Vec<GroupId> =
+                self.groups.values().filter(|g| g.is_waiting()).map(|g| g.id).collect();
+            waiting.into_iter().for_each(|id| self.review(id));
+            self.publish_all();
+        }
+    }
+
+    /// Whether [`Self::refresh`] has work to do, apart from what is due at [`Self::next_timer`].
+    pub(super) fn is_stale(&self) -> bool {
+        !self.regroup.is_empty()
+            || self.queues.is_stale()
+            || self.reservations.is_stale()
+            || self.has_released
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Time> {
+        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.reservations.next_boundary()).min()
+    }
+
+    /// Returns a group whose timer has expired, and handles the expired timers of jobs.
+    pub(super) fn next_expired(&mut self, now: Time) -> Option<GroupId> {
+        while self.timers.first().is_some_and(|(at, _)| *at <= now) {
+            match self.timers.pop_first()?.1 {
+                Timer::Group(id) => return Some(id),
+                Timer::Job(key) => self.job_timer(&key, now),
+            }
+        }
+        None
+    }
+
+    /// Records why there is no working planner, or that there is one.
+    pub(super) fn set_planner_failure(&mut self, failure: Option<Arc<str>>) {
+        if self.planner_failure != failure {
+            self.planner_failure = failure;
+            self.publish_all();
+        }
+    }
+
+    pub(super) const fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+}

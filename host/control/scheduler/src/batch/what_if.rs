@@ -1,0 +1,208 @@
+//! Evaluates a planner's steps on the node table, without any effect on the cluster.
+//!
+//! The pods of kept starts are added to the table, and the groups that a step assumes to have ended are taken out of it.
+//! They stay out until a step needs them back, so that similar questions in a row are cheap.
+
+use super::reservations::Hold;
+use super::search::{Domains, Placed, Timing};
+use super::state::Jobs;
+use super::{NEVER, UNKNOWN};
+use crate::placement::Placer;
+use crate::pod::Uid;
+use crate::table::Slot;
+use orlop_devices::Selector;
+use orlop_sdk::planner::{GroupId, Step, Time};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The state of one pass.
+#[derive(Default)]
+pub(super) struct WhatIf {
+    pub(super) now: Time,
+    /// Whether answers say in detail why a group does not fit, which costs a call to each plugin.
+    pub(super) explains: bool,
+    /// Whether questions were left unevaluated because the pass had reached its limits.
+    pub(super) is_cut_short: bool,
+    /// The kept steps, each with the pods that it places.
+    pub(super) steps: Vec<(Step, Placed)>,
+    /// The groups that have a kept step.
+    planned: BTreeSet<GroupId>,
+    /// The groups of kept starts: when each ends, and the position of its step.
+    pub(super) started: BTreeMap<GroupId, (Time, usize)>,
+    /// Their pods, by node.
+    pub(super) started_on: HashMap<Slot, Vec<Uid>>,
+    pub(super) holds: Vec<Hold>,
+    pub(super) preferred_devices: BTreeMap<GroupId, Arc<Selector>>,
+    /// The groups whose pods are out of the table.
+    pub(super) absent: BTreeSet<GroupId>,
+}
+
+impl WhatIf {
+    pub(super) fn new(now: Time, explains: bool) -> Self {
+        Self { now, explains, ..Self::default() }
+    }
+}
+
+/// Tries steps on the table. It cannot change the jobs.
+pub(super) struct Trial<'a> {
+    pub(super) jobs: &'a Jobs,
+    pub(super) placer: &'a mut Placer,
+    pub(super) domains: &'a mut Domains,
+}
+
+impl Trial<'_> {
+    /// Evaluates a step, and adds it to the plan if it is possible and `keep` is set.
+    ///
+    /// # Errors
+    /// Why it is not possible, for the group's user.
+    pub(super) fn evaluate_step(
+        &mut self,
+        what_if: &mut WhatIf,
+        mut step: Step,
+        keep: bool,
+        now: Instant,
+    ) -> Result<(), String> {
+        let id = step.group();
+        let time = what_if.now;
+        let group = self.jobs.groups.get(&id).ok_or_else(|| format!("there is no group {id}"))?;
+        let is_eviction = matches!(step, Step::Evict { .. });
+        if is_eviction && !group.is_running() || !is_eviction && !group.is_startable() {
+            return Err(format!("group {id} is not {}", if is_eviction { "running" } else { "waiting" }));
+        }
+
+        if what_if.planned.contains(&id) && !matches!(step, Step::Check { .. }) {
+            return Err(format!("the plan already has a step for group {id}"));
+        }
+
+        let priority = group.priority;
+        let completes = group.completes;
+        let placed = match &mut step {
+            Step::Evict { message, .. } => {
+                super::pass::clip(message);
+                Vec::new()
+            }
+            Step::Check { .. } => {
+                let others =
+                    self.ended_by(what_if, NEVER).filter(|other| Some(*other) != completes).collect();
+                self.set_absent(what_if, others);
+                let placed = self.place_group(what_if, id, None, now)?;
+                self.unplace(&placed);
+                return Ok(());
+            }
+            Step::Start { until, .. } => {
+                let end = group.end(time);
+                let until = until.map_or(end, |until| until.max(time + 1));
+                self.set_absent(what_if, BTreeSet::new());
+                let placed = self.place_group(
+                    what_if,
+                    id,
+                    Some(Timing { at: time, until, closed: (time, end) }),
+                    now,
+                )?;
+                if keep {
+                    what_if.started.insert(id, (until, what_if.steps.len()));
+                    placed.iter().for_each(|(uid, slot)| {
+                        what_if.started_on.entry(*slot).or_default().push(uid.clone())
+                    });
+                } else {
+                    self.unplace(&placed);
+                }
+                placed
+            }
+            Step::Reserve { at, without, .. } => {
+                let at = at.map_or(UNKNOWN, |at| at.clamp(time, UNKNOWN));
+                let is_known =
+                    |other: &GroupId| what_if.started.contains_key(other) || self.is_running(*other);
+                if let Some(other) = without.iter().find(|other| !is_known(other)) {
+                    return Err(format!("group {other} is not running"));
+                }
+                let from = if at == UNKNOWN { time } else { at };
+                let timing = Timing { at, until: group.end(at), closed: (from, group.end(from)) };
+                self.reserve_group(what_if, (id, priority), timing, without, keep, now)?
+            }
+            Step::Preempt { victims, .. } => {
+                if let Some(other) =
+                    victims.iter().find(|other| !self.is_running(**other) || Some(**other) == completes)
+                {
+                    return Err(format!("group {other} cannot be a victim"));
+                }
+                let end = group.end(time);
+                let timing = Timing { at: time, until: end, closed: (time, end) };
+                self.reserve_group(what_if, (id, priority), timing, victims, keep, now)?
+            }
+        };
+
+        if keep {
+            what_if.planned.insert(id);
+            what_if.steps.push((step, placed));
+        }
+        Ok(())
+    }
+
+    fn is_running(&self, id: GroupId) -> bool {
+        self.jobs.groups.get(&id).is_some_and(|group| !group.is_waiting())
+    }
+
+    /// Returns the running and started groups that have ended by a time.
+    fn ended_by<'a>(&'a self, what_if: &'a WhatIf, time: Time) -> impl Iterator<Item = GroupId> + 'a {
+        let running = self.jobs.deadlines.range(..=(time, GroupId::MAX)).map(|(_, id)| *id);
+        running.chain(what_if.started.iter().filter(move |(_, (end, _))| *end <= time).map(|(id, _)| *id))
+    }
+
+    fn reserve_group(
+        &mut self,
+        what_if: &mut WhatIf,
+        (group, priority): (GroupId, i32),
+        timing: Timing,
+        without: &[GroupId],
+        keep: bool,
+        now: Instant,
+    ) -> Result<Placed, String> {
+        let absent = self.ended_by(what_if, timing.at).chain(without.iter().copied()).collect();
+        self.set_absent(what_if, absent);
+        let placed = self.place_group(what_if, group, Some(timing), now)?;
+        self.unplace(&placed);
+        if keep {
+            let mut pods: BTreeMap<Slot, Vec<Uid>> = BTreeMap::new();
+            placed.iter().for_each(|(uid, slot)| pods.entry(*slot).or_default().push(uid.clone()));
+            let without = without.iter().copied().collect();
+            what_if.holds.push(Hold { group, priority, at: timing.at, until: timing.until, without, pods });
+        }
+        Ok(placed)
+    }
+
+    /// Makes exactly these groups absent from the table.
+    fn set_absent(&mut self, what_if: &mut WhatIf, absent: BTreeSet<GroupId>) {
+        let before = std::mem::replace(&mut what_if.absent, absent);
+        let back = before.difference(&what_if.absent).map(|id| (id, 1));
+        for (id, sign) in back.chain(what_if.absent.difference(&before).map(|id| (id, -1))) {
+            let pods: Placed = match what_if.started.get(id).and_then(|(_, at)| what_if.steps.get(*at)) {
+                Some((_, placed)) => placed.clone(),
+                None => {
+                    let members =
+                        self.jobs.groups.get(id).into_iter().flat_map(|group| group.members.values());
+                    members
+                        .filter_map(|uid| Some((uid.clone(), self.placer.pods().get(uid)?.slot()?)))
+                        .collect()
+                }
+            };
+            pods.iter().for_each(|(uid, slot)| self.placer.shift(uid, *slot, sign));
+        }
+    }
+
+    /// Takes hypothetical pods out of the table.
+    pub(super) fn unplace(&mut self, placed: &Placed) {
+        placed.iter().for_each(|(uid, slot)| self.placer.shift(uid, *slot, -1));
+    }
+
+    /// Restores the table.
+    pub(super) fn undo(&mut self, what_if: &mut WhatIf) {
+        self.set_absent(what_if, BTreeSet::new());
+        for (_, at) in std::mem::take(&mut what_if.started).into_values() {
+            if let Some((_, placed)) = what_if.steps.get(at) {
+                self.unplace(placed);
+            }
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! What all parts of the scheduler place pods with. It owns the profiles, the node table and the pods.
+//!
+//! - Evaluate: [`Placer::open`] a pod's class, and ask its [`Evaluator`].
+//! - Assume and forget: [`Binder::assume`] and [`Binder::undo`].
+//! - Try and undo: [`Placer::shift`] for the whole table, and [`Evaluator::overlay`] for single nodes.
+//!
+//! Other modules can read the table and the pods, but cannot change them directly, and never see a profile.
+//!
+//! Invariants: a pod is accounted to at most one slot. It is accounted before its binding is sent, and stays accounted
+//! until the binding is rejected or the pod terminates or is deleted. The API server's `spec.nodeName` overrides any
+//! assumption.
+
+mod binder;
+mod diagnosis;
+mod evaluator;
+mod events;
+mod explaining;
+mod nominated;
+mod objects;
+mod plugins;
+mod pod_changes;
+mod pods;
+mod profiles;
+mod siblings;
+mod status;
+mod unread;
+mod usage;
+
+pub(crate) use binder::{Assignment, Binder, Cause, Progress, Returned};
+pub(crate) use evaluator::{Evaluator, OpenClass, PodClass};
+pub(crate) use events::Events;
+pub(crate) use nominated::Nominated;
+pub use plugins::{Plugins, SlowPlugin, Step};
+pub(crate) use pod_changes::WaitingPod;
+pub(crate) use pods::{GATED, Pod, Pods, State};
+pub(crate) use profiles::Moves;
+pub use profiles::PlanError;
+pub(crate) use siblings::ParsedPod;
+pub use usage::WARM_UP;
+
+use crate::action::Action;
+use crate::decisions::Decisions;
+use crate::devices::Devices;
+use crate::disruption::Budgets;
+use crate::pod::Uid;
+use crate::profile::Profile;
+use crate::surroundings::Surroundings;
+use crate::table::{NodeTable, Slot};
+use siblings::Siblings;
+use unread::UnreadFields;
+use usage::Usage;
+
+/// Changes whenever a search for pods to evict could have another result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Revision {
+    events: u64,
+    budgets: u64,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Placer {
+    table: NodeTable,
+    profiles: Vec<Profile>,
+    pods: Pods,
+    events: Events,
+    usage: Usage,
+    budgets: Budgets,
+    /// Counts changes of `budgets`.
+    budget_changes: u64,
+    surroundings: Surroundings,
+    devices: Devices,
+    siblings: Siblings,
+    unread: UnreadFields,
+    seed: u64,
+    actions: Vec<Action>,
+    decisions: Decisions,
+}
+
+impl Placer {
+    /// `seed` breaks ties between equally good nodes.
+    pub(crate) fn new(profiles: Vec<Profile>, seed: u64) -> Self {
+        let mut this = Self { seed, ..Self::default() };
+        this.set_profiles(profiles);
+        this
+    }
+
+    pub(crate) const fn table(&self) -> &NodeTable {
+        &self.table
+    }
+
+    pub(crate) const fn pods(&self) -> &Pods {
+        &self.pods
+    }
+
+    pub(crate) const fn budgets(&self) -> &Budgets {
+        &self.budgets
+    }
+
+    pub(crate) const fn surroundings(&self) -> &Surroundings {
+        &self.surroundings
+    }
+
+    pub(crate) const fn events(&self) -> &Events {
+        &self.events
+    }
+
+    pub(crate) const fn events_mut(&mut self) -> &mut Events {
+        &mut self.events
+    }
+
+    pub(crate) const fn devices(&self) -> &Devices {
+        &self.devices
+    }
+
+    pub(crate) const fn devices_mut(&mut self) -> &mut Devices {
+        &mut self.devices
+    }
+
+    pub(crate) const fn revision(&self) -> Revision {
+        Revision { events: self.events.mark(), budgets: self.budget_changes }
+    }
+
+    /// Hypothetically adds (1) or removes (-1) a pod. The caller must undo that before it returns to the engine. The slot
+    /// of a deleted node is left alone, because it would be freed.
+    pub(crate) fn shift(&mut self, uid: &Uid, slot: Slot, sign: i64) {
+        if let Some(pod) = self.pods.get(uid).filter(|_| self.table.is_live(slot)) {
+            self.table.shift(slot, &pod.footprint, sign, self.reads_usage());
+        }
+    }
+
+    /// Requests an API operation.
+    pub(crate) fn request(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    /// Returns the actions that were requested since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        let mut actions = std::mem::take(&mut self.actions);
+        self.plugins().report_isolated(&mut actions);
+        actions
+    }
+}
+
+fn reads(profiles: &[Profile], field: &str) -> bool {
+    profiles.iter().any(|p| p.reads(field))
+}

@@ -1,0 +1,202 @@
+//! The plugin calls that need no evaluation of nodes, the delivery of their inputs, and the isolation of slow inputs.
+//!
+//! The plugins' adapters measure the calls, and the scheduling thread decides when to search. The simulator never does.
+
+use super::{Binder, Events, Placer, PodClass, Pods};
+use crate::action::Action;
+use crate::error::Failed;
+use crate::framework::{Hooks, RebalanceSettings};
+use crate::isolation::Subject;
+use crate::objects::WatchKey;
+use crate::pod::Uid;
+use crate::profile::{Blocked, CallError, Fits, Profile};
+use crate::queue::SortKey;
+use crate::table::NodeTable;
+use orlop_apimachinery::{Object, raw};
+use orlop_client::write::Reference;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The number of identical pods that get an Event.
+const MAX_PODS: usize = 10;
+
+/// A scheduling cycle, or the delivery of changes to the plugins.
+#[derive(Debug)]
+pub struct Step {
+    /// The namespace that is charged for it.
+    pub namespace: Arc<str>,
+    /// The pod of a cycle.
+    pub pod: Option<Uid>,
+}
+
+/// A plugin that has made a slow call.
+#[derive(Debug)]
+pub struct SlowPlugin {
+    profile: usize,
+    plugin: usize,
+}
+
+/// Access to the plugins of all profiles.
+pub struct Plugins<'a> {
+    profiles: &'a mut [Profile],
+    table: &'a mut NodeTable,
+    events: &'a mut Events,
+    pods: &'a Pods,
+}
+
+impl Placer {
+    pub(crate) fn plugins(&mut self) -> Plugins<'_> {
+        Plugins {
+            profiles: &mut self.profiles,
+            table: &mut self.table,
+            events: &mut self.events,
+            pods: &self.pods,
+        }
+    }
+}
+
+impl Plugins<'_> {
+    /// Records that a watched object was added, updated or deleted. Call
+    /// [`Engine::objects_changed`](crate::Engine::objects_changed) once after a batch.
+    pub fn watched(&mut self, watch: &WatchKey, namespace: &str, name: &str, object: Option<Arc<Object>>) {
+        self.table.objects_mut().change(watch, namespace, name, object);
+    }
+
+    /// Records that a watch restarted. All its objects will be delivered again, so the known ones are dropped.
+    pub fn watch_begun(&mut self, watch: &WatchKey) {
+        self.table.objects_mut().forget(watch);
+    }
+
+    /// Sends the changes of watched objects to the plugins.
+    pub(crate) fn sync_objects(&mut self, now: Instant) {
+        for profile in self.profiles.iter_mut() {
+            let events = profile.sync_objects(self.table, now);
+            self.events.note(events);
+        }
+    }
+
+    /// Sends the placed pods to the plugins that read them, instead of before their next call.
+    pub(crate) fn sync_placed_pods(&mut self, now: Instant) {
+        for profile in self.profiles.iter_mut() {
+            profile.sync_placed_pods(self.table, now);
+        }
+    }
+
+    /// Returns the class of a parsed pod in a profile.
+    pub(crate) fn define(&mut self, profile: usize, pod: &Value) -> Option<PodClass> {
+        Some(PodClass { profile, def: self.profiles.get_mut(profile)?.define(pod) })
+    }
+
+    /// Returns why a plugin keeps such pods out of the queue. `ask_again` ignores the cached result.
+    pub(crate) fn gate(
+        &mut self,
+        class: &PodClass,
+        ask_again: bool,
+        now: Instant,
+    ) -> Result<Option<Arc<Blocked>>, Failed> {
+        let Some(profile) = self.profiles.get_mut(class.profile) else { return Ok(None) };
+        profile.gate(&class.def, ask_again, self.table, now)
+    }
+
+    pub(crate) fn sort_key(&mut self, class: &PodClass, priority: i32, now: Instant) -> Option<SortKey> {
+        Some(self.profiles.get_mut(class.profile)?.sort_key(&class.def, priority, self.table, now))
+    }
+
+    /// Returns whether such pods fit any node, or `None` if a plugin fails.
+    pub(crate) fn fits_now(&mut self, class: &PodClass, now: Instant) -> Option<Fits> {
+        self.profiles.get_mut(class.profile)?.fits_now(&class.def, self.table, now).ok()
+    }
+
+    /// Returns the plugin that preempts for such pods.
+    pub(crate) fn post_filter(&self, class: &PodClass) -> Option<usize> {
+        self.profiles.get(class.profile)?.with_hook(Hooks::POST_FILTER).next()
+    }
+
+    /// Returns the positions and names of the profiles that have a plugin with a hook.
+    pub(crate) fn profiles_with(&self, hook: Hooks) -> impl Iterator<Item = (usize, &str)> {
+        self.profiles
+            .iter()
+            .enumerate()
+            .filter(move |(_, profile)| profile.with_hook(hook).next().is_some())
+            .map(|(at, profile)| (at, profile.name()))
+    }
+
+    pub(crate) fn rebalance_settings(&mut self, profile: usize, now: Instant) -> Option<RebalanceSettings> {
+        self.profiles.get_mut(profile)?.rebalance_settings(self.table, now)
+    }
+
+    /// Asks the rebalancing plugins whether such a pod may move at all.
+    pub(crate) fn movable(&mut self, class: &PodClass, now: Instant) -> Result<(), CallError> {
+        self.profiles[class.profile]
+            .agrees(&class.def, self.table, false, now, |plugin, pod| plugin.movable(pod))
+    }
+
+    /// Returns the plugins that have made a slow call since this was last asked. A search would restart them, so those
+    /// for which a pod is waiting are left out.
+    pub(crate) fn take_slow_plugins(&mut self, binder: &Binder) -> Vec<SlowPlugin> {
+        let mut slow = Vec::new();
+        for (at, profile) in self.profiles.iter_mut().enumerate() {
+            let plugins = profile.take_slow_plugins().into_iter();
+            slow.extend(plugins.map(|plugin| SlowPlugin { profile: at, plugin }));
+        }
+
+        slow.retain(|it| !binder.depends_on(it.profile, it.plugin));
+        slow
+    }
+
+    /// Searches for the inputs that made these plugins slow in a step, and returns whether any were isolated.
+    pub(crate) fn isolate_slow_inputs(&mut self, plugins: &[SlowPlugin], step: &Step, now: Instant) -> bool {
+        let class = step.pod.as_ref().and_then(|uid| self.pods.get(uid)?.class.clone());
+
+        let mut is_isolated = false;
+        for slow in plugins {
+            let def = class.as_ref().filter(|class| class.profile == slow.profile).map(|class| &*class.def);
+            if def.is_some() == step.pod.is_some()
+                && let Some(profile) = self.profiles.get_mut(slow.profile)
+            {
+                is_isolated |=
+                    profile.isolate_slow_inputs(slow.plugin, &step.namespace, def, self.table, now);
+            }
+        }
+
+        // This refills the restarted plugins, so that the next pod is not charged for it.
+        self.sync_placed_pods(now);
+        is_isolated
+    }
+
+    pub(super) fn report_isolated(&mut self, actions: &mut Vec<Action>) {
+        for profile in self.profiles.iter_mut() {
+            for (plugin, notice) in profile.take_notices() {
+                let mut objects: Vec<&Object> = match &notice.subject {
+                    Subject::Object(object) => vec![object],
+                    Subject::Pods(serial) => {
+                        let pods = self.pods.by_uid.values().filter(|pod| {
+                            pod.footprint.placed.as_ref().is_some_and(|placed| placed.serial() == *serial)
+                        });
+                        pods.map(|pod| &*pod.object).collect()
+                    }
+                };
+                objects.sort_by_key(|object| object.name());
+
+                actions.extend(objects.into_iter().take(MAX_PODS).map(|object| Action::Isolated {
+                    object: Box::new(reference(object)),
+                    scheduler: profile.name().into(),
+                    message: notice.message(&plugin).into(),
+                }));
+            }
+        }
+    }
+}
+
+fn reference(object: &Object) -> Reference {
+    let text = |field| object.part(field).as_deref().and_then(raw::string).unwrap_or_default().to_owned();
+    Reference {
+        api_version: text("apiVersion"),
+        kind: text("kind"),
+        namespace: object.namespace().to_owned(),
+        name: object.name().to_owned(),
+        uid: object.uid().to_owned(),
+        resource_version: String::new(),
+    }
+}

@@ -1,0 +1,191 @@
+//! Informers for the objects that plugins watch, that affect computed pod fields, or that belong to the batch queue. Plugins
+//! with the same watch share an informer. A resource that is not served counts as empty and is retried periodically.
+
+use super::Clients;
+use super::binding::PODS;
+use super::inbox::{Inbox, Report};
+use crate::batch::BatchKind;
+use crate::objects::WatchKey;
+use crate::surroundings::Surrounding;
+use orlop_apimachinery::{Gvr, Reason};
+use orlop_client::{ApiClient, Delta, Informer, ListOptions};
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// How long to wait for the initial lists. After that, plugins work with the objects that have arrived.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to retry a resource that is not served.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+struct Running {
+    cancel: CancellationToken,
+    /// Whether the initial list has arrived or the resource is not served.
+    settled: watch::Receiver<bool>,
+}
+
+/// See the module.
+#[derive(Clone)]
+pub(crate) struct Informers {
+    clients: Clients,
+    inbox: Arc<Inbox>,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+    watched: Arc<Mutex<HashMap<WatchKey, Running>>>,
+    surroundings: Arc<Mutex<Vec<Running>>>,
+}
+
+impl Informers {
+    pub(crate) fn new(
+        clients: Clients,
+        inbox: Arc<Inbox>,
+        tracker: TaskTracker,
+        cancel: CancellationToken,
+    ) -> Self {
+        let (watched, surroundings) = (Arc::default(), Arc::default());
+        Self { clients, inbox, tracker, cancel, watched, surroundings }
+    }
+
+    /// Starts watching namespaces, Services and controllers.
+    pub(crate) fn follow_surroundings(&self) {
+        for kind in Surrounding::ALL {
+            let inbox = self.inbox.clone();
+            let handler = move |delta: &Delta| {
+                if let Some(object) = delta.latest() {
+                    inbox.surrounding(kind, object, delta.new.clone());
+                }
+            };
+            let running = self.start("", kind.gvr(), ListOptions::default(), handler);
+            self.surroundings.lock().push(running);
+        }
+    }
+
+    /// Starts watching the batch queue's objects, and reports when all have arrived. Queued pods wait for that without a
+    /// timeout, because usage would be lost. This call, and with it other pods, waits only for a while: until then,
+    /// they could take reserved nodes.
+    pub(crate) async fn follow_batch(&self) {
+        let start = |kind: BatchKind| {
+            let inbox = self.inbox.clone();
+            self.start("", kind.gvr().clone(), ListOptions::default(), move |delta: &Delta| {
+                if let Some(object) = delta.latest() {
+                    inbox.batch_object(kind, object, delta.new.clone());
+                }
+            })
+        };
+        let (all, client, inbox) = (BatchKind::ALL.map(start), (self.clients)(""), self.inbox.clone());
+        let loaded = self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
+            for mut running in all {
+                _ = running.settled.wait_for(|settled| *settled).await;
+            }
+            let ended = ListOptions {
+                label_selector: orlop_batch::JOB_LABEL.to_owned(),
+                field_selector: "status.phase!=Pending,status.phase!=Running".to_owned(),
+                ..ListOptions::default()
+            };
+            loop {
+                match client.list(&PODS, &ended).await {
+                    Ok(list) => return inbox.report(Report::BatchLoaded(list.items)),
+                    Err(error) => tracing::warn!(%error, "queued pods could not be listed; retrying"),
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        }));
+        if tokio::time::timeout(SYNC_TIMEOUT, loaded).await.is_err() {
+            tracing::warn!("timed out listing the objects of the batch queue; queued pods keep waiting");
+        }
+    }
+
+    /// Starts these plugin watches and stops all others.
+    pub(crate) fn follow(&self, watches: BTreeSet<WatchKey>) {
+        let mut running = self.watched.lock();
+        running.retain(|key, running| {
+            let wanted = watches.contains(key);
+            if !wanted {
+                running.cancel.cancel();
+            }
+            wanted
+        });
+        for key in watches {
+            if running.contains_key(&key) {
+                continue;
+            }
+            let gvr = Gvr::from_api_version(&key.api_version, &key.resource);
+            let options = ListOptions {
+                namespace: key.namespace.clone(),
+                label_selector: key.label_selector.clone(),
+                ..ListOptions::default()
+            };
+            let (inbox, watch) = (self.inbox.clone(), Arc::new(key.clone()));
+            inbox.begun(&watch);
+            let handler = move |delta: &Delta| {
+                if let Some(object) = delta.latest() {
+                    inbox.watched(&watch, object, delta.new.clone());
+                }
+            };
+            let started = self.start(&key.user, gvr, options, handler);
+            running.insert(key, started);
+        }
+    }
+
+    /// Waits for all initial lists, up to a timeout.
+    pub(crate) async fn settled(&self) {
+        let mut all: Vec<watch::Receiver<bool>> =
+            self.watched.lock().values().map(|r| r.settled.clone()).collect();
+        all.extend(self.surroundings.lock().iter().map(|r| r.settled.clone()));
+        let wait = async {
+            for mut settled in all {
+                _ = settled.wait_for(|settled| *settled).await;
+            }
+        };
+        if tokio::time::timeout(SYNC_TIMEOUT, wait).await.is_err() {
+            tracing::warn!("timed out listing the objects that scheduler plugins watch");
+        }
+    }
+
+    fn start(
+        &self,
+        user: &str,
+        gvr: Gvr,
+        options: ListOptions,
+        handler: impl Fn(&Delta) + Send + Sync + 'static,
+    ) -> Running {
+        let client = (self.clients)(user);
+        let cancel = self.cancel.child_token();
+        let (sender, settled) = watch::channel(false);
+        let stop = cancel.clone();
+        self.tracker.spawn(async move {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = until_served(client.as_ref(), &gvr, &options, &sender) => {}
+            }
+            let informer = Informer::new(client, gvr, options).with_handler(Box::new(handler));
+            let (cache, run) = informer.start(stop);
+            tokio::join!(run, async {
+                cache.synced().await;
+                sender.send_replace(true);
+            });
+        });
+        Running { cancel, settled }
+    }
+}
+
+/// Returns once a request for the resource gives any result other than "not served".
+async fn until_served(
+    client: &dyn ApiClient,
+    gvr: &Gvr,
+    options: &ListOptions,
+    settled: &watch::Sender<bool>,
+) {
+    while let Err(error) = client.list(gvr, options).await
+        && error.is(Reason::NotFound)
+    {
+        if !settled.send_replace(true) {
+            tracing::info!(gvk = %gvr, "resource is not served; the scheduler treats it as empty");
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
