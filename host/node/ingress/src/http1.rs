@@ -10,7 +10,7 @@ use crate::forward::headers::tokens;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -29,6 +29,8 @@ use tracked::Tracked;
 const MAX_SECTION_BYTES: usize = 408 << 10;
 /// The maximum size of all informational responses to one request.
 const MAX_INFORMATIONAL_BYTES: usize = 1 << 20;
+/// A larger frame shows that hyper's read buffer has grown.
+const SMALL_FRAME_BYTES: usize = 32 << 10;
 /// How long an upload may continue after its response is complete.
 const LATE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -69,6 +71,8 @@ pub(crate) struct Connection<B = Upload> {
     state: State,
     /// Whether the response began before the request had ended.
     responded_early: bool,
+    keep_alive: bool,
+    has_large_buffer: bool,
 }
 
 impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connection<B> {
@@ -78,7 +82,24 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
         let (sender, connection) = builder.handshake(TokioIo::new(Socket::new(stream))).await?;
 
         let task = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
-        Ok(Self { sender, task, state: State::Complete, responded_early: false })
+        Ok(Self {
+            sender,
+            task,
+            state: State::Complete,
+            responded_early: false,
+            keep_alive: true,
+            has_large_buffer: false,
+        })
+    }
+
+    /// Closes the connection after the current exchange.
+    pub(crate) const fn disable_keep_alive(&mut self) {
+        self.keep_alive = false;
+    }
+
+    /// Whether hyper's read buffer has grown. It does not shrink while the connection is idle.
+    pub(crate) const fn has_large_buffer(&self) -> bool {
+        self.has_large_buffer
     }
 
     /// Sends a request, and returns the head of its final response. If it is cancelled, the connection is not reused.
@@ -98,6 +119,11 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
         self.responded_early = Arc::strong_count(&uploading) > 1;
         if self.responded_early && response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Err(SendError { cause: EarlyUpgrade.into(), unsent: None });
+        }
+
+        // hyper would send the next request as HTTP/1.0, and silently drop a body of unknown length.
+        if response.version() == Version::HTTP_10 {
+            self.disable_keep_alive();
         }
 
         let (mut head, body) = response.into_parts();
@@ -121,7 +147,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
         }
 
         self.state = State::Complete;
-        Some(self)
+        self.keep_alive.then_some(self)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -144,6 +170,8 @@ impl<B> Body for Connection<B> {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let State::Body(body) = &mut self.state else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(body).poll_frame(cx)).transpose()?;
+        let data = frame.as_ref().and_then(Frame::data_ref);
+        self.has_large_buffer |= data.is_some_and(|data| data.len() > SMALL_FRAME_BYTES);
 
         // A chunked body does not report its end in `is_end_stream`.
         if frame.as_ref().is_none_or(Frame::is_trailers) {

@@ -30,6 +30,8 @@ const FAILURE_PENALTY: Duration = Duration::from_secs(10);
 /// The idle timeout and the maximum number of idle connections.
 const IDLE: Duration = Duration::from_secs(60);
 const MAX_IDLE: usize = 512;
+/// The same for connections with a large read buffer.
+const MAX_IDLE_LARGE: usize = 16;
 /// The maximum number of concurrent requests on one HTTP/2 connection. RFC 9113 recommends that servers allow at least
 /// this many.
 const MAX_STREAMS: usize = 100;
@@ -134,7 +136,12 @@ impl Endpoint {
             self.state.lock().shared.push(sender.clone());
             Transport::Http2(sender, None)
         } else {
-            Transport::Http1(http1::Connection::new(stream).await.map_err(io::Error::other)?)
+            let mut connection = http1::Connection::new(stream).await.map_err(io::Error::other)?;
+            // Such requests take no connection from the pool, so they must not fill it.
+            if original.is_some() {
+                connection.disable_keep_alive();
+            }
+            Transport::Http1(connection)
         };
         Ok(Connection { endpoint: self.clone(), transport })
     }
@@ -208,7 +215,11 @@ impl Drop for Connection {
         if let Transport::Http1(connection) = std::mem::replace(&mut self.transport, Transport::Released)
             && let Some(connection) = connection.finish()
         {
-            keep_idle(&mut self.endpoint.state.lock().idle, workers::current(), (connection, Instant::now()));
+            let idle = &mut self.endpoint.state.lock().idle;
+            let large = idle.values().flatten().filter(|(other, _)| other.has_large_buffer());
+            if !connection.has_large_buffer() || large.count() < MAX_IDLE_LARGE {
+                keep_idle(idle, workers::current(), (connection, Instant::now()));
+            }
         }
     }
 }

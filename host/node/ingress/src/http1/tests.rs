@@ -114,7 +114,7 @@ async fn every_kind_of_framing_is_decoded() {
         (format!("{OK}Content-Length: 9\r\nTransfer-Encoding: Chunked\r\n\r\n0\r\n\r\n"), "200 ", true),
         ("HTTP/1.1 204 No Content\r\n\r\n".into(), "204 ", true),
         ("HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n".into(), "304 ", true),
-        ("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\na".into(), "200 a", true),
+        ("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\na".into(), "200 a", false),
         ("HTTP/1.0 200 OK\r\nContent-Length: 1\r\n\r\na".into(), "200 a", false),
         (
             format!("{OK}Connection: x, close\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n"),
@@ -296,4 +296,16 @@ async fn an_upgrade_needs_the_whole_request_and_keeps_the_bytes_after_its_respon
     let (mut connection, mut server) = pair(1000).await;
     let (_sender, body) = streamed();
     assert!(exchange(&mut connection, &mut server, body, SWITCHING).await.unwrap_err().is::<EarlyUpgrade>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_large_response_grows_the_buffer() {
+    for (length, is_large) in [(20 << 10, false), (1 << 20, true)] {
+        let (mut connection, mut server) = pair(2 << 20).await;
+        let response = format!("{OK}Content-Length: {length}\r\n\r\n{}", "x".repeat(length));
+        exchange(&mut connection, &mut server, full(""), &response).await.unwrap();
+        (&mut connection).collect().await.unwrap();
+
+        assert_eq!(connection.has_large_buffer(), is_large);
+    }
 }
