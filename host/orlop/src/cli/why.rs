@@ -48,11 +48,14 @@ pub(crate) fn run(args: &WhyArgs) -> Result<()> {
         check_name("namespace", &namespace)?;
         fetch(&kubeconfigs.https_client().await?, &namespace, name).await
     })?;
-    let explanation =
-        Explanation::deserialize(&response).context("the server's response is not an explanation")?;
 
     terminal::print(&match args.output {
-        Format::Text => text::render(&explanation, jiff::Timestamp::now()),
+        Format::Text => {
+            let explanation = Explanation::deserialize(&response).context(
+                "cannot read the server's explanation; use `-o json`, or the server's version of orlop",
+            )?;
+            text::render(&explanation, jiff::Timestamp::now())
+        }
         // The response also has the fields that only a newer server knows.
         Format::Json => terminal::json(&response)?,
     })
