@@ -1,10 +1,9 @@
 //! Benchmarks a whole node: time from exec to a serving API, time from pod creation to readiness, memory of the shims
-//! and of an idle node, binding rate on fake nodes, and the cost of repeated plugin reloads.
+//! and of an idle node, and the cost of repeated plugin reloads.
 //!
 //! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `start`, `pods`, `memory`,
-//! `schedule`, `distinct`, `reloads`.
+//! `reloads`.
 
-mod load;
 mod reloads;
 
 use anyhow::{Context, Result};
@@ -24,7 +23,7 @@ const AT_ONCE: usize = 50;
 fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let runs = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
-    if !["start", "pods", "memory", "schedule", "distinct", "reloads"].into_iter().any(runs) {
+    if !["start", "pods", "memory", "reloads"].into_iter().any(runs) {
         return Ok(());
     }
     println!("machine noise: {}", noise());
@@ -39,12 +38,6 @@ fn main() -> Result<()> {
         if runs("pods") {
             runtime.block_on(pods(&cluster))?;
         }
-    }
-    if runs("schedule") {
-        runtime.block_on(load::identical())?;
-    }
-    if runs("distinct") {
-        runtime.block_on(load::distinct())?;
     }
     if runs("reloads") {
         reloads::reloads()?;

@@ -7,6 +7,7 @@ mod acceptance;
 mod api_support;
 mod architecture;
 mod artifacts;
+mod bench;
 mod bindings;
 mod cluster;
 mod dashboard;
@@ -28,7 +29,6 @@ mod timings;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
@@ -92,13 +92,7 @@ enum Command {
     /// Regenerate the generated pages in docs/reference after a change to the API or the command line
     ApiSupport,
     /// Run the benchmarks against a release build and print the results
-    Bench {
-        /// Measure this binary, such as a package's. Benchmarks that do not start a server still use a release build
-        #[arg(long, value_name = "FILE")]
-        binary: Option<PathBuf>,
-        /// Names of the benchmarks to run; all by default
-        names: Vec<String>,
-    },
+    Bench(bench::Args),
 }
 
 fn main() -> ExitCode {
@@ -133,6 +127,6 @@ fn run(command: Command) -> Result<()> {
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),
         Command::ApiSupport => api_support::write(),
-        Command::Bench { binary, names } => suite::bench(binary, &names),
+        Command::Bench(args) => bench::run(args),
     }
 }

@@ -1,6 +1,8 @@
 //! Profile-guided optimization: builds an instrumented binary, runs benchmarks on it, and builds again with the profile.
 
 use crate::architecture::Architecture;
+use crate::artifacts::Profile;
+use crate::bench::versus;
 use crate::shell::{cargo, output, root, run, step, target, which};
 use crate::{artifacts, prerequisites, progress};
 use anyhow::{Context, Result, ensure};
@@ -86,16 +88,24 @@ fn compile(flags: &[&str]) -> Result<PathBuf> {
 fn train(binary: &Path, raw: &Path, plugin_cache: &Path) -> Result<()> {
     artifacts::compile_plugins(binary, &artifacts::directory(), plugin_cache)?;
     step("running benchmarks to collect the profile (their results mean nothing)");
+    let counters = raw.join("%m%c.profraw");
+
     // The load generators need no optimization, and share their dependencies with the tests.
+    run(cargo().args(["build", "--quiet", "--workspace", "--bin=orlop-versus"]))?;
+    run(versus::generator(Profile::Dev, plugin_cache)
+        .args(["--only=orlop", "--workloads=distinct,spread,affinity,general", "--binary"])
+        .arg(binary)
+        .env("LLVM_PROFILE_FILE", &counters))?;
+
     run(cargo()
         .args(["test", "--quiet", "--workspace"])
         .args(["cluster", "machines", "size", "traffic"].map(|name| format!("--bench={name}")))
-        .args(["--", "pods", "distinct", "machines", "size", "traffic"])
+        .args(["--", "pods", "machines", "size", "traffic"])
         .envs([("ORLOP_NODES", "200"), ("ORLOP_PODS_PER_NODE", "30"), ("ORLOP_MINUTES", "1")])
         .env("ORLOP_KILLS", "3")
         .env("ORLOP_BIN", binary)
         .env("ORLOP_TEST_IMAGE", artifacts::image_file())
-        .env("LLVM_PROFILE_FILE", raw.join("%m%c.profraw")))
+        .env("LLVM_PROFILE_FILE", &counters))
 }
 
 /// Finds or installs the `llvm-profdata` of rustc's LLVM version. Other versions may not read its profiles.

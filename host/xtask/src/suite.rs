@@ -1,11 +1,10 @@
-//! `test`, `verify`, `fix` and `bench`.
+//! `test`, `verify` and `fix`.
 
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
-use crate::shell::{cargo, root, run, step, which};
+use crate::shell::{cargo, run, step, which};
 use crate::{api_support, artifacts, bindings, dependencies, lints, prerequisites, tidy};
-use anyhow::{Context, Result, ensure};
-use std::path::PathBuf;
+use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
 
@@ -118,30 +117,4 @@ fn static_checks() -> Result<()> {
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
     run(cargo().args(["fmt", "--all"]))
-}
-
-/// Runs the benchmarks in `tests/bench` against `binary`, or else a release build.
-pub(crate) fn bench(binary: Option<PathBuf>, names: &[String]) -> Result<()> {
-    let find = |file: PathBuf| file.canonicalize().with_context(|| format!("cannot find {}", file.display()));
-    let binary = binary.map(find).transpose()?;
-    prerequisites::packages_to_bench()?;
-    prerequisites::wasm_target()?;
-    if binary.is_some() { artifacts::embedded() } else { artifacts::release() }?;
-    let mut command = cargo();
-    command.args(["bench", "--package=orlop-tests"]);
-    command.args(
-        ["cluster", "machines", "network", "policies", "services", "size", "store", "traffic"]
-            .map(|name| format!("--bench={name}")),
-    );
-    command.arg("--").args(names);
-    command.env("ORLOP_BIN", binary.unwrap_or_else(|| artifacts::binary(Profile::Release)));
-    command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
-    run(&mut command)?;
-    let of_scheduler = ["scheduler", "plugins", "class", "pod", "engine", "footprint"];
-    if !names.is_empty() && !names.iter().any(|name| of_scheduler.contains(&name.as_str())) {
-        return Ok(());
-    }
-    // This benchmark is an example of the binary's package, because it includes the binary's adapter.
-    run(cargo().args(["build", "--release", "--workspace", "--example", "scheduler_bench"]))?;
-    run(Command::new(artifacts::example("scheduler_bench")).current_dir(root()).args(names))
 }

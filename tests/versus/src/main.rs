@@ -1,0 +1,143 @@
+//! Runs the same workloads on Orlop and Kubernetes in turns, and prints a Markdown table. Run by
+//! `cargo xtask bench versus`.
+//!
+//! Invariant: `workloads` does not know which system it measures.
+#![forbid(unsafe_code)]
+
+mod client;
+mod cluster;
+mod host;
+mod kubernetes;
+mod objects;
+mod options;
+mod orlop;
+mod process;
+mod report;
+mod wait;
+mod workloads;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Parser, ValueEnum};
+use cluster::Cluster;
+use options::{Options, System, Workload};
+use report::Report;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use tokio::signal::unix::{SignalKind, signal};
+use workloads::Size;
+
+#[derive(Parser)]
+struct Args {
+    #[command(flatten)]
+    options: Options,
+    /// The Orlop binary
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// Cache directory for Orlop's compiled plugins
+    #[arg(long, value_name = "DIR")]
+    plugin_cache: PathBuf,
+    /// Directory for the logs of each system's latest cluster
+    #[arg(long, value_name = "DIR")]
+    logs: PathBuf,
+}
+
+// Everything runs on one thread, because a network namespace is entered by a thread.
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let args = Args::parse();
+
+    // A signal cancels the run, whose destructors remove the cluster. The handlers are installed first.
+    let result = tokio::select! {
+        biased;
+        result = interruption() => result,
+        result = run(&args) => result,
+    };
+
+    if let Err(error) = result {
+        eprintln!("\nerror: {error:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+async fn interruption() -> Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+        _ = hangup.recv() => {}
+    }
+    bail!("interrupted")
+}
+
+async fn run(args: &Args) -> Result<()> {
+    ensure!(
+        nix::unistd::geteuid().is_root(),
+        "the benchmark creates network namespaces, which requires root"
+    );
+    std::fs::create_dir_all(&args.logs).with_context(|| format!("cannot create {}", args.logs.display()))?;
+
+    let options = &args.options;
+    let mut systems = System::value_variants().to_vec();
+    systems.retain(|system| options.measures(*system));
+    let mut workloads = Workload::value_variants().to_vec();
+    workloads.retain(|workload| options.workloads.contains(workload));
+    let size = Size::scaled(options.scale);
+    let versions = systems.iter().map(|system| version(args, *system)).collect::<Result<Vec<_>>>()?;
+    let machine = host::describe()?;
+
+    if options.measures(System::Orlop) {
+        eprintln!("starting Orlop once, so that its plugins are compiled");
+        drop(start(args, System::Orlop).await?);
+    }
+
+    let mut report = Report::default();
+    for round in 1..=options.rounds {
+        for &workload in &workloads {
+            for &system in &systems {
+                eprintln!("round {round} of {}: {workload:?} on {system:?}", options.rounds);
+                let cluster = start(args, system).await?;
+                let samples = cluster.host.supervise(workloads::run(&cluster, workload, size)).await?;
+
+                for sample in samples {
+                    eprintln!("    {sample}");
+                    report.add(system, sample);
+                }
+            }
+        }
+    }
+
+    println!("- Machine: {machine}");
+    println!("- Versions: {}", versions.join("; "));
+    println!("- Size: {size}");
+    println!("- Rounds: {}", options.rounds);
+    println!("\n{}", report.table());
+    Ok(())
+}
+
+fn version(args: &Args, system: System) -> Result<String> {
+    match system {
+        System::Orlop => orlop::version(&location(args, system)?),
+        System::Kubernetes => kubernetes::version(&location(args, system)?),
+    }
+}
+
+async fn start(args: &Args, system: System) -> Result<Cluster> {
+    let location = location(args, system)?;
+    let host = host::Host::new(&args.logs)?;
+    match system {
+        System::Orlop => orlop::start(host, &location, &std::path::absolute(&args.plugin_cache)?).await,
+        System::Kubernetes => kubernetes::start(host, &location).await,
+    }
+}
+
+/// Orlop's binary, or the directory of Kubernetes' binaries.
+fn location(args: &Args, system: System) -> Result<PathBuf> {
+    match system {
+        System::Orlop => Ok(std::path::absolute(args.binary.as_ref().context("--binary is required")?)?),
+        System::Kubernetes => args.options.kubernetes.clone().context("--kubernetes is required"),
+    }
+}

@@ -1,0 +1,58 @@
+//! The options of `cargo xtask bench versus`. xtask includes this file, to reject bad options before it builds anything.
+
+use anyhow::{Result, ensure};
+use clap::{ValueEnum, value_parser};
+use std::path::{Path, PathBuf};
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Comma-separated workloads, each of which runs on a new cluster
+    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "identical,distinct,general")]
+    pub(crate) workloads: Vec<Workload>,
+    /// Number of rounds; the table shows their medians
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) rounds: u16,
+    /// Percentage of the nodes and objects to create, for a quick try
+    #[arg(long, value_name = "PERCENT", default_value_t = 100, value_parser = value_parser!(u8).range(1..=100))]
+    pub(crate) scale: u8,
+    /// Measure only this system
+    #[arg(long, value_name = "SYSTEM")]
+    pub(crate) only: Option<System>,
+    /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
+    #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
+    pub(crate) kubernetes: Option<PathBuf>,
+}
+
+impl Options {
+    pub(crate) fn measures(&self, system: System) -> bool {
+        self.only.is_none_or(|only| only == system)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum System {
+    Orlop,
+    Kubernetes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Workload {
+    /// Create, list and bind pods that are like the replicas of a Deployment
+    Identical,
+    /// The same with pods that all differ, like the jobs of many users
+    Distinct,
+    /// Identical pods with a topology spread constraint by zone
+    Spread,
+    /// Identical pods with required pod affinity by zone
+    Affinity,
+    /// Apply Deployments and custom objects, and delete their namespace
+    General,
+}
+
+fn kubernetes_directory(text: &str) -> Result<PathBuf> {
+    let directory = Path::new(text).canonicalize()?;
+    for program in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+        ensure!(directory.join(program).is_file(), "the directory does not contain {program}");
+    }
+    Ok(directory)
+}

@@ -1,0 +1,66 @@
+//! Starts an Orlop master with all of its default components, including the node agent.
+
+use crate::client::{Client, Request};
+use crate::cluster::{API_PORT, Cluster, NODE_GRACE_SECONDS};
+use crate::host::{ADDRESS, Host};
+use crate::{objects, process, wait};
+use anyhow::{Result, ensure};
+use serde_json::json;
+use std::path::Path;
+
+const PLUGINS: &str = "/apis/orlop.dev/v1/plugins";
+
+pub(crate) fn version(binary: &Path) -> Result<String> {
+    Ok(process::output(process::command(binary).arg("--version"))?.replace("orlop", "Orlop"))
+}
+
+pub(crate) async fn start(mut host: Host, binary: &Path, plugin_cache: &Path) -> Result<Cluster> {
+    // An empty configuration takes the place of the one in /etc.
+    let config = host.directory().join("config.yaml");
+    std::fs::write(&config, "{}")?;
+    let data = host.directory().join("data");
+    let data_flag = format!("--data-dir={}", data.display());
+
+    // The node agent creates cgroups and mounts.
+    let mut reset = process::command(binary);
+    reset.args(["reset", &data_flag]).env("ORLOP_CONFIG", &config);
+    host.clean_up_with(reset);
+
+    let args = [
+        "server",
+        &data_flag,
+        &format!("--config={}", config.display()),
+        &format!("--plugin-cache={}", plugin_cache.display()),
+        &format!("--container-log-root={}", host.directory().join("log").display()),
+        &format!("--cluster-cidr={}", objects::CLUSTER_CIDR),
+        &format!("--node-ip={ADDRESS}"),
+        "--node-name=master",
+        "--runtime=runc",
+        "--resolv-conf=",
+    ];
+    host.spawn("orlop", binary, &args)?;
+
+    let client = host.supervise(prepare(&data.join("pki"))).await?;
+    Ok(Cluster { host, client })
+}
+
+async fn prepare(pki: &Path) -> Result<Client> {
+    let client = Client::when_ready(pki, API_PORT, "/readyz").await?;
+
+    let config = json!({"spec": {"config": {"nodeMonitorGracePeriodSeconds": NODE_GRACE_SECONDS}}});
+    let patch = Request::merge(&format!("{PLUGINS}/node-lifecycle"), &config);
+    wait::retry("the node lifecycle plugin", async || client.send(&patch).await).await?;
+
+    wait::retry("the plugins to be loaded", async || ensure_plugins_loaded(&client).await).await?;
+    Ok(client)
+}
+
+async fn ensure_plugins_loaded(client: &Client) -> Result<()> {
+    for plugin in client.list(PLUGINS).await? {
+        let status = &plugin["status"];
+        let is_current = status["observedGeneration"] == plugin["metadata"]["generation"];
+        let is_loaded = matches!(status["state"].as_str(), Some("Active" | "Waiting" | "Disabled"));
+        ensure!(is_current && is_loaded, "the plugin {} has the status {status}", plugin["metadata"]["name"]);
+    }
+    Ok(())
+}
