@@ -16,14 +16,13 @@ use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use socket::Socket;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::AbortHandle;
 use tokio_util::task::AbortOnDropHandle;
-use tracked::Tracked;
+use tracked::{Progress, Tracked};
 
 /// The maximum size of a status line with its headers, and of the trailers.
 const MAX_SECTION_BYTES: usize = 408 << 10;
@@ -69,6 +68,7 @@ pub(crate) struct Connection<B = Upload> {
     sender: SendRequest<Tracked<B>>,
     task: AbortOnDropHandle<hyper::Result<()>>,
     state: State,
+    progress: Progress,
     /// Whether the response began before the request had ended.
     responded_early: bool,
     keep_alive: bool,
@@ -79,13 +79,16 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
     pub(crate) async fn new(stream: Box<dyn Stream>) -> hyper::Result<Self> {
         let mut builder = Builder::new();
         builder.max_headers(orlop_serving::MAX_HEADER_FIELDS).max_header_size(MAX_SECTION_BYTES);
-        let (sender, connection) = builder.handshake(TokioIo::new(Socket::new(stream))).await?;
+        let progress = Progress::default();
+        let socket = Socket::new(stream, progress.clone());
+        let (sender, connection) = builder.handshake(TokioIo::new(socket)).await?;
 
         let task = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
         Ok(Self {
             sender,
             task,
             state: State::Complete,
+            progress,
             responded_early: false,
             keep_alive: true,
             has_large_buffer: false,
@@ -106,8 +109,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
     pub(crate) async fn send(&mut self, head: &Parts, body: B) -> Result<Response<()>, SendError<B>> {
         let mut head = head.clone();
         set_framing(&mut head.headers, &body);
-        let uploading = Arc::new(());
-        let mut request = Request::from_parts(head, Tracked::new(body, uploading.clone()));
+        let mut request = Request::from_parts(head, Tracked::new(body, self.progress.clone()));
         limit_informational(&mut request, self.task.abort_handle());
 
         self.state = State::Head;
@@ -116,7 +118,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
             cause: error.into_error().into(),
         })?;
 
-        self.responded_early = Arc::strong_count(&uploading) > 1;
+        self.responded_early = !self.progress.is_sent();
         if self.responded_early && response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Err(SendError { cause: EarlyUpgrade.into(), unsent: None });
         }
@@ -134,7 +136,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
 
     /// Ends the exchange, and returns the connection unless that exchange rules out another.
     pub(crate) fn finish(mut self) -> Option<Self> {
-        if !self.is_end_stream() || self.is_closed() {
+        if !self.is_end_stream() {
             return None;
         }
         if self.responded_early {
@@ -147,7 +149,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connectio
         }
 
         self.state = State::Complete;
-        self.keep_alive.then_some(self)
+        (self.keep_alive && !self.is_closed()).then_some(self)
     }
 
     pub(crate) fn is_ready(&self) -> bool {

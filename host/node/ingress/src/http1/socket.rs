@@ -4,6 +4,7 @@
 //! If there is none, the next read reports the closed connection.
 
 use super::Stream;
+use super::tracked::Progress;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -13,11 +14,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) struct Socket {
     stream: Box<dyn Stream>,
     has_failed: bool,
+    progress: Progress,
 }
 
 impl Socket {
-    pub(super) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, has_failed: false }
+    pub(super) fn new(stream: Box<dyn Stream>, progress: Progress) -> Self {
+        Self { stream, has_failed: false, progress }
     }
 
     pub(super) fn into_inner(self) -> Box<dyn Stream> {
@@ -69,7 +71,7 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.write_or((), |stream| stream.poll_flush(cx))
+        self.write_or((), |stream| stream.poll_flush(cx)).map_ok(|()| self.progress.flushed())
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

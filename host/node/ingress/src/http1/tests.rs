@@ -309,3 +309,18 @@ async fn only_a_large_response_grows_the_buffer() {
         assert_eq!(connection.has_large_buffer(), is_large);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_buffered_end_of_an_upload_is_sent_after_an_early_response() {
+    for status in ["HTTP/1.1 202 ", "HTTP/1.1 202 \r\nConnection: close", "HTTP/1.0 202 "] {
+        let (mut connection, mut server) = pair(4).await;
+        let response = format!("{status}\r\nContent-Length: 0\r\n\r\n");
+        exchange(&mut connection, &mut server, full("the whole upload"), &response).await.unwrap();
+        assert!(!is_reusable(connection).await, "{status}");
+        settle().await;
+
+        let mut received = String::new();
+        server.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "the whole upload", "{status}");
+    }
+}
