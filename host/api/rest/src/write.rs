@@ -23,7 +23,7 @@ use orlop_admission::query::WriteQuery;
 use orlop_admission::quota::Quotas;
 use orlop_admission::target::{Target, set_type};
 use orlop_apimachinery::status::Cause;
-use orlop_apimachinery::{Object, Status};
+use orlop_apimachinery::{Object, Status, raw};
 use orlop_auth::authz::{Attributes, Authorizer, Decision, forbidden};
 use orlop_cacher::cache::{Draft, Entry, WatchCache};
 use orlop_cacher::{status, storage};
@@ -343,7 +343,7 @@ impl Writer {
         } else {
             hooks.reserve(row, &mut new, Some(&old))?
         };
-        let changes_nothing = same(&new, &old);
+        let changes_nothing = same(&new, &old) && self.has_storage_version(row, entry.object())?;
         // The cached object may be stale, and only a commit would detect that. This write may be reverting a change
         // that was acknowledged a moment ago.
         if (query.dry_run || changes_nothing) && !fresh {
@@ -392,6 +392,16 @@ impl Writer {
             Commit::Lost(_) if wanted.is_some() => Err(modified(target)),
             Commit::Lost(latest) => Ok(Attempt::Again(latest)),
         }
+    }
+
+    /// Whether an object is stored in the current storage version. Migration tools write each custom resource back
+    /// unchanged, and then remove the old version from its CRD.
+    fn has_storage_version(&self, row: &Row, stored: &Object) -> Result<bool, Status> {
+        if row.custom.is_none() {
+            return Ok(true);
+        }
+        let current = self.cache.require(row)?.row().gvr.api_version();
+        Ok(stored.part("apiVersion").is_some_and(|version| raw::string(&version) == Some(&current)))
     }
 
     /// Whether nothing blocks the removal of an object that is being deleted.

@@ -450,3 +450,34 @@ fn two_servers_of_one_process_do_not_see_each_others_types() {
         assert_eq!(other.get(here).await.ok()["kind"], "GadgetList");
     });
 }
+
+#[test]
+fn an_unchanged_update_migrates_an_object_to_the_storage_version() {
+    run(async {
+        let f = start().await;
+        let definition = plain(json!({"size":{"type":"integer"}}));
+        f.post(CRDS, &definition).await.ok();
+        until(&f, WIDGETS, 200).await;
+        let created = f.post(WIDGETS, &widget("a", json!({"size":1}))).await.ok();
+
+        let mut second = definition["spec"]["versions"][0].clone();
+        second["name"] = json!("v2");
+        let change = json!([
+            {"op":"replace","path":"/spec/versions/0/storage","value":false},
+            {"op":"add","path":"/spec/versions/-","value":second},
+        ]);
+        f.patch(&format!("{CRDS}/widgets.example.com"), "json-patch+json", &change).await.ok();
+        let old_path = format!("{WIDGETS}/a");
+        let new_path = old_path.replace("/v1/", "/v2/");
+        until(&f, &new_path, 200).await;
+
+        let migrated = f.patch(&new_path, "merge-patch+json", &json!({})).await.ok();
+        assert_ne!(migrated["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
+        assert_eq!(migrated["metadata"]["generation"], 1);
+
+        for path in [old_path, new_path] {
+            let again = f.patch(&path, "merge-patch+json", &json!({})).await.ok();
+            assert_eq!(again["metadata"], migrated["metadata"]);
+        }
+    });
+}
