@@ -8,11 +8,11 @@ pub(crate) mod timer;
 use crate::access::Verdict;
 use crate::backends::{Backend, Protocol};
 use crate::balance;
-use crate::http1::{self, SendError, Upgraded};
+use crate::http1::Stream;
 use crate::pattern::Throttled;
 use crate::policy::ACME_CHALLENGE;
-use crate::pool::{Connection, Endpoint};
-use crate::request_line::{Original, percent_encoded};
+use crate::pool::{Connection, Endpoint, SendError};
+use crate::request_line::percent_encoded;
 use crate::server::Client;
 use crate::table::{Route, Table, normalize};
 use crate::template::Context;
@@ -251,7 +251,7 @@ impl Routed<'_> {
         };
         let destination = Destination { backend, preferred, connect_timeout: policy.connect_timeout };
         let exchanged = self.client.timer.limit(pin!(exchange(destination, request, body)), end).await;
-        if progress.as_ref().is_some_and(|progress| progress.lock().is_too_large) {
+        if progress.is_some_and(|progress| progress.lock().is_too_large) {
             return Err(TOO_LARGE);
         }
         let mut answer = exchanged.ok_or(GATEWAY_TIMEOUT)??;
@@ -261,10 +261,9 @@ impl Routed<'_> {
         *answer.version_mut() = Version::HTTP_11;
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             let (front, requested) = upgrade.ok_or(BAD_GATEWAY)?;
-            let back = self.client.timer.limit(pin!(http1::upgraded(&mut answer)), end).await;
-            let back = back.ok_or(GATEWAY_TIMEOUT)?.ok_or(BAD_GATEWAY)?;
+            let (back, received) = answer.body_mut().take_upgraded().ok_or(BAD_GATEWAY)?;
             headers::upgrade(answer.headers_mut(), accepted.unwrap_or(requested));
-            tokio::spawn(tunnel(self.client.clone(), front, back));
+            tokio::spawn(tunnel(self.client.clone(), front, back, received));
         }
         action.filters.response.apply(answer.headers_mut());
         if let Some(affinity) = policy.affinity.as_ref().filter(|_| pinned != Some(answer.body().endpoint.id))
@@ -335,18 +334,14 @@ pub(crate) async fn exchange(
 ) -> Result<Response<Connection>, Refusal> {
     let is_http2 = head.version == Version::HTTP_2;
     let is_repeatable = body.is_end_stream() && head.method.is_safe();
-    // Only the first request line of a connection can be replaced.
-    let original = head.uri.path_and_query().and_then(|target| Original::of(&head.method, target.as_str()));
-
     for attempt in 0..MAX_ATTEMPTS {
         // A pooled connection that the endpoint has just closed is no reason to move a client to another one.
         let endpoint = preferred.clone().or_else(|| next_endpoint(backend)).ok_or(NO_ENDPOINT)?;
-        let may_reuse = attempt == 0 && original.is_none();
-        let mut connection = match may_reuse.then(|| endpoint.reuse(is_http2)).flatten() {
+        let mut connection = match (attempt == 0).then(|| endpoint.reuse(is_http2)).flatten() {
             Some(kept) => kept,
             None => {
                 preferred = None;
-                match Box::pin(endpoint.connect(is_http2, connect_timeout, original.as_ref())).await {
+                match Box::pin(endpoint.connect(is_http2, connect_timeout)).await {
                     Ok(new) => new,
                     Err(error) => {
                         tracing::debug!(%error, endpoint = %endpoint.address, "failed to connect to an endpoint");
@@ -366,10 +361,14 @@ pub(crate) async fn exchange(
     Err(BAD_GATEWAY)
 }
 
-/// Relays between two upgraded connections, starting with what was already received from the backend. The client's
+/// Relays between two upgraded connections, starting with what was already `received` from the backend. The client's
 /// connection slot is held until they close.
-async fn tunnel(_client: Arc<Client>, front: OnUpgrade, back: Upgraded) -> Option<()> {
-    let Upgraded { stream: mut back, received } = back;
+async fn tunnel(
+    _client: Arc<Client>,
+    front: OnUpgrade,
+    mut back: Box<dyn Stream>,
+    received: Bytes,
+) -> Option<()> {
     let mut front = TokioIo::new(front.await.ok()?);
     front.write_all(&received).await.ok()?;
     drop(received);

@@ -1,35 +1,35 @@
-//! An HTTP/1.1 connection to a backend: hyper's client, with the rules that a proxy adds to it.
+//! The HTTP/1.1 client for backends.
+//!
+//! hyper's client runs each connection in a task of its own, and passes requests and body chunks through channels. Here
+//! the request's task does the I/O itself, and an idle connection is only a socket. `httparse` parses the messages.
 
-mod socket;
+mod request;
+mod response;
 #[cfg(test)]
 mod tests;
-mod tracked;
 
-use crate::forward::body::{BoxError, Upload};
-use crate::forward::headers::tokens;
-use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use crate::forward::body::BoxError;
+use bytes::{Bytes, BytesMut};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper_util::rt::TokioIo;
-use socket::Socket;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use http::{Response, StatusCode};
+use hyper::body::{Body, Frame, SizeHint};
+use request::Outgoing;
+use response::{Decoded, Decoder};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::AbortHandle;
-use tokio_util::task::AbortOnDropHandle;
-use tracked::{Progress, Tracked};
+use std::{io, mem};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::oneshot;
+use tokio::task::coop::unconstrained;
 
-/// The maximum size of a status line with its headers, and of the trailers.
-const MAX_SECTION_BYTES: usize = 408 << 10;
-/// The maximum size of all informational responses to one request.
-const MAX_INFORMATIONAL_BYTES: usize = 1 << 20;
-/// A larger frame shows that hyper's read buffer has grown.
-const SMALL_FRAME_BYTES: usize = 32 << 10;
+/// The initial size of the read buffer, and the largest buffer that an idle connection keeps.
+const MIN_BUFFER: usize = 8 << 10;
+/// The read buffer grows to this size while reads fill it.
+const MAX_BUFFER: usize = 256 << 10;
+/// How much a backend may send before the head of its final response is complete, including informational responses.
+const MAX_BYTES_UNTIL_HEAD: usize = 1 << 20;
 /// How long an upload may continue after its response is complete.
 const LATE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -37,211 +37,182 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// A request that got no response.
-#[derive(Debug)]
-pub(crate) struct SendError<B = Upload> {
-    pub(crate) cause: BoxError,
-    /// The request's body, if none of the request was sent.
-    pub(crate) unsent: Option<B>,
-}
-
+/// Why an exchange with a backend failed. The connection cannot be used afterwards.
 #[derive(Debug, thiserror::Error)]
-#[error("the backend switched protocols before it had the whole request")]
-struct EarlyUpgrade;
-
-/// A backend's stream after a response with status 101.
-pub(crate) struct Upgraded {
-    pub(crate) stream: Box<dyn Stream>,
-    /// The bytes that were read after that response.
-    pub(crate) received: Bytes,
+pub(crate) enum Error {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the request body failed: {0}")]
+    Upload(BoxError),
+    #[error("the connection closed before the response was complete")]
+    Incomplete,
+    #[error("the response has an invalid {0}")]
+    Malformed(&'static str),
+    #[error("the headers or trailers of the response are too large")]
+    TooLarge,
+    #[error("the backend switched protocols before it had the whole request")]
+    EarlyUpgrade,
 }
 
-/// How much of the current response has been read.
-enum State {
-    Head,
-    Body(Incoming),
-    Complete,
+/// A connection to a backend. After [`Connection::send`], it is the body of the response.
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    /// Bytes that have been read but not yet decoded.
+    input: BytesMut,
+    read_size: usize,
+    /// The buffer for the next request.
+    output: BytesMut,
+    decoder: Decoder,
+    /// Whether the whole request was sent, and the response allows another one.
+    keeps_alive: bool,
+    /// The task that sends the rest of a request after an early response. Dropping this stops it.
+    late_upload: Option<oneshot::Sender<()>>,
 }
 
-/// A connection to a backend. After [`Connection::send`], it is the body of the response. Dropping it closes the socket.
-pub(crate) struct Connection<B = Upload> {
-    sender: SendRequest<Tracked<B>>,
-    task: AbortOnDropHandle<hyper::Result<()>>,
-    state: State,
-    progress: Progress,
-    /// Whether the response began before the request had ended.
-    responded_early: bool,
-    keep_alive: bool,
-    has_large_buffer: bool,
-}
-
-impl<B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static> Connection<B> {
-    pub(crate) async fn new(stream: Box<dyn Stream>) -> hyper::Result<Self> {
-        let mut builder = Builder::new();
-        builder.max_headers(orlop_serving::MAX_HEADER_FIELDS).max_header_size(MAX_SECTION_BYTES);
-        let progress = Progress::default();
-        let socket = Socket::new(stream, progress.clone());
-        let (sender, connection) = builder.handshake(TokioIo::new(socket)).await?;
-
-        let task = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
-        Ok(Self {
-            sender,
-            task,
-            state: State::Complete,
-            progress,
-            responded_early: false,
-            keep_alive: true,
-            has_large_buffer: false,
-        })
-    }
-
-    /// Closes the connection after the current exchange.
-    pub(crate) const fn disable_keep_alive(&mut self) {
-        self.keep_alive = false;
-    }
-
-    /// Whether hyper's read buffer has grown. It does not shrink while the connection is idle.
-    pub(crate) const fn has_large_buffer(&self) -> bool {
-        self.has_large_buffer
-    }
-
-    /// Sends a request, and returns the head of its final response. If it is cancelled, the connection is not reused.
-    pub(crate) async fn send(&mut self, head: &Parts, body: B) -> Result<Response<()>, SendError<B>> {
-        let mut head = head.clone();
-        set_framing(&mut head.headers, &body);
-        let mut request = Request::from_parts(head, Tracked::new(body, self.progress.clone()));
-        limit_informational(&mut request, self.task.abort_handle());
-
-        self.state = State::Head;
-        let response = self.sender.try_send_request(request).await.map_err(|mut error| SendError {
-            unsent: error.take_message().map(|request| request.into_body().into_inner()),
-            cause: error.into_error().into(),
-        })?;
-
-        self.responded_early = !self.progress.is_sent();
-        if self.responded_early && response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Err(SendError { cause: EarlyUpgrade.into(), unsent: None });
+impl Connection {
+    pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
+        Self {
+            stream,
+            input: BytesMut::new(),
+            read_size: MIN_BUFFER,
+            output: BytesMut::new(),
+            decoder: Decoder::default(),
+            keeps_alive: false,
+            late_upload: None,
         }
-
-        // hyper would send the next request as HTTP/1.0, and silently drop a body of unknown length.
-        if response.version() == Version::HTTP_10 {
-            self.disable_keep_alive();
-        }
-
-        let (mut head, body) = response.into_parts();
-        deduplicate_length(&mut head.headers);
-        self.state = State::Body(body);
-        Ok(Response::from_parts(head, ()))
     }
 
-    /// Ends the exchange, and returns the connection unless that exchange rules out another.
-    pub(crate) fn finish(mut self) -> Option<Self> {
-        if !self.is_end_stream() {
-            return None;
-        }
-        if self.responded_early {
-            // Without its sender, the task ends when the upload does.
-            if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-                let task = self.task;
-                runtime.spawn(async { tokio::time::timeout(LATE_UPLOAD_TIMEOUT, task).await });
+    /// Sends a request, and returns the head of its final response.
+    pub(crate) async fn send<B>(&mut self, head: &Parts, body: B) -> Result<Response<()>, Error>
+    where
+        B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static,
+    {
+        self.keeps_alive = false;
+        let mut request = Outgoing::new(mem::take(&mut self.output), head, body);
+        let (mut sent, mut received) = (None, 0);
+        let (response, keeps_alive) = poll_fn(|cx| {
+            if sent.is_none() {
+                match request.poll_send(cx, &mut self.stream) {
+                    Poll::Ready(Err(error @ Error::Upload(_))) => return Poll::Ready(Err(error)),
+                    // A backend that stopped reading may still have responded.
+                    Poll::Ready(result) => sent = Some(result.is_ok()),
+                    Poll::Pending => {}
+                }
             }
-            return None;
+            loop {
+                if let Some(response) = self.decoder.head(&mut self.input, &head.method)? {
+                    return Poll::Ready(Ok(response));
+                }
+                if received > MAX_BYTES_UNTIL_HEAD {
+                    return Poll::Ready(Err(Error::TooLarge));
+                }
+                match ready!(self.poll_fill(cx))? {
+                    0 => return Poll::Ready(Err(Error::Incomplete)),
+                    count => received += count,
+                }
+            }
+        })
+        .await?;
+        match sent {
+            Some(is_sent) => {
+                (self.keeps_alive, self.output) = (is_sent && keeps_alive, request.into_buffer())
+            }
+            None if response.status() == StatusCode::SWITCHING_PROTOCOLS => return Err(Error::EarlyUpgrade),
+            None => self.upload_in_background(request),
         }
-
-        self.state = State::Complete;
-        (self.keep_alive && !self.is_closed()).then_some(self)
+        Ok(response)
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
-        self.sender.is_ready()
+    /// Sends the rest of a request in a task, so that it does not depend on how fast the client reads the response.
+    fn upload_in_background<B>(&mut self, mut request: Outgoing<B>)
+    where
+        B: Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static,
+    {
+        let (reader, mut writer) = tokio::io::split(self.take_stream());
+        self.stream = Box::new(tokio::io::join(reader, tokio::io::sink()));
+        let (completed, completion) = oneshot::channel();
+        self.late_upload = Some(completed);
+        let upload = async move {
+            if poll_fn(|cx| request.poll_send(cx, &mut writer)).await.is_err() {
+                _ = writer.shutdown().await;
+            }
+        };
+        let expired = async {
+            if completion.await.is_ok() {
+                tokio::time::sleep(LATE_UPLOAD_TIMEOUT).await;
+            }
+        };
+        tokio::spawn(async {
+            tokio::select! {
+                () = upload => {}
+                () = expired => {}
+            }
+        });
     }
 
-    /// hyper also closes an idle connection on which the backend sends anything.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.sender.is_closed()
+    fn take_stream(&mut self) -> Box<dyn Stream> {
+        mem::replace(&mut self.stream, Box::new(tokio::io::empty()))
+    }
+
+    /// Takes the stream after a response with status 101, with the bytes that were read after that response.
+    pub(crate) fn take_upgraded(&mut self) -> (Box<dyn Stream>, Bytes) {
+        (self.take_stream(), self.input.split().freeze())
+    }
+
+    /// Reads more input, and returns its length.
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.input.capacity() - self.input.len() < self.read_size / 2 {
+            self.input.reserve(self.read_size);
+        }
+        let count = ready!(tokio_util::io::poll_read_buf(Pin::new(&mut self.stream), cx, &mut self.input))?;
+        if self.input.len() == self.input.capacity() {
+            self.read_size = (self.read_size * 4).min(MAX_BUFFER);
+        }
+        Poll::Ready(Ok(count))
+    }
+
+    /// Ends the exchange, and returns whether the connection can carry another request.
+    pub(crate) fn finish(&mut self) -> bool {
+        let is_complete = self.decoder.is_complete();
+        if let Some(upload) = self.late_upload.take().filter(|_| is_complete) {
+            _ = upload.send(());
+        }
+        let is_reusable = self.keeps_alive && is_complete && self.input.is_empty();
+        if self.read_size > MIN_BUFFER {
+            (self.input, self.read_size) = (BytesMut::new(), MIN_BUFFER);
+        }
+        is_reusable
+    }
+
+    /// Returns whether the backend has neither closed an idle connection nor sent anything on it. It makes a system call
+    /// only if the runtime has seen an event.
+    pub(crate) fn is_usable(&mut self) -> bool {
+        let read = pin!(unconstrained(self.stream.read_u8()));
+        read.poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 }
 
-impl<B> Body for Connection<B> {
+impl Body for Connection {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Error;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let State::Body(body) = &mut self.state else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(body).poll_frame(cx)).transpose()?;
-        let data = frame.as_ref().and_then(Frame::data_ref);
-        self.has_large_buffer |= data.is_some_and(|data| data.len() > SMALL_FRAME_BYTES);
-
-        // A chunked body does not report its end in `is_end_stream`.
-        if frame.as_ref().is_none_or(Frame::is_trailers) {
-            self.state = State::Complete;
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        let this = self.get_mut();
+        loop {
+            match this.decoder.frame(&mut this.input)? {
+                Decoded::Frame(frame) => return Poll::Ready(Some(Ok(frame))),
+                Decoded::End => return Poll::Ready(None),
+                Decoded::NeedsInput if ready!(this.poll_fill(cx))? == 0 => this.decoder.end_of_input()?,
+                Decoded::NeedsInput => {}
+            }
         }
-        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.state {
-            State::Head => false,
-            State::Body(body) => body.is_end_stream(),
-            State::Complete => true,
-        }
+        self.decoder.is_complete()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.state {
-            State::Body(body) => body.size_hint(),
-            State::Head | State::Complete => SizeHint::with_exact(0),
-        }
+        self.decoder.remaining().map_or_else(SizeHint::default, SizeHint::with_exact)
     }
-}
-
-/// Takes the stream after a response with status 101. Its [`Connection`] must exist until this returns.
-pub(crate) async fn upgraded<B>(response: &mut Response<B>) -> Option<Upgraded> {
-    let upgraded = hyper::upgrade::on(response).await.ok()?;
-    let parts = upgraded.downcast::<TokioIo<Socket>>().ok()?;
-    Some(Upgraded { stream: parts.io.into_inner().into_inner(), received: parts.read_buf })
-}
-
-/// Derives the framing of a request from its body. hyper would trust the headers, and drop the body of a GET whose
-/// length is unknown.
-fn set_framing(headers: &mut HeaderMap, body: &impl Body) {
-    let declares_length = headers.remove(TRANSFER_ENCODING).is_some() || headers.contains_key(CONTENT_LENGTH);
-    let length = if body.is_end_stream() { Some(0) } else { body.size_hint().exact() };
-
-    match length {
-        Some(0) if !declares_length => {}
-        Some(length) => {
-            headers.insert(CONTENT_LENGTH, length.into());
-        }
-        None => {
-            headers.remove(CONTENT_LENGTH);
-            headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        }
-    }
-}
-
-/// Reduces a repeated `Content-Length` to one. hyper has checked that the values agree if they delimit a body.
-fn deduplicate_length(headers: &mut HeaderMap) {
-    let repeated = tokens(headers, &CONTENT_LENGTH).nth(1).map(HeaderValue::from_bytes);
-    if let Some(Ok(length)) = repeated {
-        headers.insert(CONTENT_LENGTH, length);
-    }
-}
-
-/// Stops the connection's `task` after [`MAX_INFORMATIONAL_BYTES`]. hyper would skip any number of such responses.
-fn limit_informational<B>(request: &mut Request<B>, task: AbortHandle) {
-    let received = AtomicUsize::new(0);
-    hyper::ext::on_informational(request, move |response| {
-        let fields =
-            response.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
-        // hyper does not expose the reason phrase.
-        let bytes = "HTTP/1.1 100 Continue\r\n\r\n".len() + fields.sum::<usize>();
-
-        if received.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_INFORMATIONAL_BYTES {
-            task.abort();
-        }
-    });
 }

@@ -2,8 +2,7 @@
 
 use crate::balance::stable_hash;
 use crate::forward::body::{BoxError, Upload};
-use crate::http1::{self, SendError, Stream};
-use crate::request_line::{Original, restoring};
+use crate::http1::{self, Stream};
 use crate::workers;
 use bytes::Bytes;
 use http::request::Parts;
@@ -30,8 +29,6 @@ const FAILURE_PENALTY: Duration = Duration::from_secs(10);
 /// The idle timeout and the maximum number of idle connections.
 const IDLE: Duration = Duration::from_secs(60);
 const MAX_IDLE: usize = 512;
-/// The same for connections with a large read buffer.
-const MAX_IDLE_LARGE: usize = 16;
 /// The maximum number of concurrent requests on one HTTP/2 connection. RFC 9113 recommends that servers allow at least
 /// this many.
 const MAX_STREAMS: usize = 100;
@@ -48,14 +45,14 @@ pub(crate) struct Endpoint {
 #[derive(Default)]
 struct State {
     /// By the worker whose runtime has their sockets.
-    idle: BTreeMap<usize, Vec<(http1::Connection, Instant)>>,
+    idle: BTreeMap<usize, Vec<(Box<http1::Connection>, Instant)>>,
     /// Each request holds one reference.
     shared: Vec<Arc<http2::SendRequest<Upload>>>,
     failed: Option<Instant>,
 }
 
 enum Transport {
-    Http1(http1::Connection),
+    Http1(Box<http1::Connection>),
     /// With the body of the response, once there is one.
     Http2(Arc<http2::SendRequest<Upload>>, Option<Incoming>),
     Released,
@@ -66,6 +63,13 @@ enum Transport {
 pub(crate) struct Connection {
     pub(crate) endpoint: Arc<Endpoint>,
     transport: Transport,
+}
+
+/// A request that got no response.
+pub(crate) struct SendError {
+    pub(crate) cause: BoxError,
+    /// The request's body, if none of the request was sent.
+    pub(crate) unsent: Option<Upload>,
 }
 
 impl Endpoint {
@@ -95,9 +99,8 @@ impl Endpoint {
             Transport::Http2(state.shared.iter().find(has_room)?.clone(), None)
         } else {
             let idle = state.idle.get_mut(&workers::current())?;
-            while idle.pop_if(|(one, _)| one.is_closed()).is_some() {}
-            let at = idle.iter().rposition(|(one, _)| one.is_ready())?;
-            Transport::Http1(idle.remove(at).0)
+            while idle.pop_if(|(one, _)| !one.is_usable()).is_some() {}
+            Transport::Http1(idle.pop()?.0)
         };
         Some(Connection { endpoint: self.clone(), transport })
     }
@@ -110,47 +113,34 @@ impl Endpoint {
         Ok(Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??))
     }
 
-    /// Opens a connection. Its first request begins with `original`, if there is one.
     pub(crate) async fn connect(
         self: &Arc<Self>,
         is_http2: bool,
         timeout: Option<Duration>,
-        original: Option<&Original>,
     ) -> io::Result<Connection> {
         let stream = self.open(is_http2, timeout.unwrap_or(CONNECT_TIMEOUT)).await;
         self.state.lock().failed = stream.is_err().then(Instant::now);
-
-        let mut stream = stream?;
-        if let Some(original) = original {
-            stream = Box::new(restoring(stream, original).await?);
-        }
-
         let transport = if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder.max_header_list_size(orlop_serving::MAX_HEADER_LIST_BYTES);
             let (sender, connection) =
-                builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+                builder.handshake(TokioIo::new(stream?)).await.map_err(io::Error::other)?;
             // The task ends when its sender and the last response are dropped.
             tokio::spawn(connection);
             let sender = Arc::new(sender);
             self.state.lock().shared.push(sender.clone());
             Transport::Http2(sender, None)
         } else {
-            let mut connection = http1::Connection::new(stream).await.map_err(io::Error::other)?;
-            // Such requests take no connection from the pool, so they must not fill it.
-            if original.is_some() {
-                connection.disable_keep_alive();
-            }
-            Transport::Http1(connection)
+            Transport::Http1(Box::new(http1::Connection::new(stream?)))
         };
         Ok(Connection { endpoint: self.clone(), transport })
     }
 
-    /// Closes the connections that have been idle for too long, and forgets the closed ones.
+    /// Closes the connections that have been idle for too long, or that the endpoint has closed.
     pub(crate) fn sweep(&self) {
         let mut state = self.state.lock();
         for idle in state.idle.values_mut() {
-            idle.retain(|(one, since)| since.elapsed() < IDLE && !one.is_closed());
+            idle.retain_mut(|(one, since)| since.elapsed() < IDLE && one.is_usable());
         }
         state.shared.retain(|one| Arc::strong_count(one) > 1);
     }
@@ -160,7 +150,10 @@ impl Connection {
     /// Sends a request, and returns the head of its response.
     pub(crate) async fn send(&mut self, head: &Parts, body: Upload) -> Result<Response<()>, SendError> {
         match &mut self.transport {
-            Transport::Http1(connection) => connection.send(head, body).await,
+            Transport::Http1(connection) => connection
+                .send(head, body)
+                .await
+                .map_err(|error| SendError { cause: error.into(), unsent: None }),
             Transport::Http2(sender, response_body) => {
                 let request = Request::from_parts(head.clone(), body);
                 match Box::pin(sender.as_ref().clone().try_send_request(request)).await {
@@ -176,6 +169,12 @@ impl Connection {
             }
         }
     }
+
+    /// Takes the stream after a response with status 101, with the bytes that were read after that response.
+    pub(crate) fn take_upgraded(&mut self) -> Option<(Box<dyn Stream>, Bytes)> {
+        let Transport::Http1(connection) = &mut self.transport else { return None };
+        Some(connection.take_upgraded())
+    }
 }
 
 impl Body for Connection {
@@ -187,7 +186,7 @@ impl Body for Connection {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         match &mut self.transport {
-            Transport::Http1(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            Transport::Http1(body) => Pin::new(&mut **body).poll_frame(cx).map_err(Into::into),
             Transport::Http2(_, Some(body)) => Pin::new(body).poll_frame(cx).map_err(Into::into),
             _ => Poll::Ready(None),
         }
@@ -212,14 +211,10 @@ impl Body for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if let Transport::Http1(connection) = std::mem::replace(&mut self.transport, Transport::Released)
-            && let Some(connection) = connection.finish()
+        if let Transport::Http1(mut connection) = std::mem::replace(&mut self.transport, Transport::Released)
+            && connection.finish()
         {
-            let idle = &mut self.endpoint.state.lock().idle;
-            let large = idle.values().flatten().filter(|(other, _)| other.has_large_buffer());
-            if !connection.has_large_buffer() || large.count() < MAX_IDLE_LARGE {
-                keep_idle(idle, workers::current(), (connection, Instant::now()));
-            }
+            keep_idle(&mut self.endpoint.state.lock().idle, workers::current(), (connection, Instant::now()));
         }
     }
 }

@@ -2,13 +2,13 @@
 //! and queries that are not UTF-8.
 //!
 //! [`Escaping`] replaces each such byte in the request lines of HTTP/1 with a private-use character before hyper reads it.
-//! [`restoring`] sends the original bytes to an HTTP/1 backend; everywhere else they are [`percent_encoded`].
+//! An HTTP/1 backend receives the [`restored`] bytes; everywhere else they are [`percent_encoded`].
 
 use std::borrow::Cow;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufWriter, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The byte `b` is replaced with the character `PLACEHOLDERS + b`.
 const PLACEHOLDERS: u32 = 0xf700;
@@ -50,75 +50,19 @@ pub(crate) fn percent_encoded(target: &str) -> Cow<'_, str> {
     encoded.into()
 }
 
-/// The start of a request line that must be sent in place of what hyper writes.
-pub(crate) struct Original {
-    bytes: Vec<u8>,
-    /// The length of the text that hyper writes, which is replaced.
-    replaces: usize,
-}
-
-impl Original {
-    /// `None` if the target has no placeholder.
-    pub(crate) fn of(method: &http::Method, target: &str) -> Option<Self> {
-        has_placeholder(target).then(|| {
-            let mut bytes = format!("{method} ").into_bytes();
-            let replaces = bytes.len() + target.len();
-            for (c, byte) in characters(target) {
-                match byte {
-                    Some(byte) => bytes.push(byte),
-                    None => bytes.extend(c.encode_utf8(&mut [0; 4]).as_bytes()),
-                }
-            }
-            Self { bytes, replaces }
-        })
+/// A request target as the client sent it.
+pub(crate) fn restored(target: &str) -> Cow<'_, [u8]> {
+    if !has_placeholder(target) {
+        return target.as_bytes().into();
     }
-}
-
-/// Wraps a new connection so that its first request begins with `original`.
-pub(crate) async fn restoring<S: AsyncWrite + Unpin>(
-    stream: S,
-    original: &Original,
-) -> io::Result<Restoring<S>> {
-    let mut stream = BufWriter::new(stream);
-    stream.write_all(&original.bytes).await?;
-    Ok(Restoring { stream, discard: original.replaces })
-}
-
-/// See [`restoring`].
-pub(crate) struct Restoring<S> {
-    stream: BufWriter<S>,
-    discard: usize,
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Restoring<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Restoring<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let discarded = self.discard.min(buf.len());
-        self.discard -= discarded;
-        if discarded > 0 {
-            Poll::Ready(Ok(discarded))
-        } else {
-            Pin::new(&mut self.stream).poll_write(cx, buf)
+    let mut bytes = Vec::new();
+    for (c, byte) in characters(target) {
+        match byte {
+            Some(byte) => bytes.push(byte),
+            None => bytes.extend(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
     }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The request line is sent in one write.
-        if self.discard > 0 { Poll::Ready(Ok(())) } else { Pin::new(&mut self.stream).poll_flush(cx) }
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+    bytes.into()
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -333,7 +277,7 @@ mod tests {
             let line = [&b"GET /`?"[..], &query].concat();
             let escaped = String::from_utf8(scan(&line, 3)).unwrap();
             let uri: http::Uri = escaped[4..].parse().unwrap();
-            prop_assert_eq!(Original::of(&http::Method::GET, &uri.to_string()).unwrap().bytes, line);
+            prop_assert_eq!(restored(&uri.to_string()).into_owned(), &line[4..]);
             prop_assert!(percent_encoded(&escaped).is_ascii());
         }
 

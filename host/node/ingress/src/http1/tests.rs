@@ -1,17 +1,18 @@
+use super::response::MAX_SECTION_BYTES;
 use super::*;
 use futures::channel::mpsc;
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
-use std::pin::pin;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use http::{HeaderMap, Request};
+use http_body_util::{BodyExt, Empty, Full, StreamBody};
+use hyper_util::rt::TokioIo;
+use proptest::prelude::*;
+use tokio::io::DuplexStream;
 
 type Sender = mpsc::UnboundedSender<Result<Frame<Bytes>, BoxError>>;
-type TestBody = UnsyncBoxBody<Bytes, BoxError>;
 
 /// A connection and its backend's end. At most `step` bytes are in transit.
-async fn pair(step: usize) -> (Connection<TestBody>, DuplexStream) {
+fn pair(step: usize) -> (Connection, DuplexStream) {
     let (client, server) = tokio::io::duplex(step);
-    (Connection::new(Box::new(client)).await.unwrap(), server)
+    (Connection::new(Box::new(client)), server)
 }
 
 fn head(method: &str, headers: &[(&str, &str)]) -> Parts {
@@ -20,13 +21,13 @@ fn head(method: &str, headers: &[(&str, &str)]) -> Parts {
     request.body(()).unwrap().into_parts().0
 }
 
-fn full(text: &'static str) -> TestBody {
-    Full::new(Bytes::from(text)).map_err(Into::into).boxed_unsync()
+fn full(text: &'static str) -> impl Body<Data = Bytes, Error = BoxError> + Unpin + Send {
+    Full::new(Bytes::from(text)).map_err(Into::into)
 }
 
-fn streamed() -> (Sender, TestBody) {
+fn streamed() -> (Sender, impl Body<Data = Bytes, Error = BoxError> + Unpin + Send) {
     let (sender, receiver) = mpsc::unbounded();
-    (sender, StreamBody::new(receiver).boxed_unsync())
+    (sender, StreamBody::new(receiver))
 }
 
 fn put(body: &Sender, text: &'static str) {
@@ -41,33 +42,13 @@ async fn read_through(server: &mut DuplexStream, end: &str) -> String {
     text
 }
 
-/// Reads the head of a request, and sends `response`.
-async fn respond(server: &mut DuplexStream, response: &str) {
-    read_through(server, "\r\n\r\n").await;
-    // The client stops reading an invalid response.
-    _ = server.write_all(response.as_bytes()).await;
-}
-
-/// Sends a request, to which the backend replies with `response`.
-async fn exchange(
-    connection: &mut Connection<TestBody>,
-    server: &mut DuplexStream,
-    body: TestBody,
-    response: &str,
-) -> Result<Response<()>, BoxError> {
-    let request = head("PUT", &[]);
-    let (result, ()) = tokio::join!(connection.send(&request, body), respond(server, response));
-    result.map_err(|error| error.cause)
-}
-
-/// Waits until no task can make progress. Time must be paused.
-async fn settle() {
-    tokio::time::sleep(Duration::from_millis(1)).await;
-}
-
-async fn is_reusable(connection: Connection<TestBody>) -> bool {
-    settle().await;
-    connection.finish().is_some_and(|connection| connection.is_ready())
+/// Reads a request without a body, sends `response` and closes the connection.
+fn respond(mut server: DuplexStream, response: &str) {
+    let response = response.to_owned();
+    tokio::spawn(async move {
+        read_through(&mut server, "\r\n\r\n").await;
+        server.write_all(response.as_bytes()).await
+    });
 }
 
 /// The status, the body and the trailers.
@@ -79,24 +60,27 @@ async fn summary<B: Body>(status: StatusCode, body: B) -> Result<String, B::Erro
 }
 
 /// The summary of a response, and whether the connection may be reused.
-async fn receive(method: &str, response: &str, step: usize) -> Result<(String, bool), BoxError> {
-    let (mut connection, mut server) = pair(step).await;
-    let response = response.to_owned();
-    tokio::spawn(async move {
-        respond(&mut server, &response).await;
-        // Time is paused, so the backend closes only if the client waits for that.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    });
+async fn receive(method: &str, response: &str, step: usize) -> Result<(String, bool), Error> {
+    let (mut connection, server) = pair(step);
+    respond(server, response);
+    let status = connection.send(&head(method, &[]), full("")).await?.status();
+    Ok((summary(status, &mut connection).await?, connection.finish()))
+}
 
-    let response = connection.send(&head(method, &[]), full("")).await.map_err(|error| error.cause)?;
-    assert!(tokens(response.headers(), &CONTENT_LENGTH).count() <= 1);
-    Ok((summary(response.status(), &mut connection).await?, is_reusable(connection).await))
+/// The summary of a response according to hyper's client.
+async fn reference(response: &str) -> hyper::Result<String> {
+    let (client, server) = tokio::io::duplex(1 << 20);
+    respond(server, response);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await?;
+    tokio::spawn(connection);
+    let response = sender.send_request(Request::new(Empty::<Bytes>::new())).await?;
+    summary(response.status(), response.into_body()).await
 }
 
 const OK: &str = "HTTP/1.1 200 OK\r\n";
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn every_kind_of_framing_is_decoded() {
     for (response, expected, is_reusable) in [
         (format!("{OK}Content-Length: 2\r\n\r\nab"), "200 ab", true),
@@ -114,7 +98,7 @@ async fn every_kind_of_framing_is_decoded() {
         (format!("{OK}Content-Length: 9\r\nTransfer-Encoding: Chunked\r\n\r\n0\r\n\r\n"), "200 ", true),
         ("HTTP/1.1 204 No Content\r\n\r\n".into(), "204 ", true),
         ("HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n".into(), "304 ", true),
-        ("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\na".into(), "200 a", false),
+        ("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\na".into(), "200 a", true),
         ("HTTP/1.0 200 OK\r\nContent-Length: 1\r\n\r\na".into(), "200 a", false),
         (
             format!("{OK}Connection: x, close\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n"),
@@ -131,58 +115,51 @@ async fn every_kind_of_framing_is_decoded() {
                 "{response}"
             );
         }
+        assert_eq!(reference(&response).await.unwrap(), expected);
     }
     assert_eq!(receive("HEAD", CHUNKED, 1).await.unwrap(), ("200 ".into(), true));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn invalid_and_truncated_responses_are_errors() {
-    for response in [
-        "SSH-2.0-x".into(),
-        format!("{OK}A b: c\r\n\r\n"),
-        format!("{OK}Content-Length: 1\r\nContent-Length: 2\r\n\r\nab"),
-        format!("{OK}Content-Length: +1\r\n\r\na"),
-        format!("{OK}Content-Length:\r\n\r\n"),
-        format!("{OK}Content-Length: {}\r\n\r\n", u64::MAX),
-        CHUNKED.replace("1.1", "1.0"),
-        format!("{CHUNKED}\r\n\r\n"),
-        format!("{CHUNKED}1;a\nb\r\na\r\n0\r\n\r\n"),
-        format!("{CHUNKED}10000000000000000\r\n"),
-        format!("{CHUNKED}1;{}", "x".repeat(20_000)),
-        format!("{CHUNKED}1\r\nab\r\n"),
-        format!("{CHUNKED}0\r\nno colon\r\n\r\n"),
-        format!("{OK}A: {}\r\n\r\n", "x".repeat(MAX_SECTION_BYTES)),
-        format!("{OK}{}\r\n", "A: b\r\n".repeat(513)),
-        format!("{CHUNKED}0\r\n{}\r\n", "A: b\r\n".repeat(513)),
-        OK.into(),
-        format!("{OK}Content-Length: 2\r\n\r\na"),
-        format!("{CHUNKED}1\r\na\r\n0\r\n"),
+    for (response, expected) in [
+        ("SSH-2.0-x".into(), "status line"),
+        (format!("{OK}A b: c\r\n\r\n"), "header"),
+        (format!("{OK}Content-Length: 1\r\nContent-Length: 2\r\n\r\nab"), "Content-Length"),
+        (format!("{OK}Content-Length: +1\r\n\r\na"), "Content-Length"),
+        (format!("{OK}Content-Length:\r\n\r\n"), "Content-Length"),
+        (format!("{OK}Content-Length: {}\r\n\r\n", u64::MAX), "Content-Length"),
+        (CHUNKED.replace("1.1", "1.0"), "HTTP/1.0"),
+        (format!("{CHUNKED}\r\n\r\n"), "chunk size"),
+        (format!("{CHUNKED}1;a\nb\r\na\r\n0\r\n\r\n"), "chunk size"),
+        (format!("{CHUNKED}10000000000000000\r\n"), "chunk size"),
+        (format!("{CHUNKED}1;{}", "x".repeat(20_000)), "chunk size"),
+        (format!("{CHUNKED}1\r\nab\r\n"), "end of a chunk"),
+        (format!("{CHUNKED}0\r\nno colon\r\n\r\n"), "trailer"),
+        (format!("{OK}A: {}\r\n\r\n", "x".repeat(MAX_SECTION_BYTES)), "too large"),
+        (format!("{OK}{}\r\n", "A: b\r\n".repeat(513)), "too large"),
+        (format!("{CHUNKED}0\r\n{}\r\n", "A: b\r\n".repeat(513)), "too large"),
+        ("HTTP/1.1 102 Processing\r\n\r\n".repeat(50_000), "too large"),
+        (OK.into(), "closed"),
+        (format!("{OK}Content-Length: 2\r\n\r\na"), "closed"),
+        (format!("{CHUNKED}1\r\na\r\n0\r\n"), "closed"),
     ] {
         for step in [101, 1 << 20] {
-            assert!(receive("GET", &response, step).await.is_err(), "{response:.80}");
+            let error = receive("GET", &response, step).await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{response:.80}: {error}");
         }
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn informational_responses_are_limited() {
-    let hint = format!("HTTP/1.1 103 Early Hints\r\nLink: {}\r\n\r\n", "x".repeat(1000));
-    for (count, is_accepted) in [(900, true), (1100, false)] {
-        let response = format!("{}{OK}Content-Length: 0\r\n\r\n", hint.repeat(count));
-        assert_eq!(receive("GET", &response, 4096).await.is_ok(), is_accepted, "{count}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn the_body_of_a_request_decides_its_framing() {
-    async fn sent(head: Parts, body: TestBody) -> String {
-        let (mut connection, mut server) = pair(1000).await;
-        let (response, ()) = tokio::join!(connection.send(&head, body), async {
-            settle().await;
-            server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
-        });
-        response.unwrap();
-
+    async fn sent(
+        head: Parts,
+        body: impl Body<Data = Bytes, Error = BoxError> + Unpin + Send + 'static,
+    ) -> String {
+        let (mut connection, mut server) = pair(1000);
+        server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        connection.send(&head, body).await.unwrap();
         drop(connection);
         let mut text = String::new();
         server.read_to_string(&mut text).await.unwrap();
@@ -199,128 +176,106 @@ async fn the_body_of_a_request_decides_its_framing() {
     sender.unbounded_send(Ok(Frame::trailers(trailers))).unwrap();
     assert_eq!(
         sent(head("GET", &[("trailer", "Sum, Host"), claims[0]]), body).await,
-        "GET|trailer: Sum, Host|transfer-encoding: chunked||A|0123456789|1|a|0|sum: 1||"
+        "GET|trailer: Sum, Host|transfer-encoding: chunked||a|0123456789|1|a|0|sum: 1||"
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_connection_is_reused_only_after_exactly_one_response() {
-    let response = |rest: &str| format!("{OK}Content-Length: 2\r\n\r\n{rest}");
-
-    let (mut connection, mut server) = pair(1000).await;
-    for rest in ["ab", "cd", "efHTTP/1.1 200 OK\r\n\r\n"] {
-        connection = connection.finish().unwrap();
-        exchange(&mut connection, &mut server, full(""), &response(rest)).await.unwrap();
+    let request = head("GET", &[]);
+    let (mut connection, mut server) = pair(1000);
+    for (rest, is_reusable) in [("ab", true), ("cd", true), ("efHTTP/1.1 200 OK\r\n\r\n", false)] {
+        server.write_all(format!("{OK}Content-Length: 2\r\n\r\n{rest}").as_bytes()).await.unwrap();
+        connection.send(&request, full("")).await.unwrap();
+        assert!(!connection.finish(), "the body is unread");
         assert_eq!((&mut connection).collect().await.unwrap().to_bytes(), rest[..2]);
-        settle().await;
+        assert_eq!(connection.finish(), is_reusable);
     }
-    assert!(!is_reusable(connection).await);
 
-    let (mut unread, mut server) = pair(1000).await;
-    exchange(&mut unread, &mut server, full(""), &response("ab")).await.unwrap();
-    assert!(!is_reusable(unread).await);
-
-    let (mut abandoned, _server) = pair(1000).await;
-    assert!(futures::poll!(pin!(abandoned.send(&head("GET", &[]), full("")))).is_pending());
-    assert!(!is_reusable(abandoned).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_idle_connection_that_receives_data_is_closed_and_returns_the_next_body() {
-    let (mut idle, mut server) = pair(1000).await;
-    settle().await;
-    assert!(idle.is_ready());
-
+    let (mut idle, mut server) = pair(1000);
+    assert!(idle.is_usable());
     server.write_all(b"H").await.unwrap();
-    settle().await;
-    assert!(idle.is_closed());
-    assert!(idle.send(&head("PUT", &[]), full("body")).await.unwrap_err().unsent.is_some());
+    assert!(!idle.is_usable());
+    drop(server);
+    assert!(!idle.is_usable());
+
+    let (mut abandoned, _server) = pair(1000);
+    assert!(futures::poll!(pin!(abandoned.send(&request, full("")))).is_pending());
+    assert!(!abandoned.finish());
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_upload_continues_after_an_early_response() {
     for (length, timeout) in [(0, LATE_UPLOAD_TIMEOUT), (1, Duration::ZERO)] {
-        let (mut connection, mut server) = pair(1000).await;
-        let (sender, body) = streamed();
-        let response = format!("{OK}Content-Length: {length}\r\n\r\n");
-        exchange(&mut connection, &mut server, body, &response).await.unwrap();
+        let ((mut connection, mut server), (sender, body)) = (pair(1000), streamed());
+        server.write_all(format!("{OK}Content-Length: {length}\r\n\r\n").as_bytes()).await.unwrap();
+        connection.send(&head("PUT", &[]), body).await.unwrap();
         put(&sender, "late");
         read_through(&mut server, "late\r\n").await;
 
         let start = tokio::time::Instant::now();
-        assert!(connection.finish().is_none());
+        assert!(!connection.finish());
+        drop(connection);
         assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
         assert_eq!(start.elapsed(), timeout);
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_backend_may_respond_and_close_without_reading() {
-    // Writes fail before the response can be read.
-    let (writer, _) = tokio::io::duplex(1);
-    let (reader, mut server) = tokio::io::duplex(1000);
-    tokio::spawn(async move {
-        settle().await;
-        server.write_all(b"HTTP/1.1 413 Too Much\r\nContent-Length: 0\r\n\r\n").await
-    });
-
-    let mut connection = Connection::new(Box::new(tokio::io::join(reader, writer))).await.unwrap();
+    let (mut connection, mut server) = pair(1000);
+    server.write_all(b"HTTP/1.1 413 Too Much\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+    drop(server);
     let response = connection.send(&head("PUT", &[]), full("body")).await.unwrap();
     assert_eq!(response.extensions().get::<hyper::ext::ReasonPhrase>().unwrap().as_bytes(), b"Too Much");
-    assert!(!is_reusable(connection).await);
+    assert!(!connection.finish());
 }
 
 #[tokio::test]
 async fn a_failed_upload_is_never_terminated() {
-    let (mut connection, mut server) = pair(1000).await;
-    let (sender, body) = streamed();
+    let ((mut connection, mut server), (sender, body)) = (pair(1000), streamed());
     put(&sender, "part");
     let request = head("PUT", &[]);
     let (result, ()) = tokio::join!(connection.send(&request, body), async {
         read_through(&mut server, "part\r\n").await;
         sender.unbounded_send(Err("the client is gone".into())).unwrap();
     });
-    assert!(result.is_err() && connection.finish().is_none());
+    assert!(matches!(result, Err(Error::Upload(_))) && !connection.finish());
+    drop(connection);
     assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
 }
 
 #[tokio::test]
-async fn an_upgrade_needs_the_whole_request_and_keeps_the_bytes_after_its_response() {
-    const SWITCHING: &str = "HTTP/1.1 101 Switching Protocols\r\n\r\nhello";
-
-    let (mut connection, mut server) = pair(1000).await;
-    let mut response = exchange(&mut connection, &mut server, full(""), SWITCHING).await.unwrap();
-    assert_eq!(upgraded(&mut response).await.unwrap().received, "hello");
-    assert!(connection.finish().is_none());
-
-    let (mut connection, mut server) = pair(1000).await;
-    let (_sender, body) = streamed();
-    assert!(exchange(&mut connection, &mut server, body, SWITCHING).await.unwrap_err().is::<EarlyUpgrade>());
+async fn an_upgrade_keeps_the_bytes_after_its_response() {
+    let (mut connection, mut server) = pair(1000);
+    server.write_all(b"HTTP/1.1 101 Switching Protocols\r\n\r\nhello").await.unwrap();
+    connection.send(&head("GET", &[]), full("")).await.unwrap();
+    assert_eq!(connection.take_upgraded().1, "hello");
+    assert!(!connection.finish());
 }
 
-#[tokio::test(start_paused = true)]
-async fn only_a_large_response_grows_the_buffer() {
-    for (length, is_large) in [(20 << 10, false), (1 << 20, true)] {
-        let (mut connection, mut server) = pair(2 << 20).await;
-        let response = format!("{OK}Content-Length: {length}\r\n\r\n{}", "x".repeat(length));
-        exchange(&mut connection, &mut server, full(""), &response).await.unwrap();
-        (&mut connection).collect().await.unwrap();
-
-        assert_eq!(connection.has_large_buffer(), is_large);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_buffered_end_of_an_upload_is_sent_after_an_early_response() {
-    for status in ["HTTP/1.1 202 ", "HTTP/1.1 202 \r\nConnection: close", "HTTP/1.0 202 "] {
-        let (mut connection, mut server) = pair(4).await;
-        let response = format!("{status}\r\nContent-Length: 0\r\n\r\n");
-        exchange(&mut connection, &mut server, full("the whole upload"), &response).await.unwrap();
-        assert!(!is_reusable(connection).await, "{status}");
-        settle().await;
-
-        let mut received = String::new();
-        server.read_to_string(&mut received).await.unwrap();
-        assert_eq!(received, "the whole upload", "{status}");
+proptest! {
+    /// The exception is a bare LF in the trailers, which only hyper rejects.
+    #[test]
+    fn damaged_responses_are_rejected_or_read_as_hyper_reads_them(
+        valid in prop::sample::select(vec![
+            format!("{OK}Content-Length: 10\r\n\r\n0123456789"),
+            format!("HTTP/1.1 100 Continue\r\n\r\n{CHUNKED}3;a=b\r\nabc\r\n1\r\nd\r\n0\r\nA: b\r\n\r\n"),
+        ]),
+        changes in prop::collection::vec((any::<prop::sample::Index>(), 0..3usize, "(\r\n|[0-9a-f ,;:\t\r+-]){0,2}"), 0..3),
+        step in 1..20usize,
+    ) {
+        let mut response = valid;
+        for (at, removed, inserted) in changes {
+            let at = at.index(response.len() - removed + 1);
+            response.replace_range(at..at + removed, &inserted);
+        }
+        let (whole, in_steps, expected) = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+            let read = async |step| receive("GET", &response, step).await.ok().map(|(summary, _)| summary);
+            (read(1000).await, read(step).await, reference(&response).await.ok())
+        });
+        prop_assert_eq!(&whole, &in_steps);
+        let has_bare_lf = response.replace("\r\n", "").contains('\n');
+        prop_assert!(whole.is_none() || whole == expected || has_bare_lf && expected.is_none(), "{:?}: {:?}, {:?}", response, whole, expected);
     }
 }
