@@ -1,6 +1,6 @@
 //! QueuedJob: the scheduler's record of the pods that share a [`JOB_LABEL`](crate::JOB_LABEL).
 //!
-//! The scheduler creates it together with its status, and deletes it shortly after the last pod has ended.
+//! The scheduler creates it together with its status, and keeps it for a bounded time after the job has ended.
 
 use crate::{Owner, Quantities, Span};
 use jiff::Timestamp;
@@ -34,6 +34,18 @@ pub mod reason {
     pub const EVICTED: &str = "Evicted";
     /// It was stopped at its time limit.
     pub const TIME_LIMIT_EXCEEDED: &str = "TimeLimitExceeded";
+    /// A Job that it depends on has not finished.
+    pub const DEPENDENCY: &str = "Dependency";
+    /// A Job that it depends on has finished with another outcome, or does not exist.
+    pub const DEPENDENCY_FAILED: &str = "DependencyNeverSatisfied";
+    /// A ResourceQuota has no room for all its pods.
+    pub const RESOURCE_QUOTA: &str = "ResourceQuota";
+    /// Its pods have nodes, but some have not started a container.
+    pub const CONTAINERS_NOT_STARTED: &str = "ContainersNotStarted";
+    /// Its containers did not start within the queue's `startTimeout`.
+    pub const START_TIMEOUT: &str = "StartTimeout";
+    /// One of its nodes stopped responding.
+    pub const NODE_LOST: &str = "NodeLost";
 }
 
 /// A QueuedJob without its metadata.
@@ -48,10 +60,27 @@ pub struct QueuedJob {
 
 /// See [`QueuedJob`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct JobSpec {
     /// Whether its waiting pods must not start. Running pods continue.
     pub hold: bool,
+    /// Replaces the job's time limit, even above the queue's maximum. Only an administrator of the queue can set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit: Option<Span>,
+}
+
+/// How a finished job ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
+#[ts(rename = "JobOutcome")]
+pub enum Outcome {
+    /// All its work was completed.
+    Succeeded,
+    /// It, or one of its tasks, failed.
+    Failed,
+    /// It, or one of its tasks, was stopped at the time limit.
+    TimedOut,
+    /// It was deleted before it had ended.
+    Cancelled,
 }
 
 /// Where a job is in its life.
@@ -130,4 +159,28 @@ pub struct JobStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<_>", optional)]
     pub nodes: Vec<String>,
+    /// How it ended, once it is finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub outcome: Option<Outcome>,
+    /// The exit code of the last container that failed, or 0 if the job succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub exit_code: Option<i32>,
+    /// When it finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub end_time: Option<Timestamp>,
+    /// The number of its pods that have succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub succeeded_pods: Option<u32>,
+    /// The number of its pods that have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub failed_pods: Option<u32>,
+    /// What its pods that have ended were charged: by resource name, the hours of one [`unit`](crate::unit), as a number.
+    #[serde(skip_serializing_if = "Quantities::is_empty")]
+    #[ts(as = "Option<_>", optional)]
+    pub hours: Quantities,
 }

@@ -3,6 +3,7 @@
 //! Admission writes a [`Submission`] on each queued pod, and the scheduler reads nothing else about its owners.
 #![forbid(unsafe_code)]
 
+mod dependency;
 mod job;
 mod queue;
 mod reservation;
@@ -10,8 +11,11 @@ mod span;
 mod submission;
 mod usage;
 
-pub use job::{JobPhase, JobSpec, JobStatus, QUEUED_JOBS, QueuedJob, reason};
-pub use queue::{BATCH_QUEUES, BatchQueue, Budget, Period, Quantities, QueueSpec, QueueStatus};
+pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
+pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QUEUED_JOBS, QueuedJob, reason};
+pub use queue::{
+    BATCH_QUEUES, BatchQueue, Budget, DEFAULT_RETENTION, Homes, Period, Quantities, QueueSpec, QueueStatus,
+};
 pub use reservation::{ADVANCE_RESERVATIONS, AdvanceReservation, ReservationSpec, Window};
 pub use span::{Span, SpanError};
 pub use submission::*;

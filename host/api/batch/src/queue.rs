@@ -8,6 +8,9 @@ use serde_json::{Map, Value};
 /// `batchqueues`
 pub static BATCH_QUEUES: Gvr = Gvr::new("orlop.dev", "v1", "batchqueues");
 
+/// How long a finished job is kept if no queue sets `retention`: seven days.
+pub const DEFAULT_RETENTION: Span = Span(7 * 24 * 3_600_000);
+
 /// Quantities by resource name.
 pub type Quantities = Map<String, Value>;
 
@@ -43,6 +46,34 @@ pub struct QueueSpec {
     pub budgets: Vec<Budget>,
     /// Whether no job may start.
     pub paused: bool,
+    /// How long a job may hold nodes before its containers start. The default is the parent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub start_timeout: Option<Span>,
+    /// How long a finished job is kept. The default is the parent's, and then [`DEFAULT_RETENTION`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub retention: Option<Span>,
+    /// The PriorityClasses that jobs may name. The default is the parent's, and then all but the system classes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub priority_classes: Option<Vec<String>>,
+    /// The image of `orlop queue submit` and `orlop queue shell`. The default is the parent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub default_image: Option<String>,
+    /// Where `orlop queue add-user` finds home directories. The default is the parent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub homes: Option<Homes>,
+}
+
+/// A directory that all nodes share, with one subdirectory for each user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ts_rs::TS)]
+#[serde(default)]
+pub struct Homes {
+    /// Its absolute path, on the nodes and in containers.
+    pub path: String,
 }
 
 impl QueueSpec {

@@ -14,6 +14,10 @@ pub const GANG_SIZE_ANNOTATION: &str = "orlop.dev/gang-size";
 pub const REQUIRED_TOPOLOGY_ANNOTATION: &str = "orlop.dev/required-topology";
 /// A node label in which all nodes of a gang are equal if that is possible when it starts.
 pub const PREFERRED_TOPOLOGY_ANNOTATION: &str = "orlop.dev/preferred-topology";
+/// On a Job: the Jobs that must finish before it starts, as a list of [`Dependency`](crate::Dependency).
+pub const DEPENDENCIES_ANNOTATION: &str = "orlop.dev/dependencies";
+/// On a queued pod that is created with it, the scheduler keeps its value at the end of the time limit, in Unix seconds.
+pub const END_TIME_ANNOTATION: &str = "orlop.dev/end-time";
 /// Set by admission on a queued pod: the name of its QueuedJob. It cannot be changed.
 pub const JOB_LABEL: &str = "orlop.dev/queued-job";
 /// Set by admission on a queued pod: its [`Submission`] as JSON. It cannot be changed.
