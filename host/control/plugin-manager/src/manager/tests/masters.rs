@@ -10,6 +10,7 @@ use orlop_apimachinery::Gvr;
 use orlop_client::admission::Admission;
 use orlop_client::lease::LEASES;
 use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
+use orlop_testkit::eventually_async;
 
 const DENIED: &str = "denied by an admission plugin";
 
@@ -144,9 +145,10 @@ async fn a_plugin_policy_stops_a_plugin_only_if_all_masters_have_it() {
 
     masters.iter().for_each(|master| master.set_policy("userPlugins: false"));
     for master in &masters {
-        master.until_running(0).await;
-        eventually("it is not awaited", || master.manager.sets().borrow().awaited.is_empty()).await.unwrap();
-        assert_eq!(master.ask("shop").await, "");
+        eventually("the plugin has stopped", || master.active("mine").is_none()).await.unwrap();
+        eventually_async("pods are admitted", || async { master.ask("shop").await.is_empty() })
+            .await
+            .unwrap();
     }
 }
 
