@@ -1,5 +1,5 @@
 //! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, the comparison with a
-//! kubelet, fuzzing and the long forms of two tests.
+//! kubelet, fuzzing, the slowest end-to-end tests, and the long forms of three others.
 
 use crate::shell::{self, root, step};
 use crate::{fuzz, prerequisites, releases, suite};
@@ -11,12 +11,14 @@ const FLEET: &str = "fleet";
 const FUZZ: &str = "fuzz";
 const GROWTH: &str = "growth";
 const NODE: &str = "node";
+const QUEUE: &str = "queue";
 const SIMULATION: &str = "simulation";
+const SLOW: &str = "slow";
 /// Parts whose tests are light enough to run side by side.
-const PARALLEL: [&str; 2] = [FLEET, "languages"];
+const PARALLEL: [&str; 3] = [FLEET, "languages", SLOW];
 
 fn parts() -> Result<Vec<String>> {
-    let mut parts = vec![FUZZ.to_owned(), GROWTH.to_owned(), NODE.to_owned(), SIMULATION.to_owned()];
+    let mut parts = [FUZZ, GROWTH, NODE, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -68,6 +70,10 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
         runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
     } else if part == GROWTH {
         runner.args(["--test", "e2e", "growth::"]).env("ORLOP_GROW", "");
+    } else if part == QUEUE {
+        runner.args(["--test", "e2e", "batch::seeded::"]).env("ORLOP_QUEUE_SEEDS", "0..64");
+    } else if part == SLOW {
+        runner.args(["--test", "e2e", "--ignore-default-filter", "--filterset", "not default()"]);
     } else if part == NODE || part == DIFFERENTIAL {
         let tests = if part == NODE { "test(/^node::/)" } else { "not test(/^node::/)" };
         runner.args(["--test", DIFFERENTIAL, "--filterset", tests]);

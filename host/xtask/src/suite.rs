@@ -81,6 +81,9 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     if let Some(lints) = lints {
         lints.tell(&mut command);
     }
+    if !filter.is_empty() && which("cargo-nextest").is_some() {
+        command.arg("--ignore-default-filter");
+    }
     command.args(filter);
     run(&mut command)?;
     if !filter.is_empty() {
