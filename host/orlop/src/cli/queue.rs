@@ -1,5 +1,6 @@
 //! `orlop queue`: shows and controls the batch queue. It uses only the Kubernetes API, with the user's permissions.
 
+mod add_user;
 mod api;
 mod control;
 mod explain;
@@ -30,6 +31,8 @@ pub(crate) enum QueueCommand {
     Cancel(control::CancelArgs),
     /// Report the CPU, GPU and other resource hours of queues and users
     Usage(usage::UsageArgs),
+    /// Give a user a namespace and a kubeconfig; the pods there run with the user's UID and home directory
+    AddUser(add_user::AddUserArgs),
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
@@ -71,6 +74,7 @@ pub(crate) fn run(command: &QueueCommand) -> Result<()> {
                 control::run(&args.jobs, Change::Cancel { is_confirmed: args.yes }).await
             }
             QueueCommand::Usage(args) => usage::run(args).await,
+            QueueCommand::AddUser(args) => add_user::run(args).await,
         }
     });
     // Errors can quote the names of users and owners.
