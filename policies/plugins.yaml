@@ -30,6 +30,7 @@ admission:
     - DefaultIngressClass
     - NodeDeclaredFeatureValidator
     - PodResizeValidator
+    - UserIdentity # loaded once `orlop queue add-user` has created its Plugin object
   # To disable plugins, list them:
   #   disabled: [DefaultTolerationSeconds]
   # Whether custom admission plugins are called even if they are not listed. They run after the others, in order

@@ -84,6 +84,9 @@ fn standing(embedded: Builtins) -> Builtins {
 /// nor given an object until the policy lists them. An older release that finds the object of an admission plugin it
 /// does not have refuses writes, so an unused one must not stand in the way of a rollback.
 const OPT_IN: [(&str, &str); 1] = [("deny-service-external-ips", "DenyServiceExternalIPs")];
+/// This admission plugin is on by default, but for the same reason it is loaded only once `orlop queue add-user` has
+/// created its object.
+const USER_IDENTITY: &str = "user-identity";
 
 /// The delay before a failed status write is retried.
 const RETRY: Duration = Duration::from_secs(5);
@@ -240,7 +243,9 @@ impl PluginManager {
     fn runs_without_object(&self, name: &str) -> bool {
         let is_unused =
             |(object, plugin): &(&str, &str)| *object == name && !self.policy.borrow().calls(plugin, true);
-        self.builtins.iter().any(|(builtin, _)| *builtin == name) && !OPT_IN.iter().any(is_unused)
+        self.builtins.iter().any(|(builtin, _)| *builtin == name)
+            && !OPT_IN.iter().any(is_unused)
+            && name != USER_IDENTITY
     }
 
     async fn load(self: &Arc<Self>, names: impl Iterator<Item = &'static str>) {
@@ -376,6 +381,7 @@ impl PluginManager {
         let policy = self.policy.borrow().clone();
         let mut known: BTreeSet<String> = self.entries.lock().values().flat_map(Entry::names).collect();
         known.extend(OPT_IN.map(|(_, plugin)| plugin.to_owned()));
+        known.insert("UserIdentity".to_owned());
         for (place, name) in policy.names().filter(|(_, name)| !known.contains(*name)) {
             let near = orlop_plugin::nearest(name, known.iter().map(String::as_str)).unwrap_or_default();
             tracing::warn!(

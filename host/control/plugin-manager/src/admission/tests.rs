@@ -280,7 +280,13 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let active: Vec<String> = manager.sets().borrow().plugins.keys().cloned().collect();
     let unloaded: Vec<&str> =
         builtins.iter().map(|(name, _)| *name).filter(|name| !active.iter().any(|it| it == name)).collect();
-    let on_demand = ["cloud-hetzner", "cloud-redfish", "cluster-autoscaler", "deny-service-external-ips"];
+    let on_demand = [
+        "cloud-hetzner",
+        "cloud-redfish",
+        "cluster-autoscaler",
+        "deny-service-external-ips",
+        "user-identity",
+    ];
     assert_eq!(unloaded, on_demand);
     assert!(api.peek(&crate::object::PLUGINS, "", "deny-service-external-ips").is_none());
 

@@ -8,7 +8,7 @@ use crate::set::FailurePolicy;
 use serde::Deserialize;
 
 /// The built-in plugins that are on by default, in Kubernetes' order.
-const DEFAULT_ORDER: [&str; 14] = [
+const DEFAULT_ORDER: [&str; 15] = [
     "NamespaceLifecycle",
     "LimitRanger",
     "ServiceAccount",
@@ -23,6 +23,7 @@ const DEFAULT_ORDER: [&str; 14] = [
     "DefaultIngressClass",
     "NodeDeclaredFeatureValidator",
     "PodResizeValidator",
+    "UserIdentity",
 ];
 
 const DISABLED: &str = "admission.disabled of the plugin policy lists it";
