@@ -45,7 +45,7 @@ pub(crate) struct AddUserArgs {
     /// Kubeconfig to write for the user, unless the file exists [default: NAME.kubeconfig]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// URL of the API server in the user's kubeconfig [default: the address that the cluster advertises]
+    /// URL of the API server in the user's kubeconfig [default: the virtual IP, or else a master's address]
     #[arg(long, value_name = "URL", value_parser = credentials::parse_server)]
     server: Option<String>,
     #[command(flatten)]

@@ -9,6 +9,7 @@ use orlop_client::{ApiClient, ListOptions, ResourceRef};
 use orlop_pki::{Pair, Signer};
 use serde_json::{Value, json};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -90,7 +91,17 @@ async fn read_cluster(client: &dyn ApiClient) -> Result<Value> {
     let info = client.get(ResourceRef::new(&CONFIG_MAPS, "kube-public", "cluster-info")).await?;
     let public: Value =
         orlop_yaml::from_str(info.value_at("data.kubeconfig").as_str().context("no kubeconfig")?)?;
-    public.pointer("/clusters/0/cluster").filter(|it| it.is_object()).cloned().context("no cluster")
+    let cluster = &public["clusters"][0]["cluster"];
+
+    let advertised = cluster["server"].as_str().and_then(|url| url.strip_prefix("https://"));
+    let mut address: SocketAddr = advertised.context("no server")?.parse()?;
+    if let Some(virtual_ip) = info.value_at("data.virtual-ip").as_str() {
+        address.set_ip(virtual_ip.parse()?);
+    }
+    Ok(json!({
+        "server": format!("https://{address}"),
+        "certificate-authority-data": cluster["certificate-authority-data"],
+    }))
 }
 
 fn kubeconfig(cluster: &Value, user: &User, pair: &Pair) -> Value {

@@ -4,26 +4,26 @@ use super::objects;
 use super::user::User;
 use anyhow::{Result, bail, ensure};
 use orlop_apimachinery::Gvr;
+use orlop_apimachinery::node_network::CONTROL_PLANE;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
-use orlop_machines::version::Version;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
 static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 const PLUGIN: &str = "user-identity";
-const LAST_RELEASE_WITHOUT_PLUGIN: &str = "0.2.0";
 /// For the first user, the masters have to compile the plugin.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn enable(client: &dyn ApiClient) -> Result<()> {
     // A master that lacks the plugin would either admit every pod, or reject all writes.
-    for node in orlop_machines::api::nodes(client, None).await? {
-        let is_old = node.version.is_some() && node.version <= Version::parse(LAST_RELEASE_WITHOUT_PLUGIN);
-        ensure!(!(node.is_master && is_old), "upgrade the master {} before you add a user", node.name);
-    }
+    let nodes = orlop_machines::api::nodes(client, None).await?;
+    let masters = nodes.iter().filter(|node| node.labels.contains_key(CONTROL_PLANE));
+    let versions: BTreeSet<_> = masters.filter_map(|master| master.version).collect();
+    ensure!(versions.len() <= 1, "the masters have different versions; finish the upgrade, and try again");
 
     let plugin = json!({
         "apiVersion": PLUGINS.api_version(), "kind": "Plugin",
@@ -68,6 +68,16 @@ pub(super) async fn verify(client: &dyn ApiClient, user: &User) -> Result<()> {
 /// Whether the status has an active revision, which binds all masters. Fails if requests can bypass the plugin.
 async fn is_active(client: &dyn ApiClient) -> Result<bool> {
     let status = client.get(ResourceRef::new(&PLUGINS, "", PLUGIN)).await?.value_at("status");
+    ensure!(
+        status["state"] != "Disabled",
+        "no permissions were granted, because the plugin {PLUGIN} is disabled"
+    );
+    ensure!(
+        status["state"] != "Refused",
+        "no permissions were granted, because the plugin {PLUGIN} cannot be loaded: {}\nif the cluster is too old to \
+         have it, run `kubectl delete plugin {PLUGIN}`, and then upgrade",
+        status["message"].as_str().unwrap_or_default()
+    );
 
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     if let Some(weakened) = conditions.find(|it| it["type"] == "Enforcing" && it["status"] == "False") {
