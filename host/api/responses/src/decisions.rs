@@ -2,7 +2,8 @@
 
 use crate::explanation::Explanation;
 use crate::scheduling::SchedulingState;
-use serde::{Deserialize, Serialize};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// The response of `api/decisions`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -25,13 +26,28 @@ pub struct PodDecisions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// Only in a response to another master.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "known_state")]
     #[cfg_attr(test, ts(skip))]
     pub state: Option<SchedulingState>,
     /// Omitted only in a response to another master.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(as = "Explanation"))]
     pub why: Option<Explanation>,
+}
+
+/// Skips a state that only a newer master knows, so that the rest of its response is still used.
+fn known_state<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SchedulingState>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum State {
+        Known(SchedulingState),
+        Newer(IgnoredAny),
+    }
+
+    Ok(match State::deserialize(deserializer)? {
+        State::Known(state) => Some(state),
+        State::Newer(IgnoredAny) => None,
+    })
 }
 
 /// One attempt to place a pod.

@@ -1,6 +1,6 @@
 //! Reads the responses of other versions.
 
-use crate::decisions::PodDecisions;
+use crate::decisions::{PodDecisions, RecordedDecision};
 use crate::devices::DeviceState;
 use crate::explanation::{Explanation, PodState};
 use serde::Deserialize;
@@ -60,4 +60,21 @@ fn an_older_master_sends_neither_uid_nor_bound() {
 
     response["recorded"][0]["bound"] = json!(false);
     assert_eq!(json!(parsed), response);
+}
+
+#[test]
+fn a_newer_scheduling_state_does_not_discard_the_response() {
+    let wait = |point| json!({"plugin": "P", "extensionPoint": point, "message": "", "waitedSeconds": 1});
+    for (state, is_known) in [
+        (json!({"state": "Waiting", "node": "n", "waits": [wait("Permit")]}), true),
+        (json!({"state": "Waiting", "node": "n", "waits": [wait("Attach")]}), false),
+        (json!({"state": "Migrating", "to": "m"}), false),
+    ] {
+        let recorded = [RecordedDecision::default()];
+        let response = json!({"schedules": true, "seesNodes": true, "recorded": recorded, "state": state});
+
+        let parsed = PodDecisions::deserialize(response).unwrap();
+        assert_eq!(parsed.state.is_some(), is_known, "{state}");
+        assert_eq!(parsed.recorded.len(), 1);
+    }
 }

@@ -175,7 +175,7 @@ fn from_status(pod: &Value, explanation: &mut Explanation) {
     }
     explanation.details.push(
         "This is based only on the pod's status, because Orlop's scheduler could not be queried. It is busy or not \
-         running, or a master has its dashboard disabled or runs an older version."
+         running, or a master has its dashboard disabled or runs another version."
             .to_owned(),
     );
 }
