@@ -239,7 +239,13 @@ async fn batch_queue(client: &HttpsClient, report: &mut Report) {
     let jobs =
         each(client, "/apis/orlop.dev/v1/queuedjobs", "status.phase%3DBlocked", |job| blocked.observe(job))
             .await;
-    for (resource, result) in [("batchqueues", queues), ("queuedjobs", jobs)] {
+
+    let mut failed = batch::FailedJobs::default();
+    let now = Timestamp::now();
+    let observe = |job: &Value| failed.observe(job, now);
+    let finished = each(client, "/apis/orlop.dev/v1/queuedjobs", "status.phase%3DFinished", observe).await;
+
+    for (resource, result) in [("batchqueues", queues), ("queuedjobs", jobs.and(finished))] {
         match result {
             Ok(()) => report.mark_examined(resource),
             // Older masters have no batch queue.
@@ -248,6 +254,7 @@ async fn batch_queue(client: &HttpsClient, report: &mut Report) {
         }
     }
     blocked.add_findings(report);
+    failed.add_finding(report);
 }
 
 /// A page of a list could not be fetched.

@@ -277,6 +277,10 @@ fn is_unresolved(event: &Value, status: &Value, now: Timestamp) -> bool {
 
 /// Returns the code, cause and remedy of a pod's problem. `warned` is its last Event in [`SETUP_FAILURES`].
 fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static str, String, &'static str)> {
+    if crate::batch::is_retained(pod, now) {
+        return None;
+    }
+
     let said = |of: &Value| format!("{}: {}", text(of, "/reason"), text(of, "/message"));
     let (status, scheduled) = (&pod["status"], condition(pod, "PodScheduled"));
     match text(status, "/reason") {
