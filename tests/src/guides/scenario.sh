@@ -37,8 +37,8 @@ shows() {
 
 mask() {
     sed -E 's/[0-9][0-9dhms]+ ago/PAST/g; s/\bin [0-9][0-9dhms]*[dhms]\b/FUTURE/g
-        s/[0-9]{4}-[0-9]{2}-[0-9]{2}( [0-9:]+ UTC)?/DATE/g; s/[0-9.]+ (\([0-9]+%\))/HOURS \1/
-        s/\b(job-[a-z]+)-[0-9a-f]{5}\b/\1/g'
+        s/[0-9]{4}-[0-9]{2}-[0-9]{2}( [0-9:]+ UTC)?/DATE/g; s/[0-9.]+ (\([0-9]+%\)) +[0-9.]+/HOURS \1 HOURS/
+        s/\b(job-[a-z]+)-[0-9a-f]{5}\b/\1/g; s/ +/ /g'
 }
 
 # prints PATTERN COMMAND...: the command succeeds, and its output matches.

@@ -111,10 +111,12 @@ async function administrator() {
 async function tenant(token) {
   const ann = (line) => orlop(`${line} --kubeconfig ann.kubeconfig`);
   assert.match(await ann("queue list"), /^NAME .*\njob-pretrain.* Running .*\njob-finetune.* Waiting +1 +in \d/);
-  assert.match(await ann("queue tree"), /<unknown>/);
-  assert.match(await ann("queue explain job/huge"), /CannotFit[^]*Waiting does not help/);
+  assert.match(await ann("queue tree"), /^nvidia.com\/gpu +16 +2 +2$[^]*<all> +5000 +10\d\.\d\d \(2%\)/m);
+  assert.match(await ann("queue explain job/huge"), /CannotFit[^]*orlop queue cancel/);
   assert.match(await ann("why probe"), /InBatchQueue\nThe job waits in the queue vision/);
-  await assert.rejects(ann("queue usage"), /ask an administrator/);
+  assert.deepEqual(JSON.parse(await ann("queue usage -o json")).rows, []);
+  await assert.rejects(ann("queue usage --user bob"), /ask an administrator/);
+  await assert.rejects(ann("queue extend pretrain +1h"), /forbidden/i);
   await assert.rejects(ann("queue cancel transcribe -n other"), /forbidden/);
   await assert.rejects(ann("queue cancel huge missing"), /there is no job missing/);
   assert.match(await ann("queue cancel huge probe"), /deleted Job\/huge\n.*deleted Pod\/probe$/);
@@ -135,6 +137,8 @@ async function tenant(token) {
   await look(page, "queues-cancel");
   await page.getByRole("dialog").getByRole("button", { name: "Cancel job" }).click();
   for (const name of ["pretrain", "huge", "probe"]) await becomes(name, isGone);
+  await page.role("group", "Phase").getByRole("button", { name: "Finished" }).click();
+  await seesRow(page, "Jobs", { Job: /^job-pretrain/, Outcome: "Cancelled" });
 }
 
 await scenario(async () => {

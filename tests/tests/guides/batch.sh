@@ -101,6 +101,7 @@ submit bob research vision huge 1 16 1h Blocked
 eventually shows commands#listing-jobs
 eventually shows commands#explaining-a-job
 eventually shows commands#showing-the-queues
+shows commands#extending-a-job
 
 kubectl create -f - <<END
 apiVersion: orlop.dev/v1
@@ -120,6 +121,8 @@ usage: {queue: speech, user: joe, days: [{date: "2025-12-01", hours: {cpu: 241, 
 END
 eventually shows commands#reporting-usage
 kubectl delete jobs --all --all-namespaces
+eventually prints 'job-huge[[:print:]]* Cancelled' orlop queue list -n research
+prints 'The job was cancelled' orlop queue explain huge -n research
 
 # Submitting. The queue only has to bind these pods, so their image is in a registry on loopback that does not exist.
 run queues#the-batch-queue busybox=localhost/none

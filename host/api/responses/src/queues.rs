@@ -2,9 +2,11 @@
 
 mod job;
 mod queue;
+mod usage;
 
 pub use job::Job;
 pub use queue::Queue;
+pub use usage::{BudgetUse, ClusterCapacity, OwnUsage, ResourceCapacity};
 
 use jiff::Timestamp;
 use orlop_batch::Window;

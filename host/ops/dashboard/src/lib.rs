@@ -2,9 +2,10 @@
 //!
 //! Its sources are in `web/`, and `cargo xtask dashboard` builds them into `dist/`. The pages call the API as their
 //! user. This crate serves the data that would take too many requests or is not in any object, to users who can read
-//! the underlying resources.
+//! the underlying resources. The exceptions are a user's own queue usage and the cluster's free capacity.
 #![forbid(unsafe_code)]
 
+mod cached;
 mod decisions;
 mod devices;
 mod files;
@@ -20,13 +21,17 @@ pub use orlop_responses::sessions::Issuer;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use cached::Cached;
 use http::{HeaderMap, Method, Response};
 use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
 use orlop_apiserver::{ApiServer, PageRequest, Pages};
+use orlop_batch::BATCH_QUEUES;
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ApiError};
+use orlop_responses::queues::ClusterCapacity;
 use orlop_responses::sessions::User;
 use orlop_scheduler::Decisions;
+use queues::usage::Accounts;
 use serde::Serialize;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -65,6 +70,8 @@ struct Dashboard {
     api: Weak<ApiServer>,
     options: Options,
     tallies: overview::Tallies,
+    accounts: Cached<Accounts>,
+    capacity: Cached<ClusterCapacity>,
     searches: Semaphore,
     plans: Semaphore,
     inventories: Semaphore,
@@ -78,6 +85,8 @@ pub fn serve(api: &Arc<ApiServer>, options: Options) {
         api: Arc::downgrade(api),
         options,
         tallies: overview::Tallies::default(),
+        accounts: Cached::default(),
+        capacity: Cached::default(),
         searches: Semaphore::new(2),
         plans: Semaphore::new(1),
         inventories: Semaphore::new(1),
@@ -169,6 +178,20 @@ impl Pages for Dashboard {
             (&Method::GET, "queues") => {
                 let _turn = self.plans.acquire().await;
                 to_json(queues::page::answer(&user_request).await?)
+            }
+            (&Method::GET, "queue-usage" | "queue-capacity")
+                if !user_request.may_list(&BATCH_QUEUES, "").await =>
+            {
+                Err(Status::failure(Reason::Forbidden, "this requires permission to list BatchQueues"))
+            }
+            (&Method::GET, "queue-usage") => {
+                let read = Accounts::read(user_request.own_client());
+                let accounts = self.accounts.get(&self.options.tasks, read).await?;
+                to_json(accounts.answer(&user_request).await?)
+            }
+            (&Method::GET, "queue-capacity") => {
+                let read = queues::capacity::read(user_request.own_client());
+                to_json(&*self.capacity.get(&self.options.tasks, read).await?)
             }
             (&Method::GET, "devices") => {
                 let _turn = self.inventories.acquire().await;

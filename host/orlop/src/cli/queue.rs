@@ -1,9 +1,10 @@
-//! `orlop queue`: shows and controls the batch queue. It uses only the Kubernetes API, with the user's permissions.
+//! `orlop queue`: shows and controls the batch queue. It acts with the user's permissions.
 
 mod add_user;
 mod api;
 mod control;
 mod explain;
+mod extend;
 mod list;
 mod reference;
 mod tree;
@@ -17,16 +18,18 @@ use control::Change;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum QueueCommand {
-    /// List jobs in the order of the plan, with their positions and expected start times
+    /// List jobs in the order of the plan, and the results of finished jobs
     List(list::ListArgs),
-    /// Show the hierarchy of queues, with their guarantees, limits, allocation and budgets
+    /// Show the hierarchy of queues, with their limits and remaining budgets, and the cluster's free capacity
     Tree(tree::TreeArgs),
-    /// Explain why a job waits, and what to do about it
+    /// Explain why a job waits or how it ended, and what to do about it
     Explain(explain::ExplainArgs),
     /// Keep the waiting pods of jobs from starting; running pods continue
     Hold(control::JobsArgs),
     /// Allow held jobs to start again
     Release(control::JobsArgs),
+    /// Lengthen a job's time limit, even above the queue's maximum (for administrators)
+    Extend(extend::ExtendArgs),
     /// Cancel jobs by deleting their owners, or their pods if they have no owner
     Cancel(control::CancelArgs),
     /// Report the CPU, GPU and other resource hours of queues and users
@@ -70,6 +73,7 @@ pub(crate) fn run(command: &QueueCommand) -> Result<()> {
             QueueCommand::Explain(args) => explain::run(args).await,
             QueueCommand::Hold(args) => control::run(args, Change::Hold).await,
             QueueCommand::Release(args) => control::run(args, Change::Release).await,
+            QueueCommand::Extend(args) => extend::run(args).await,
             QueueCommand::Cancel(args) => {
                 control::run(&args.jobs, Change::Cancel { is_confirmed: args.yes }).await
             }

@@ -1,8 +1,9 @@
 //! A QueuedJob, and its place in the plan.
 
 use jiff::{SignedDuration, Timestamp};
-use orlop_batch::{JobPhase, JobSpec, JobStatus};
+use orlop_batch::{JobPhase, JobSpec, JobStatus, Span};
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 
 /// A QueuedJob. It deserializes from the API's object, and serializes to one flat object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -44,6 +45,7 @@ impl From<Stored> for Job {
 impl Job {
     /// Returns a key for the order of the plan: running jobs by start time, waiting jobs by position, and then the jobs
     /// that cannot start. The planner gives positions only to the front of a long queue; the others follow by age.
+    /// Finished jobs come last, the latest first.
     #[must_use]
     pub fn plan_order(&self) -> impl Ord + '_ {
         let status = &self.status;
@@ -55,7 +57,15 @@ impl Job {
             JobPhase::Blocked => (4, None, status.submit_time),
             JobPhase::Finished => (5, None, status.submit_time),
         };
-        (rank, position.unwrap_or(u32::MAX), since.unwrap_or(Timestamp::MAX), &self.namespace, &self.name)
+        let position = position.unwrap_or(u32::MAX);
+        (
+            rank,
+            position,
+            Reverse(status.end_time),
+            since.unwrap_or(Timestamp::MAX),
+            &self.namespace,
+            &self.name,
+        )
     }
 
     /// Returns when its oldest running group reaches the time limit.
@@ -63,6 +73,13 @@ impl Job {
     pub fn deadline(&self) -> Option<Timestamp> {
         let limit = SignedDuration::from_millis(self.status.time_limit?.0.try_into().ok()?);
         self.status.start_time?.checked_add(limit).ok()
+    }
+
+    /// Returns the time from the start of a finished job to its end.
+    #[must_use]
+    pub fn run_time(&self) -> Option<Span> {
+        let elapsed = self.status.end_time?.duration_since(self.status.start_time?);
+        Some(Span(elapsed.as_millis().try_into().unwrap_or(0)))
     }
 
     /// Returns its owner as `KIND/NAME`, or an empty string.

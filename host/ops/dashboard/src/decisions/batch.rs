@@ -13,14 +13,31 @@ use serde_json::Value;
 pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
     let Some(name) = pod["metadata"]["labels"][JOB_LABEL].as_str() else { return };
     explanation.queued_job = Some(name.to_owned());
-    if !is_in_queue(pod, explanation) {
+    let has_ended = matches!(explanation.state, PodState::Succeeded | PodState::Failed);
+    if !has_ended && !is_in_queue(pod, explanation) {
         return;
     }
     let job = client.get(ResourceRef::new(&QUEUED_JOBS, &explanation.namespace, name)).await;
     let job = job.ok().and_then(|job| job.parse().ok());
     let queues = client.list(&BATCH_QUEUES, &ListOptions::default()).await.map(|list| list.items);
     let tree = QueueTree::new(queues.iter().flatten().filter_map(|queue| queue.parse().ok()));
-    explain(pod, job.as_ref(), &tree, Timestamp::now(), explanation);
+
+    if !has_ended {
+        explain(pod, job.as_ref(), &tree, Timestamp::now(), explanation);
+    } else if let Some(job) = job {
+        add_result(&job, &tree, Timestamp::now(), explanation);
+    }
+}
+
+/// Adds the state of the whole job to the explanation of a pod that has ended.
+fn add_result(job: &Job, tree: &QueueTree, now: Timestamp, explanation: &mut Explanation) {
+    let advice = advise(job, tree, now);
+    explanation.details.push(format!("The pod belongs to the QueuedJob {}. {}", job.name, advice.summary));
+
+    if job.status.outcome.is_some() {
+        explanation.details.extend(advice.details);
+        explanation.hints.extend(advice.hints);
+    }
 }
 
 /// Returns whether the planner is what the pod waits for.
@@ -56,6 +73,18 @@ mod tests {
     use super::super::explanation::{SchedulerView, of_pod};
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn an_ended_pod_keeps_its_state_and_gets_the_result_of_its_job() {
+        let status = json!({"phase": "Finished", "outcome": "TimedOut"});
+        let job = serde_json::from_value(json!({"metadata": {"name": "train"}, "status": status})).unwrap();
+        let mut explanation = of_pod(&json!({"status": {"phase": "Failed"}}), &SchedulerView::default());
+
+        add_result(&job, &QueueTree::default(), Timestamp::UNIX_EPOCH, &mut explanation);
+        assert_eq!(explanation.state, PodState::Failed);
+        assert!(explanation.details.concat().ends_with("the QueuedJob train. The job timed out."));
+        assert!(explanation.hints.concat().contains("a longer time limit"));
+    }
 
     #[test]
     fn a_queued_pod_is_explained_by_its_job_or_else_its_condition() {

@@ -1,9 +1,10 @@
-//! Explains a job's state in sentences, and suggests what to do.
+//! Explains a job's state in sentences.
 
+use super::hints::hints;
 use super::{Advice, Job, Queue, QueueTree};
 use crate::decisions::counted;
 use jiff::Timestamp;
-use orlop_batch::{JobPhase, Quantities, Span, TIME_LIMIT_ANNOTATION, reason};
+use orlop_batch::{JobPhase, Outcome, Quantities, Span, reason};
 use serde_json::Value;
 
 /// The maximum number of names in a sentence.
@@ -14,6 +15,7 @@ const MAX_NAMES: usize = 8;
 pub fn advise(job: &Job, tree: &QueueTree, now: Timestamp) -> Advice {
     let mut details = Vec::from_iter(requests(job));
     details.extend(schedule(job, now));
+    details.extend(results(job, now));
     if job.status.waiting_pods > 0 {
         details.extend(tree.ancestry(&job.status.queue).filter_map(limits));
     }
@@ -24,9 +26,15 @@ fn summary(job: &Job) -> String {
     let status = &job.status;
     let queue = format!("the queue {}", status.queue);
     let state = match (status.phase, status.position) {
+        (JobPhase::Running, _) if status.reason == reason::CONTAINERS_NOT_STARTED => {
+            format!("holds nodes in {queue}")
+        }
         (JobPhase::Waiting, Some(position)) => format!("waits in {queue} at position {position}"),
         (JobPhase::Waiting, None) => format!("waits in {queue}"),
-        (JobPhase::Held, _) => return format!("The job is held in {queue}."),
+        (JobPhase::Held, _) if status.reason == reason::HELD => {
+            return format!("The job is held in {queue}.");
+        }
+        (JobPhase::Held, _) => format!("is held in {queue}"),
         (JobPhase::Blocked, _) => format!("cannot start in {queue}"),
         (JobPhase::Running, _) if status.waiting_pods > 0 => format!(
             "has {} running and {} waiting in {queue}",
@@ -35,7 +43,14 @@ fn summary(job: &Job) -> String {
         ),
         (JobPhase::Running, _) => format!("is running in {queue}"),
         (JobPhase::Terminating, _) => "is being stopped".to_owned(),
-        (JobPhase::Finished, _) => "has no pods left".to_owned(),
+        (JobPhase::Finished, _) => match (status.outcome, status.exit_code) {
+            (Some(Outcome::Succeeded), _) => "succeeded".to_owned(),
+            (Some(Outcome::Failed), Some(code)) => format!("failed with exit code {code}"),
+            (Some(Outcome::Failed), None) => "failed".to_owned(),
+            (Some(Outcome::TimedOut), _) => "timed out".to_owned(),
+            (Some(Outcome::Cancelled), _) => "was cancelled".to_owned(),
+            (None, _) => "has no pods left".to_owned(),
+        },
     };
     let reason = match status.reason.as_str() {
         "" | reason::QUEUED => String::new(),
@@ -90,6 +105,31 @@ fn schedule(job: &Job, now: Timestamp) -> Vec<String> {
     sentences
 }
 
+/// Describes the pods that have ended.
+fn results(job: &Job, now: Timestamp) -> Vec<String> {
+    let status = &job.status;
+    let mut sentences = Vec::new();
+    if let Some(end) = status.end_time {
+        let end = moment(end, now.max(end));
+        sentences.push(match job.run_time() {
+            Some(run_time) => format!("It ran for {run_time}, and ended at {end}."),
+            None => format!("It ended at {end}."),
+        });
+    }
+
+    let succeeded = status.succeeded_pods.unwrap_or(0);
+    let failed = status.failed_pods.unwrap_or(0);
+    if succeeded > 0 || failed > 0 {
+        sentences.push(format!("Of its pods, {succeeded} succeeded and {failed} failed."));
+    }
+
+    let hours = hours(job, ", ");
+    if status.phase == JobPhase::Finished && !hours.is_empty() {
+        sentences.push(format!("Its usage in hours was {hours}."));
+    }
+    sentences
+}
+
 /// Describes what restricts a queue, if anything does.
 fn limits(queue: &Queue) -> Option<String> {
     let (spec, mut parts) = (&queue.spec, Vec::new());
@@ -109,75 +149,7 @@ fn limits(queue: &Queue) -> Option<String> {
     (!parts.is_empty()).then(|| format!("The queue {} has {}.{used}", queue.name, parts.join("; ")))
 }
 
-fn hints(job: &Job, tree: &QueueTree) -> Vec<String> {
-    let (status, mut hints) = (&job.status, Vec::new());
-    let command = |verb: &str| format!("`orlop queue {verb} {} -n {}`", job.name, job.namespace);
-    if job.hold && status.phase != JobPhase::Finished {
-        hints.push(format!("Its waiting pods do not start until you run {}.", command("release")));
-    }
-    if status.waiting_pods > 0
-        && let Some(paused) = tree.ancestry(&status.queue).find(|queue| queue.spec.paused)
-    {
-        hints
-            .push(format!("The queue {} is paused. An administrator must unset `spec.paused`.", paused.name));
-    }
-    let hint = match status.reason.as_str() {
-        reason::UNKNOWN_QUEUE | reason::NAMESPACE_NOT_ALLOWED => other_queues(job, tree),
-        reason::INVALID_QUEUE => {
-            "An administrator must fix the queue. `orlop queue tree` shows its problem.".to_owned()
-        }
-        reason::TIME_LIMIT_TOO_LONG => {
-            let maximum = tree.ancestry(&status.queue).filter_map(|queue| queue.spec.max_time_limit).min();
-            let maximum = maximum.map_or("the queue's maximum".to_owned(), |limit| limit.to_string());
-            format!("Submit the job again with `{TIME_LIMIT_ANNOTATION}` set to at most {maximum}.")
-        }
-        reason::TIME_LIMIT_EXCEEDED => format!("Submit the job again with a longer `{TIME_LIMIT_ANNOTATION}`."),
-        reason::WAITING_FOR_PODS => format!(
-            "A gang starts only when all its pods exist and have no scheduling gates. `kubectl events -n {}` shows \
-             whether pods are rejected, for example by a ResourceQuota.",
-            job.namespace
-        ),
-        reason::PLANNER_FAILED => {
-            "An administrator can see the planner's state with `orlop plugin list`.".to_owned()
-        }
-        "CannotFit" => format!(
-            "Waiting does not help. Cancel it with {} and submit it with smaller requests or fewer constraints, or \
-             ask an administrator for more capacity.",
-            command("cancel")
-        ),
-        "Budget" => {
-            "Wait for the budget's next period, request less time or fewer resources, or ask an administrator for a \
-             larger budget."
-                .to_owned()
-        }
-        "QueueLimit" => "It can start when other jobs of the queue end, or the queue's limit is raised.".to_owned(),
-        "AdvanceReservation" => format!(
-            "It can start before the reservation only if its `{TIME_LIMIT_ANNOTATION}` ends in time. `kubectl get \
-             advancereservations` lists them."
-        ),
-        "Priority" | "Resources" if !status.reserved && status.time_limit.is_none() => {
-            format!("A job with a short `{TIME_LIMIT_ANNOTATION}` can start earlier, in a gap before a reservation.")
-        }
-        _ => return hints,
-    };
-    hints.push(hint);
-    hints
-}
-
-fn other_queues(job: &Job, tree: &QueueTree) -> String {
-    let usable = tree.queues().iter().filter(|queue| queue.spec.admits(&job.namespace));
-    let usable: Vec<String> = usable.map(|queue| queue.name.clone()).collect();
-    let ask = format!("an administrator for access to the queue {}", job.status.queue);
-    match usable.as_slice() {
-        [] => format!("Ask {ask}."),
-        _ => format!(
-            "Submit the job again to a queue that accepts its namespace ({}), or ask {ask}.",
-            names(&usable)
-        ),
-    }
-}
-
-fn names(all: &[String]) -> String {
+pub(super) fn names(all: &[String]) -> String {
     let more = if all.len() > MAX_NAMES { " and others" } else { "" };
     all[..all.len().min(MAX_NAMES)].join(", ") + more
 }
@@ -192,6 +164,19 @@ pub fn amounts(quantities: &Quantities, separator: &str) -> String {
     let mut pairs: Vec<String> = quantities.iter().map(pair).collect();
     pairs.sort();
     pairs.join(separator)
+}
+
+/// Formats what a job was charged as `NAME=HOURS`, without its pod hours.
+#[must_use]
+pub fn hours(job: &Job, separator: &str) -> String {
+    let mut hours = job.status.hours.clone();
+    hours.remove("pods");
+    for value in hours.values_mut() {
+        if let Some(number) = value.as_f64() {
+            *value = format!("{number:.2}").into();
+        }
+    }
+    amounts(&hours, separator)
 }
 
 /// Formats a time as `in 1h5m`, `now` or `20s ago`.

@@ -1,12 +1,12 @@
 //! The data of the Queues page. The API lists jobs only by name, so the browser would need all of them to find the front
 //! of the queue. The size of this response does not depend on the number of jobs.
 
-use super::{Job, QueueTree, advise};
-use crate::{UserRequest, internal, status};
+use super::{ACTIVE_JOBS, Job, QueueTree, advise, list};
+use crate::{UserRequest, internal};
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Object, Reason, Status};
+use orlop_apimachinery::{Object, Reason, Status};
 use orlop_batch::{ADVANCE_RESERVATIONS, AdvanceReservation, BATCH_QUEUES, JobPhase, QUEUED_JOBS, Window};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_client::ResourceRef;
 use orlop_responses::queues::{QueuePlan, SelectedJob, UpcomingReservation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,34 +32,38 @@ pub(super) struct Selection {
 }
 
 /// `?namespace&queue&phase&offset&job`. Everything is read as the user. If the user cannot list the jobs, the response
-/// has `forbidden`, and still has the queues.
+/// has `forbidden`, and still has the queues. With `&active=true`, no finished job is read but the selected one.
 pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<QueuePlan, Status> {
     let text = |name| user_request.text(name).to_owned();
     let offset = user_request.number("offset")?;
     let selection = Selection { queue: text("queue"), phase: text("phase"), offset, job: text("job") };
     let client = user_request.client();
-    let queues = list(&*client, &BATCH_QUEUES, "").await?;
-    let reservations = list(&*client, &ADVANCE_RESERVATIONS, "").await.unwrap_or_default();
-    let (jobs, forbidden) = match list(&*client, &QUEUED_JOBS, user_request.text("namespace")).await {
+    let queues = list(&*client, &BATCH_QUEUES, "", "").await?;
+    let reservations = list(&*client, &ADVANCE_RESERVATIONS, "", "").await.unwrap_or_default();
+
+    let fields = if user_request.text("active") == "true" { ACTIVE_JOBS } else { "" };
+    let (jobs, forbidden) = match list(&*client, &QUEUED_JOBS, user_request.text("namespace"), fields).await {
         Err(error) if error.is(Reason::Forbidden) => (Vec::new(), Some(error.message)),
         jobs => (jobs?, None),
     };
+    let selected = match selection.job.split_once('/') {
+        Some((namespace, name)) => client.get(ResourceRef::new(&QUEUED_JOBS, namespace, name)).await.ok(),
+        None => None,
+    };
+
     let build = move || {
         let tree = QueueTree::new(queues.iter().filter_map(|queue| queue.parse().ok()));
         let jobs: Vec<Job> = jobs.iter().filter_map(|job| job.parse().ok()).collect();
         let now = Timestamp::now();
+        let selected = selected.and_then(|job| job.parse::<Job>().ok());
         QueuePlan {
+            selected: selected.map(|job| SelectedJob { advice: advise(&job, &tree, now), job }),
             reservations: upcoming(&reservations, now),
             forbidden,
             ..page(&tree, &jobs, &selection, now)
         }
     };
     tokio::task::spawn_blocking(build).await.map_err(internal)
-}
-
-async fn list(client: &dyn ApiClient, gvr: &Gvr, namespace: &str) -> Result<Vec<Arc<Object>>, Status> {
-    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-    Ok(client.list(gvr, &options).await.map_err(status)?.items)
 }
 
 pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Timestamp) -> QueuePlan {
@@ -91,7 +95,7 @@ pub(super) fn page(tree: &QueueTree, all: &[Job], selection: &Selection, now: Ti
         offset,
         total: listed.len(),
         timeline: timeline(&jobs, selected),
-        selected: selected.map(|job| SelectedJob { job: job.clone(), advice: advise(job, tree, now) }),
+        selected: None,
         reservations: Vec::new(),
         forbidden: None,
     }

@@ -150,3 +150,59 @@ fn a_blocked_job_gets_a_hint_that_fits_its_queues() {
         assert!(hints.len() == 1 && hints[0].contains(expected), "{hints:?}");
     }
 }
+
+#[test]
+fn a_job_that_can_start_by_itself_is_not_told_to_cancel() {
+    for reason in
+        ["UnqueuedPods", "Dependency", "ResourceQuota", "ContainersNotStarted", "NodeLost", "Budget"]
+    {
+        let hints = advise(&job("train", json!({"reason": reason})), &tree(&[]), minute(0)).hints;
+        assert!(hints.len() == 1 && !hints[0].contains("cancel"), "{reason}: {hints:?}");
+    }
+}
+
+#[test]
+fn only_a_job_with_several_pods_is_told_how_to_run_them_as_tasks() {
+    for pods in [1, 100] {
+        let status =
+            json!({"phase": "Blocked", "reason": "CannotFit", "owner": {"kind": "Job"}, "waitingPods": pods});
+        let hints = advise(&job("array", status), &tree(&[]), minute(0)).hints;
+        assert_eq!(hints.concat().contains(r#"`orlop.dev/gang-size: "1"`"#), pods > 1, "{hints:?}");
+    }
+}
+
+#[test]
+fn a_finished_job_is_explained_with_its_result_and_output() {
+    let status = json!({
+        "phase": "Finished", "outcome": "Failed", "exitCode": 3, "startTime": minute(0), "endTime": minute(90),
+        "succeededPods": 1, "failedPods": 2, "hours": {"cpu": 4.504, "pods": 4.5},
+    });
+    let advice = advise(&job("train", status), &tree(&[]), minute(95));
+
+    assert_eq!(advice.summary, "The job failed with exit code 3.");
+    let details = [
+        "It ran for 1h30m, and ended at 1970-01-01 01:30 UTC (5m ago).",
+        "Of its pods, 1 succeeded and 2 failed.",
+        "Its usage in hours was cpu=4.50.",
+    ];
+    assert_eq!(advice.details, details);
+    assert!(advice.hints[0].contains("`kubectl logs -n lab -l orlop.dev/queued-job=train --tail=-1`"));
+}
+
+#[test]
+fn a_longer_time_limit_is_suggested_only_if_the_queue_allows_it() {
+    let tree = tree(&[("gpu", json!({"maxTimeLimit": "4h"}))]);
+    for (limit, expected) in [("1h", "a longer time limit, of at most 4h"), ("4h", "orlop queue extend")] {
+        let job = job("train", json!({"phase": "Finished", "outcome": "TimedOut", "timeLimit": limit}));
+        let hints = advise(&job, &tree, minute(0)).hints;
+        assert!(hints[0].contains(expected), "{hints:?}");
+    }
+}
+
+#[test]
+fn the_latest_finished_job_follows_the_active_ones() {
+    let finished = |name, end| job(name, json!({"phase": "Finished", "endTime": minute(end)}));
+    let jobs = [finished("earlier", 1), finished("later", 2), job("waiting", json!({}))];
+    let page = json!(page(&tree(&[]), &jobs, &Selection::default(), minute(3)));
+    assert_eq!(names(&page["jobs"]), ["waiting", "later", "earlier"]);
+}

@@ -263,6 +263,15 @@ share: { [key in string]: string } | null,
 adminAccess: boolean, };
 
 /**
+ * A directory that all nodes share, with one subdirectory for each user.
+ */
+export type Homes = {
+/**
+ * Its absolute path, on the nodes and in containers.
+ */
+path: string, };
+
+/**
  * An OpenID Connect issuer at which users can log in.
  */
 export type Issuer = {
@@ -358,7 +367,36 @@ startTime?: string,
 /**
  * The nodes on which it runs or has a reservation; at most 32.
  */
-nodes?: Array<string>, };
+nodes?: Array<string>,
+/**
+ * How it ended, once it is finished.
+ */
+outcome?: JobOutcome,
+/**
+ * The exit code of the last container that failed, or 0 if the job succeeded.
+ */
+exitCode?: number,
+/**
+ * When it finished.
+ */
+endTime?: string,
+/**
+ * The number of its pods that have succeeded.
+ */
+succeededPods?: number,
+/**
+ * The number of its pods that have failed.
+ */
+failedPods?: number,
+/**
+ * What its pods that have ended were charged: by resource name, the hours of one [`unit`](crate::unit), as a number.
+ */
+hours?: { [key in string]: JsonValue }, };
+
+/**
+ * How a finished job ended.
+ */
+export type JobOutcome = "Succeeded" | "Failed" | "TimedOut" | "Cancelled";
 
 /**
  * Where a job is in its life.
@@ -672,7 +710,27 @@ budgets: Array<Budget>,
 /**
  * Whether no job may start.
  */
-paused: boolean, };
+paused: boolean,
+/**
+ * How long a job may hold nodes before its containers start. The default is the parent's.
+ */
+startTimeout?: Span,
+/**
+ * How long a finished job is kept. The default is the parent's, and then [`DEFAULT_RETENTION`].
+ */
+retention?: Span,
+/**
+ * The PriorityClasses that jobs may name. The default is the parent's, and then all but the system classes.
+ */
+priorityClasses?: Array<string>,
+/**
+ * The image of `orlop queue submit` and `orlop queue shell`. The default is the parent's.
+ */
+defaultImage?: string,
+/**
+ * Where `orlop queue add-user` finds home directories. The default is the parent's.
+ */
+homes?: Homes, };
 
 /**
  * The counts include the queue's descendants.

@@ -63,7 +63,7 @@ pub(super) async fn run(args: &JobsArgs, change: Change) -> Result<()> {
 }
 
 async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
-    ensure!(!hold || job.status.phase != JobPhase::Finished, "it has no pods left");
+    ensure!(!hold || job.status.phase != JobPhase::Finished, "it has already finished");
     let at = ResourceRef::new(&QUEUED_JOBS, &job.namespace, &job.name);
     let patch = json!({"spec": {"hold": hold}}).to_string();
     api.0.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await?;
@@ -77,6 +77,11 @@ async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
 }
 
 async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
+    // Its pods hold its output, and their label may by now belong to a new group of the same name.
+    if let Some(outcome) = job.status.outcome {
+        bail!("it has already finished ({outcome:?}), so nothing was deleted");
+    }
+
     let mut deleted = Vec::new();
     if let Some(gvr) = resource_of(api, &job.status.owner).await? {
         if !is_confirmed && !is_batch_kind(&job.status.owner) {

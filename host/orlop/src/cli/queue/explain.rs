@@ -47,11 +47,12 @@ fn render(job: &Job, advice: &Advice, now: Timestamp) -> String {
     let status = &job.status;
     let lines = |texts: &[String]| texts.iter().map(|text| printable(text)).collect::<Block>();
     let title = format!("QueuedJob {}/{}: {:?}", job.namespace, job.name, status.phase);
+    let was_placed = status.running_pods > 0 || status.outcome.is_some();
     let facts = [
         ("Owner:", job.owner()),
         ("User:", status.user.clone()),
         ("Submitted:", status.submit_time.map(|time| moment(time, now)).unwrap_or_default()),
-        ("Nodes:", if status.running_pods > 0 { status.nodes.join(", ") } else { String::new() }),
+        ("Nodes:", if was_placed { status.nodes.join(", ") } else { String::new() }),
     ];
     let facts = facts.iter().filter(|(_, value)| !value.is_empty());
     terminal::join(&[

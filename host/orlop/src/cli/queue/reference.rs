@@ -4,12 +4,14 @@ use super::api::Api;
 use crate::cli::terminal;
 use anyhow::{Result, bail, ensure};
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::{Gvr, Reason};
 use orlop_batch::{JobPhase, QUEUED_JOBS};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_dashboard::queues::Job;
 use std::fmt;
 use std::str::FromStr;
 
+static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 const MAX_CANDIDATES: usize = 20;
 
 /// `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it.
@@ -62,15 +64,19 @@ impl Reference {
                 && (is_bare || self.has_kind(split_api_version(&owner.api_version).0, &owner.kind))
     }
 
-    /// A finished job counts only if nothing else matches, because its owner's name may have been reused.
+    /// An owner's name may have been reused. It stands for the active job, or else for the latest finished one.
     fn choose(&self, jobs: &[Job], namespace: &str) -> Result<Job> {
-        let mut candidates: Vec<&Job> = jobs.iter().filter(|job| self.matches(job)).collect();
-        let is_live = |job: &&Job| job.status.phase != JobPhase::Finished;
-        if candidates.iter().any(is_live)
-            && candidates.iter().all(|job| job.name != self.name || is_live(job))
-        {
-            candidates.retain(is_live);
+        let (mut candidates, owned): (Vec<&Job>, Vec<&Job>) =
+            jobs.iter().filter(|job| self.matches(job)).partition(|job| job.name == self.name);
+        let (finished, active): (Vec<&Job>, Vec<&Job>) =
+            owned.into_iter().partition(|job| job.status.phase == JobPhase::Finished);
+
+        candidates.extend(active.iter().filter(|job| !active.iter().any(|other| replaces(other, job))));
+        if candidates.is_empty() {
+            candidates
+                .extend(finished.into_iter().max_by_key(|job| (job.status.submit_time, job.status.end_time)));
         }
+
         match candidates[..] {
             [] => bail!(
                 "there is no job {self} in a queue in namespace {namespace}; set the namespace with -n, or see \
@@ -89,6 +95,34 @@ impl Reference {
     }
 }
 
+/// Returns whether the owner of `old` was deleted and created again, while its pods are still stopping.
+fn replaces(new: &Job, old: &Job) -> bool {
+    new.status.owner.api_version == old.status.owner.api_version
+        && new.status.owner.kind == old.status.owner.kind
+        && new.status.owner.uid != old.status.owner.uid
+        && new.status.submit_time > old.status.submit_time
+}
+
+/// Keeps the result of an earlier Job from being taken for that of a new one, which has no QueuedJob yet.
+async fn ensure_latest(api: &Api, job: &Job) -> Result<()> {
+    let owner = &job.status.owner;
+    if job.status.phase != JobPhase::Finished || owner.api_version != "batch/v1" || owner.kind != "Job" {
+        return Ok(());
+    }
+
+    match api.0.get(ResourceRef::new(&JOBS, &job.namespace, &owner.name)).await {
+        Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {}
+        current => ensure!(
+            current?.uid() == owner.uid,
+            "the current Job {} is not in a queue, or not yet; try again, or pass queuedjob/{} for the earlier Job of \
+             that name",
+            owner.name,
+            job.name
+        ),
+    }
+    Ok(())
+}
+
 /// Returns the jobs without duplicates, or an error if any reference does not name exactly one job.
 pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]) -> Result<Vec<Job>> {
     let mut candidates = Vec::new();
@@ -105,6 +139,9 @@ pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]
     let mut jobs: Vec<Job> = Vec::new();
     for reference in references {
         let job = reference.choose(&candidates, namespace)?;
+        if job.name != reference.name {
+            ensure_latest(api, &job).await?;
+        }
         if jobs.iter().all(|known| known.name != job.name) {
             jobs.push(job);
         }
@@ -116,6 +153,26 @@ pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_reused_name_stands_for_the_active_or_the_latest_job() {
+        for (phases, expected) in [
+            (["Finished", "Finished", "Finished"], "c"),
+            (["Finished", "Running", "Finished"], "b"),
+            (["Finished", "Terminating", "Waiting"], "c"),
+        ] {
+            let jobs = [(1, "b"), (2, "c"), (0, "a")].map(|(index, name)| {
+                let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": "train", "uid": name});
+                let time = format!("2026-01-01T00:00:0{index}Z");
+                let status = json!({"phase": phases[index], "owner": owner, "submitTime": time});
+                serde_json::from_value(json!({"metadata": {"name": name}, "status": status})).unwrap()
+            });
+
+            let choose = |text: &str| text.parse::<Reference>().unwrap().choose(&jobs, "lab").unwrap().name;
+            assert_eq!(choose("train"), expected, "{phases:?}");
+            assert_eq!(choose("a"), "a");
+        }
+    }
 
     #[test]
     fn a_reference_names_one_job_or_lists_the_candidates() {

@@ -1,18 +1,14 @@
 //! `orlop queue tree`
 
 use super::api::{Api, is_forbidden};
-use super::usage::ledger::{charges, date_of};
-use super::{Format, cell};
-use crate::cli::ApiAccess;
+use super::{Format, Scope, cell};
 use crate::cli::terminal::{self, Block, printable};
 use anyhow::{Result, ensure};
-use jiff::civil::Date;
-use jiff::{Timestamp, ToSpan};
-use orlop_batch::{Budget, Period, UsageRecord};
-use orlop_dashboard::queues::{Queue, QueueTree, amounts};
-use serde::Serialize;
+use jiff::Timestamp;
+use orlop_batch::unit;
+use orlop_dashboard::queues::{Queue, QueueTree, amounts, budgets};
+use orlop_responses::queues::{BudgetUse, ClusterCapacity, ResourceCapacity};
 use serde_json::json;
-use std::collections::BTreeMap;
 
 /// The number of namespaces in a cell.
 const MAX_NAMESPACES: usize = 3;
@@ -20,7 +16,9 @@ const MAX_NAMESPACES: usize = 3;
 const MAX_USERS: usize = 5;
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "The used part of a budget is shown only if you may list QueueUsages.")]
+#[command(
+    after_help = "Unless you may list QueueUsages, a shared budget's use is shown only if you or the namespace use its queue."
+)]
 pub(crate) struct TreeArgs {
     /// Show only this queue and its descendants
     #[arg(value_name = "QUEUE")]
@@ -29,39 +27,28 @@ pub(crate) struct TreeArgs {
     #[arg(long, short, value_name = "FORMAT", default_value = "text")]
     output: Format,
     #[command(flatten)]
-    api: ApiAccess,
-}
-
-/// A budget in its current period.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct BudgetUse<'a> {
-    queue: &'a str,
-    #[serde(flatten)]
-    budget: &'a Budget,
-    renews: Date,
-    /// `None` if the user may not read usage.
-    used_by_user: Option<BTreeMap<&'a str, f64>>,
+    scope: Scope,
 }
 
 pub(super) async fn run(args: &TreeArgs) -> Result<()> {
-    let api = Api::connect(&args.api).await?;
+    let (api, namespace) = args.scope.connect().await?;
     let tree = api.tree().await?;
     let queues = args.queue.as_deref().map_or(tree.queues(), |name| tree.subtree(name));
     if let Some(name) = &args.queue {
         ensure!(!queues.is_empty(), "there is no queue {name:?}; `orlop queue tree` lists all queues");
     }
-    let records = match queues.iter().any(|queue| !queue.spec.budgets.is_empty()) {
-        true => api
-            .usage()
-            .await
-            .map(Some)
-            .or_else(|error| if is_forbidden(&error) { Ok(None) } else { Err(error) })?,
-        false => None,
-    };
-    let budgets = budgets(&tree, queues, records.as_deref(), Timestamp::now())?;
+
+    let mut budgets = Vec::new();
+    if queues.iter().any(|queue| !queue.spec.budgets.is_empty()) {
+        budgets = read_budgets(&api, &tree, &namespace).await?;
+        budgets.retain(|budget| queues.iter().any(|queue| queue.name == budget.queue));
+    }
+    let capacity = api.capacity().await.inspect_err(warn).ok();
+
     match args.output {
-        Format::Json => terminal::print(&terminal::json(&json!({"queues": queues, "budgets": budgets}))?),
+        Format::Json => terminal::print(&terminal::json(
+            &json!({"queues": queues, "budgets": budgets, "capacity": capacity}),
+        )?),
         Format::Text if queues.is_empty() => {
             eprintln!("No queues found. An administrator creates them as BatchQueue objects.");
             Ok(())
@@ -73,10 +60,27 @@ pub(super) async fn run(args: &TreeArgs) -> Result<()> {
             terminal::print(&terminal::join(&[
                 queue_table(queues),
                 problems.collect(),
+                capacity.as_ref().map(capacity_table).unwrap_or_default(),
                 budget_table(&budgets),
             ]))
         }
     }
+}
+
+/// Reports a missing part of the output. The queues are still worth showing.
+fn warn(error: &anyhow::Error) {
+    eprintln!("{}", printable(&format!("warning: {error:#}")));
+}
+
+async fn read_budgets(api: &Api, tree: &QueueTree, namespace: &str) -> Result<Vec<BudgetUse>> {
+    let records = match api.usage().await {
+        Err(error) if is_forbidden(&error) => match api.own_usage(namespace).await.inspect_err(warn) {
+            Ok(own) => return Ok(own.budgets),
+            Err(_) => None,
+        },
+        all => Some(all?),
+    };
+    Ok(budgets(tree, records.as_deref(), Timestamp::now())?)
 }
 
 fn queue_table(queues: &[Queue]) -> Block {
@@ -115,100 +119,69 @@ fn queue_table(queues: &[Queue]) -> Block {
     terminal::table(&head, queues.iter().map(row).collect())
 }
 
-/// Returns the first day of the period that contains `today`, and of the next one.
-fn bounds(period: Period, today: Date) -> Result<(Date, Date)> {
-    let (first, length) = match period {
-        Period::Day => (today, 1.day()),
-        Period::Week => (today.checked_sub(today.weekday().to_monday_zero_offset().days())?, 1.week()),
-        Period::Month => (today.first_of_month(), 1.month()),
-        Period::Quarter => (Date::new(today.year(), (today.month() - 1) / 3 * 3 + 1, 1)?, 3.months()),
-        Period::Year => (today.first_of_year(), 1.year()),
+fn capacity_table(capacity: &ClusterCapacity) -> Block {
+    let row = |(name, capacity): (&String, &ResourceCapacity)| {
+        let rounded = |amount: f64| (amount * 100.0).round() / 100.0;
+        let show = |amount: f64| match unit(name) == unit("memory") {
+            true => format!("{}Gi", rounded(amount / unit(name))),
+            false => rounded(amount).to_string(),
+        };
+        vec![name.clone(), show(capacity.total), show(capacity.free), show(capacity.free_on_one_node)]
     };
-    Ok((first, first.checked_add(length)?))
+    terminal::table(
+        &["RESOURCE", "TOTAL", "FREE", "FREE ON ONE NODE"],
+        capacity.resources.iter().map(row).collect(),
+    )
 }
 
-fn budgets<'a>(
-    tree: &QueueTree,
-    queues: &'a [Queue],
-    records: Option<&'a [UsageRecord]>,
-    now: Timestamp,
-) -> Result<Vec<BudgetUse<'a>>> {
-    let mut all = Vec::new();
-    for (queue, budget) in
-        queues.iter().flat_map(|queue| queue.spec.budgets.iter().map(move |it| (queue, it)))
-    {
-        let (first, renews) = bounds(budget.period, date_of(now))?;
-        let covered = tree.selected_by(&queue.name);
-        let used_by_user = records.map(|records| {
-            let mut used = BTreeMap::new();
-            for record in records.iter().filter(|record| covered.contains(&*record.queue)) {
-                let days = charges(record, now).filter(|day| day.date >= first);
-                for hours in days.filter_map(|day| day.hours.get(&budget.resource).copied()) {
-                    *used.entry(record.user.as_str()).or_default() += hours;
-                }
-            }
-            used
-        });
-        all.push(BudgetUse { queue: &queue.name, budget, renews, used_by_user });
-    }
-    Ok(all)
-}
-
-fn budget_table(budgets: &[BudgetUse<'_>]) -> Block {
+fn budget_table(budgets: &[BudgetUse]) -> Block {
     let mut rows = Vec::new();
-    for BudgetUse { queue, budget, renews, used_by_user } in budgets {
-        let mut row = |user: &str, used: String| {
-            let (period, hours) = (format!("{:?}", budget.period), budget.hours.to_string());
+    for BudgetUse { queue, budget, renews, used, used_by_user } in budgets {
+        let mut row = |user: &str, [used, left]: [String; 2]| {
             rows.push(vec![
-                (*queue).to_owned(),
+                queue.clone(),
                 budget.resource.clone(),
-                period,
+                format!("{:?}", budget.period),
                 user.to_owned(),
-                hours,
+                budget.hours.to_string(),
                 used,
+                left,
                 renews.to_string(),
             ]);
         };
-        let share = |used: f64| match budget.hours > 0.0 {
-            true => format!("{used:.2} ({:.0}%)", (100.0 * used / budget.hours).floor()),
-            false => format!("{used:.2}"),
-        };
-        let everyone = if budget.per_user { "<each>" } else { "<all>" };
-        match used_by_user {
-            None => row(everyone, "<unknown>".to_owned()),
-            Some(used) if !budget.per_user || used.is_empty() => {
-                row(everyone, share(used.values().fold(0.0, |sum, hours| sum + hours)));
+        let balance = |used: f64| {
+            let left = format!("{:.2}", (budget.hours - used).max(0.0));
+            match budget.hours > 0.0 {
+                true => [format!("{used:.2} ({:.0}%)", (100.0 * used / budget.hours).floor()), left],
+                false => [format!("{used:.2}"), left],
             }
-            Some(used) => {
-                let mut users: Vec<_> = used.iter().collect();
+        };
+
+        let everyone = if budget.per_user { "<each>" } else { "<all>" };
+        match (used, used_by_user) {
+            (Some(used), _) => row(if budget.per_user { "<you>" } else { everyone }, balance(*used)),
+            (None, None) => row(everyone, ["<unknown>"; 2].map(str::to_owned)),
+            (None, Some(users)) if users.is_empty() => row(everyone, balance(0.0)),
+            (None, Some(users)) => {
+                let mut users: Vec<_> = users.iter().collect();
                 users.sort_by(|a, b| b.1.total_cmp(a.1));
-                users.iter().take(MAX_USERS).for_each(|(user, used)| row(user, share(**used)));
+                users.iter().take(MAX_USERS).for_each(|(user, used)| row(user, balance(**used)));
+
                 if let Some((_, most)) = users.get(MAX_USERS) {
-                    row(&format!("<{} more>", users.len() - MAX_USERS), format!("at most {}", share(**most)));
+                    let [used, left] = balance(**most);
+                    let others = format!("<{} more>", users.len() - MAX_USERS);
+                    row(&others, [format!("at most {used}"), format!("at least {left}")]);
                 }
             }
         }
     }
-    terminal::table(&["QUEUE", "BUDGET", "PERIOD", "USER", "HOURS", "USED", "RENEWS"], rows)
+    terminal::table(&["QUEUE", "BUDGET", "PERIOD", "USER", "HOURS", "USED", "LEFT", "RENEWS"], rows)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jiff::civil::date;
-
-    #[test]
-    fn periods_follow_the_calendar() {
-        for (period, first, next) in [
-            (Period::Day, date(2026, 12, 27), date(2026, 12, 28)),
-            (Period::Week, date(2026, 12, 21), date(2026, 12, 28)),
-            (Period::Month, date(2026, 12, 1), date(2027, 1, 1)),
-            (Period::Quarter, date(2026, 10, 1), date(2027, 1, 1)),
-            (Period::Year, date(2026, 1, 1), date(2027, 1, 1)),
-        ] {
-            assert_eq!(bounds(period, date(2026, 12, 27)).unwrap(), (first, next));
-        }
-    }
+    use orlop_batch::UsageRecord;
 
     #[test]
     fn a_budget_counts_the_descendants_in_its_period() {
@@ -223,14 +196,17 @@ mod tests {
         ]))
         .unwrap();
         let now = "2026-12-27T00:00:00Z".parse().unwrap();
-        let table = |records| budget_table(&budgets(&tree, tree.queues(), records, now).unwrap());
+        let table = |records| budget_table(&budgets(&tree, records, now).unwrap());
         let expected = [
-            "QUEUE   BUDGET   PERIOD   USER    HOURS   USED          RENEWS",
-            "lab     cpu      Month    <all>   100     35.00 (35%)   2027-01-01",
-            "lab     cpu      Month    bob     40      30.00 (75%)   2027-01-01",
-            "lab     cpu      Month    ann     40      5.00 (12%)    2027-01-01",
+            "QUEUE   BUDGET   PERIOD   USER    HOURS   USED          LEFT    RENEWS",
+            "lab     cpu      Month    <all>   100     35.00 (35%)   65.00   2027-01-01",
+            "lab     cpu      Month    bob     40      30.00 (75%)   10.00   2027-01-01",
+            "lab     cpu      Month    ann     40      5.00 (12%)    35.00   2027-01-01",
         ];
         assert_eq!(table(Some(&records)), expected);
-        assert_eq!(table(None)[2], "lab     cpu      Month    <each>   40      <unknown>   2027-01-01");
+        assert_eq!(
+            table(None)[2],
+            "lab     cpu      Month    <each>   40      <unknown>   <unknown>   2027-01-01"
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! `orlop queue usage`
 
-pub(super) mod ledger;
+mod ledger;
 #[cfg(test)]
 mod tests;
 
@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Requires permission to list QueueUsages. Dates are in UTC. Usage that is older than 62 days is \
-                        kept only by month."
+    after_help = "Shows only your own usage, unless you may list QueueUsages. Dates are in UTC. Usage that is older \
+                  than 62 days is kept only by month."
 )]
 pub(crate) struct UsageArgs {
     /// Comma-separated columns to group by, with at most one of day, month and year
@@ -64,10 +64,23 @@ fn days(text: &str) -> Result<(Date, Date)> {
 pub(super) async fn run(args: &UsageArgs) -> Result<()> {
     let query = Query::new(&args.by, args.from, args.to)?;
     let api = Api::connect(&args.api).await?;
-    let mut records = api.usage().await.map_err(|error| match is_forbidden(&error) {
-        true => anyhow::anyhow!("{error:#}; ask an administrator for the report or for this permission"),
-        false => error,
-    })?;
+
+    let mut note = None;
+    let mut records = match api.usage().await {
+        Err(error) if is_forbidden(&error) => {
+            let own = api.own_usage("").await?;
+            ensure!(
+                args.user.as_ref().is_none_or(|user| *user == own.user),
+                "you may see only the usage of {}; ask an administrator for the report or for permission to list \
+                 QueueUsages",
+                own.user
+            );
+            note = Some(printable(&format!("Only the usage of {} is included.", own.user)));
+            own.records
+        }
+        all => all?,
+    };
+
     if let Some(name) = &args.queue {
         let tree = api.tree().await?;
         let queues = tree.selected_by(name);
@@ -79,7 +92,9 @@ pub(super) async fn run(args: &UsageArgs) -> Result<()> {
         );
     }
     records.retain(|record| args.user.as_ref().is_none_or(|user| *user == record.user));
-    let report = query.report(&records, Timestamp::now())?;
+
+    let mut report = query.report(&records, Timestamp::now())?;
+    report.notes.extend(note);
     terminal::print(&match args.output {
         Format::Text => terminal::join(&[table(&report)]),
         Format::Json => terminal::json(&report)?,

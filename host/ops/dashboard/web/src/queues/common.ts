@@ -27,7 +27,8 @@ export const limitOf = ({ timeLimit }: Job): number =>
     : 1 / 0;
 
 /** Shows the two largest units. */
-function duration(milliseconds: number) {
+export function duration(milliseconds: number) {
+  if (milliseconds < SECOND) return "0s";
   const units = Object.entries(UNITS).slice(0, -1);
   const at = units.findIndex(([, size]) => milliseconds >= size);
   const [[symbol, size], next] = [units[at], units[at + 1]];

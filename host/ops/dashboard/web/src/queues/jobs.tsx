@@ -1,9 +1,9 @@
 // The table of jobs, the explanation of one job, and the actions of `orlop queue`.
 import type { Json, Query } from "../api";
-import type { Job, JobPhase } from "../responses";
+import type { Job, JobOutcome, JobPhase } from "../responses";
 import { Action, Badge, call, Card, Facts, find, hasCode, known, None, number, objectPage, patch } from "../shared";
 import { pathOf, plural, Problem, referencePage, Table, tell, useWork, withCode } from "../shared";
-import { keyOf, pageWith, relative, type View } from "./common";
+import { duration, keyOf, pageWith, relative, type View } from "./common";
 
 const PAGE = 50;
 const TONES: Record<JobPhase, string> = {
@@ -14,6 +14,7 @@ const TONES: Record<JobPhase, string> = {
   Terminating: "warn",
   Finished: "plain",
 };
+const OUTCOMES: Record<JobOutcome, string> = { Succeeded: "good", Failed: "bad", TimedOut: "bad", Cancelled: "plain" };
 
 /** Returns whether the owner was deleted. Whoever creates a pod can name any owner, so it must be in the namespace. */
 async function deleteOwner({ namespace, owner: { apiVersion, kind, name, uid } }: Job) {
@@ -69,7 +70,8 @@ export function Selected({ view }: { view: View }) {
   if (!view.data.selected)
     return (
       <p class="notice">
-        The job {view.query.job} is not in a queue. It has ended, or is not in the selected namespace. {close}
+        The job {view.query.job} was not found. It is not in a queue yet, its record has expired, or you may not read
+        it. {close}
       </p>
     );
   const { job, advice } = view.data.selected;
@@ -82,7 +84,9 @@ export function Selected({ view }: { view: View }) {
     ),
     Pods: (
       <a href={`#/core/pods?${new URLSearchParams({ namespace, filter: `orlop.dev/queued-job=${job.name}` })}`}>
-        {number(job.runningPods)} running, {number(job.waitingPods)} waiting
+        {job.outcome
+          ? `${number(job.succeededPods ?? 0)} succeeded, ${number(job.failedPods ?? 0)} failed`
+          : `${number(job.runningPods)} running, ${number(job.waitingPods)} waiting`}
       </a>
     ),
     User: job.user,
@@ -109,20 +113,60 @@ function Start({ job: { phase, startTime = "", expectedStartTime = "" }, now }: 
   return time ? <time title={new Date(time).toLocaleString()}>{relative(time, now)}</time> : <None />;
 }
 
+function ActiveCells({ job, now }: { job: Job; now: number }) {
+  return (
+    <>
+      <td>
+        <Badge state={job.phase} tone={TONES[job.phase]} />
+      </td>
+      <td>{job.position ? number(job.position) : <None />}</td>
+      <td>
+        <Start job={job} now={now} />
+      </td>
+      <td title={job.message}>{job.reason ?? <None />}</td>
+      <td>{job.timeLimit ?? <None />}</td>
+    </>
+  );
+}
+
+function FinishedCells({ job, now }: { job: Job; now: number }) {
+  const start = Date.parse(job.startTime ?? "");
+  const end = Date.parse(job.endTime ?? "");
+  const hours = Object.entries(job.hours ?? {}).filter(([name]) => name !== "pods");
+  return (
+    <>
+      <td title={job.message}>
+        <Badge state={job.outcome ?? job.phase} tone={job.outcome ? OUTCOMES[job.outcome] : "plain"} />
+      </td>
+      <td>{job.exitCode ?? <None />}</td>
+      <td>{end ? <time title={new Date(end).toLocaleString()}>{relative(end, now)}</time> : <None />}</td>
+      <td>{start && end ? duration(end - start) : <None />}</td>
+      <td>{hours.map(([name, used]) => `${name}=${Number(used).toFixed(2)}`).join(", ") || <None />}</td>
+    </>
+  );
+}
+
 export function Jobs({ view }: { view: View }) {
   const { jobs, phases, offset, total, now } = view.data;
   const go = (changes: Query) => () => view.list(changes);
   const chosen = view.phase;
   const filters = (
     <div class="switch" role="group" aria-label="Phase">
-      {["", ...Object.keys(TONES).filter((phase) => phases[phase] || phase === chosen)].map((phase) => (
-        <button aria-pressed={phase === chosen} onClick={go({ phase, offset: undefined })}>
-          {phase ? `${phase} ${number(phases[phase] ?? 0)}` : "All"}
-        </button>
-      ))}
+      {["", ...Object.keys(TONES).filter((phase) => phases[phase] || [chosen, "Finished"].includes(phase))].map(
+        (phase) => (
+          <button aria-pressed={phase === chosen} onClick={go({ phase, offset: undefined })}>
+            {phases[phase] ? `${phase} ${number(phases[phase])}` : phase || "Active"}
+          </button>
+        ),
+      )}
     </div>
   );
-  const heads = ["Job", "Phase", "Position", "Start", "Reason", "Time limit", "Queue", "User", "Actions"];
+
+  const areFinished = jobs[0]?.phase === "Finished";
+  const Cells = areFinished ? FinishedCells : ActiveCells;
+  const heads = areFinished
+    ? ["Job", "Outcome", "Exit code", "Ended", "Run time", "Hours", "Queue", "User"]
+    : ["Job", "Phase", "Position", "Start", "Reason", "Time limit", "Queue", "User", "Actions"];
   return (
     <Card title="Jobs" side={filters}>
       {jobs.length ? (
@@ -132,22 +176,16 @@ export function Jobs({ view }: { view: View }) {
               <th scope="row">
                 <a href={pageWith(view, { job: keyOf(job) })}>{view.namespace ? job.name : keyOf(job)}</a>
               </th>
-              <td>
-                <Badge state={job.phase} tone={TONES[job.phase]} />
-              </td>
-              <td>{job.position ? number(job.position) : <None />}</td>
-              <td>
-                <Start job={job} now={Date.parse(now)} />
-              </td>
-              <td title={job.message}>{job.reason ?? <None />}</td>
-              <td>{job.timeLimit ?? <None />}</td>
+              <Cells job={job} now={Date.parse(now)} />
               <td>{job.queue}</td>
               <td class="submitter" title={job.user}>
                 {job.user}
               </td>
-              <td>
-                <Actions job={job} view={view} />
-              </td>
+              {!areFinished && (
+                <td>
+                  <Actions job={job} view={view} />
+                </td>
+              )}
             </tr>
           ))}
         </Table>

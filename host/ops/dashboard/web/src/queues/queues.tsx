@@ -10,12 +10,13 @@ import { Tree } from "./tree";
 /** The content of style.css, which build.mjs defines. */
 declare const STYLE: string;
 
-/** The server reads all jobs for each response, so a long queue is polled less often. */
+/** The server reads all active jobs for each response, so a long queue is polled less often. */
 const pause = ({ phases }: QueuePlan) => 2000 + Object.values(phases).reduce((a, b) => a + b, 0) / 10;
 
 function Queues({ query, namespace }: { query: Query; namespace: string }) {
   const [listing, setListing] = useState<Query>({});
-  const live = useKept(usePolled("api/queues", { ...query, namespace, ...listing }, pause));
+  const active = String(listing.phase !== "Finished");
+  const live = useKept(usePolled("api/queues", { ...query, namespace, active, ...listing }, pause));
   const list = (changes: Query) => setListing({ ...listing, ...changes });
   const view: View = { data: live.value!, query, namespace, phase: String(listing.phase ?? ""), list };
   const filters = [query.queue && `queue ${query.queue}`, namespace && `namespace ${namespace}`].filter(Boolean);

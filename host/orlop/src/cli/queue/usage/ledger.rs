@@ -2,18 +2,14 @@
 
 use anyhow::{Result, bail, ensure};
 use jiff::civil::Date;
-use jiff::tz::Offset;
 use jiff::{Timestamp, ToSpan};
-use orlop_apimachinery::quantity::Quantity;
-use orlop_batch::{Hours, UsageDay, UsageRecord, unit};
+use orlop_batch::{Hours, UsageRecord};
+use orlop_dashboard::queues::{charges, date_of};
 use serde::Serialize;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Usage that is older than this many days is listed under the first day of its month.
 const DAILY_DAYS: i64 = 62;
-const MILLIS_PER_HOUR: i64 = 3_600_000;
-const MILLIS_PER_DAY: i64 = 24 * MILLIS_PER_HOUR;
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dimension {
@@ -54,37 +50,6 @@ pub(super) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) user: Option<String>,
     pub(super) hours: Hours,
-}
-
-pub(in crate::cli::queue) fn date_of(time: Timestamp) -> Date {
-    Offset::UTC.to_datetime(time).date()
-}
-
-/// Returns a record's days, followed by what its running jobs have used since it was written.
-pub(in crate::cli::queue) fn charges(
-    record: &UsageRecord,
-    now: Timestamp,
-) -> impl Iterator<Item = Cow<'_, UsageDay>> {
-    let units = |(name, quantity): (&String, _)| {
-        let scale = if name == "cpu" { 1.0 } else { unit(name) };
-        Some((
-            name.clone(),
-            Quantity::from_value(quantity).filter(|it| it.signum() > 0)?.approximate() / scale,
-        ))
-    };
-    let allocated: Hours = record.allocated.iter().filter_map(units).collect();
-    let (mut start, end) = (record.as_of.as_millisecond(), now.as_millisecond());
-    let accrued = std::iter::from_fn(move || {
-        let date = date_of(
-            Timestamp::from_millisecond(start).ok().filter(|_| start < end && !allocated.is_empty())?,
-        );
-        let length = (MILLIS_PER_DAY - start.rem_euclid(MILLIS_PER_DAY)).min(end - start);
-        start += length;
-        let hours = length as f64 / MILLIS_PER_HOUR as f64;
-        let hours = allocated.iter().map(|(name, units)| (name.clone(), units * hours)).collect();
-        Some(Cow::Owned(UsageDay { date, hours }))
-    });
-    record.days.iter().map(Cow::Borrowed).chain(accrued)
 }
 
 impl Query {

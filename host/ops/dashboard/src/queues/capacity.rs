@@ -1,0 +1,170 @@
+//! Sums up the free resources of the cluster, for users who cannot list nodes. The result names no node or pod.
+
+use super::list;
+use crate::{internal, status};
+use orlop_apimachinery::json::pointer::{items, text};
+use orlop_apimachinery::{Gvr, Object, Status, resources};
+use orlop_batch::BATCH_QUEUES;
+use orlop_client::ApiClient;
+use orlop_device_report::{Report, Snapshot};
+use orlop_responses::devices::{Device, DeviceState};
+use orlop_responses::queues::ClusterCapacity;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+static NODES: Gvr = Gvr::new("", "v1", "nodes");
+static PODS: Gvr = Gvr::new("", "v1", "pods");
+static CLASSES: Gvr = Gvr::new("resource.k8s.io", "v1", "deviceclasses");
+const PLACED_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
+
+/// One resource of one node, in thousandths.
+#[derive(Default)]
+struct Amount {
+    total: i64,
+    free: i64,
+}
+
+/// By node and resource name. The empty node name has the devices that several nodes can use.
+struct Nodes(BTreeMap<String, BTreeMap<String, Amount>>);
+
+pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, Status> {
+    // A cluster that does not use the batch queue does not reveal its size.
+    if list(&*client, &BATCH_QUEUES, "", "").await?.is_empty() {
+        return Ok(ClusterCapacity::default());
+    }
+
+    let nodes = list(&*client, &NODES, "", "").await?;
+    let pods = list(&*client, &PODS, "", PLACED_PODS).await?;
+    let classes = list(&*client, &CLASSES, "", "").await?;
+    let snapshot = match classes.is_empty() {
+        true => Snapshot::default(),
+        false => Snapshot::with_pods(&*client, None).await.map_err(status)?,
+    };
+
+    let count = move || {
+        let mut nodes = Nodes::new(&nodes);
+        nodes.subtract_requests(&pods);
+        nodes.add_devices(&Report::of_cluster(&snapshot).devices, &classes);
+        nodes.sum()
+    };
+    tokio::task::spawn_blocking(count).await.map_err(internal)
+}
+
+fn is_available(node: &Object) -> bool {
+    let conditions = node.value_at("status.conditions");
+    node.value_at("spec.unschedulable") != true
+        && items(&conditions, "")
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+/// Returns the resource as which queues count the devices of a DeviceClass.
+fn resource_name(class: &Object) -> String {
+    match class.value_at("spec.extendedResourceName").as_str() {
+        Some(name) => name.to_owned(),
+        None => format!("deviceclass.resource.kubernetes.io/{}", class.name()),
+    }
+}
+
+impl Nodes {
+    fn new(nodes: &[Arc<Object>]) -> Self {
+        let mut all = BTreeMap::from([(String::new(), BTreeMap::new())]);
+        for node in nodes.iter().filter(|node| is_available(node)) {
+            let amounts = all.entry(node.name().to_owned()).or_default();
+            for (name, quantity) in resources::list(Some(&node.value_at("status.allocatable"))) {
+                let total = quantity.milli_value();
+                if total > 0 && name != resources::PODS {
+                    amounts.insert(name, Amount { total, free: total });
+                }
+            }
+        }
+        Self(all)
+    }
+
+    fn subtract_requests(&mut self, pods: &[Arc<Object>]) {
+        for pod in pods {
+            let spec = pod.value_at("spec");
+            let Some(node) = self.0.get_mut(text(&spec, "/nodeName")) else { continue };
+
+            for (name, request) in resources::pod_requests(&spec) {
+                if let Some(amount) = node.get_mut(&name) {
+                    amount.free = amount.free.saturating_sub(request.milli_value()).max(0);
+                }
+            }
+        }
+    }
+
+    fn add_devices(&mut self, devices: &[Device], classes: &[Arc<Object>]) {
+        let names: BTreeMap<&str, String> =
+            classes.iter().map(|class| (class.name(), resource_name(class))).collect();
+        for device in devices {
+            let Some(node) = self.0.get_mut(device.node.as_deref().unwrap_or_default()) else { continue };
+
+            let counted_as: BTreeSet<_> =
+                device.classes.iter().filter_map(|class| names.get(&**class)).collect();
+            for name in counted_as {
+                let amount = node.entry(name.clone()).or_default();
+                amount.total = amount.total.saturating_add(1000);
+                if device.state == DeviceState::Free {
+                    amount.free = amount.free.saturating_add(1000);
+                }
+            }
+        }
+    }
+
+    fn sum(self) -> ClusterCapacity {
+        let mut capacity = ClusterCapacity::default();
+        for (name, amount) in self.0.into_values().flatten() {
+            let free = amount.free as f64 / 1000.0;
+            let sum = capacity.resources.entry(name).or_default();
+            sum.total += amount.total as f64 / 1000.0;
+            sum.free += free;
+            sum.free_on_one_node = sum.free_on_one_node.max(free);
+        }
+        capacity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn object(name: &str, spec: Value, status: Value) -> Arc<Object> {
+        Arc::new(
+            Object::from_value(&json!({"metadata": {"name": name}, "spec": spec, "status": status})).unwrap(),
+        )
+    }
+
+    #[test]
+    fn only_available_nodes_have_free_resources_and_devices() {
+        let nodes = ["idle", "busy", "overcommitted", "cordoned", "lost"].map(|name| {
+            let ready = json!({"type": "Ready", "status": if name == "lost" { "Unknown" } else { "True" }});
+            let status = json!({"allocatable": {"cpu": "4", "hugepages-2Mi": "0"}, "conditions": [ready]});
+            object(name, json!({"unschedulable": name == "cordoned"}), status)
+        });
+        let pods = [("busy", "1500m"), ("overcommitted", "9"), ("lost", "1")].map(|(node, cpu)| {
+            let container = json!({"resources": {"requests": {"cpu": cpu, "example.com/gpu": "1"}}});
+            object("p", json!({"nodeName": node, "containers": [container]}), json!({}))
+        });
+        let class = object("gpu", json!({"extendedResourceName": "example.com/gpu"}), json!({}));
+        let devices =
+            [("busy", DeviceState::Allocated), ("busy", DeviceState::Free), ("lost", DeviceState::Free)].map(
+                |(node, state)| Device {
+                    node: Some(node.into()),
+                    classes: vec!["gpu".into()],
+                    state,
+                    ..Device::default()
+                },
+            );
+
+        let mut nodes = Nodes::new(&nodes);
+        nodes.subtract_requests(&pods);
+        nodes.add_devices(&devices, &[class]);
+
+        let expected = json!({
+            "cpu": {"total": 12.0, "free": 6.5, "freeOnOneNode": 4.0},
+            "example.com/gpu": {"total": 2.0, "free": 1.0, "freeOnOneNode": 1.0},
+        });
+        assert_eq!(json!(nodes.sum().resources), expected);
+    }
+}
