@@ -23,6 +23,11 @@ fn one_master() -> Result<()> {
 }
 
 #[test]
+fn users_and_home_directories() -> Result<()> {
+    guides::run(include_str!("guides/users.sh"), &[])
+}
+
+#[test]
 fn workers_and_the_batch_queue() -> Result<()> {
     guides::run(include_str!("guides/batch.sh"), &[])
 }
