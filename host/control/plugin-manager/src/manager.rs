@@ -85,7 +85,7 @@ fn standing(embedded: Builtins) -> Builtins {
 /// does not have refuses writes, so an unused one must not stand in the way of a rollback.
 const OPT_IN: [(&str, &str); 1] = [("deny-service-external-ips", "DenyServiceExternalIPs")];
 /// This admission plugin is on by default, but for the same reason it is loaded only once `orlop queue add-user` has
-/// created its object.
+/// created its object. From then on, a deleted object comes back unless it was disabled first.
 const USER_IDENTITY: &str = "user-identity";
 
 /// The delay before a failed status write is retried.
@@ -245,7 +245,7 @@ impl PluginManager {
             |(object, plugin): &(&str, &str)| *object == name && !self.policy.borrow().calls(plugin, true);
         self.builtins.iter().any(|(builtin, _)| *builtin == name)
             && !OPT_IN.iter().any(is_unused)
-            && name != USER_IDENTITY
+            && (name != USER_IDENTITY || self.sets.borrow().plugins.contains_key(name))
     }
 
     async fn load(self: &Arc<Self>, names: impl Iterator<Item = &'static str>) {

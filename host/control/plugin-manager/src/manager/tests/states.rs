@@ -128,3 +128,23 @@ async fn a_shadow_does_not_hide_that_a_controller_makes_no_progress() {
     assert_eq!(cluster.condition("clerk", "Progressing"), "False");
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_identity_is_loaded_on_demand_and_survives_a_deletion_until_it_is_disabled() {
+    let module = leak(admission::plugin("UserIdentity", admission::DENY));
+    let builtins = Box::leak(Box::new([(USER_IDENTITY, module)]));
+    let cluster = Cluster::start_with(used_api(), builtins, Arc::new(crate::access::GrantsOnly)).await;
+    cluster.manager.complete().wait_for(|complete| *complete).await.unwrap();
+    assert!(cluster.active(USER_IDENTITY).is_none());
+
+    cluster.apply(USER_IDENTITY, json!(PluginSpec::builtin(USER_IDENTITY)));
+    cluster.until(USER_IDENTITY, "Active").await;
+    cluster.delete(USER_IDENTITY).await;
+    cluster.until(USER_IDENTITY, "Active").await;
+
+    cluster.api.modify(&PLUGINS, "", USER_IDENTITY, |plugin| plugin["spec"]["enabled"] = json!(false));
+    cluster.until(USER_IDENTITY, "Disabled").await;
+    cluster.delete(USER_IDENTITY).await;
+    let is_removed = || !cluster.manager.entries.lock().contains_key(USER_IDENTITY);
+    eventually("the plugin is removed", is_removed).await.unwrap();
+}
