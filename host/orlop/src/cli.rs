@@ -78,7 +78,7 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Explain why a pod is pending, why it is on its node, or why it is not running
     Why(why::WhyArgs),
-    /// List, explain, hold and cancel batch jobs, and report the usage of queues
+    /// Submit, list, explain, hold and cancel batch jobs, and report the usage of queues
     #[command(subcommand)]
     Queue(queue::QueueCommand),
     /// Create, change and remove a cluster over SSH

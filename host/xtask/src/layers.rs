@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/record",
         "host/lib/spdy",
     ],
-    &["host/api/devices", "host/api/responses", "host/trust/pki"],
+    &["host/api/devices", "host/api/responses", "host/ops/submit", "host/trust/pki"],
     &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
     &["host/api/cacher"],
     &["host/api/auth"],

@@ -19,6 +19,7 @@ pub mod mutate;
 pub mod plans;
 pub mod random;
 mod requests;
+mod scripts;
 pub mod seeds;
 pub mod targets;
 pub mod traces;

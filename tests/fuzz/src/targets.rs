@@ -1,6 +1,8 @@
 //! The fuzz targets and their invariants.
 
-use crate::{cdi, devices, dns, expressions, images, members, plans, requests, seeds, traces, watch};
+use crate::{
+    cdi, devices, dns, expressions, images, members, plans, requests, scripts, seeds, traces, watch,
+};
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
 use orlop_apimachinery::{FieldSelector, Quantity, Selector};
@@ -28,7 +30,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 23] = [
+pub const ALL: [Target; 24] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -49,6 +51,7 @@ pub const ALL: [Target; 23] = [
     },
     Target { name: "members", seeds: members::seeds, run: members::run },
     Target { name: "trace", seeds: traces::seeds, run: traces::run },
+    Target { name: "script", seeds: scripts::seeds, run: scripts::run },
     Target { name: "cdi", seeds: cdi::seeds, run: cdi::run },
     Target { name: "dns", seeds: dns::seeds, run: dns::run },
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },

@@ -105,6 +105,11 @@ fn simulator_inputs() -> Result<()> {
 }
 
 #[test]
+fn batch_scripts() -> Result<()> {
+    bounded("script", 1_000)
+}
+
+#[test]
 fn image_layers() -> Result<()> {
     bounded("layer", 500)
 }

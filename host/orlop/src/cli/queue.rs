@@ -7,6 +7,9 @@ mod explain;
 mod extend;
 mod list;
 mod reference;
+mod shell;
+mod submit;
+mod submitter;
 mod tree;
 mod usage;
 
@@ -32,6 +35,10 @@ pub(crate) enum QueueCommand {
     Extend(extend::ExtendArgs),
     /// Cancel jobs by deleting their owners, or their pods if they have no owner
     Cancel(control::CancelArgs),
+    /// Submit a script as a Job; it can have #SBATCH lines
+    Submit(Box<submit::SubmitArgs>),
+    /// Wait in the queue for an interactive shell, and release its resources when it ends
+    Shell(Box<shell::ShellArgs>),
     /// Report the CPU, GPU and other resource hours of queues and users
     Usage(usage::UsageArgs),
     /// Give a user a namespace and a kubeconfig; the pods there run with the user's UID and home directory
@@ -68,6 +75,8 @@ impl Scope {
 pub(crate) fn run(command: &QueueCommand) -> Result<()> {
     let result = block_on(async {
         match command {
+            QueueCommand::Submit(args) => submit::run(args).await,
+            QueueCommand::Shell(args) => shell::run(args).await,
             QueueCommand::List(args) => list::run(args).await,
             QueueCommand::Tree(args) => tree::run(args).await,
             QueueCommand::Explain(args) => explain::run(args).await,

@@ -1,0 +1,110 @@
+//! What a submission needs to know about the cluster and the client, and the choice of a queue.
+
+use crate::Error;
+use crate::values::TimeLimit;
+use orlop_batch::{DEFAULT_RETENTION, QueueSpec, Span};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+
+/// Job IDs are numbers, because scripts and libraries calculate ports and seeds from `SLURM_JOB_ID`.
+pub const JOB_IDS: Range<u32> = 100_000_000..999_000_000;
+
+/// The inputs of a submission other than the script and the options.
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    /// A random number in [`JOB_IDS`].
+    pub id: u32,
+    /// The namespace of the Job.
+    pub namespace: String,
+    /// The queue that the namespace's label names.
+    pub mandatory_queue: Option<String>,
+    /// The home directory that the namespace's pods have.
+    pub home: Option<PathBuf>,
+    /// All queues, by name.
+    pub queues: BTreeMap<String, QueueSpec>,
+    /// The client's working directory.
+    pub directory: PathBuf,
+    /// The client's environment.
+    pub variables: BTreeMap<String, String>,
+}
+
+/// A queue with its inherited settings.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    pub(crate) name: String,
+    pub(crate) default_image: Option<String>,
+    pub(crate) retention: Span,
+    default_time_limit: Option<Span>,
+    max_time_limit: Option<Span>,
+}
+
+impl Context {
+    /// Returns the client's directory if the job can see it, and otherwise the home directory.
+    pub(crate) fn submit_directory(&self) -> Option<&PathBuf> {
+        self.home.as_ref().map(|home| if self.directory.starts_with(home) { &self.directory } else { home })
+    }
+
+    fn usable(&self) -> Vec<String> {
+        if let Some(queue) = &self.mandatory_queue {
+            return vec![queue.clone()];
+        }
+        let admitting = self.queues.iter().filter(|(_, spec)| spec.admits(&self.namespace));
+        admitting.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the first queue of a comma-separated list that the namespace may use.
+    pub(crate) fn first_usable(&self, list: &str) -> Option<String> {
+        let usable = self.usable();
+        list.split(',').map(str::to_owned).find(|name| usable.contains(name))
+    }
+
+    fn choose(&self, wanted: Option<&str>) -> Result<String, Error> {
+        let usable = self.usable();
+        if usable.is_empty() {
+            return Err(Error::NoQueue { namespace: self.namespace.clone() });
+        }
+        if let Some(list) = wanted {
+            return self.first_usable(list).ok_or(Error::UnusableQueue { queue: list.to_owned(), usable });
+        }
+
+        let own: Vec<_> =
+            self.queues.iter().filter(|(_, spec)| spec.namespaces.contains(&self.namespace)).collect();
+        match (&usable[..], &own[..]) {
+            ([only], _) | (_, &[(only, _)]) => Ok(only.clone()),
+            _ => self.first_usable("default").ok_or(Error::SeveralQueues { usable }),
+        }
+    }
+
+    pub(crate) fn queue(&self, wanted: Option<&str>) -> Result<Queue, Error> {
+        let name = self.choose(wanted)?;
+
+        // Parents can form a cycle.
+        let ancestry = std::iter::successors(self.queues.get(&name), |spec| self.queues.get(&spec.parent));
+        let ancestry: Vec<_> = ancestry.take(self.queues.len()).collect();
+        Ok(Queue {
+            name,
+            default_image: ancestry.iter().find_map(|spec| spec.default_image.clone()),
+            retention: ancestry.iter().find_map(|spec| spec.retention).unwrap_or(DEFAULT_RETENTION),
+            default_time_limit: ancestry.iter().find_map(|spec| spec.default_time_limit),
+            max_time_limit: ancestry.iter().filter_map(|spec| spec.max_time_limit).min(),
+        })
+    }
+}
+
+impl Queue {
+    /// Returns the limit that a job gets.
+    pub(crate) fn time_limit(&self, wanted: Option<TimeLimit>) -> Result<Option<Span>, Error> {
+        match (wanted, self.max_time_limit) {
+            (Some(TimeLimit::Limited(limit)), Some(maximum)) if limit > maximum => {
+                Err(Error::TimeLimit { queue: self.name.clone(), maximum })
+            }
+            (Some(TimeLimit::Limited(limit)), _) => Ok(Some(limit)),
+            (Some(TimeLimit::Maximum), None) if self.default_time_limit.is_some() => {
+                Err(Error::Conflict("every job of this queue has a time limit; specify one with --time"))
+            }
+            (Some(TimeLimit::Maximum), maximum) => Ok(maximum),
+            (None, maximum) => Ok(self.default_time_limit.into_iter().chain(maximum).min()),
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Why a job cannot be submitted.
+
+use crate::MAX_SCRIPT_BYTES;
+use orlop_batch::Span;
+
+/// An error in the script or the options. The user must correct it.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the script is empty")]
+    EmptyScript,
+    #[error("the script is larger than {} KiB; keep it in your home directory, and run it with --wrap", MAX_SCRIPT_BYTES >> 10)]
+    LargeScript,
+    #[error("line {line} is not UTF-8 text; convert the script, or run a binary with --wrap")]
+    NotText { line: usize },
+    #[error("line {line}: {text}: {reason}")]
+    Directive { line: usize, text: String, reason: String },
+    #[error(
+        "the script is too large to be copied into {pods} pods; keep it in your home directory, and run it with --wrap"
+    )]
+    LargeTotal { pods: u32 },
+    #[error(
+        "no queue accepts jobs from the namespace {namespace}; select another with -n, or ask an administrator"
+    )]
+    NoQueue { namespace: String },
+    #[error("select a queue with --queue: {}", usable.join(", "))]
+    SeveralQueues { usable: Vec<String> },
+    #[error("this namespace cannot use the queue {queue}; it can use: {}", usable.join(", "))]
+    UnusableQueue { queue: String, usable: Vec<String> },
+    #[error(
+        "the queue {queue} has no default image; pass --image, or ask an administrator to set its spec.defaultImage"
+    )]
+    NoImage { queue: String },
+    #[error("the queue {queue} allows at most {maximum}; lower --time")]
+    TimeLimit { queue: String, maximum: Span },
+    #[error(
+        "--gpus is the job's total, and {gpus} cannot be divided among {nodes} nodes; use --gpus-per-node"
+    )]
+    UnevenGpus { gpus: u32, nodes: u32 },
+    #[error("--export names {name}, which is not set; write {name}=VALUE")]
+    UnsetVariable { name: String },
+    #[error("{0}")]
+    Conflict(&'static str),
+}
+
+/// The value of an option does not have the described syntax.
+#[derive(Debug, thiserror::Error)]
+#[error("expected {0}")]
+pub(crate) struct Expected(pub(crate) &'static str);

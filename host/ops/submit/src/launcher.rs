@@ -1,0 +1,132 @@
+//! Assembles the launcher: the shell script that prepares a pod and supervises the user's script.
+//!
+//! It runs in the user's image, so it needs only a POSIX shell and the programs that BusyBox and coreutils both have.
+//! Every pod has a copy, so comments and unused parts are left out.
+
+use crate::options::{Launch, OpenMode};
+use crate::pattern::Pattern;
+use crate::{Plan, Script};
+use std::collections::BTreeMap;
+
+/// The main process of an interactive job.
+pub(crate) const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done";
+
+/// Returns the files of `/orlop/job`, by name.
+pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
+    let mut files = BTreeMap::new();
+    let mut launcher = settings(plan) + &compact(include_str!("launcher/environment.sh"));
+
+    if let Some(script) = &plan.script {
+        launcher += &batch(plan, script);
+        files.insert("script", script.text.clone());
+    } else {
+        launcher += &compact(include_str!("launcher/shell.sh"));
+    }
+    files.insert("launcher", launcher);
+
+    // Open MPI needs an agent even on one node, where it does not call it.
+    let agent = if plan.has_workers() { include_str!("launcher/agent.sh") } else { "exit 255" };
+    files.insert("agent", format!("#!/bin/sh\n{}", compact(agent)));
+    files
+}
+
+fn settings(plan: &Plan) -> String {
+    let ranges = plan.options.array.iter().flat_map(|array| &array.ranges);
+    let ranges: Vec<_> =
+        ranges.map(|range| format!("{}:{}:{}", range.first, range.step, range.count())).collect();
+
+    let mut directory = plan.context.submit_directory().cloned().unwrap_or_else(|| ".".into());
+    if let Some(chdir) = &plan.options.job.chdir {
+        directory = match (std::path::Path::new(chdir).strip_prefix("~"), &plan.context.home) {
+            (Ok(relative), Some(home)) => home.join(relative),
+            _ => directory.join(chdir),
+        };
+    }
+
+    format!(
+        "_id={} _tasks={} _array='{}' _directory={}\n",
+        plan.context.id,
+        plan.allocation.tasks,
+        ranges.join(" "),
+        quote(&directory.to_string_lossy()),
+    )
+}
+
+fn batch(plan: &Plan, script: &Script) -> String {
+    let options = &plan.options;
+    let mut text = compact(include_str!("launcher/batch.sh"));
+
+    if plan.context.home.is_some() {
+        let default = if options.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
+        let output = options.output.clone().or_else(|| default.parse().ok());
+        if let Some(output) = &output {
+            text += &format!(
+                "copy_output out {}\nexec >/orlop/run/out\n",
+                output_file(output, options.open_mode)
+            );
+        }
+        text += &match &options.error {
+            Some(error) => format!(
+                "copy_output err {} >&2\nexec 2>/orlop/run/err\n",
+                output_file(error, options.open_mode)
+            ),
+            None => "exec 2>&1\n".to_owned(),
+        };
+    }
+
+    if plan.allocation.nodes > 1 {
+        text += &compact(include_str!("launcher/peers.sh"));
+        text += &compact(include_str!("launcher/replacement.sh"));
+    }
+    if plan.has_workers() {
+        text += &compact(include_str!("launcher/workers.sh"));
+    }
+
+    let mut interpreter: Vec<_> = script.interpreter().into_iter().map(quote).collect();
+    if interpreter.is_empty() {
+        interpreter.push("\"$(command -v bash || echo /bin/sh)\"".to_owned());
+    }
+    let mode = match options.launch {
+        Some(Launch::Once) => "once",
+        Some(Launch::PerTask) => "per-task",
+        Some(Launch::PerNode) | None => "per-node",
+    };
+    let arguments: Vec<_> = plan.arguments.iter().map(|argument| quote(argument)).collect();
+    text +=
+        &format!("start_script {mode} {} /orlop/job/script {}\n", interpreter.join(" "), arguments.join(" "));
+
+    if let Some(signal) = options.signal {
+        text += &compact(include_str!("launcher/signal.sh"));
+        text += &format!(
+            "send_warning {} {} {} {} &\n",
+            signal.name, signal.number, signal.seconds, signal.is_script_only
+        );
+    }
+
+    text += "wait_for_script\n";
+    if plan.allocation.nodes > 1 && !plan.has_workers() {
+        text += "keep_name\n";
+    }
+    text
+}
+
+/// Returns the arguments FILE and TRUNCATE of `copy_output`.
+fn output_file(pattern: &Pattern, mode: Option<OpenMode>) -> String {
+    // A file with the job's ID exists only if the job was requeued, and its earlier output is then worth keeping.
+    let truncate = match mode.map_or(pattern.is_per_job, |mode| mode == OpenMode::Append) {
+        true => "0",
+        false if pattern.is_per_node => "1",
+        false => "$((_node == 0))",
+    };
+    format!("{} {truncate}", pattern.word)
+}
+
+fn compact(source: &str) -> String {
+    let lines = source.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Returns a shell word that expands to `text`.
+pub(crate) fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

@@ -1,0 +1,99 @@
+# Starts and stops the script, and copies its output.
+
+# The launcher signals every process that it can see.
+[ $$ = 1 ] || fail 'the job needs its own PID namespace'
+_copiers= _scripts= _stopping= _mailbox=
+# A restart needs the container's own output again.
+exec 3>&1 4>&2
+
+# signal_all SIGNAL: spares the processes that copy output. Fails if there are no others.
+signal_all() {
+    _none=1
+    for _process in /proc/[0-9]*; do
+        case " 1 $_copiers " in *" ${_process#/proc/} "*) continue ;; esac
+        kill -$1 ${_process#/proc/} 2>/dev/null && _none=0
+    done
+    return $_none
+}
+
+# The container ends with the launcher, so it waits for programs that save a checkpoint, and for the last output.
+# They have the pod's grace period if the pod is stopped, and 5 s if the script has left them running.
+finish() {
+    _code=$?
+    trap '' TERM USR2
+    exec >/dev/null 2>&1
+    # The other nodes still write to this path.
+    [ -z "$_mailbox" ] || { mv "$_mailbox" "$_mailbox.old"; rm -rf "$_mailbox.old"; }
+
+    signal_all TERM
+    _ticks=0
+    while signal_all 0; do
+        sleep 0.1
+        [ -n "$_stopping" ] || [ $((_ticks += 1)) -lt 50 ] || signal_all KILL
+    done
+    wait
+    exit $_code
+}
+
+# A stopped script has not completed its work, whatever its own exit code is.
+stop() {
+    _stopping=1
+    log "$ORLOP_JOB was stopped on $SLURMD_NODENAME at $(date); see \`orlop queue explain $ORLOP_JOB\`"
+    exit 143
+}
+
+trap finish EXIT
+trap stop TERM
+
+# copy_output PIPE FILE TRUNCATE: copies a new pipe to the container's log and to a file.
+copy_output() {
+    mkdir -p -- "$(dirname -- "$2")" && true >>"$2" || fail "cannot write to $2; check --output and --error"
+    [ $3 = 0 ] || true >"$2"
+
+    mkfifo /orlop/run/$1 || exit
+    (trap '' HUP TERM USR1 USR2; exec tee -a -- "$2" </orlop/run/$1) &
+    _copiers="$_copiers $!"
+}
+
+# start_script MODE INTERPRETER ARGUMENT...
+start_script() {
+    _mode=$1
+    if ! _program=$(command -v "$2" || command -v "${2##*/}"); then
+        [ "${2##*/}" = bash ] || fail "the image has no $2; change the script's first line, or --image"
+        log 'the image has no bash, so the script runs in /bin/sh'
+        _program=/bin/sh
+    fi
+    shift 2
+    set -- "$_program" "$@"
+
+    # A shell starts background processes with these signals ignored. Only GNU env can undo that.
+    if env --default-signal=INT true 2>/dev/null; then set -- env --default-signal=INT,QUIT "$@"; fi
+    # In a session of its own, the script's `kill 0` does not reach the launcher.
+    if command -v setsid >/dev/null; then set -- setsid "$@"; fi
+
+    if [ $_mode = per-task ]; then
+        tasks_before $((_node + 1))
+        while [ $SLURM_PROCID -lt $_count ]; do
+            RANK=$SLURM_PROCID LOCAL_RANK=$SLURM_LOCALID "$@" &
+            _scripts="$_scripts $!" SLURM_PROCID=$((SLURM_PROCID + 1)) SLURM_LOCALID=$((SLURM_LOCALID + 1))
+        done
+    else
+        # Many programs take RANK as a sign that they are one of several processes.
+        [ $_mode = once ] || [ $SLURM_NNODES = 1 ] || export RANK=$_node
+        "$@" &
+        _scripts=$!
+    fi
+}
+
+# Exits as soon as one copy of the script fails, because the others may wait for it forever.
+wait_for_script() {
+    set -- $_scripts
+    while [ $# -gt 1 ]; do
+        sleep 1
+        for _process; do
+            shift
+            if [ -e /proc/$_process ]; then set -- "$@" $_process; else wait $_process || exit; fi
+        done
+    done
+    [ $# = 0 ] || wait $1 || exit
+}

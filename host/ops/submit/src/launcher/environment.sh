@@ -1,0 +1,44 @@
+# Sets the variables that differ between pods, and enters the working directory.
+# The launcher's own variables start with an underscore, so that they do not overwrite the user's.
+
+log() { printf 'orlop: %s\n' "$*" >&2; }
+fail() { log "$@"; exit 1; }
+
+# tasks_before NODE: sets _count. The first nodes get the tasks that cannot be divided evenly.
+tasks_before() {
+    _count=$((_tasks % SLURM_NNODES))
+    _count=$((_tasks / SLURM_NNODES * $1 + ($1 < _count ? $1 : _count)))
+}
+
+_node=$JOB_COMPLETION_INDEX
+if [ -n "$_array" ]; then
+    _index=$_node _id=$((_id + _node)) _node=0
+    # Each range is FIRST:STEP:COUNT.
+    for _range in $_array; do
+        [ $_index -ge ${_range##*:} ] || break
+        _index=$((_index - ${_range##*:}))
+    done
+    _range=${_range%:*}
+    export SLURM_ARRAY_TASK_ID=$((${_range%:*} + ${_range#*:} * _index))
+fi
+
+# The pod has a domain if the job has several nodes.
+_domain=
+while read -r _address _name _aliases; do
+    case $_name in "$ORLOP_JOB-$_node".*) _domain=.${_name#*.} ;; esac
+done </etc/hosts
+
+_hosts= _index=0 _count=0
+while [ $_index -lt $SLURM_NNODES ]; do
+    _name=$ORLOP_JOB-$((JOB_COMPLETION_INDEX - _node + _index))$_domain
+    _hosts=${_hosts:+$_hosts,}$_name _previous=$_count _index=$((_index + 1))
+    tasks_before $_index
+    echo "$_name slots=$((_count - _previous))"
+done >/orlop/run/hostfile
+
+tasks_before $_node
+export SLURM_JOB_ID=$_id SLURM_JOBID=$_id SLURM_JOB_USER="${USER:-$(id -u)}" SLURM_SUBMIT_DIR="${SLURM_SUBMIT_DIR:-$PWD}"
+export SLURM_JOB_NODELIST=$_hosts SLURM_NODELIST=$_hosts SLURM_NODEID=$_node SLURM_PROCID=$_count SLURM_LOCALID=0
+export MASTER_ADDR=${_hosts%%,*} PET_MASTER_ADDR=${_hosts%%,*} NODE_RANK=$_node PET_NODE_RANK=$_node
+
+cd "$_directory" || fail "cannot enter $_directory on $SLURMD_NODENAME; check --chdir"

@@ -1,0 +1,26 @@
+# The script runs on the first node. The others run the commands that agent.sh writes to the shared home directory.
+
+export ORLOP_MAILBOX="$HOME/.orlop-$ORLOP_JOB"
+# Open MPI warns if it finds no shell for the user.
+export SHELL="${SHELL:-/bin/bash}"
+[ -x "$SHELL" ] || SHELL=/bin/sh
+
+if [ $_node = 0 ]; then
+    _mailbox=$ORLOP_MAILBOX
+    rm -rf "$_mailbox"
+    mkdir -m 700 "$_mailbox" || fail "mpirun needs a writable home directory"
+else
+    # The Job stops this pod when the script has ended.
+    trap '_stopping=1; exit 0' TERM
+    while :; do
+        # A change of the directory invalidates NFS's cache of it.
+        mkdir "$ORLOP_MAILBOX/$_node" 2>/dev/null && rmdir "$ORLOP_MAILBOX/$_node" 2>/dev/null
+
+        for _request in "$ORLOP_MAILBOX/$_node".*.request; do
+            _request=${_request%.request}
+            [ -O "$_request.request" ] && mv "$_request.request" "$_request.running" || continue
+            { /bin/sh "$_request.running"; echo $? 2>/dev/null >"$_request.code"; } &
+        done
+        sleep 1
+    done
+fi

@@ -1,0 +1,183 @@
+//! Renders a plan as Kubernetes objects.
+
+use crate::{Plan, environment, launcher, values};
+use orlop_batch::{
+    After, DEPENDENCIES_ANNOTATION, Dependency, END_TIME_ANNOTATION, GANG_SIZE_ANNOTATION, QUEUE_LABEL,
+    TIME_LIMIT_ANNOTATION,
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The name of the pod's container.
+pub const CONTAINER: &str = "main";
+/// The label with the job's numeric ID.
+pub const ID_LABEL: &str = "submit.orlop.dev/id";
+/// Starts a shell, or the command that is appended, in the pod of [`Plan::shell`].
+pub const SHELL_COMMAND: [&str; 2] = LAUNCHER;
+/// The client of a shell keeps the Job's `activeDeadlineSeconds` this far in the future. If the client dies, the Job
+/// therefore fails and is deleted, whether it waits or runs.
+pub const SHELL_LEASE: Duration = Duration::from_secs(60);
+
+const LAUNCHER: [&str; 2] = ["/bin/sh", "/orlop/job/launcher"];
+const SERVICE: &str = "orlop-jobs";
+const SERVICE_LABEL: &str = "submit.orlop.dev/service";
+const GPU_RESOURCE: &str = "nvidia.com/gpu";
+
+impl Plan {
+    /// Returns the headless Service that gives DNS names to the pods of a job with several nodes.
+    ///
+    /// All jobs of a namespace share it. One that a Job owned could be created only after the Job, and would be missing
+    /// if the client died in between.
+    #[must_use]
+    pub fn service(&self) -> Option<Value> {
+        let service = json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"name": SERVICE, "namespace": self.context.namespace},
+            "spec": {"clusterIP": "None", "selector": {SERVICE_LABEL: SERVICE}},
+        });
+        (self.allocation.nodes > 1).then_some(service)
+    }
+
+    /// Returns the Job.
+    #[must_use]
+    pub fn job(&self) -> Value {
+        let mut metadata = json!({
+            "name": self.name,
+            "namespace": self.context.namespace,
+            "labels": {QUEUE_LABEL: self.queue.name, ID_LABEL: self.context.id.to_string()},
+        });
+
+        if let Some(limit) = self.time_limit {
+            metadata["annotations"][TIME_LIMIT_ANNOTATION] = json!(limit);
+        }
+        if self.options.array.is_some() {
+            metadata["annotations"][GANG_SIZE_ANNOTATION] = json!("1");
+        }
+        if !self.dependencies.is_empty() {
+            let entries: Vec<_> = self.dependencies.iter().map(dependency_entry).collect();
+            metadata["annotations"][DEPENDENCIES_ANNOTATION] = json!(entries.join(","));
+        }
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": self.job_spec()})
+    }
+
+    fn job_spec(&self) -> Value {
+        let mut spec = json!({
+            "completionMode": "Indexed",
+            "completions": self.pods(),
+            "template": self.pod_template(),
+        });
+
+        if let Some(array) = &self.options.array {
+            spec["parallelism"] = json!(array.parallelism());
+            spec["backoffLimitPerIndex"] = json!(0);
+        } else {
+            spec["parallelism"] = json!(self.pods());
+            spec["backoffLimit"] = json!(0);
+        }
+        if self.has_workers() {
+            spec["successPolicy"] = json!({"rules": [{"succeededIndexes": "0"}]});
+        }
+
+        if self.script.is_some() {
+            let disrupted = json!({"type": "DisruptionTarget", "status": "True"});
+            spec["podFailurePolicy"] =
+                json!({"rules": [{"action": "Ignore", "onPodConditions": [disrupted]}]});
+            spec["ttlSecondsAfterFinished"] = json!(self.queue.retention.0.div_ceil(1000));
+        } else {
+            spec["activeDeadlineSeconds"] = json!(SHELL_LEASE.as_secs());
+            spec["ttlSecondsAfterFinished"] = json!(0);
+        }
+        spec
+    }
+
+    fn pod_template(&self) -> Value {
+        let labels = json!({ID_LABEL: self.context.id.to_string()});
+        let mut metadata = json!({"labels": labels, "annotations": {END_TIME_ANNOTATION: ""}});
+        let mut files = Vec::new();
+        for (name, text) in launcher::files(self) {
+            let annotation = format!("submit.orlop.dev/{name}");
+            files.push(annotation_file(name, &annotation));
+            metadata["annotations"][annotation] = json!(text);
+        }
+
+        let mut spec = json!({
+            "restartPolicy": "Never",
+            "enableServiceLinks": false,
+            "containers": [self.container()],
+            "volumes": [
+                {"name": "job", "downwardAPI": {"defaultMode": 0o555, "items": files}},
+                // An update replaces all files of a volume, so this one is apart from the running script.
+                {"name": "time", "downwardAPI": {"items": [annotation_file("end", END_TIME_ANNOTATION)]}},
+                {"name": "run", "emptyDir": {}},
+                {"name": "shm", "emptyDir": {"medium": "Memory"}},
+            ],
+        });
+        if let Some(labels) = self.options.job.constraint.as_deref().and_then(values::node_labels) {
+            spec["nodeSelector"] = labels.into_iter().collect();
+        }
+
+        if self.allocation.nodes > 1 {
+            let term =
+                json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}});
+            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+                json!([term]);
+            spec["subdomain"] = json!(SERVICE);
+            metadata["labels"][SERVICE_LABEL] = json!(SERVICE);
+        }
+        json!({"metadata": metadata, "spec": spec})
+    }
+
+    fn container(&self) -> Value {
+        let mut resources = json!({"cpu": self.allocation.cpus_per_node.to_string()});
+        if let Some(size) = self.allocation.mebibytes_per_node {
+            resources["memory"] = json!(format!("{size}Mi"));
+        }
+        if self.allocation.gpus_per_node > 0 {
+            let name = self.options.job.gpu_resource.as_deref().unwrap_or(GPU_RESOURCE);
+            resources[name] = json!(self.allocation.gpus_per_node.to_string());
+        }
+
+        let mut env = vec![
+            json!({"name": "SLURMD_NODENAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}),
+        ];
+        for (name, value) in environment::variables(self) {
+            env.push(json!({"name": name, "value": escape(&value)}));
+        }
+
+        let command: &[&str] =
+            if self.script.is_some() { &LAUNCHER } else { &["/bin/sh", "-c", launcher::IDLE] };
+        json!({
+            "name": CONTAINER,
+            "image": self.image,
+            "imagePullPolicy": "IfNotPresent",
+            "command": command,
+            "env": env,
+            "resources": {"requests": resources, "limits": resources},
+            "volumeMounts": [
+                {"name": "job", "mountPath": "/orlop/job"},
+                {"name": "time", "mountPath": "/orlop/time"},
+                {"name": "run", "mountPath": "/orlop/run"},
+                {"name": "shm", "mountPath": "/dev/shm"},
+            ],
+        })
+    }
+}
+
+fn dependency_entry(dependency: &Dependency) -> String {
+    let after = match dependency.after {
+        After::Success => "afterok",
+        After::Failure => "afternotok",
+        After::Any => "afterany",
+    };
+    format!("{after}:{}", dependency.job)
+}
+
+fn annotation_file(path: &str, annotation: &str) -> Value {
+    json!({"path": path, "fieldRef": {"fieldPath": format!("metadata.annotations['{annotation}']")}})
+}
+
+/// Protects text from Kubernetes' expansion of `$(NAME)` and `$$`.
+fn escape(text: &str) -> String {
+    text.replace('$', "$$")
+}

@@ -1,0 +1,201 @@
+//! The options of a job. The command line and `#SBATCH` lines share these definitions.
+
+use crate::Context;
+use crate::array::Array;
+use crate::pattern::Pattern;
+use crate::values::{self, Gpus, Gres, Signal, TimeLimit};
+use orlop_batch::Dependency;
+
+// The options of both scripts and shells. A doc comment would become the help text of the command.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct JobOptions {
+    /// Name of the job, to which its ID is appended [default: the script's name, or `shell`]
+    #[arg(long, short = 'J', value_name = "NAME")]
+    pub(crate) job_name: Option<String>,
+    /// Queue to wait in [default: the namespace's queue]
+    #[arg(long, short = 'p', visible_alias = "partition")]
+    pub(crate) queue: Option<String>,
+    /// Container image [default: the queue's default image]
+    #[arg(long)]
+    pub(crate) image: Option<String>,
+    /// Time limit, such as 4h, 90 (minutes), 04:00:00 or 2-12 (days and hours) [default: the queue's]
+    #[arg(long, short, value_parser = values::time_limit)]
+    pub(crate) time: Option<TimeLimit>,
+    /// CPUs for each task [default: 1]
+    #[arg(long, short, visible_alias = "cpus", value_name = "N", value_parser = values::count, group = "cpu")]
+    pub(crate) cpus_per_task: Option<u32>,
+    /// CPUs for each GPU
+    #[arg(long, value_name = "N", value_parser = values::count, group = "cpu")]
+    pub(crate) cpus_per_gpu: Option<u32>,
+    /// Memory on each node, such as 16G; the default unit is M
+    #[arg(long, alias = "memory", value_name = "SIZE", value_parser = values::mebibytes, group = "ram")]
+    pub(crate) mem: Option<u64>,
+    /// Memory for each CPU
+    #[arg(long, value_name = "SIZE", value_parser = values::mebibytes, group = "ram")]
+    pub(crate) mem_per_cpu: Option<u64>,
+    /// Memory for each GPU
+    #[arg(long, value_name = "SIZE", value_parser = values::mebibytes, group = "ram")]
+    pub(crate) mem_per_gpu: Option<u64>,
+    /// GPUs on all nodes together
+    #[arg(long, short = 'G', value_name = "N", value_parser = values::gpus, group = "gpu")]
+    pub(crate) gpus: Option<Gpus>,
+    /// GPUs on each node
+    #[arg(long, value_name = "N", value_parser = values::gpus, group = "gpu")]
+    pub(crate) gpus_per_node: Option<Gpus>,
+    /// GPUs for each task
+    #[arg(long, value_name = "N", value_parser = values::gpus, group = "gpu")]
+    pub(crate) gpus_per_task: Option<Gpus>,
+    /// GPUs on each node, in Slurm's syntax
+    #[arg(long, value_name = "gpu:N", value_parser = values::gres, group = "gpu")]
+    pub(crate) gres: Option<Gres>,
+    /// Extended resource that stands for a GPU [default: nvidia.com/gpu]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) gpu_resource: Option<String>,
+    /// Labels that the nodes must have, separated by commas
+    #[arg(long, short = 'C', value_name = "LABEL=VALUE")]
+    pub(crate) constraint: Option<String>,
+    /// Working directory [default: the current directory if it is in your home directory, otherwise your home directory]
+    #[arg(long, short = 'D', alias = "workdir", value_name = "DIR")]
+    pub(crate) chdir: Option<String>,
+    /// Environment variables to set, separated by commas; a name without a value is copied from your environment
+    #[arg(long, value_name = "NAME[=VALUE]", value_delimiter = ',')]
+    pub(crate) export: Vec<String>,
+}
+
+// The options of a script.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct BatchOptions {
+    #[command(flatten)]
+    pub(crate) job: JobOptions,
+    /// Number of nodes, which start together [default: 1]
+    #[arg(long, short = 'N', value_name = "N", value_parser = values::nodes)]
+    pub(crate) nodes: Option<u32>,
+    /// Number of tasks, such as MPI ranks, on all nodes together [default: one on each node]
+    #[arg(long, value_name = "N", value_parser = values::count)]
+    pub(crate) ntasks: Option<u32>,
+    /// Number of tasks on each node
+    #[arg(long, alias = "tasks-per-node", value_name = "N", value_parser = values::count)]
+    pub(crate) ntasks_per_node: Option<u32>,
+    /// How many copies of the script run [default: `once` if it calls mpirun or mpiexec, otherwise `per-node`]
+    #[arg(long, value_name = "MODE")]
+    pub(crate) launch: Option<Launch>,
+    /// Run the script for each of these task IDs, such as 0-99, 1,5,7 or 0-20:4; append %N to run at most N at a time
+    #[arg(long, short, value_name = "IDS")]
+    pub(crate) array: Option<Array>,
+    /// Jobs that must finish first: afterok:JOB, afternotok:JOB or afterany:JOB, separated by commas
+    #[arg(long, short, value_name = "LIST", value_parser = values::dependencies)]
+    pub(crate) dependency: Option<Box<[Dependency]>>,
+    /// Signal to send before the time limit, such as USR1@120; with B:, only the script itself receives it
+    #[arg(long, value_name = "[B:]SIGNAL[@SECONDS]", value_parser = values::signal)]
+    pub(crate) signal: Option<Signal>,
+    /// File for the output [default: slurm-%j.out, or slurm-%A_%a.out for an array]
+    #[arg(long, short, value_name = "PATTERN")]
+    pub(crate) output: Option<Pattern>,
+    /// File for standard error [default: the output file]
+    #[arg(long, short, value_name = "PATTERN")]
+    pub(crate) error: Option<Pattern>,
+    /// How to open existing output files [default: `append` if the name has the job's ID, otherwise `truncate`]
+    #[arg(long, value_name = "MODE")]
+    pub(crate) open_mode: Option<OpenMode>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Launch {
+    Once,
+    PerNode,
+    PerTask,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpenMode {
+    Append,
+    Truncate,
+}
+
+impl JobOptions {
+    pub(crate) fn gpu_request(&self) -> Option<&Gpus> {
+        let direct = [&self.gpus, &self.gpus_per_node, &self.gpus_per_task].into_iter().flatten().next();
+        direct.or_else(|| self.gres.as_ref()?.gpus.as_ref())
+    }
+
+    fn memory_request(&self) -> Option<u64> {
+        self.mem.or(self.mem_per_cpu).or(self.mem_per_gpu)
+    }
+
+    /// One way to request a resource replaces all others, so that `--gpus` overrides an earlier `--gres`.
+    fn or(self, earlier: Self) -> Self {
+        let cpu = if self.cpus_per_task.or(self.cpus_per_gpu).is_some() { &self } else { &earlier };
+        let memory = if self.memory_request().is_some() { &self } else { &earlier };
+        let gpu = if self.gpu_request().is_some() { &self } else { &earlier };
+
+        Self {
+            cpus_per_task: cpu.cpus_per_task,
+            cpus_per_gpu: cpu.cpus_per_gpu,
+            mem: memory.mem,
+            mem_per_cpu: memory.mem_per_cpu,
+            mem_per_gpu: memory.mem_per_gpu,
+            gpus: gpu.gpus.clone(),
+            gpus_per_node: gpu.gpus_per_node.clone(),
+            gpus_per_task: gpu.gpus_per_task.clone(),
+            gres: gpu.gres.clone(),
+            job_name: self.job_name.or(earlier.job_name),
+            queue: self.queue.or(earlier.queue),
+            image: self.image.or(earlier.image),
+            time: self.time.or(earlier.time),
+            gpu_resource: self.gpu_resource.or(earlier.gpu_resource),
+            constraint: self.constraint.or(earlier.constraint),
+            chdir: self.chdir.or(earlier.chdir),
+            export: earlier.export.into_iter().chain(self.export).collect(),
+        }
+    }
+}
+
+impl BatchOptions {
+    /// Takes the options that are not set from `earlier`.
+    pub(crate) fn or(self, earlier: Self) -> Self {
+        Self {
+            job: self.job.or(earlier.job),
+            nodes: self.nodes.or(earlier.nodes),
+            ntasks: self.ntasks.or(earlier.ntasks),
+            ntasks_per_node: self.ntasks_per_node.or(earlier.ntasks_per_node),
+            launch: self.launch.or(earlier.launch),
+            array: self.array.or(earlier.array),
+            dependency: self.dependency.or(earlier.dependency),
+            signal: self.signal.or(earlier.signal),
+            output: self.output.or(earlier.output),
+            error: self.error.or(earlier.error),
+            open_mode: self.open_mode.or(earlier.open_mode),
+        }
+    }
+
+    /// Describes the values that are valid, but do not take effect.
+    pub(crate) fn warnings(&self, context: &Context) -> Vec<&'static str> {
+        let job = &self.job;
+        let mut warnings = Vec::new();
+
+        if job.gpu_request().is_some_and(|gpus| gpus.has_type) {
+            warnings.push("the GPU type is ignored; select nodes with --constraint LABEL=VALUE");
+        }
+        if job.gres.as_ref().is_some_and(|gres| gres.has_others) {
+            warnings.push("generic resources other than gpu are ignored");
+        }
+        if job.memory_request() == Some(0) {
+            warnings.push("a memory size of 0 does not reserve the whole node; specify a size");
+        }
+        if job.constraint.as_ref().is_some_and(|text| values::node_labels(text).is_none()) {
+            warnings.push("the constraint is ignored; write node labels as LABEL=VALUE");
+        }
+
+        if job.export.iter().any(|entry| entry.eq_ignore_ascii_case("ALL")) {
+            warnings.push(
+                "ALL is ignored; the job gets the image's environment and the variables that --export names",
+            );
+        }
+        if context.home.is_none() && (self.output.is_some() || self.error.is_some()) {
+            warnings.push(
+                "no output file is written, because the namespace has no home directory; use `kubectl logs`",
+            );
+        }
+        warnings
+    }
+}

@@ -1,0 +1,180 @@
+//! From a script and flags to the Job. The launcher runs in the scenario of `docs/batch/slurm.md`.
+
+use crate::{BatchOptions, Context, Error, JobOptions, Plan, Script, environment, launcher};
+use clap::{Args, FromArgMatches};
+use serde_json::{Value, json};
+use std::process::Command;
+
+fn context() -> Context {
+    let queues = json!({
+        "all": {"defaultImage": "base", "maxTimeLimit": "7d", "retention": "1h"},
+        "lab": {"parent": "all", "namespaces": ["ann"]},
+        "open": {"parent": "all", "namespaces": ["*"]},
+    });
+    Context {
+        id: 7,
+        namespace: "ann".to_owned(),
+        home: Some("/home/ann".into()),
+        queues: serde_json::from_value(queues).unwrap(),
+        ..Context::default()
+    }
+}
+
+fn plan_in(context: Context, script: &str, flags: &str) -> Result<Plan, Error> {
+    let parser = BatchOptions::augment_args(clap::Command::new("submit").no_binary_name(true));
+    let matches = parser.try_get_matches_from(flags.split_whitespace()).unwrap();
+    let script = Script::new("Train_1.sh", script.as_bytes())?;
+    Plan::batch(context, BatchOptions::from_arg_matches(&matches).unwrap(), script, vec!["$(A)$$".to_owned()])
+}
+
+fn plan(directives: &str) -> Result<Plan, Error> {
+    plan_in(context(), &format!("#SBATCH {directives}"), "")
+}
+
+fn container(plan: &Plan) -> Value {
+    plan.job()["spec"]["template"]["spec"]["containers"][0].take()
+}
+
+#[test]
+fn times_have_slurms_units() {
+    for (time, limit) in [
+        ("90", "1h30m"),
+        ("5:30", "5m30s"),
+        ("36:00:00", "1d12h"),
+        ("2-12", "2d12h"),
+        ("0-1:30", "1h30m"),
+        ("1-00:00:01", "86401000ms"),
+        ("4h", "4h"),
+        ("UNLIMITED", "7d"),
+        ("0", "7d"),
+    ] {
+        let job = plan(&format!("-t {time}")).unwrap().job();
+        assert_eq!(job["metadata"]["annotations"]["orlop.dev/time-limit"], limit, "{time}");
+    }
+}
+
+#[test]
+fn resources_are_converted_to_one_node() {
+    for (directives, flags, limits) in [
+        ("--mem 4000", "", json!({"cpu": "1", "memory": "4000Mi"})),
+        ("-N2 -n5 -c2 --mem-per-cpu=1gb", "", json!({"cpu": "6", "memory": "6144Mi"})),
+        ("-N 2-4 -G 4 --cpus-per-gpu 3", "", json!({"cpu": "6", "nvidia.com/gpu": "2"})),
+        ("-n8 --ntasks-per-node=4 --gpus-per-task=1", "", json!({"cpu": "4", "nvidia.com/gpu": "4"})),
+        ("--gres=gpu:a100:2,gpu --gres=tmp:1G", "", json!({"cpu": "1", "nvidia.com/gpu": "3"})),
+        ("--gres=gpu:4 --mem=1T", "--gpus 0 --mem-per-cpu 1G", json!({"cpu": "1", "memory": "1024Mi"})),
+    ] {
+        let plan = plan_in(context(), &format!("#SBATCH {directives}"), flags).unwrap();
+        assert_eq!(container(&plan)["resources"]["limits"], limits, "{directives}");
+    }
+}
+
+#[test]
+fn an_array_runs_each_task_once() {
+    let plan = plan("--array=20,1-10:3,4%2").unwrap();
+    assert!(launcher::files(&plan)["launcher"].contains("_array='1:3:4 20:1:1'"));
+
+    let spec = &plan.job()["spec"];
+    assert_eq!(["completions", "parallelism", "backoffLimitPerIndex"].map(|field| &spec[field]), [5, 2, 0]);
+    assert_eq!(spec["ttlSecondsAfterFinished"], 3600);
+}
+
+#[test]
+fn each_line_without_effect_is_named() {
+    let script = "\u{feff}#!/bin/sh\r\n#SBATCH -A me -c 2 --requeue # it's\r\n##SBATCH -c 3\r\n#SBATCH -p old\r\n\
+                  #SBATCH --gres gpu:v100:1\r\necho srun\r\n#SBATCH -c 4\r\ntime srun a\r\n";
+    let plan = plan_in(context(), script, "").unwrap();
+
+    let expected = ["2: -A me:", "4: -p old:", "5: --gres gpu:v100:1:", "7: #SBATCH -c 4:", "8: srun"];
+    assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);
+    for (warning, start) in plan.warnings.iter().zip(expected) {
+        assert!(warning.starts_with(&format!("line {start}")), "{warning}");
+    }
+    assert_eq!(plan.allocation.cpus_per_node, 2);
+    assert!(!launcher::files(&plan)["script"].contains('\r'));
+}
+
+#[test]
+fn other_options_of_sbatch_are_not_mistaken_for_ours() {
+    for option in ["--time-min=5", "--mem-bind=local", "--exclusive", "-wnode1", "--nice=-5", "hetjob", "--"]
+    {
+        assert_eq!(plan(option).unwrap().warnings.len(), 1, "{option}");
+    }
+}
+
+#[test]
+fn errors_say_what_is_wrong() {
+    for (directives, message) in [
+        ("--time=1:2:3:4", "line 1: --time=1:2:3:4: expected a time"),
+        ("--time", "a value is required"),
+        ("-t 8-0", "at most 7d"),
+        ("--mem=1.5G", "whole number"),
+        ("-a 0-4294967295", "at most 10000"),
+        ("-a 5-1", "task IDs"),
+        ("-a 1-5:0", "task IDs"),
+        ("-a 1-5 -N 2", "one node"),
+        ("-N 2 -G 3", "--gpus-per-node"),
+        ("-d singleton", "afterok"),
+        ("-o %é", "file name"),
+        ("-J 'a", "not closed"),
+        ("--export A", "not set"),
+        ("\n\0", "line 2 is not"),
+    ] {
+        let error = plan(directives).unwrap_err().to_string();
+        assert!(error.contains(message), "{directives}: {error}");
+    }
+}
+
+#[test]
+fn the_most_specific_queue_is_chosen() {
+    let queue = |context, flags| plan_in(context, "true", flags).map(|plan| plan.queue.name);
+    assert_eq!(queue(context(), "").unwrap(), "lab");
+    assert_eq!(queue(context(), "-p old,open").unwrap(), "open");
+
+    let mandatory = Context { mandatory_queue: Some("all".to_owned()), ..context() };
+    assert_eq!(queue(mandatory.clone(), "").unwrap(), "all");
+    assert!(matches!(queue(mandatory, "-p lab"), Err(Error::UnusableQueue { .. })));
+
+    let mut ambiguous = context();
+    ambiguous.queues.insert("other".to_owned(), ambiguous.queues["lab"].clone());
+    assert!(matches!(queue(ambiguous, ""), Err(Error::SeveralQueues { .. })));
+}
+
+#[test]
+fn user_text_is_never_expanded() {
+    let plan = plan(r#"--export A=$(B)$$ -o "it's $(echo a) %x-%3a-%%""#).unwrap();
+    assert_eq!(plan.name, "train-1-7");
+    assert_eq!(container(&plan)["env"][1], json!({"name": "A", "value": "$$(B)$$$$"}));
+    assert!(launcher::files(&plan)["launcher"].contains("/script '$(A)$$'\n"));
+
+    let print = format!(
+        "SLURM_JOB_NAME='* $x' SLURM_ARRAY_TASK_ID=8; printf %s {}",
+        plan.options.output.unwrap().word
+    );
+    assert_eq!(
+        Command::new("sh").args(["-c", &print]).output().unwrap().stdout,
+        b"it's $(echo a) * $x-008-%"
+    );
+}
+
+#[test]
+fn a_script_with_mpirun_runs_once() {
+    assert!(plan("-N2\ncd a && /opt/bin/mpiexec b").unwrap().has_workers());
+    assert!(!plan("-N2\n# mpirun b\ntorchrun b # not mpirun").unwrap().has_workers());
+    assert!(plan_in(Context { home: None, ..context() }, "mpirun a", "-N2").is_err());
+}
+
+#[test]
+fn the_number_of_tasks_is_set_only_on_request() {
+    assert!(!environment::variables(&plan("-G 2").unwrap()).contains_key("SLURM_NTASKS"));
+    assert_eq!(environment::variables(&plan("-N2 -n4").unwrap())["SLURM_NTASKS_PER_NODE"], "2");
+}
+
+#[test]
+fn the_lease_of_a_shell_is_not_its_time_limit() {
+    let mut context = context();
+    context.queues.get_mut("all").unwrap().max_time_limit = None;
+
+    let job = Plan::shell(context, JobOptions::default()).unwrap().job();
+    assert_eq!(job["metadata"]["annotations"]["orlop.dev/time-limit"], "8h");
+    assert_eq!(job["spec"]["activeDeadlineSeconds"], 60);
+}

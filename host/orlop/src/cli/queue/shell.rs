@@ -1,0 +1,107 @@
+//! `orlop queue shell`: a Job that exists only as long as this process does.
+
+mod session;
+mod waiting;
+
+use super::Scope;
+use super::submitter::{JOBS, Submitter, is_transient, report, warn};
+use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
+use orlop_client::{ApiClient, DeleteOptions, PatchType, Propagation, WriteOptions};
+use orlop_submit::{JobOptions, Plan, SHELL_LEASE};
+use serde_json::json;
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(clap::Args, Debug)]
+#[command(args_override_self = true)]
+pub(crate) struct ShellArgs {
+    /// Command to run [default: bash, or sh if the image has no bash]
+    #[arg(trailing_var_arg = true)]
+    command: Vec<String>,
+    #[command(flatten)]
+    options: JobOptions,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(super) async fn run(args: &ShellArgs) -> Result<()> {
+    let submitter = Submitter::connect(&args.scope).await?;
+    let plan = Plan::shell(submitter.context().await?, args.options.clone())?;
+    warn(&plan.warnings);
+
+    // The handlers are installed before the Job is created, so that it is always deleted.
+    let mut hangup = signal(SignalKind::hangup())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+
+    // The API server warns that the lease counts the time in the queue, which is its purpose.
+    let mut warnings = submitter.create_job(&plan).await?.warnings;
+    warnings.retain(|warning| !warning.contains("activeDeadlineSeconds"));
+    warn(&warnings);
+    report(&format!("Submitted {}. Press Ctrl-C to stop waiting.", plan.name));
+
+    let result = tokio::select! {
+        result = wait_and_connect(&submitter, &plan.name, &args.command) => result,
+        error = renew_lease(&submitter, &plan.name) => Err(error),
+        _ = hangup.recv() => Ok(exit_code(Signal::SIGHUP)),
+        _ = interrupt.recv() => Ok(exit_code(Signal::SIGINT)),
+        _ = terminate.recv() => Ok(exit_code(Signal::SIGTERM)),
+    };
+
+    delete(&submitter, &plan.name).await;
+
+    // `main` cannot print an error to a terminal that has been closed.
+    std::process::exit(result.inspect_err(|error| report(&format!("error: {error:#}"))).unwrap_or(1))
+}
+
+fn exit_code(signal: Signal) -> i32 {
+    128 + signal as i32
+}
+
+async fn wait_and_connect(submitter: &Submitter, job: &str, command: &[String]) -> Result<i32> {
+    let pod = waiting::until_running(submitter, job).await?;
+    let code = session::run(submitter, &pod, command)
+        .await
+        .with_context(|| format!("the session in {pod} failed"))?;
+    if code == exit_code(Signal::SIGKILL) {
+        report(&format!(
+            "The shell was killed, perhaps at its time or memory limit; see `orlop queue explain {job}`."
+        ));
+    }
+    Ok(code)
+}
+
+/// Returns only if the lease cannot be renewed any more.
+async fn renew_lease(submitter: &Submitter, job: &str) -> anyhow::Error {
+    let start = Instant::now();
+    let options = WriteOptions::default();
+    loop {
+        tokio::time::sleep(RENEW_INTERVAL).await;
+
+        let patch = json!({"spec": {"activeDeadlineSeconds": (start.elapsed() + SHELL_LEASE).as_secs()}});
+        let request = submitter.api.0.patch(
+            submitter.at(&JOBS, job),
+            PatchType::Merge,
+            patch.to_string().into(),
+            &options,
+        );
+        if let Err(error) = request.await.with_context(|| format!("cannot keep the Job {job} alive"))
+            && !is_transient(&error)
+        {
+            return error;
+        }
+    }
+}
+
+async fn delete(submitter: &Submitter, job: &str) {
+    // The default for a Job is to orphan its pods.
+    let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
+    if let Err(error) = submitter.api.0.delete(submitter.at(&JOBS, job), &options).await
+        && !error.is_not_found()
+    {
+        report(&format!("warning: cannot delete the Job {job}, which expires within a minute: {error}"));
+    }
+}
