@@ -33,6 +33,11 @@ fn workers_and_the_batch_queue() -> Result<()> {
 }
 
 #[test]
+fn scripts_and_shells() -> Result<()> {
+    guides::run(include_str!("guides/slurm.sh"), &[])
+}
+
+#[test]
 fn every_block_is_in_a_scenario_or_exempt() -> Result<()> {
     let mut scenarios = String::new();
     for directory in ["tests/tests/guides", "tests/acceptance/tests/guides"] {

@@ -1,0 +1,43 @@
+# A researcher's scripts and shell on one node. The acceptance part `research` has several nodes.
+
+daemon 'orlop server'
+ready m1
+orlop image import busybox.tar
+kubectl patch node m1 --subresource=status --type=merge \
+    -p '{"status": {"capacity": {"nvidia.com/gpu": "2"}, "allocatable": {"nvidia.com/gpu": "2"}}}'
+kubectl apply -f - <<END
+apiVersion: orlop.dev/v1
+kind: BatchQueue
+metadata: {name: lab}
+spec: {defaultImage: busybox, defaultTimeLimit: 1h, homes: {path: /mnt/home}}
+END
+install -d -o 2001 -g 2001 /mnt/home/ann /mnt/home/ann/project
+orlop queue add-user ann --uid 2001 --gid 2001
+
+# Without the master's data directory, commands do not use the administrator's kubeconfig.
+KUBECONFIG=$PWD/ann.kubeconfig ORLOP_DATA_DIR=/nonexistent
+cd /mnt/home/ann/project
+
+block slurm#coming-from-slurm | sed 's/$/\r/' >train.sh
+prints 'shell in /.*/project' run slurm#coming-from-slurm.2 <<<'echo "shell in $PWD"'
+for task in 1 3 5; do prints "ann runs task $task in $PWD" cat summary; done
+eventually prints 'with: --epochs 10' grep -r epochs logs
+
+# Arguments, the warning signal, the exit code and both copies of the output
+code=0
+job=$(timeout 300 orlop queue submit --wait --parsable --time 10 --signal USR1@600 -o %u.out - '$(HOME)' '$$' <<'END'
+trap 'echo "warned $(id -u) $*"; exit 7' USR1
+sleep 600 & wait
+END
+) || code=$?
+test $code = 7
+grep -xF 'warned 2001 $(HOME) $$' ann.out
+prints 'warned 2001' kubectl logs "job/$job"
+
+# A shell whose terminal is closed while it waits
+orlop queue shell --gpus 3 2>shell.log &
+eventually prints 'in the queue lab' cat shell.log
+kill -HUP $!
+wait $! || test $? = 129
+jobs=$(kubectl get jobs -o name)
+test "${jobs/shell-/}" = "$jobs"
