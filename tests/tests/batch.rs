@@ -1,4 +1,13 @@
-//! The batch queue in a cluster, with real containers.
+//! The batch queue in a cluster, with real containers here and with fake nodes in the submodules.
+
+mod container;
+mod kubelet;
+mod objects;
+mod progress;
+mod scenario;
+mod seeded;
+mod server;
+mod workload;
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, eventually, repository};
@@ -12,7 +21,7 @@ fn job(name: &str, queue: &str, time_limit: &str) -> String {
          metadata: {{name: {name}, labels: {{orlop.dev/queue: {queue}}}, annotations: {{{annotations}}}}}\n\
          spec:\n  parallelism: 2\n  backoffLimit: 0\n  template:\n    spec:\n      restartPolicy: Never\n      \
          terminationGracePeriodSeconds: 0\n      containers:\n      \
-         - {{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '3600'], \
+         - {{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'echo epoch 41; exec sleep 3600'], \
          resources: {{limits: {{example.com/gpu: 1}}}}}}\n"
     )
 }
@@ -51,6 +60,7 @@ fn gangs_take_turns_are_reclaimed_and_are_charged_across_a_crash() -> Result<()>
     let evicted = c.jsonpath(&["pods", "-l", "job-name=first"], "{.items[0].metadata.name}")?;
     c.apply(&job("reclaims", "owner", "3s"))?;
     c.wait_for(&["job", "reclaims"], "{.status.conditions[?(@.type=='Failed')].reason}", "DeadlineExceeded")?;
+    status(&c, "reclaims", "outcome", "TimedOut")?;
     c.wait_for(&["job", "first"], "{.status.ready}/{.status.failed}", "2/")?;
     ensure!(!c.try_kubectl(&["get", "pod", &evicted])?.success);
     status(&c, "second", "phase", "Held")?;
@@ -63,5 +73,18 @@ fn gangs_take_turns_are_reclaimed_and_are_charged_across_a_crash() -> Result<()>
         Ok((is_final && hours > 0.0).then_some(hours * 3600.0))
     })?;
     ensure!(seconds >= 6.0, "two GPUs for 3 s were charged as {seconds} s");
+
+    // The limit is lowered only after the output exists, so that a slow start cannot use it up.
+    let output = || c.kubectl(&["logs", "-l", "job-name=first"]);
+    let expected = "epoch 41\n".repeat(2);
+    eventually("the output", || Ok((output()? == expected).then_some(())))?;
+    c.kubectl(&["annotate", "--overwrite", "job", "first", "orlop.dev/time-limit=1s"])?;
+    status(&c, "first", "outcome", "TimedOut")?;
+    c.wait_for(&["pods", "-l", "job-name=first"], "{.items[*].status.phase}", "Failed Failed")?;
+    ensure!(output()? == expected, "the output was lost at the time limit");
+
+    c.kubectl(&["delete", "job", "first", "--cascade=foreground"])?;
+    status(&c, "first", "outcome", "TimedOut")?;
+    status(&c, "first", "nodes[*]", "node-1")?;
     Ok(())
 }
