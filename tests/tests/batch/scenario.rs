@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 pub(super) const QUEUES: &str = "/apis/orlop.dev/v1/batchqueues";
 /// The most rounds in a second.
 pub(super) const ROUNDS_PER_SECOND: u64 = 3;
-/// Twice the control plane's longest fixed delay, for which a gang waits for a replacement.
+/// Twice the time for which a gang waits for a replacement.
 pub(super) const TIMEOUT_ROUNDS: u64 = 120 * ROUNDS_PER_SECOND;
 
 pub(super) struct Scenario<'a> {

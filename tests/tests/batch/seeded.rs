@@ -24,8 +24,8 @@ const SEEDS_PER_SERVER: usize = 8;
 const STABLE_ROUNDS: u64 = 2 * ROUNDS_PER_SECOND;
 /// Ends a scenario whose pods are restarted endlessly.
 const MAX_ROUNDS: u64 = 600 * ROUNDS_PER_SECOND;
-/// A Job's backoff after six failed pods.
-const MAX_BACKOFF_ROUNDS: u64 = 320 * ROUNDS_PER_SECOND;
+/// Covers a Job's backoff after six failed pods, and the period of a quota's recount.
+const LONG_DELAY_ROUNDS: u64 = 320 * ROUNDS_PER_SECOND;
 
 #[test]
 fn every_job_ends_or_has_a_true_reason() -> Result<()> {
@@ -171,22 +171,29 @@ impl Run<'_, '_> {
                 println!("{} settled {round} rounds after the last fault", self.scenario.name);
                 return Ok(());
             }
-            if !errors.is_empty() && self.scenario.idle_rounds > TIMEOUT_ROUNDS + self.backoff_rounds() {
+            if !errors.is_empty() && self.is_stuck() {
                 break;
             }
         }
         bail!("the queue did not settle:\n  {}", errors.join("\n  "))
     }
 
-    /// Disruptions that a `podFailurePolicy` ignores still double the Job's backoff. Other Jobs fail after two pods.
-    fn backoff_rounds(&self) -> u64 {
+    fn is_stuck(&self) -> bool {
+        let Some(overdue_rounds) = self.scenario.idle_rounds.checked_sub(TIMEOUT_ROUNDS) else {
+            return false;
+        };
+
+        // Disruptions that a `podFailurePolicy` ignores still double the backoff. Other Jobs fail after two pods.
         let snapshot = &self.scenario.snapshot;
         let may_back_off = self.schedule.workloads().any(|workload| {
             workload.failure_policy
                 && self.disrupted.contains(&workload.name)
                 && snapshot.status(&workload.name)["reason"] == "WaitingForPods"
         });
-        if may_back_off { MAX_BACKOFF_ROUNDS } else { 0 }
+        // Only a recount refunds a pod that was removed long after its grace period.
+        let awaits_recount = self.check_quota_released().is_err();
+
+        overdue_rounds > if may_back_off || awaits_recount { LONG_DELAY_ROUNDS } else { 0 }
     }
 
     fn final_state_errors(&self) -> Vec<String> {
@@ -206,6 +213,7 @@ impl Run<'_, '_> {
         if results.iter().all(Result::is_ok) || s.idle_rounds > TIMEOUT_ROUNDS {
             results.push(s.check_released());
             results.push(self.check_pods_released());
+            results.push(self.check_quota_released());
         }
         results.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
     }
@@ -217,7 +225,11 @@ impl Run<'_, '_> {
                 ensure!(container.exit().is_some(), "pod {pod} is still on {}", kubelet.name);
             }
         }
+        Ok(())
+    }
 
+    fn check_quota_released(&self) -> Result<()> {
+        let s = &*self.scenario;
         let requested: u64 = s.snapshot.pods.iter().filter(|pod| !is_terminal(pod)).map(gpus).sum();
         for quota in s.list("resourcequotas")? {
             let used = total(&quota["status"]["used"]);
