@@ -77,8 +77,9 @@ impl Jobs {
             BatchKind::Usage => {
                 if let Some(account) = self.ledger.stored(&key.1, object, &mut self.resources, now) {
                     self.feeds.iter_mut().for_each(Feed::reset);
-                    if object.is_none() {
+                    if object.is_none_or(|record| record.written("usage.allocated.pods").is_some()) {
                         // Without a record, a new leader would charge the pods that have ended again.
+                        // A restored record may list pods that were deleted while there was no leader.
                         self.outbox.publish_account(&account);
                     }
                 }
