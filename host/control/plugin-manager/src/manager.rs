@@ -343,6 +343,9 @@ impl PluginManager {
             let standings: Vec<(String, PluginStatus)> =
                 self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
             let all_written = reporter.publish(&session.cache, &standings).await && recorded;
+
+            // An activation replaces the standby, so the audit under a new policy must come first.
+            let is_audit_due = policy.has_changed().unwrap_or(false);
             tokio::select! {
                 () = self.changed.notified() => {}
                 changed = policy.changed() => {
@@ -355,13 +358,13 @@ impl PluginManager {
                     dirty.lock().extend(self.entries.lock().keys().cloned());
                     dirty.lock().extend(OPT_IN.map(|(name, _)| name.to_owned()));
                 }
-                Some(staged) = session.staging.join_next() => {
+                Some(staged) = session.staging.join_next(), if !is_audit_due => {
                     let name = self.staged(&session, staged);
                     dirty.lock().extend(name);
                 }
                 Some(Ok(caught_up)) = session.catching_up.join_next() => self.finish_catch_up(caught_up),
                 Some(finish_fallback) = session.fallback_not_before.join_next() => {
-                    self.finish_fallback(finish_fallback);
+                    self.finish_fallback(&mut session, finish_fallback);
                 }
                 _ = audits.tick(), if self.is_audited() => {
                     self.audit(&mut session).await;

@@ -9,6 +9,7 @@ use super::stage::{Progress, Request};
 use super::{PluginManager, Session};
 use crate::health::Health;
 use crate::object::{Fetched, PluginSpec};
+use crate::policy::PluginPolicy;
 use crate::set::ActivePlugin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -27,6 +28,8 @@ pub(super) struct FallbackResult {
     name: String,
     failed: Option<Arc<ActivePlugin>>,
     found: Option<ActivePlugin>,
+    /// The plugin policy when the search began.
+    policy: Arc<PluginPolicy>,
 }
 
 /// Why the active revision does not work on this master.
@@ -127,21 +130,26 @@ impl PluginManager {
             return;
         }
         let (manager, name) = (self.clone(), name.to_owned());
+        let policy = self.policy.borrow().clone();
         session.fallback_not_before.spawn(async move {
             for (number, spec, module) in ways {
                 let kept = manager.stager.kept(number, &spec, module).await;
                 let (request, progress) = manager.request(&name, spec, kept, manager.next_serial());
                 if let Ok(found) = manager.stager.stage(request, &progress).await {
-                    return FallbackResult { name, failed, found: Some(found) };
+                    return FallbackResult { name, failed, found: Some(found), policy };
                 }
             }
-            FallbackResult { name, failed, found: None }
+            FallbackResult { name, failed, found: None, policy }
         });
     }
 
     /// Activates the fallback that was found, unless another revision has become active meanwhile.
-    pub(super) fn finish_fallback(&self, finish_fallback: Result<FallbackResult, tokio::task::JoinError>) {
-        let FallbackResult { name, failed, found } = match finish_fallback {
+    pub(super) fn finish_fallback(
+        self: &Arc<Self>,
+        session: &mut Session,
+        finish_fallback: Result<FallbackResult, tokio::task::JoinError>,
+    ) {
+        let FallbackResult { name, failed, found, policy } = match finish_fallback {
             Ok(finish_fallback) => finish_fallback,
             Err(error) if error.is_cancelled() => return,
             Err(error) => {
@@ -159,6 +167,12 @@ impl PluginManager {
         if !is_awaited {
             return;
         }
+
+        // The audit after a policy change does not see a revision that is still being staged.
+        if !Arc::ptr_eq(&policy, &self.policy.borrow()) {
+            return self.look_for_fallback(session, &name, failed);
+        }
+
         match found.filter(|plugin| self.stager.names.check(&plugin.object, &plugin.facts.names).is_ok()) {
             Some(plugin) => self.fall_back(&name, failed.as_deref(), plugin),
             None => self
