@@ -51,6 +51,7 @@ fn a_new_version_is_watched_then_decides_and_is_rolled_back_where_it_fails() -> 
     // Rolling back now keeps the revision that works.
     ensure!(fleet.plugin(&["rollback", "guard"])?.contains("revision 1 is active"));
     fleet.patch("guard", &json!({ "revision": null }))?;
+    fleet.until("state", "Shadow")?;
 
     // A good one goes through both, and decides.
     let good = Guard { filter: PASS, version: 3, ..Guard::default() };

@@ -71,6 +71,11 @@ impl Cluster {
         denied(&admission.unwrap().mutate(&mut [create(namespace, anybody())]).await[0]).to_owned()
     }
 
+    async fn until_enabled_elsewhere(&self, expected: bool) {
+        let is_enabled = || self.manager.sets().borrow().enabled_elsewhere.contains("mine");
+        eventually("the master has the other's report", || is_enabled() == expected).await.unwrap();
+    }
+
     async fn until_running(&self, number: u64) {
         let running = || self.active("mine").map_or(0, |active| active.number());
         eventually("the master runs the revision", || running() == number).await.unwrap();
@@ -128,14 +133,18 @@ async fn a_master_without_the_file_takes_a_small_module_from_the_revision() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plugin_policy_stops_a_plugin_only_if_all_masters_have_it() {
     let masters = pair().await;
+    let [first, second] = &masters;
     for (policy, rejection) in
         [("userPlugins: false", "has not loaded"), ("admission: {disabled: [Mine]}", DENIED)]
     {
-        for (master, name) in masters.iter().zip(["master m1", "master m2"]) {
+        for (master, name, other) in [(first, "master m1", second), (second, "master m2", first)] {
+            // A master sees the other's report later than the API has it.
+            master.until_enabled_elsewhere(true).await;
             master.set_policy(policy);
             master.until("mine", "Degraded").await;
             master.await_message("mine", name).await;
             assert!(master.ask("shop").await.contains(rejection), "{name}: {policy}");
+            other.until_enabled_elsewhere(false).await;
 
             master.set_policy("");
             master.active_revision("mine", 1).await;

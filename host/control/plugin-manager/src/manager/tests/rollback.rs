@@ -16,15 +16,17 @@ async fn an_unavailable_fallback_is_retried() {
     assert_eq!(cluster.status("mine", "standbyRevision"), 1);
     cluster.stop().await;
 
+    // The standby's record is temporarily unavailable. A running manager could still find it in its cache.
+    let record = api.peek(&REVISIONS, "", "mine-1").unwrap().to_value();
+    let at = ResourceRef::new(&REVISIONS, "", "mine-1");
+    api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
+
     let cluster = Cluster::start(api.clone()).await;
     cluster.manager.complete().wait_for(|c| *c).await.unwrap();
     cluster.active_revision("mine", 2).await;
     eventually("it is told", || cluster.status("mine", "stage") == "Active").await.unwrap();
     assert_eq!(cluster.status("mine", "standbyRevision"), 1, "another restart must know it, too");
-    // Its record is temporarily unavailable.
-    let record = api.peek(&REVISIONS, "", "mine-1").unwrap().to_value();
-    let at = ResourceRef::new(&REVISIONS, "", "mine-1");
-    api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
+
     let entries = &cluster.manager.entries;
     let fallback = || entries.lock().get("mine").map(|e| (e.fallback, e.fallback_not_before.is_some()));
     cluster.fail("mine");

@@ -132,14 +132,17 @@ async fn an_unsigned_standby_does_not_take_over() {
     let signed = json!({ "source": inline(&signed), "signature": signature });
     cluster.apply("mine", signed);
     cluster.active_revision("mine", 2).await;
+    let before = cluster.active("mine").unwrap().revision;
     cluster.set_policy(&format!(
         "signatures: {{keys: [{{name: release, publicKey: \"{}\"}}], rules: [{{requireSignature: true}}]}}",
         STANDARD.encode(key.verifying_key().as_bytes())
     ));
     eventually("the standby is gone", || cluster.status("mine", "standbyRevision").is_null()).await.unwrap();
+
+    // A policy change restages all plugins, which resets their failures.
+    eventually("it is restaged", || cluster.active("mine").unwrap().revision != before).await.unwrap();
     cluster.fail("mine");
     cluster.until("mine", "Suspended").await;
-    // A policy change restages and records all plugins.
     eventually("it is the second", || cluster.active("mine").unwrap().number() == 2).await.unwrap();
     cluster.stop().await;
 }
@@ -171,8 +174,9 @@ async fn a_plugin_that_loses_its_read_permission_is_stopped() {
 
     *role.0.lock() = Some(false);
     eventually("it is out", || cluster.active("mine").is_none()).await.unwrap();
-    cluster.until("mine", "Refused").await;
-    assert_eq!(cluster.status("mine", "conditions")[0]["reason"], "Forbidden");
+    let is_forbidden = || cluster.status("mine", "conditions")[0]["reason"] == "Forbidden";
+    eventually("the missing role is reported", is_forbidden).await.unwrap();
+    assert_eq!(cluster.status("mine", "state"), "Refused");
 
     // Its requests are rejected until the role returns.
     let is_enforced = || cluster.manager.sets().borrow().awaited.contains_key("mine");
