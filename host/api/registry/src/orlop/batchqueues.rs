@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 const PERIODS: [&str; 5] = ["Day", "Week", "Month", "Quarter", "Year"];
 const MAX_BUDGETS: usize = 64;
+const MAX_PRIORITY_CLASSES: usize = 64;
 
 /// Validates the name of a queue, which is also the value of a label.
 pub(super) fn check_queue_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
@@ -51,16 +52,20 @@ fn check_quantities(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
+/// Validates a duration in a field of the spec, and returns it if it is set and valid.
+pub(super) fn check_duration(spec: &Value, field: &str, errors: &mut Vec<Cause>) -> Option<Span> {
+    let written = spec[field].as_str()?;
+    let span = written.parse::<Span>().ok().filter(|span| span.0 > 0);
+    if span.is_none() {
+        let reason = "must be a duration above 0 and of up to 50 years, such as 90s, 1h30m or 7d";
+        errors.push(invalid(&Path::new("spec").child(field), written, reason));
+    }
+    span
+}
+
 fn check_time_limits(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
-    let [default, max] = ["defaultTimeLimit", "maxTimeLimit"].map(|field| {
-        let written = spec[field].as_str()?;
-        let span = written.parse::<Span>().ok().filter(|span| span.0 > 0);
-        if span.is_none() {
-            let reason = "must be a duration above 0 and of up to 50 years, such as 90s, 1h30m or 7d";
-            errors.push(invalid(&path.child(field), written, reason));
-        }
-        span
-    });
+    let default = check_duration(spec, "defaultTimeLimit", errors);
+    let max = check_duration(spec, "maxTimeLimit", errors);
     if default.zip(max).is_some_and(|(default, max)| default > max) {
         let written = text(spec, &["defaultTimeLimit"]);
         errors.push(invalid(&path.child("defaultTimeLimit"), written, "must not exceed maxTimeLimit"));
@@ -96,6 +101,42 @@ fn check_budgets(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             errors.push(duplicate(&at, format!("{resource} per {period}")));
         }
         seen.push(key);
+    }
+}
+
+/// The schema does not type this field, because decoding drops an empty typed list, which would allow every class.
+fn check_priority_classes(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    let path = path.child("priorityClasses");
+    let classes = match &spec["priorityClasses"] {
+        Value::Null => return,
+        Value::Array(classes) => classes,
+        other => return errors.push(invalid(&path, other.clone(), "must be a list of PriorityClass names")),
+    };
+    if classes.len() > MAX_PRIORITY_CLASSES {
+        return errors.push(too_many(&path, classes.len(), MAX_PRIORITY_CLASSES));
+    }
+
+    for (i, class) in classes.iter().enumerate() {
+        if !names::dns1123_subdomain(text(class, &[])).is_empty() {
+            errors.push(invalid(&path.index(i), class.clone(), "must be the name of a PriorityClass"));
+        }
+    }
+}
+
+fn check_user_defaults(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    if let Some(image) = spec["defaultImage"].as_str()
+        && (image.is_empty() || image.contains(char::is_whitespace))
+    {
+        let reason = "must be an image reference, such as python:3.13";
+        errors.push(invalid(&path.child("defaultImage"), image, reason));
+    }
+
+    let homes = text(spec, &["homes", "path"]);
+    let is_name = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
+    let relative = homes.trim_end_matches('/').strip_prefix('/');
+    if spec["homes"].is_object() && !relative.is_some_and(|relative| relative.split('/').all(is_name)) {
+        let reason = "must be an absolute path below / without '.' or '..', such as /home";
+        errors.push(invalid(&path.child("homes").child("path"), homes, reason));
     }
 }
 
@@ -143,7 +184,19 @@ impl Strategy for BatchQueues {
         check_quantities(spec, &path, &mut errors);
         check_time_limits(spec, &path, &mut errors);
         check_budgets(spec, &path, &mut errors);
+        check_duration(spec, "startTimeout", &mut errors);
+        check_duration(spec, "retention", &mut errors);
+        check_priority_classes(spec, &path, &mut errors);
+        check_user_defaults(spec, &path, &mut errors);
         errors
+    }
+
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        let is_changed =
+            old.is_some_and(|old| old["spec"]["priorityClasses"] != new["spec"]["priorityClasses"]);
+        let has_jobs = ["waiting", "running"].iter().any(|count| number(new, &["status", count]) > 0);
+        let warning = "spec.priorityClasses applies to new pods; those in the queue keep their priority";
+        Vec::from_iter((is_changed && has_jobs).then(|| warning.to_owned()))
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
@@ -159,6 +212,7 @@ impl Strategy for BatchQueues {
                 Column::new("Waiting", "The number of groups that wait.").typed("integer"),
                 Column::new("Running", "The number of groups that run.").typed("integer"),
                 AGE_COLUMN,
+                Column::new("Default Image", "The default image, if this queue sets one.").wide(),
             ]
         }
     }
@@ -178,6 +232,7 @@ impl Strategy for BatchQueues {
             number(object, &["status", "waiting"]).into(),
             number(object, &["status", "running"]).into(),
             age_cell(cx, object),
+            or_none(text(object, &["spec", "defaultImage"]).to_owned()).into(),
         ]
     }
 }

@@ -1,5 +1,6 @@
 //! `orlop.dev/v1` QueuedJobs. A create keeps its status, so that the scheduler needs only one write.
 
+use super::batchqueues::check_duration;
 use super::check_readable;
 use crate::json::{items, text};
 use crate::{
@@ -27,7 +28,9 @@ impl Strategy for QueuedJobs {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        check_readable::<JobStatus>(object, "status")
+        let mut errors = check_readable::<JobStatus>(object, "status");
+        check_duration(&object["spec"], "timeLimit", &mut errors);
+        errors
     }
 
     /// With an owner reference or a finalizer, a user who may only hold a job could delete it or prevent its deletion.
@@ -40,11 +43,20 @@ impl Strategy for QueuedJobs {
         added
             .filter(|_| cx.user.name != SCHEDULER)
             .map(|field| forbidden(&Path::new("metadata").child(field), "only the scheduler can add entries"))
+            .chain(self.validate(cx, new))
             .collect()
     }
 
     fn validate_status_update(&self, cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
         self.validate(cx, new)
+    }
+
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        let is_late =
+            old.is_some_and(|old| old["status"]["phase"] == "Finished" && old["spec"] != new["spec"]);
+        Vec::from_iter(
+            is_late.then(|| "the job has finished; changing its spec does not restart it".to_owned()),
+        )
     }
 
     fn selectable_fields(&self) -> &[SelectableField] {
@@ -67,7 +79,10 @@ impl Strategy for QueuedJobs {
                 Column::new("Position", "The job's place among all waiting groups."),
                 Column::new("Expected Start", "When the job is expected to start."),
                 Column::new("Reason", "Why the job waits or was stopped."),
+                Column::new("Outcome", "How a finished job ended."),
                 AGE_COLUMN,
+                Column::new("Exit Code", "The exit code of a finished job.").wide(),
+                Column::new("Time Limit", "How long the job may run.").wide(),
                 Column::new("Message", "The reason, as a sentence.").wide(),
             ]
         }
@@ -76,6 +91,7 @@ impl Strategy for QueuedJobs {
     fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {
         let status = |field| text(object, &["status", field]);
         let position = object["status"]["position"].as_i64().map(|position| position.to_string());
+        let exit_code = object["status"]["exitCode"].as_i64().map(|code| code.to_string());
         let start = status("expectedStartTime").parse::<Timestamp>().ok().map(|start| {
             match start.as_second() - cx.now.as_second() {
                 ..=0 => "now".to_owned(),
@@ -90,7 +106,10 @@ impl Strategy for QueuedJobs {
             position.unwrap_or_default().into(),
             start.unwrap_or_default().into(),
             status("reason").into(),
+            status("outcome").into(),
             age_cell(cx, object),
+            exit_code.unwrap_or_default().into(),
+            status("timeLimit").into(),
             status("message").into(),
         ]
     }

@@ -48,6 +48,7 @@ fn batch_objects_keep_every_field() {
     let queue = json!({
         "spec": {"parent": "lab", "namespaces": ["*", "a"], "weight": 2, "guaranteed": {"cpu": "2"}, "paused": true,
             "limit": {"cpu": "2", "nvidia.com/gpu": "8"}, "defaultTimeLimit": "1d1s", "maxTimeLimit": "7d",
+            "startTimeout": "5m", "retention": "1d", "priorityClasses": [], "defaultImage": "i", "homes": {"path": "/home"},
             "budgets": [{"resource": "cpu", "hours": 0.5, "period": "Week", "perUser": true}]},
         "status": {"waiting": 3, "running": 1, "allocated": {"memory": "1Gi"},
             "conditions": [{"type": "Ready", "status": "False", "reason": "Cycle"}]}});
@@ -62,6 +63,11 @@ fn batch_objects_keep_every_field() {
         "reservationTime": time, "startTime": time, "nodes": ["n"]}});
     let cells = round_trip::<QueuedJob>("queuedjobs", job);
     assert_eq!(json!(cells[1..7]), json!(["q", "ann", "Held", "4", "in 5h", "Held"]));
+
+    let finished = json!({"spec": {"timeLimit": "9d"}, "status": {"phase": "Finished", "outcome": "Succeeded",
+        "exitCode": 0, "endTime": time, "succeededPods": 2, "failedPods": 0, "hours": {"cpu": 0.000_012_5}}});
+    let cells = round_trip::<QueuedJob>("queuedjobs", finished);
+    assert_eq!(json!([cells[7], cells[9]]), json!(["Succeeded", "0"]));
 
     let windows = json!([
         {"start": "2026-02-09T10:00:00Z", "end": "2026-02-09T11:00:00Z"},
@@ -91,6 +97,14 @@ fn invalid_queues_are_rejected() {
         (json!({"maxTimeLimit": "0s"}), "maxTimeLimit"),
         (json!({"maxTimeLimit": ""}), "maxTimeLimit"),
         (json!({"defaultTimeLimit": "25h", "maxTimeLimit": "1d"}), "defaultTimeLimit"),
+        (json!({"startTimeout": "15"}), "startTimeout"),
+        (json!({"retention": "0s"}), "retention"),
+        (json!({"priorityClasses": "high"}), "priorityClasses"),
+        (json!({"priorityClasses": ["high", 1]}), "priorityClasses[1]"),
+        (json!({"defaultImage": ""}), "defaultImage"),
+        (json!({"homes": {}}), "homes.path"),
+        (json!({"homes": {"path": "/"}}), "homes.path"),
+        (json!({"homes": {"path": "/home/../etc"}}), "homes.path"),
         (json!({"budgets": [cpu]}), "defaultTimeLimit"),
         (budget(json!([{"resource": "cpu"}])), "budgets[0].hours"),
         (budget(json!([{"resource": "cpu", "hours": -0.5}])), "budgets[0].hours"),
