@@ -7,6 +7,7 @@ pub use priorityclasses::system_classes;
 
 use crate::row::{Resource, Subresource};
 use orlop_apimachinery::Gvr;
+use podgroups::PodGroups;
 
 pub(crate) fn rows() -> Vec<Resource> {
     let strategy = priorityclasses::PriorityClasses;
@@ -14,11 +15,16 @@ pub(crate) fn rows() -> Vec<Resource> {
         Resource::new("scheduling.k8s.io", "priorityclasses", "PriorityClass", strategy)
             .cluster()
             .short(&["pc"]),
-        Resource {
-            gvr: Gvr::new("scheduling.k8s.io", "v1alpha2", "podgroups"),
-            ..Resource::new("scheduling.k8s.io", "podgroups", "PodGroup", podgroups::PodGroups)
-        }
-        .stored_at("scheduling.k8s.io/podgroups")
-        .with([Subresource::status()]),
+        pod_groups("v1alpha2", PodGroups::V1alpha2),
+        Resource { converts: true, ..pod_groups("v1beta1", PodGroups::V1beta1) },
     ]
+}
+
+fn pod_groups(version: &'static str, strategy: PodGroups) -> Resource {
+    Resource {
+        gvr: Gvr::new("scheduling.k8s.io", version, "podgroups"),
+        ..Resource::new("scheduling.k8s.io", "podgroups", "PodGroup", strategy)
+    }
+    .stored_at("scheduling.k8s.io/podgroups")
+    .with([Subresource::status()])
 }

@@ -1,18 +1,36 @@
-//! `scheduling.k8s.io/v1alpha2` PodGroups, which the batch queue schedules. Fields that it would ignore are rejected.
+//! `scheduling.k8s.io` PodGroups, which the batch queue schedules. Fields that it would ignore are rejected.
+
+mod v1beta1;
 
 use crate::json::{items, text};
 use crate::{
     AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, keep_all_but_status,
     name_cell,
 };
-use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, too_many};
+use orlop_apimachinery::field::{Path, forbidden, invalid, too_many};
 use orlop_apimachinery::names;
 use orlop_apimachinery::status::Cause;
 use orlop_batch::MAX_GANG_SIZE;
 use serde_json::{Value, json};
 
 #[derive(Debug)]
-pub(crate) struct PodGroups;
+pub(crate) enum PodGroups {
+    /// The storage version, which every release can read.
+    V1alpha2,
+    V1beta1,
+}
+
+impl PodGroups {
+    /// A gang is always evicted whole, and other pods one by one.
+    fn disruption_mode(&self, is_gang: bool) -> Value {
+        match (self, is_gang) {
+            (Self::V1alpha2, true) => json!("PodGroup"),
+            (Self::V1alpha2, false) => json!("Pod"),
+            (Self::V1beta1, true) => json!({"all": {}}),
+            (Self::V1beta1, false) => json!({"single": {}}),
+        }
+    }
+}
 
 impl Strategy for PodGroups {
     fn generation_rule(&self) -> GenerationRule {
@@ -46,12 +64,19 @@ impl Strategy for PodGroups {
             [one] => names::check_label_name(text(one, &["key"]), &at.index(0).child("key"), &mut errors),
             _ => errors.push(too_many(&at, constraints.len(), 1)),
         }
-        // A gang is always evicted whole, and other pods one by one.
-        let mode = if is_gang { "PodGroup" } else { "Pod" };
-        if let Some(other) = spec["disruptionMode"].as_str().filter(|other| *other != mode) {
-            errors.push(not_supported(&path.child("disruptionMode"), other, &[mode]));
+
+        let mode = self.disruption_mode(is_gang);
+        if let Some(other) = spec.get("disruptionMode").filter(|other| **other != mode) {
+            let reason = format!("must be {mode} or unset with this scheduling policy");
+            errors.push(invalid(&path.child("disruptionMode"), other.clone(), &reason));
+        }
+
+        if spec.get("parentCompositePodGroupName").is_some() {
+            let reason = "is not supported; put the pods that start together in one PodGroup";
+            errors.push(forbidden(&path.child("parentCompositePodGroupName"), reason));
         }
         for (field, instead) in [
+            ("preemptionPolicy", "priorityClassName"),
             ("priority", "priorityClassName"),
             ("priorityClassName", "priorityClassName"),
             ("resourceClaims", "resourceClaims"),
@@ -72,6 +97,18 @@ impl Strategy for PodGroups {
             .then(|| invalid(&Path::new("spec"), "<changed>", "field is immutable"))
             .into_iter()
             .collect()
+    }
+
+    fn from_storage(&self, object: &mut Value) {
+        if let Self::V1beta1 = self {
+            v1beta1::from_v1alpha2(object);
+        }
+    }
+
+    fn to_storage(&self, object: &mut Value) {
+        if let Self::V1beta1 = self {
+            v1beta1::to_v1alpha2(object);
+        }
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -40,6 +40,7 @@ pub(crate) fn priority(group: &str, version: &str) -> (i64, i64) {
         ("autoscaling", "v2") => 30,
         ("flowcontrol.apiserver.k8s.io", "v1") => 21,
         (_, "v1") => 15,
+        ("scheduling.k8s.io", "v1beta1") => 12,
         _ => 9,
     };
     match GROUPS.iter().find(|(known, _)| *known == group) {

@@ -221,6 +221,45 @@ fn pods_join_groups_of_three_apis() {
 }
 
 #[test]
+fn both_versions_serve_the_same_pod_groups() {
+    run(async {
+        let f = cluster().await;
+        let path = |version: &str| format!("/apis/scheduling.k8s.io/{version}/namespaces/default/podgroups");
+        let policy = json!({"gang": {"minCount": 3}});
+        let alpha = json!({"schedulingPolicy": policy, "disruptionMode": "PodGroup",
+            "podGroupTemplateRef": {"workload": {"workloadName": "w", "podGroupTemplateName": "t"}}});
+        let beta = json!({"schedulingPolicy": policy, "disruptionMode": {"all": {}},
+            "workloadRef": {"workloadName": "w", "templateName": "t"}});
+
+        let versions = [("v1alpha2", &alpha), ("v1beta1", &beta)];
+        for (name, spec) in versions {
+            let group = queued(json!({"metadata": {"name": name}, "spec": spec}), "gpu");
+            f.r#as("ann", "POST", &path(name), &group).await.ok();
+            for (version, spec) in versions {
+                let patch = with(json!({}), "labels", "via", version);
+                let found = f.merge_as("ann", &format!("{}/{name}", path(version)), &patch).await.ok();
+                assert_eq!(found["apiVersion"], format!("scheduling.k8s.io/{version}"));
+                assert_eq!(found["spec"], *spec);
+            }
+
+            let mut member = unnamed();
+            member["spec"]["schedulingGroup"] = json!({"podGroupName": name});
+            assert_eq!(stamp(&f.post(PODS, &member).await.ok())["gangSize"], 3);
+        }
+
+        for (field, value) in [
+            ("disruptionMode", json!({"single": {}})),
+            ("parentCompositePodGroupName", json!("p")),
+            ("preemptionPolicy", json!("Never")),
+        ] {
+            let group =
+                json!({"metadata": {"name": "g"}, "spec": {"schedulingPolicy": policy, field: value}});
+            says(&f.post(&path("v1beta1"), &group).await.refused(422), field);
+        }
+    });
+}
+
+#[test]
 fn the_label_of_kueue_counts_only_with_queues_and_without_kueue() {
     run(async {
         let f = start().await;
