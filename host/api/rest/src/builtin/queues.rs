@@ -3,19 +3,26 @@
 //! It runs after all mutating plugins, policies and webhooks, so none of them can forge or remove a stamp. It reads only
 //! the watch cache, and waits for the cache to become current only if something is missing or queues are in use.
 
+mod bypass;
+mod dependencies;
 mod gangs;
+mod hierarchy;
+mod ignored;
 mod namespaces;
 mod owners;
 mod pod_groups;
 mod pods;
+mod priorities;
 mod scope;
 mod settings;
+mod spelling;
+mod time_limits;
 mod workloads;
 
 pub(crate) use pods::follow_rename;
 
 use crate::hooks::HookFuture;
-use orlop_admission::change::{Change, WriteRequest};
+use orlop_admission::change::{Change, Part, WriteRequest};
 use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
 use orlop_apimachinery::Status;
@@ -33,6 +40,7 @@ enum Subject {
     /// An object that can own or group pods.
     Workload,
     Namespace,
+    QueuedJob,
 }
 
 impl Subject {
@@ -41,6 +49,7 @@ impl Subject {
             _ if row.custom.is_some() => row.namespaced.then_some(Self::Workload),
             ("", "pods") => Some(Self::Pod),
             ("", "namespaces") => Some(Self::Namespace),
+            ("orlop.dev", "queuedjobs") => Some(Self::QueuedJob),
             ("", "replicationcontrollers")
             | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets")
             | ("batch", "cronjobs" | "jobs")
@@ -55,14 +64,26 @@ pub(crate) struct QueueAdmission {
     cache: Arc<WatchCache>,
     authorizer: Arc<dyn Authorizer>,
     namespaces: Option<Arc<Cacher>>,
+    pods: Option<Arc<Cacher>>,
+    priority_classes: Option<Arc<Cacher>>,
+    queued_jobs: Option<Arc<Cacher>>,
     queues: Option<Arc<Cacher>>,
+    reservations: Option<Arc<Cacher>>,
 }
 
 impl QueueAdmission {
     pub(crate) fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>) -> Self {
         let cacher = |group, resource| cache.cacher(find(group, "v1", resource)?);
-        let (namespaces, queues) = (cacher("", "namespaces"), cacher("orlop.dev", "batchqueues"));
-        Self { cache, authorizer, namespaces, queues }
+        Self {
+            namespaces: cacher("", "namespaces"),
+            pods: cacher("", "pods"),
+            priority_classes: cacher("scheduling.k8s.io", "priorityclasses"),
+            queued_jobs: cacher("orlop.dev", "queuedjobs"),
+            queues: cacher("orlop.dev", "batchqueues"),
+            reservations: cacher("orlop.dev", "advancereservations"),
+            cache,
+            authorizer,
+        }
     }
 
     /// Restores what admission has recorded in an object if the client left it out, as `kubectl replace` does.
@@ -75,7 +96,7 @@ impl QueueAdmission {
         match Subject::of(target.row) {
             Some(Subject::Pod) => pods::check_stamp(cx, target, new, old),
             Some(Subject::Workload) => workloads::restore_submitter(new, old),
-            Some(Subject::Namespace) | None => Ok(()),
+            Some(Subject::Namespace | Subject::QueuedJob) | None => Ok(()),
         }
     }
 
@@ -87,10 +108,23 @@ impl QueueAdmission {
         write: &'a WriteRequest<'a>,
         new: &'a mut Value,
     ) -> Option<HookFuture<'a, ()>> {
-        Some(match (Subject::of(target.row)?, write.change) {
+        let subject = Subject::of(target.row)?;
+
+        // Nobody reads the warnings of the built-in controllers, which write most pods.
+        if !cx.is_internal && matches!(write.change, Change::Create | Change::Update(Part::Main, _)) {
+            spelling::check(cx, target.row, new, write.change.old());
+        }
+
+        Some(match (subject, write.change) {
             (Subject::Pod, Change::Create) => Box::pin(self.admit_new_pod(cx, target, new)),
+            (Subject::Pod, Change::Update(Part::Main, old)) if !cx.is_internal => Box::pin(async move {
+                self.admit_pod_update(target, write, new)?;
+                ignored::check_pod_update(cx, new, old, pods::is_stamped(old));
+                self.check_bypass(cx, target, new, Some(old)).await
+            }),
             (Subject::Pod, _) => Box::pin(std::future::ready(self.admit_pod_update(target, write, new))),
             (Subject::Workload, change) => Box::pin(self.admit_workload(cx, target, change, new)),
+            (Subject::QueuedJob, change) => Box::pin(self.admit_queued_job(cx, target, new, change.old()?)),
             (Subject::Namespace, change) => Box::pin(self.admit_namespace(cx, target, new, change.old())),
         })
     }

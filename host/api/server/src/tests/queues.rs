@@ -1,6 +1,8 @@
 //! Admission for the batch queue, as tenants and controllers see it.
 
+mod bypass;
 mod gangs;
+mod settings;
 mod tenants;
 
 use super::*;
@@ -27,6 +29,14 @@ impl Fixture {
     async fn merge_as(&self, user: &str, path: &str, body: &Value) -> TestResponse {
         let headers = [("impersonate-user", user), ("content-type", "application/merge-patch+json")];
         self.call(Caller::Admin, "PATCH", path, &headers, body.to_string()).await
+    }
+
+    /// Allows one verb on a resource of any group, in a namespace or, if that is empty, in the cluster.
+    async fn grant(&self, namespace: &str, user: &str, verb: &str, resource: &str) {
+        let name = format!("{user}-{verb}-{}", resource.replace('/', "-"));
+        let role = json!({"metadata": {"name": name}, "rules": [{"apiGroups": ["*"], "resources": [resource], "verbs": [verb]}]});
+        self.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.ok();
+        self.bind(namespace, &name, user).await;
     }
 
     /// Installs a CRD without a schema, and returns the path of its objects.

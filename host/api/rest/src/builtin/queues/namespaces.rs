@@ -5,8 +5,7 @@ use super::settings::{LABELS, Source, check_queue_name, get};
 use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
 use orlop_apimachinery::Status;
-use orlop_auth::authz::Attributes;
-use orlop_batch::{BATCH_QUEUES, QUEUE_LABEL};
+use orlop_batch::QUEUE_LABEL;
 use serde_json::Value;
 
 impl QueueAdmission {
@@ -30,15 +29,7 @@ impl QueueAdmission {
             return Err(Status::invalid("", "Namespace", target.name, vec![error]));
         }
         for name in queue.into_iter().chain(before) {
-            let attributes = Attributes {
-                verb: "update",
-                group: &BATCH_QUEUES.group,
-                version: &BATCH_QUEUES.version,
-                resource: &BATCH_QUEUES.resource,
-                name,
-                ..Attributes::default()
-            };
-            if !self.may(cx, &attributes).await {
+            if !self.administers(cx, name).await {
                 let why = format!(
                     "changing the label {QUEUE_LABEL} needs permission to update the BatchQueue {name:?}; ask an administrator"
                 );

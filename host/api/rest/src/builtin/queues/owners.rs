@@ -7,7 +7,7 @@ use orlop_admission::context::RequestCx;
 use orlop_apimachinery::json::path::{items, text};
 use orlop_apimachinery::{Object, OwnerReference, Status};
 use orlop_auth::authz::Attributes;
-use orlop_batch::{QUEUE_LABEL, Submission};
+use orlop_batch::{QUEUE_LABEL, QUEUED_JOBS, Submission};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::Row;
 use serde_json::{Value, json};
@@ -97,7 +97,7 @@ impl Owners {
             }
             let mut value = owner.to_unmanaged_value();
             orlop_admission::target::set_type(&mut value, row);
-            if subject.is_none() {
+            if subject != Some(Subject::Workload) {
                 // Admission does not protect the annotation on other types.
                 set(&mut value, ANNOTATIONS, SUBMITTER_ANNOTATION, None)?;
             }
@@ -129,6 +129,10 @@ pub(super) fn submitter<'v>(objects: impl IntoIterator<Item = &'v Value>) -> Opt
     objects.into_iter().find_map(|object| get(object, ANNOTATIONS, SUBMITTER_ANNOTATION))
 }
 
+pub(super) fn is_service_account(cx: &RequestCx) -> bool {
+    cx.user.name.starts_with("system:serviceaccount:")
+}
+
 impl QueueAdmission {
     /// Whether the requester acts for the innermost owner. Any user can write an owner reference, so the reference alone
     /// must not charge the owner's submitter. Controllers can write the status of what they manage, and tenants cannot.
@@ -144,13 +148,36 @@ impl QueueAdmission {
                 return true;
             }
         }
+        if self.may_write_owner(cx, owners, "status").await {
+            return true;
+        }
+
+        // Some operators may write only the custom resource itself. That already decides what runs at its submitter's
+        // expense. The users of a namespace often may too, but unlike an operator, they may also hold its jobs.
+        let hold_jobs = Attributes {
+            verb: "patch",
+            group: &QUEUED_JOBS.group,
+            version: &QUEUED_JOBS.version,
+            resource: &QUEUED_JOBS.resource,
+            namespace: owner.namespace(),
+            ..Attributes::default()
+        };
+        row.custom.is_some()
+            && (row.subresource("status").is_none() || is_service_account(cx))
+            && self.may_write_owner(cx, owners, "").await
+            && !self.may(cx, &hold_jobs).await
+    }
+
+    /// Whether the requester may update or patch the innermost owner, or one of its subresources.
+    pub(super) async fn may_write_owner(&self, cx: &RequestCx, owners: &Owners, subresource: &str) -> bool {
+        let Some((row, owner)) = owners.found.first() else { return false };
         for verb in ["update", "patch"] {
             let attributes = Attributes {
                 verb,
                 group: &row.gvr.group,
                 version: &row.gvr.version,
                 resource: &row.gvr.resource,
-                subresource: "status",
+                subresource,
                 namespace: owner.namespace(),
                 name: owner.name(),
                 ..Attributes::default()

@@ -11,8 +11,8 @@ use orlop_cacher::cache::WatchCache;
 use serde_json::Value;
 
 pub(super) const PLUGINS_LABEL: &str = "scheduling.x-k8s.io/pod-group";
-const KUEUE_LABEL: &str = "kueue.x-k8s.io/pod-group-name";
-const KUEUE_COUNT_ANNOTATION: &str = "kueue.x-k8s.io/pod-group-total-count";
+pub(super) const KUEUE_LABEL: &str = "kueue.x-k8s.io/pod-group-name";
+pub(super) const KUEUE_COUNT_ANNOTATION: &str = "kueue.x-k8s.io/pod-group-total-count";
 
 /// The name of a pod's group.
 #[derive(Clone, Copy)]

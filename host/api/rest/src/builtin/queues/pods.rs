@@ -1,11 +1,11 @@
 //! Stamps new pods with their job and submission, and keeps the stamp unchanged.
 
-use super::QueueAdmission;
 use super::gangs::Gang;
 use super::owners::{Gap, Owners, Reference, submitter};
 use super::pod_groups::{self, GroupReference, Lookup, PLUGINS_LABEL};
 use super::scope::Scope;
 use super::settings::{ANNOTATIONS, LABELS, Settings, Source, get, set};
+use super::{QueueAdmission, dependencies, ignored, priorities};
 use orlop_admission::change::WriteRequest;
 use orlop_admission::context::RequestCx;
 use orlop_admission::metadata;
@@ -24,7 +24,11 @@ const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 const STAMP: [(&str, &str); 3] =
     [(LABELS, JOB_LABEL), (ANNOTATIONS, SUBMISSION_ANNOTATION), (LABELS, QUEUE_LABEL)];
 
-fn is_stamped(pod: &Value) -> bool {
+pub(super) fn is_mirror_pod(cx: &RequestCx, pod: &Value) -> bool {
+    cx.user.in_group("system:nodes") && get(pod, ANNOTATIONS, MIRROR_ANNOTATION).is_some()
+}
+
+pub(super) fn is_stamped(pod: &Value) -> bool {
     get(pod, LABELS, JOB_LABEL).is_some()
 }
 
@@ -185,6 +189,7 @@ impl QueueAdmission {
             group: Lookup::None,
         };
         label(PLUGINS_LABEL).is_none()
+            && !self.restricts_bypass(cx)
             && !inputs.may_be_stale(cx, inputs.may_be_queued(label))
             && inputs.gap(None, false).is_none()
     }
@@ -196,18 +201,29 @@ impl QueueAdmission {
         pod: &mut Value,
     ) -> Result<(), Status> {
         restore_stamp(pod, &Value::Null)?;
-        if cx.user.in_group("system:nodes") && get(pod, ANNOTATIONS, MIRROR_ANNOTATION).is_some() {
+        if is_mirror_pod(cx, pod) {
             return Ok(());
         }
+
+        // A controller may copy the annotations of an owner, which has been checked.
+        let is_bare = Reference::of(pod).is_none();
+        if is_bare {
+            reject_if_invalid(target, Vec::from_iter(dependencies::check(&Source::root(pod), false)))?;
+        }
+
         let mut inputs = Inputs::read(self, target.namespace, pod);
         if inputs.may_be_stale(cx, inputs.may_be_queued(|key| get(pod, LABELS, key))) {
             self.catch_up().await?;
             inputs = Inputs::read(self, target.namespace, pod);
         }
-        match self.submit(cx, target, pod, &inputs).await? {
-            Some((job, submission)) => write_stamp(pod, &job, &submission),
-            None => Ok(()),
+        if let Some((job, submission)) = self.submit(cx, target, pod, &inputs).await? {
+            return write_stamp(pod, &job, &submission);
         }
+
+        if is_bare && let Some(key) = ignored::first_setting(pod) {
+            ignored::warn_of_unqueued(cx, key);
+        }
+        self.check_bypass(cx, target, pod, None).await
     }
 
     /// Returns the name of a new pod's job and its submission, or `None` if it is not queued.
@@ -270,6 +286,9 @@ impl QueueAdmission {
         reject_if_invalid(target, errors)?;
         if let Some(why) = scope.refusal(cx, queue) {
             return Err(refuse(why));
+        }
+        if let Some(class) = priorities::class_of(&pod) {
+            self.check_priority(target, queue, class)?;
         }
 
         submission.user = if self.is_controller(cx, &inputs.owners).await {

@@ -12,9 +12,9 @@ use orlop_batch::{
 };
 use serde_json::{Map, Value};
 
-const KUEUE_TIME_LIMIT_LABEL: &str = "kueue.x-k8s.io/max-exec-time-seconds";
+pub(super) const KUEUE_TIME_LIMIT_LABEL: &str = "kueue.x-k8s.io/max-exec-time-seconds";
 /// The annotations for a required and for a preferred topology: ours, then Kueue's.
-const TOPOLOGY_ANNOTATIONS: [[&str; 2]; 2] = [
+pub(super) const TOPOLOGY_ANNOTATIONS: [[&str; 2]; 2] = [
     [REQUIRED_TOPOLOGY_ANNOTATION, PREFERRED_TOPOLOGY_ANNOTATION],
     ["kueue.x-k8s.io/podset-required-topology", "kueue.x-k8s.io/podset-preferred-topology"],
 ];
@@ -127,7 +127,7 @@ impl<'v> Source<'v> {
         }
     }
 
-    fn time_limit(&self, errors: &mut Vec<Cause>) -> Option<Span> {
+    pub(super) fn time_limit(&self, errors: &mut Vec<Cause>) -> Option<Span> {
         let written = self.annotation(TIME_LIMIT_ANNOTATION)?;
         let limit = written.parse::<Span>().ok().filter(|limit| limit.0 >= 1000);
         if limit.is_none() {

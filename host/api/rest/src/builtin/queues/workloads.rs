@@ -1,11 +1,11 @@
 //! Checks the owners of queued pods when they are written, and records who submitted them.
 
-use super::QueueAdmission;
 use super::gangs::{self, is_job, is_job_set, starts_jobs};
 use super::owners::{Gap, Owners, Reference, submitter};
 use super::pod_groups::{self, GroupReference};
 use super::scope::Scope;
 use super::settings::{ANNOTATIONS, LABELS, Settings, Source, get, set};
+use super::{QueueAdmission, dependencies, ignored, priorities};
 use orlop_admission::change::{Change, Part};
 use orlop_admission::context::RequestCx;
 use orlop_admission::target::Target;
@@ -31,7 +31,7 @@ fn is_template(value: &Value) -> bool {
 }
 
 /// Whether any template in `value` matches. Unlike [`templates`], it allocates nothing.
-fn any_template(value: &Value, matches: &impl Fn(&Value) -> bool) -> bool {
+pub(super) fn any_template(value: &Value, matches: &impl Fn(&Value) -> bool) -> bool {
     match value {
         Value::Object(fields) => {
             is_template(value) && matches(value) || fields.values().any(|field| any_template(field, matches))
@@ -61,25 +61,43 @@ fn may_name_queue(scope: &Scope<'_>, workload: &Value) -> bool {
 }
 
 /// An object and its templates.
-struct Workload<'v> {
-    root: Source<'v>,
-    templates: Vec<Source<'v>>,
+pub(super) struct Workload<'v> {
+    pub(super) root: Source<'v>,
+    pub(super) templates: Vec<Source<'v>>,
 }
 
 impl<'v> Workload<'v> {
-    fn new(object: &'v Value) -> Self {
+    pub(super) fn new(object: &'v Value) -> Self {
         let mut found = Vec::new();
         templates(&object["spec"], &Path::new("spec"), &mut found);
         Self { root: Source::root(object), templates: found }
     }
 
-    fn sources(&self) -> impl Iterator<Item = &Source<'v>> {
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Source<'v>> {
         self.templates.iter().chain([&self.root])
     }
 
     /// The queues that its labels name.
     fn queues(&self, scope: &Scope<'_>) -> BTreeSet<&'v str> {
         self.sources().filter_map(|source| scope.named([source])).collect()
+    }
+
+    /// The queue of the pods of one of its sources. `outer` is the queue of its owners or its namespace.
+    fn queue_of(&self, scope: &Scope<'_>, source: &Source<'v>, outer: Option<&'v str>) -> Option<&'v str> {
+        scope
+            .named([&source.template("template"), source, &self.root.template("jobTemplate"), &self.root])
+            .or(outer)
+    }
+
+    /// The pairs of a queue and a PriorityClass that its templates name.
+    fn priorities(&self, scope: &Scope<'_>, outer: Option<&'v str>) -> BTreeSet<(&'v str, &'v str)> {
+        let pair = |template| self.queue_of(scope, template, outer).zip(priorities::class_of(template));
+        self.templates.iter().filter_map(pair).collect()
+    }
+
+    fn dependency_errors(&self, scope: &Scope<'_>, outer: Option<&'v str>) -> Vec<Cause> {
+        let check = |source| dependencies::check(source, self.queue_of(scope, source, outer).is_some());
+        self.sources().filter_map(check).collect()
     }
 
     fn errors(&self, scope: &Scope<'_>) -> Vec<Cause> {
@@ -191,6 +209,44 @@ fn resume_for_kueue(cx: &RequestCx, scope: &Scope<'_>, workload: &mut Value) {
 }
 
 impl QueueAdmission {
+    /// Checks the settings that depend on a queue, which may be `outer`: that of the workload's owners or namespace.
+    async fn check_settings(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        scope: &Scope<'_>,
+        outer: Option<&str>,
+        new: &Workload<'_>,
+        old: Option<&Workload<'_>>,
+    ) -> Result<(), Status> {
+        let known: HashSet<_> = old.iter().flat_map(|old| old.dependency_errors(scope, outer)).collect();
+        let mut errors = new.dependency_errors(scope, outer);
+        errors.retain(|error| !known.contains(error));
+        if !errors.is_empty() {
+            return Err(Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, errors));
+        }
+
+        let known = old.map(|old| old.priorities(scope, outer)).unwrap_or_default();
+        for (queue, class) in new.priorities(scope, outer).difference(&known) {
+            self.check_priority(target, queue, class)?;
+        }
+
+        let is_queued = |workload: &Workload<'_>| outer.is_some() || !workload.queues(scope).is_empty();
+        if !is_queued(new) {
+            ignored::check_unqueued(cx, new);
+        }
+
+        let Some(old) = old else { return Ok(()) };
+        let follows_time_limit =
+            is_job(&new.root) && self.check_job_time_limit(cx, target, &new.root, &old.root).await?;
+        let has_group =
+            || new.root.kind() == "PodGroup" || new.sources().any(|it| GroupReference::of(it).is_some());
+        if is_queued(new) || is_queued(old) || scope.has_queues && has_group() {
+            ignored::check_workload_update(cx, &new.root, &old.root, follows_time_limit);
+        }
+        Ok(())
+    }
+
     pub(super) async fn admit_workload(
         &self,
         cx: &RequestCx,
@@ -199,6 +255,9 @@ impl QueueAdmission {
         new: &mut Value,
     ) -> Result<(), Status> {
         let old = change.old();
+        if !matches!(change, Change::Update(Part::Status, _)) {
+            self.check_bypass(cx, target, new, old).await?;
+        }
         if let Change::Update(Part::Status | Part::Field, old) = change {
             return set(new, ANNOTATIONS, SUBMITTER_ANNOTATION, submitter([old]));
         }
@@ -207,7 +266,10 @@ impl QueueAdmission {
         }
         let mut scope = Scope::new(self, target.namespace);
         let is_labelled = may_name_queue(&scope, new);
+        let has_setting = |object: &Value| ignored::first_setting(object).is_some();
         let is_relevant = is_labelled
+            || old.into_iter().chain([&*new]).any(has_setting)
+            || any_template(&new["spec"], &has_setting)
             || scope.mandatory.is_some()
             || submitter(old.into_iter().chain([&*new])).is_some()
             || old.is_some_and(|old| may_name_queue(&scope, old));
@@ -228,14 +290,22 @@ impl QueueAdmission {
         workload.check(cx, target, &scope, before.as_ref())?;
 
         let parsed = owners.parse()?;
+        let outer = parsed
+            .iter()
+            .find_map(|owner| scope.named([&Source::root(owner)]))
+            .or(scope.mandatory.as_deref());
+        self.check_settings(cx, target, &scope, outer, &workload, before.as_ref()).await?;
+
         let (sent, recorded, inherited) = (submitter([&*new]), submitter(old), submitter(&parsed));
         let is_submission = old.is_none() && scope.mandatory.is_some()
             || !workload.queues(&scope).is_empty() && before.is_none_or(|old| old.queues(&scope).is_empty())
             || has_new_owner
                 && (inherited.is_some() || parsed.iter().any(|owner| may_name_queue(&scope, owner)));
         let user = if self.is_controller(cx, &owners).await {
+            // An operator that sets the owner only after creating an object passes on its own charge, and no other.
+            let is_unclaimed = recorded.is_none_or(|user| has_new_owner && user == cx.user.name);
             // A controller that copies its owner's annotations must find them unchanged, or it would write forever.
-            inherited.filter(|_| sent == inherited || is_submission && recorded.is_none()).or(recorded)
+            inherited.filter(|_| sent == inherited || is_submission && is_unclaimed).or(recorded)
         } else {
             recorded.or(is_submission.then_some(cx.user.name.as_str()))
         };

@@ -273,3 +273,36 @@ fn users_are_charged_for_what_they_submit() {
         assert_eq!(stamp(&f.pod_of(&map).await)["user"], "namespace:default");
     });
 }
+
+#[test]
+fn an_operator_charges_its_user() {
+    run(async {
+        let f = cluster().await;
+        let pools = f.define("x.example", "Pool").await;
+        f.grant("default", "operator", "create", "pods").await;
+        for user in ["ann", "bob", "operator"] {
+            f.grant("default", user, "create", "pools").await;
+            f.grant("default", user, "patch", "pools").await;
+        }
+
+        let create = async |user: &str, name: &str| {
+            let pool = json!({"apiVersion": "x.example/v1", "kind": "Pool", "metadata": {"name": name}});
+            f.r#as(user, "POST", &pools, &queued(pool, "gpu")).await.ok()
+        };
+        let charged = async |user: &str, owner: &Value| {
+            stamp(&f.r#as(user, "POST", PODS, &owned(unnamed(), owner)).await.ok())["user"].take()
+        };
+        let cluster = create("ann", "cluster").await;
+        assert_eq!(charged("operator", &cluster).await, "ann");
+        assert_eq!(charged("bob", &cluster).await, "bob");
+
+        for (creator, adopter, user) in
+            [("operator", "operator", "ann"), ("bob", "bob", "bob"), ("bob", "operator", "bob")]
+        {
+            let name = format!("{creator}-{adopter}");
+            let workers = create(creator, &name).await;
+            f.merge_as(adopter, &format!("{pools}/{name}"), &owned(json!({}), &cluster)).await.ok();
+            assert_eq!(charged("operator", &workers).await, user, "{name}");
+        }
+    });
+}
