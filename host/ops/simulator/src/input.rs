@@ -114,6 +114,8 @@ pub struct Input {
     pub(crate) title: String,
     /// The load of a fill experiment, as a multiple of the capacity.
     fill: Option<f64>,
+    /// The divisor of the arrival times.
+    load_factor: Option<f64>,
     /// The cluster's configuration and plugins, without its history.
     pub(crate) cluster: Option<Snapshot>,
 }
@@ -157,7 +159,13 @@ impl Input {
     pub fn from_snapshot(mut snapshot: Snapshot) -> Result<Self, InputError> {
         let workload = history::workload(&mut snapshot)?;
         let title = "the cluster's history".to_owned();
-        Ok(Self { source: Source::Trace(workload.into()), title, fill: None, cluster: Some(snapshot) })
+        Ok(Self {
+            source: Source::Trace(workload.into()),
+            title,
+            fill: None,
+            load_factor: None,
+            cluster: Some(snapshot),
+        })
     }
 
     fn from_text(
@@ -188,7 +196,27 @@ impl Input {
             }
             check_size(workload.pods())?;
         }
-        Ok(Self { source, title: String::new(), fill, cluster: None })
+        Ok(Self { source, title: String::new(), fill, load_factor: None, cluster: None })
+    }
+
+    /// Divides the submit times by `factor`, which multiplies the load by it.
+    ///
+    /// # Errors
+    /// If the factor is out of range, or the input is a history or a fill experiment.
+    pub fn set_load_factor(&mut self, factor: f64) -> Result<(), InputError> {
+        if !(0.01..=100.0).contains(&factor) {
+            return Err(InputError::new(format!(
+                "--load-factor is {factor}; expected a number from 0.01 to 100, such as 1.25 for 25 % more load"
+            )));
+        }
+        if self.cluster.is_some() || self.fill.is_some() {
+            return Err(InputError::new(
+                "--load-factor cannot be used with a history or with --fill; use --add-nodes or --remove-nodes",
+            ));
+        }
+
+        self.load_factor = Some(factor);
+        Ok(())
     }
 
     /// Returns the variants that a scenario defines.
@@ -222,6 +250,12 @@ impl Input {
             Source::Scenario(scenario) => Cow::Owned(scenario.generate(seed)?),
             Source::Trace(workload) => Cow::Borrowed(&**workload),
         };
+
+        if let Some(factor) = self.load_factor {
+            let too_long =
+                || InputError::new("jobs would arrive for more than 50 years; raise --load-factor");
+            return workload.into_owned().with_load_factor(factor).map(Cow::Owned).ok_or_else(too_long);
+        }
         match self.fill {
             Some(load) => fill::resample(workload.into_owned(), load, seed).map(Cow::Owned),
             None => Ok(workload),

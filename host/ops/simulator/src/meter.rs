@@ -3,6 +3,7 @@
 
 mod fragmentation;
 mod outcome;
+mod sizes;
 mod timeline;
 
 use crate::span::{HOUR, Millis, SECOND, to_seconds};
@@ -10,7 +11,10 @@ use crate::workload::{End, Job, Workload, gpus};
 use fragmentation::Shapes;
 use orlop_scheduler::resources::Amounts;
 use orlop_sdk::scheduler::gpu;
-pub(crate) use outcome::{Jobs, NamespaceOutcome, Outcome, Placement, Point, ResourceOutcome, Waits};
+pub(crate) use outcome::{
+    Jobs, NamespaceOutcome, Outcome, Placement, Point, ResourceOutcome, SizeOutcome, Waits,
+};
+use sizes::Sizes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use timeline::{Gauges, Timeline};
@@ -101,6 +105,7 @@ pub(crate) struct Meter<'a> {
     shapes: Shapes,
     nodes: Vec<NodeState>,
     namespaces: Vec<NamespaceState>,
+    sizes: Sizes,
     gauges: Gauges,
     timeline: Timeline,
     /// The end of the period over which results are averaged, until it is reached.
@@ -157,7 +162,7 @@ impl<'a> Meter<'a> {
         let demands: Vec<Demand> = workload.templates.iter().map(demand).collect();
         let zeros = || vec![0.0; resources.len()];
         let namespace = |name: &&str| NamespaceState {
-            name: (*name).to_owned(),
+            name: workload.display_names.get(*name).map_or(*name, String::as_str).to_owned(),
             requested: zeros(),
             consumed: zeros(),
             ..NamespaceState::default()
@@ -168,6 +173,7 @@ impl<'a> Meter<'a> {
             demands,
             nodes: Vec::new(),
             namespaces: names.iter().map(namespace).collect(),
+            sizes: Sizes::default(),
             gauges: Gauges::new(resources.len()),
             timeline: Timeline::new(resources.len(), workload.jobs.last().map_or(0, |job| job.arrival)),
             period: workload.averaging_period(),
@@ -319,6 +325,7 @@ impl<'a> Meter<'a> {
         self.advance(now);
         self.gauges.waiting += 1.0;
         self.outcome.jobs.arrived += 1;
+        self.sizes.arrived(job, self.workload);
         self.namespace(job).into_iter().for_each(|namespace| namespace.jobs += 1);
     }
 
@@ -329,6 +336,7 @@ impl<'a> Meter<'a> {
             return;
         }
         self.outcome.jobs.started += 1;
+        self.sizes.started(job, self.workload, now);
         self.namespace(job).into_iter().for_each(|namespace| namespace.waits.push(now - job.arrival));
         if let Some(is_same) = self.last_is_as_recorded {
             let Jobs { recorded, on_recorded_node, .. } = &mut self.outcome.jobs;
@@ -412,6 +420,7 @@ impl<'a> Meter<'a> {
             bounded_slowdown: (self.slowdowns.1 > 0).then(|| self.slowdowns.0 / self.slowdowns.1 as f64),
             resources: resources.collect(),
             namespaces: namespaces.collect(),
+            sizes: self.sizes.finish(),
             nodes_in_use: mean.nodes_in_use,
             overloaded: has_usage.then(|| ratio(mean.overloaded_nodes, mean.nodes)),
             never_started_reasons: reasons,

@@ -4,6 +4,8 @@ mod chart;
 mod html;
 mod metrics;
 mod table;
+#[cfg(test)]
+mod tests;
 
 use crate::meter::Outcome;
 use orlop_responses::simulation::{SimulationReport, VariantRuns};

@@ -1,6 +1,6 @@
 //! What is simulated: nodes, and jobs that arrive over time. Every input format is converted to this.
 
-use crate::span::Millis;
+use crate::span::{MAX_TIME, Millis, from_seconds, to_seconds};
 use orlop_apimachinery::json::text;
 use orlop_batch::Submission;
 use orlop_scheduler::resources::{Amounts, pod_requests};
@@ -108,6 +108,8 @@ pub(crate) struct Workload {
     pub(crate) drops_unschedulable: bool,
     /// What the user should know about how the input was read.
     pub(crate) notes: Vec<String>,
+    /// The names in the input that reports show instead of these namespaces.
+    pub(crate) display_names: HashMap<String, String>,
     known_templates: HashMap<(Arc<str>, Option<Usage>), usize>,
 }
 
@@ -137,6 +139,24 @@ impl Workload {
     /// Sorts the jobs by arrival. Jobs that arrive together keep their order.
     pub(crate) fn sort(&mut self) {
         self.jobs.sort_by_key(|job| job.arrival);
+    }
+
+    /// Divides the arrival times by `factor`. Returns `None` if one is then later than [`MAX_TIME`].
+    pub(crate) fn with_load_factor(mut self, factor: f64) -> Option<Self> {
+        let scale = |time| from_seconds(to_seconds(time) / factor);
+        for job in &mut self.jobs {
+            let arrival = scale(job.arrival)?;
+            if let End::At(end) = &mut job.end {
+                *end = (arrival + end.saturating_sub(job.arrival)).min(MAX_TIME);
+            }
+            job.arrival = arrival;
+        }
+        if let Some(duration) = &mut self.duration {
+            *duration = scale(*duration)?;
+        }
+
+        self.notes.push(format!("Submit times are divided by the load factor {factor}."));
+        Some(self)
     }
 
     /// Returns the time over which results are averaged: while jobs arrive. That is the same for all variants, and leaves

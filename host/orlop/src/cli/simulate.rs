@@ -42,6 +42,9 @@ pub(crate) struct SimulateArgs {
     /// of the GPUs, or of the CPUs if no job requests a GPU
     #[arg(long, value_name = "PERCENT", conflicts_with = "history", value_parser = clap::value_parser!(u16).range(1..=1000))]
     fill: Option<u16>,
+    /// Divide the submit times by this number, from 0.01 to 100; 1.25 is 25 % more load
+    #[arg(long, value_name = "FACTOR", conflicts_with_all = ["history", "fill"])]
+    load_factor: Option<f64>,
     /// KubeSchedulerConfiguration of the baseline [default: the cluster's with --history, otherwise the built-in one]
     #[arg(long, value_name = "FILE")]
     scheduler_config: Option<PathBuf>,
@@ -111,13 +114,16 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
         .flatten()
         .try_for_each(|path| check_output(path, args))?;
     let mut variants = args.what_if.variants()?;
-    let input = match &args.file {
+    let mut input = match &args.file {
         Some(file) => {
             let fill = args.fill.map(|percent| f64::from(percent) / 100.0);
             Input::read(file, args.format.map(Into::into), args.nodes.as_deref(), fill)?
         }
         None => Input::from_snapshot(block_on(fetch(args, &variants))?)?,
     };
+    if let Some(factor) = args.load_factor {
+        input.set_load_factor(factor)?;
+    }
     variants.splice(0..0, input.variants().iter().cloned());
     if !args.what_if.no_baseline {
         variants.insert(0, Variant { name: "baseline".to_owned(), ..Variant::default() });

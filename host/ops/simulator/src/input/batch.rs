@@ -4,12 +4,13 @@ use super::InputError;
 use crate::queues;
 use crate::span::{MAX_TIME, Millis, Span};
 use crate::workload::{End, Job, NodeEvent, Workload, amounts, pod};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The maximum number of CPUs or nodes of one job.
 pub(super) const MAX_CPUS: i64 = 10_000_000;
 
 /// A job of a log. Its resources are totals over its nodes.
+#[derive(PartialEq)]
 pub(super) struct BatchJob {
     pub(super) line: u64,
     pub(super) id: String,
@@ -33,6 +34,15 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
     let has_memory = super::nodes::largest(&nodes, "memory") > 0;
     let mut workload = Workload::default();
     workload.nodes = nodes;
+
+    let labels = distinct_labels(jobs.iter().flat_map(|job| job.account.iter().chain([&job.owner])));
+    let label = |name: &str| labels.get(name).map_or("default", String::as_str);
+    for (name, label) in &labels {
+        if !name.is_ascii() || !name.is_empty() && *label != dns_label(name) {
+            workload.display_names.insert(label.clone(), (*name).to_owned());
+        }
+    }
+
     let origin = jobs.iter().map(|job| job.submitted).min().unwrap_or(0);
     let (mut templates, mut submissions) = (HashMap::new(), HashMap::new());
     for job in &jobs {
@@ -44,11 +54,11 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
         let memory = if has_memory { job.memory / nodes } else { 0 };
         let (cpu, gpus) = (job.cpus.saturating_mul(1000) / nodes, job.gpus.saturating_add(nodes - 1) / nodes);
         let template = *templates.entry((job.owner.as_str(), cpu, memory, gpus)).or_insert_with(|| {
-            workload.template(&pod(&dns_label(&job.owner), &amounts(cpu, memory, gpus), 0), None)
+            workload.template(&pod(label(&job.owner), &amounts(cpu, memory, gpus), 0), None)
         });
         let submission = submissions.entry((&job.account, &job.user, job.time_limit)).or_insert_with(|| {
             let time_limit = job.time_limit.filter(|limit| *limit > 0).map(Span);
-            queues::submission(job.account.as_deref().map(dns_label).as_deref(), &job.user, time_limit)
+            queues::submission(job.account.as_deref().map(label), &job.user, time_limit)
         });
         workload.jobs.push(Job {
             name: format!("job-{}", dns_label(&job.id)).into(),
@@ -66,6 +76,28 @@ pub(super) fn workload(jobs: Vec<BatchJob>, nodes: Vec<NodeEvent>) -> Result<Wor
     }
     workload.sort();
     Ok(workload)
+}
+
+/// Gives each name its own DNS label. A name that is a valid label keeps it, and others get a number if necessary.
+fn distinct_labels<'a>(names: impl Iterator<Item = &'a String>) -> HashMap<&'a str, String> {
+    let names: BTreeSet<&str> = names.map(String::as_str).collect();
+    let mut names = Vec::from_iter(names);
+    names.sort_by_cached_key(|name| dns_label(name) != *name);
+
+    let mut labels = HashMap::new();
+    let mut taken = HashSet::new();
+    let mut numbers: HashMap<String, u64> = HashMap::new();
+    for name in names {
+        let mut label = dns_label(name);
+        let stem = format!("{label:.52}");
+        while !taken.insert(label.clone()) {
+            let number = numbers.entry(stem.clone()).or_insert(1);
+            *number += 1;
+            label = format!("{stem}-{number}");
+        }
+        labels.insert(name, label);
+    }
+    labels
 }
 
 /// Converts a name to a namespace or pod name. Letters outside ASCII become their code points.

@@ -11,6 +11,33 @@ use jiff::tz::Offset;
 pub(super) const ADVICE: &str =
     "; export with `sacct -a -X -P -S 2026-01-01 -o JobID,Account,Submit,Start,Elapsed,AllocTRES`";
 
+/// The columns with free text, which can contain `|`. None of them is used.
+const TEXT_COLUMNS: &[&str] = &[
+    "AdminComment",
+    "Comment",
+    "Constraints",
+    "Container",
+    "Extra",
+    "JobName",
+    "Licenses",
+    "StdErr",
+    "StdIn",
+    "StdOut",
+    "SubmitLine",
+    "SystemComment",
+    "WCKey",
+    "WorkDir",
+];
+
+/// What a row describes.
+#[derive(PartialEq)]
+enum Record {
+    Job(BatchJob),
+    Unstarted,
+    /// A part of a job, such as `123.batch`.
+    Step,
+}
+
 /// The columns that are used.
 struct Columns {
     id: Option<Column>,
@@ -51,17 +78,23 @@ pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Workloa
         table.required(&["Elapsed", "ElapsedRaw"], ADVICE)?;
     }
     table.required(&["AllocTRES", "ReqTRES", "AllocCPUS", "NCPUS", "ReqCPUS"], ADVICE)?;
-    let (mut jobs, mut unstarted) = (Vec::new(), 0);
-    table.each(|row| {
-        // A step, such as `123.batch`, is a part of its job.
-        if !columns.id.is_some_and(|id| row.text(id).contains('.')) {
-            match columns.job(row)? {
-                Some(job) => jobs.push(job),
-                None => unstarted += 1,
-            }
-        }
-        Ok(())
-    })?;
+
+    let find = |names: &[&'static str]| names.iter().filter_map(|name| table.optional(&[name])).collect();
+    let mut text_columns: Vec<Column> = find(TEXT_COLUMNS);
+    if text_columns.is_empty() {
+        text_columns = find(&["Account", "User", "Group"]);
+    }
+
+    let mut jobs = Vec::new();
+    let mut unstarted = 0;
+    let keep = |record| match record {
+        Record::Job(job) => jobs.push(job),
+        Record::Unstarted => unstarted += 1,
+        Record::Step => {}
+    };
+    table.each_unquoted(&text_columns, |row| columns.record(row), keep)?;
+    let cut_off = jobs.iter().filter(|job| job.owner.ends_with('+') || job.user.ends_with('+')).count();
+
     let nodes =
         nodes.ok_or_else(|| InputError::new("sacct does not describe the nodes; set --nodes FILE"))?;
     let mut workload = batch::workload(jobs, nodes)?;
@@ -69,10 +102,21 @@ pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Workloa
         unstarted,
         "Jobs that are skipped because they never started, so their run time is unknown",
     );
+    workload.note_count(
+        cut_off,
+        "Jobs whose account or user is cut off, which can merge different names (export with --parsable2)",
+    );
     Ok(workload)
 }
 
 impl Columns {
+    fn record(&self, row: &Row<'_>) -> Result<Record, InputError> {
+        if self.id.is_some_and(|id| row.text(id).contains('.')) {
+            return Ok(Record::Step);
+        }
+        Ok(self.job(row)?.map_or(Record::Unstarted, Record::Job))
+    }
+
     /// Returns `None` for a job that never started.
     fn job(&self, row: &Row<'_>) -> Result<Option<BatchJob>, InputError> {
         let optional_time = |column: Option<Column>| column.map_or(Ok(None), |column| time(row, column));

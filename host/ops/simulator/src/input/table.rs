@@ -1,5 +1,7 @@
 //! Tables with a header: delimited by any common character, or in columns of fixed width under a line of dashes.
 
+mod unquoted;
+
 use super::InputError;
 
 const DELIMITERS: [char; 5] = ['|', ',', ';', '\t', ' '];
@@ -96,8 +98,53 @@ impl<'a> Table<'a> {
         &self,
         mut visit: impl FnMut(&Row<'_>) -> Result<(), InputError>,
     ) -> Result<(), InputError> {
-        let Header { line: first, delimiter, names } = &self.header;
+        self.each_unchecked(|row| self.check_width(row).and_then(|()| visit(row)))
+    }
+
+    /// Like [`Self::each`], but values in `text_columns` can contain an unquoted `|`. `read` can be called several times
+    /// for a row, and `keep` once.
+    pub(super) fn each_unquoted<T: PartialEq>(
+        &self,
+        text_columns: &[Column],
+        read: impl Fn(&Row<'_>) -> Result<T, InputError>,
+        mut keep: impl FnMut(T),
+    ) -> Result<(), InputError> {
+        let width = self.header.names.len();
+        let mut positions: Vec<usize> = text_columns.iter().map(|column| column.at).collect();
+        positions.sort_unstable();
+
+        self.each_unchecked(|row| {
+            if self.header.delimiter == '|'
+                && row.cells.len() > width
+                && let Some(value) = unquoted::read(row, width, &positions, &read)?
+            {
+                keep(value);
+                return Ok(());
+            }
+
+            self.check_width(row)?;
+            read(row).map(&mut keep)
+        })
+    }
+
+    fn check_width(&self, Row { line, cells }: &Row<'_>) -> Result<(), InputError> {
+        let Header { delimiter, names, .. } = &self.header;
         let expected = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+        if cells.len() < expected || cells.iter().skip(names.len()).any(|cell| !cell.is_empty()) {
+            let problem = format!(
+                "the row has {} fields and the header has {expected}; it is cut off, or a value contains {delimiter:?}",
+                cells.len()
+            );
+            return Err(InputError::at(*line, problem));
+        }
+        Ok(())
+    }
+
+    fn each_unchecked(
+        &self,
+        mut visit: impl FnMut(&Row<'_>) -> Result<(), InputError>,
+    ) -> Result<(), InputError> {
+        let Header { line: first, delimiter, names } = &self.header;
         let mut row = |line: u64, cells: &[&str]| {
             let is_header = cells.iter().zip(names).all(|(cell, name)| normalize(cell) == *name);
             let is_rule = |cell: &&str| cell.bytes().all(|b| b == b'-');
@@ -105,13 +152,6 @@ impl<'a> Table<'a> {
             let is_total = ["total", "totals", "sum"].iter().any(|word| first.eq_ignore_ascii_case(word));
             if is_header || is_total || cells.iter().all(is_rule) || first.starts_with(['#', '`']) {
                 return Ok(());
-            }
-            if cells.len() < expected || cells.iter().skip(names.len()).any(|cell| !cell.is_empty()) {
-                let problem = format!(
-                    "the row has {} fields and the header has {expected}; it is cut off, or a value contains {delimiter:?}",
-                    cells.len()
-                );
-                return Err(InputError::at(line, problem));
             }
             visit(&Row { line, cells })
         };
@@ -145,14 +185,27 @@ impl<'a> Table<'a> {
 }
 
 /// Splits a line into columns of these widths, with one space between them.
-fn split_fixed<'a>(mut line: &'a str, widths: &[usize]) -> Vec<&'a str> {
-    let mut next = |width: &usize| {
-        let end = line.char_indices().nth(width + 1).map_or(line.len(), |(at, _)| at);
-        let cell;
-        (cell, line) = line.split_at(end);
-        cell.trim()
+///
+/// sacct pads to a number of bytes. In a line that was Latin-1, or that an editor has aligned, characters count instead.
+fn split_fixed<'a>(line: &'a str, widths: &[usize]) -> Vec<&'a str> {
+    let split = |offset: fn(&str, usize) -> usize| {
+        let mut rest = line;
+        let next = |width: &usize| {
+            let cell;
+            (cell, rest) = rest.split_at(offset(rest, width + 1));
+            cell
+        };
+        widths.iter().map(next).collect::<Vec<_>>()
     };
-    widths.iter().map(&mut next).collect()
+    let by_bytes = split(str::floor_char_boundary);
+    let by_characters = split(|text, count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at));
+
+    // The right reading covers the line, and ends each column with a space.
+    let errors = |cells: &Vec<&str>| {
+        let is_short = cells.iter().map(|cell| cell.len()).sum::<usize>() < line.trim_end().len();
+        cells.iter().rev().skip(1).filter(|cell| !cell.ends_with(' ')).count() + usize::from(is_short)
+    };
+    std::cmp::min_by_key(by_bytes, by_characters, errors).into_iter().map(str::trim).collect()
 }
 
 impl Row<'_> {

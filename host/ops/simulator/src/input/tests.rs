@@ -78,6 +78,69 @@ fn sacct_is_read_in_every_layout() {
 }
 
 #[test]
+fn sacct_values_can_contain_the_delimiter() {
+    let expected = jobs(&read(SACCT, Some(NODES)).unwrap());
+    let named = SACCT.replace("sweep", "a|b||c").replace("cancelled", "x|y").replace("|batch", "||batch");
+    let constrained = named.replace('\n', "|a100|h100\n").replacen("a100|h100", "Constraints", 1);
+    for text in [&named, &named.replace('\n', "|\n"), &constrained] {
+        assert_eq!(jobs(&read(text, Some(NODES)).unwrap()), expected, "{text}");
+    }
+
+    let ambiguous = "JobName|Account|Comment|Submit|Elapsed|NCPUS\na|b|c|d|2026-03-01T09:00:00|01:00|1";
+    assert!(
+        error(ambiguous, Some(NODES))
+            .starts_with("line 2: a value contains '|', and its column is ambiguous")
+    );
+}
+
+#[test]
+fn sacct_names_stay_distinct_in_every_encoding_and_layout() {
+    let names = ["rené", "renè", "rene", "Rene", "rene-2", "renue9", "éèêëàç", "rené"];
+    let encodings: [fn(&str) -> Vec<u8>; 2] =
+        [|name| name.into(), |name| name.chars().map(|c| c as u8).collect()];
+    let fixed =
+        "     Account              Submit Elapsed NCPUS\n------------ ------------------- ------- -----\n";
+    let layouts = [
+        ("Account|Submit|Elapsed|NCPUS\n", "|2026-03-01T09:00:00|01:00|1\n"),
+        (fixed, " 2026-03-01T09:00:00   01:00     1\n"),
+    ];
+
+    for (header, rest) in layouts {
+        for used in [&encodings[..1], &encodings[1..], &encodings] {
+            let mut bytes = Vec::from(header);
+            for (name, encode) in names.iter().zip(used.iter().cycle()) {
+                let name = encode(name);
+                bytes.extend([vec![b' '; 12 - name.len()], name, rest.into()].concat());
+            }
+
+            let workload = read(bytes, Some(NODES)).unwrap();
+            let shown = |job: Summary| workload.display_names.get(&job.0).cloned().unwrap_or(job.0);
+            assert_eq!(jobs(&workload).into_iter().map(shown).collect::<Vec<_>>(), names);
+            assert_eq!(workload.templates.len(), names.len() - 1);
+        }
+    }
+}
+
+#[test]
+fn the_load_factor_divides_submit_times_and_keeps_lifetimes() {
+    let mut input = Input::parse(PODS.as_bytes(), Some(NODES.as_bytes()), None).unwrap();
+    input.set_load_factor(1.25).unwrap();
+    let times: Vec<_> = input.workload(0).unwrap().jobs.iter().map(|job| (job.arrival, job.end)).collect();
+    assert_eq!(
+        times,
+        [
+            (0, End::After(2 * HOUR)),
+            (48 * SECOND, End::After(9 * MINUTE)),
+            (72 * SECOND, End::At(77 * SECOND))
+        ]
+    );
+
+    for factor in [0.0, -1.0, 125.0, f64::NAN, f64::INFINITY] {
+        assert!(input.set_load_factor(factor).is_err(), "{factor}");
+    }
+}
+
+#[test]
 fn the_columns_of_older_slurm_releases_are_understood() {
     let text = "JobID|User|Submit|Eligible|Start|End|NCPUS|NNodes|ReqMem\n\
                 1|ann|1772355600|1772355600|1772355600|1772359200|8|2|1Gc\n\
@@ -158,7 +221,8 @@ fn errors_in_traces_name_the_line_and_the_cause() {
             SACCT.replace("2026-03-01T09:30:00", "01/03/2026 09:30"),
             "line 4: Submit is \"01/03/2026 09:30\"; expected a time",
         ),
-        (SACCT.replace("sweep", "a|b"), "line 4: the row has 8 fields and the header has 7"),
+        (SACCT.replace("00:10:00", "a|b"), "line 4: the row has 8 fields and the header has 7"),
+        (SACCT.replace("\n103", "103"), "line 4: the row has 13 fields and the header has 7"),
         (
             SACCT.replace("mem=1.50G,node=1", "me+"),
             "line 4: AllocTRES is \"billing=2,cpu=2,me+\"; expected the whole value",

@@ -41,9 +41,7 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, InputError> {
     let mut text = match &bytes[..] {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(&bytes, u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(&bytes, u16::from_be_bytes),
-        // Anything that is not UTF-8 is taken as Latin-1. Only names and comments can be affected.
-        _ => String::from_utf8(bytes)
-            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()),
+        _ => String::from_utf8(bytes).unwrap_or_else(|error| decode_mixed(error.as_bytes())),
     };
     if text.contains('\0') {
         return Err(InputError::new("this is not a text file"));
@@ -53,6 +51,18 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, InputError> {
         text = text.replace(['\u{feff}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
     }
     Ok(text)
+}
+
+/// Takes each field that is not UTF-8 as Latin-1. A log has both encodings if its users have different locales.
+fn decode_mixed(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for field in bytes.split_inclusive(|byte| b"|,;\t \r\n".contains(byte)) {
+        match str::from_utf8(field) {
+            Ok(field) => text.push_str(field),
+            Err(_) => text.extend(field.iter().copied().map(char::from)),
+        }
+    }
+    text
 }
 
 fn bounded(reader: impl Read) -> std::io::Result<Vec<u8>> {

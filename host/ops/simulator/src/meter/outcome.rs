@@ -1,5 +1,6 @@
 //! The results of one simulation, as they appear in JSON. Shares are from 0 to 1.
 
+use super::sizes::Size;
 use crate::span::{Millis, to_seconds};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ pub(crate) struct Outcome {
     /// The share of node time with more than 90 % of the CPU in use, if the workload specifies usage.
     pub(crate) overloaded: Option<f64>,
     pub(crate) namespaces: Vec<NamespaceOutcome>,
+    pub(crate) sizes: Vec<SizeOutcome>,
     /// The scheduler's most frequent messages, each with its number of jobs.
     pub(crate) never_started_reasons: Vec<(String, u64)>,
     /// The percentiles 0 to 100 of the wait, in seconds.
@@ -104,6 +106,18 @@ pub(crate) struct NamespaceOutcome {
     pub(crate) wait_seconds: Option<Waits>,
     /// Its share of what all namespaces consumed, by resource.
     pub(crate) shares: BTreeMap<String, f64>,
+}
+
+/// The jobs in one range of sizes.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SizeOutcome {
+    #[serde(skip)]
+    pub(crate) size: Size,
+    pub(crate) name: String,
+    pub(crate) jobs: u64,
+    pub(crate) never_started: u64,
+    pub(crate) wait_seconds: Option<Waits>,
 }
 
 /// The means over one interval.

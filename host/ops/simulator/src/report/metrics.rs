@@ -2,9 +2,10 @@
 #![expect(clippy::cast_precision_loss, reason = "results are shown with a few digits")]
 
 use super::Report;
-use crate::meter::{NamespaceOutcome, Outcome, ResourceOutcome, Waits};
+use crate::meter::{NamespaceOutcome, Outcome, ResourceOutcome, SizeOutcome, Waits};
 use crate::span::{Span, from_seconds};
 use orlop_responses::simulation::{Metric, Unit};
+use std::collections::BTreeSet;
 
 /// The number of namespaces in the table. JSON has all of them.
 const MAX_NAMESPACES: usize = 8;
@@ -100,6 +101,7 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
     wait("90th percentile", |waits| waits.p90);
     wait("99th percentile", |waits| waits.p99);
     wait("longest", |waits| waits.max);
+    add_sizes(&mut rows);
 
     let mut per_resource = |section: &str, of: fn(&ResourceOutcome) -> f64, is_optional: bool| {
         section.clone_into(&mut rows.section);
@@ -135,6 +137,26 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
         });
     }
     rows.rows
+}
+
+/// Adds the job sizes that occur in any run.
+fn add_sizes(rows: &mut Rows<'_>) {
+    let runs = rows.report.variants.iter().flat_map(|variant| &variant.runs);
+    let sizes: BTreeSet<_> = runs.flat_map(|run| &run.sizes).map(|it| it.size).collect();
+
+    let mut section = |title: &str, unit: Unit, of: fn(&SizeOutcome) -> Option<f64>| {
+        rows.section = format!("{title} by job size");
+        for size in &sizes {
+            let value = |run: &Outcome| run.sizes.iter().find(|it| it.size == *size).and_then(of);
+            match unit {
+                Unit::Count => rows.add_nonzero(&size.name(), unit, value),
+                _ => rows.add(&size.name(), unit, value),
+            }
+        }
+    };
+    section("Mean wait", Unit::Seconds, |size| Some(size.wait_seconds?.mean));
+    section("Longest wait", Unit::Seconds, |size| Some(size.wait_seconds?.max));
+    section("Never started", Unit::Count, |size| Some(size.never_started as f64));
 }
 
 /// Adds the namespaces with the largest shares in the first run.
