@@ -16,6 +16,7 @@ mod reservations;
 mod reserved;
 mod resources;
 mod search;
+mod shared_claims;
 mod state;
 mod status;
 mod stopping;

@@ -2,14 +2,17 @@
 //! has, counts devices for the batch queue, and releases claims after a failed placement.
 
 mod accounting;
+mod supply;
+
+pub(crate) use accounting::{ByResource, ClaimId, DeviceRequests, WHOLE};
 
 use crate::action::Key;
 use crate::pod::Uid;
-use accounting::{Accounts, Wanted};
+use accounting::{Accounts, Counts};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
 use orlop_devices::Classes;
-use orlop_devices::api::{DeviceClass, ResourceClaim};
+use orlop_devices::api::{AllocationResult, DeviceClass, ResourceClaim};
 use orlop_devices::extended::ExtendedClaim;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -18,6 +21,8 @@ use std::sync::Arc;
 
 /// A ResourceClaim.
 struct Claim {
+    uid: Arc<str>,
+    allocation: Option<Arc<AllocationResult>>,
     /// As JSON.
     spec: Box<[u8]>,
     /// The UIDs of the pods that a scheduler has reserved it for.
@@ -33,7 +38,7 @@ struct Claimant {
     is_incomplete: bool,
     extended: Option<(Key, ExtendedClaim)>,
     /// What it counts as in its queue.
-    counted: Wanted,
+    counted: Counts,
 }
 
 impl Claimant {
@@ -66,7 +71,7 @@ impl Devices {
         let class = object.map(|object| parse(object, DeviceClass::unreadable));
         let is_changed = self.classes.set(name, class);
         if is_changed {
-            self.accounts.classes_changed();
+            self.accounts.supply.classes_changed();
         }
         is_changed
     }
@@ -78,11 +83,13 @@ impl Devices {
             self.claims.remove(&key);
             return users;
         };
-        let protected = Some(parse(object, ResourceClaim::unreadable)).filter(ResourceClaim::is_protected);
+        let claim = parse(object, ResourceClaim::unreadable);
+        let allocation = claim.status.allocation.clone();
+        let protected = Some(claim).filter(ResourceClaim::is_protected);
         let reserved_for =
             protected.into_iter().flat_map(|it| it.status.reserved_for).map(|it| it.uid).collect();
         let spec = object.part("spec").as_deref().unwrap_or_default().into();
-        self.claims.insert(key, Claim { spec, reserved_for });
+        self.claims.insert(key, Claim { uid: object.uid().into(), allocation, spec, reserved_for });
         users
     }
 
@@ -93,7 +100,7 @@ impl Devices {
         self.remove_pod(object.uid());
         let extended = ExtendedClaim::of(pod, &self.classes);
         if extended.is_none() && pod["computed"].get("resourceClaims").is_none() {
-            return self.accounts.add_wanted(&counted, -1);
+            return self.accounts.add_pod(object.uid(), &counted, -1);
         }
         let mut identity =
             json!({"namespace": object.namespace(), "name": object.name(), "uid": object.uid()});
@@ -119,7 +126,7 @@ impl Devices {
 
     pub(crate) fn remove_pod(&mut self, uid: &str) {
         let Some(claimant) = self.pods.remove(uid) else { return };
-        self.accounts.add_wanted(&claimant.counted, -1);
+        self.accounts.add_pod(uid, &claimant.counted, -1);
         for key in claimant.keys() {
             if self.users.get_mut(key).is_some_and(|users| users.remove(uid) && users.is_empty()) {
                 self.users.remove(key);
@@ -129,6 +136,27 @@ impl Devices {
 
     pub(crate) fn has_claims(&self, uid: &str) -> bool {
         self.pods.contains_key(uid)
+    }
+
+    /// Whether some devices can be used from several nodes.
+    pub(crate) const fn span_nodes(&self) -> bool {
+        self.accounts.supply.spans_nodes()
+    }
+
+    /// Whether allocating a pod's claims on one node can change what fits on another.
+    pub(crate) fn affects_other_nodes(&self, uid: &str) -> bool {
+        self.pods
+            .get(uid)
+            .is_some_and(|pod| self.span_nodes() || pod.claims.iter().any(|(_, is_own)| !is_own))
+    }
+
+    /// Returns a text that is equal for pods whose `spec.resourceClaims` are interchangeable.
+    pub(crate) fn describe_claims(&self, uid: &str) -> String {
+        let describe = |(key, is_own): &(Key, bool)| match self.claims.get(key) {
+            Some(claim) if *is_own && claim.allocation.is_none() => String::from_utf8_lossy(&claim.spec),
+            _ => format!("{:?}", key.1).into(),
+        };
+        self.pods.get(uid).into_iter().flat_map(|pod| &pod.claims).map(describe).collect()
     }
 
     /// Whether the controller has yet to create a pod's claims from their templates.

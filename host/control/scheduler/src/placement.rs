@@ -40,7 +40,7 @@ pub use usage::WARM_UP;
 
 use crate::action::Action;
 use crate::decisions::Decisions;
-use crate::devices::Devices;
+use crate::devices::{DeviceRequests, Devices};
 use crate::disruption::Budgets;
 use crate::pod::Uid;
 use crate::profile::Profile;
@@ -115,6 +115,12 @@ impl Placer {
 
     pub(crate) const fn devices_mut(&mut self) -> &mut Devices {
         &mut self.devices
+    }
+
+    /// See [`Devices::requests`].
+    pub(crate) fn count_devices(&mut self, uid: &Uid, is_known: impl Fn(&str) -> bool) -> DeviceRequests {
+        let Some(pod) = self.pods.get(uid) else { return DeviceRequests::default() };
+        self.devices.requests(&pod.object, pod.slot().is_some(), &self.table, is_known)
     }
 
     pub(crate) const fn revision(&self) -> Revision {

@@ -59,6 +59,18 @@ impl Jobs {
         let resources = self.resources.names().len();
         let synced = Feed { is_synced: true, resources, day, ..Feed::default() };
         let mut feed = std::mem::replace(&mut self.feeds[role], synced);
+
+        // All amounts that the planner has lack a new resource for fractions.
+        if self.resources.fractions().any(|resource| resource >= feed.resources) {
+            feed.reset();
+        }
+        // The running fractions are subtracted from the free whole devices.
+        for resource in self.resources.fractions() {
+            let running = self.deadlines.iter().filter_map(|(_, id)| self.groups.get(id));
+            *last.capacity.free.entry(resource) = -running.map(|it| it.requests.get(resource)).sum::<i64>();
+        }
+        let mut send = |changes, is_last| send(self.resources.for_planner(changes), is_last);
+
         let full = !feed.is_synced;
         if full {
             feed.groups = self.groups.keys().copied().collect();

@@ -170,8 +170,8 @@ impl Ledger {
             let date = Timestamp::from_millisecond(day * DAY).ok()?.to_zoned(TimeZone::UTC).date();
             let is_old = *day < account.as_of.div_euclid(DAY) - DAILY;
             let sums = days.entry(if is_old { date.first_of_month() } else { date }).or_default();
-            for (name, hours) in resources.names().iter().zip(hours).filter(|(_, hours)| **hours > 0.0) {
-                *sums.entry(name.clone()).or_default() += hours / unit(name);
+            for (name, hours) in resources.hours(hours) {
+                *sums.entry(name).or_default() += hours;
             }
         }
         Some(UsageRecord {

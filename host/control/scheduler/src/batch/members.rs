@@ -106,11 +106,7 @@ impl Batch {
         };
 
         let mut requests = self.jobs.resources.of_pod(&pod.footprint, placer.table());
-        for (name, devices) in
-            placer.devices_mut().requests(uid, is_placed, |name| self.jobs.resources.position(name).is_some())
-        {
-            *requests.entry(self.jobs.resources.number(&name)) = devices;
-        }
+        self.jobs.count_devices(placer, uid, &mut requests);
 
         let pod = placer.pods().get(uid)?;
         let since = || bound_at(&status_of(&pod.object)).unwrap_or(time).min(time);

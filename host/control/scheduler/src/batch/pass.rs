@@ -127,6 +127,7 @@ impl Planning {
         }
 
         let mut what_if = WhatIf::new(time, changes.report);
+        what_if.effort.limit = self.limit;
         let began = self.limit.map(|limit| (limit.clock)());
         let run = || {
             let planner = installed.planner.as_mut();

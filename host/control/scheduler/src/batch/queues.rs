@@ -111,6 +111,12 @@ impl Queues {
         })
     }
 
+    /// Whether a queue or one of its ancestors has a budget for a resource.
+    pub(super) fn has_budget(&self, name: &str, resource: usize) -> bool {
+        let queues = self.path(name).iter().filter_map(|name| self.all.get(name)?.converted.as_ref().ok());
+        queues.flat_map(|queue| &queue.budgets).any(|budget| budget.resource == resource)
+    }
+
     /// Returns the valid queues, each after its parent.
     pub(super) fn for_planner(&self) -> Vec<planner::Queue> {
         let valid = |queue: &Queue| Some((queue.path.as_ref().ok()?.len(), queue.converted.clone().ok()?));

@@ -1,6 +1,17 @@
 //! Finds nodes for all pods of a group, with the filter and score plugins of their profile.
 //!
 //! The pods are placed one after another, the largest first, each on the best node that leaves room for the reservations.
+//! If that fails, a bounded search tries other nodes and orders.
+//!
+//! Invariant: a search that was interrupted never says that a group cannot fit.
+
+mod backtracking;
+mod effort;
+mod fallback;
+mod packing;
+mod shapes;
+
+pub(super) use effort::Effort;
 
 use super::reserved::Claims;
 use super::what_if::{Trial, WhatIf};
@@ -10,6 +21,7 @@ use crate::placement::{OpenClass, Placer};
 use crate::pod::Uid;
 use crate::table::Slot;
 use orlop_batch::Topology;
+use orlop_devices::Unsatisfied;
 use orlop_sdk::planner::{GroupId, Time};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -18,6 +30,8 @@ use std::time::Instant;
 
 /// The maximum number of label keys whose domains are cached.
 const MAX_TOPOLOGY_KEYS: usize = 16;
+const GAVE_UP: &str = "the search for nodes reached its limit and will be repeated; the job may fit, and fewer pod \
+                       sizes or constraints make it easier to place";
 
 /// Pods and their nodes.
 pub(super) type Placed = Vec<(Uid, Slot)>;
@@ -37,6 +51,8 @@ pub(super) struct Timing {
 
 /// What limits the nodes of a group, besides the filters.
 struct Search<'a> {
+    group: GroupId,
+    now: Instant,
     what_if: &'a WhatIf,
     timing: Option<Timing>,
     priority: i32,
@@ -50,13 +66,50 @@ struct Search<'a> {
 
 /// Why a pod has no node.
 enum Failure {
-    Plugin(String),
+    Plugin(Failed),
     NoNode(OpenClass),
 }
 
 impl From<Failed> for Failure {
     fn from(failed: Failed) -> Self {
-        Self::Plugin(failed.message)
+        Self::Plugin(failed)
+    }
+}
+
+/// Why a search ended without an answer.
+enum Interrupted {
+    Exhausted,
+    Plugin(Failed),
+}
+
+impl From<effort::Exhausted> for Interrupted {
+    fn from(_: effort::Exhausted) -> Self {
+        Self::Exhausted
+    }
+}
+
+impl From<Failed> for Interrupted {
+    fn from(failed: Failed) -> Self {
+        Self::Plugin(failed)
+    }
+}
+
+/// Why a group was not placed.
+struct Unplaced {
+    message: String,
+    /// Whether it is known not to fit.
+    is_certain: bool,
+}
+
+impl From<Interrupted> for Unplaced {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
+            Interrupted::Exhausted => Self { message: GAVE_UP.to_owned(), is_certain: false },
+            // A failure without a plugin's name is a verdict on the pod: see `evaluate_pod`.
+            Interrupted::Plugin(failed) => {
+                Self { is_certain: failed.plugin.is_empty(), message: failed.message }
+            }
+        }
     }
 }
 
@@ -67,11 +120,44 @@ impl Trial<'_> {
     /// Why the group does not fit. The table is then unchanged.
     pub(super) fn place_group(
         &mut self,
-        what_if: &WhatIf,
+        what_if: &mut WhatIf,
         id: GroupId,
         timing: Option<Timing>,
         now: Instant,
     ) -> Result<Placed, String> {
+        self.search_group(what_if, id, timing, now).map_err(|unplaced| unplaced.message)
+    }
+
+    /// Checks a group on a table without the other groups, and leaves the table unchanged.
+    ///
+    /// # Errors
+    /// Why it can never fit, if that is certain.
+    pub(super) fn check_group(
+        &mut self,
+        what_if: &mut WhatIf,
+        id: GroupId,
+        now: Instant,
+    ) -> Result<(), String> {
+        match self.search_group(what_if, id, None, now) {
+            Ok(placed) => self.unplace(&placed),
+            Err(Unplaced { message, is_certain }) => {
+                let group = self.jobs.groups.get(&id);
+                let pods: Vec<Uid> = group.iter().flat_map(|group| group.members.values()).cloned().collect();
+                if is_certain && !shapes::needs_other_pods(self.placer, &pods) {
+                    return Err(message);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn search_group(
+        &mut self,
+        what_if: &mut WhatIf,
+        id: GroupId,
+        timing: Option<Timing>,
+        now: Instant,
+    ) -> Result<Placed, Unplaced> {
         let Some(group) = self.jobs.groups.get(&id) else { return Ok(Vec::new()) };
         let mut pods: Vec<Uid> = group.members.values().cloned().collect();
         // Devices are the scarcest resources, and the last in the amounts.
@@ -88,7 +174,10 @@ impl Trial<'_> {
             timing.map(|it| self.jobs.reservations.closed(&group.job.0, path, it.closed.0, it.closed.1));
 
         let hold = self.jobs.holds.iter().filter(|hold| hold.group == id).flat_map(|hold| &hold.pods);
+        let mut effort = std::mem::take(&mut what_if.effort);
         let mut search = Search {
+            group: id,
+            now,
             what_if,
             timing,
             priority: group.priority,
@@ -97,29 +186,73 @@ impl Trial<'_> {
             full: HashMap::new(),
         };
 
-        if let Some(Topology { key, required }) = group.submission.topology.clone() {
-            let domains = self.domains(&key);
-            for domain in self.rank_domains(id, &domains, &search) {
-                search.full.clear();
-                match self.place_pods(&mut search, &pods, Some(domain), false, now) {
-                    Ok(placed) => return Ok(placed),
-                    Err((Failure::Plugin(message), _)) => return Err(message),
-                    Err((Failure::NoNode(..), _)) => {}
-                }
-            }
+        let result = self.search_nodes(&mut search, &mut effort, &pods, group.submission.topology.as_ref());
+        what_if.effort = effort;
+        result
+    }
 
-            if required && domains.is_empty() {
-                return Err(format!("no node has the label {key}"));
-            } else if required {
-                return Err(format!(
-                    "no set of nodes with the same {key} has room for all {} pods",
-                    pods.len()
-                ));
+    fn search_nodes(
+        &mut self,
+        search: &mut Search<'_>,
+        effort: &mut Effort,
+        pods: &[Uid],
+        topology: Option<&Topology>,
+    ) -> Result<Placed, Unplaced> {
+        if let Some(Topology { key, required }) = topology {
+            let result = self.search_domains(search, effort, pods, key);
+            if result.is_ok() || *required {
+                return result;
             }
             search.full.clear();
         }
-        let explains = what_if.explains || timing.is_none();
-        self.place_pods(&mut search, &pods, None, explains, now).map_err(|(_, message)| message)
+
+        let explains = search.what_if.explains || search.timing.is_none();
+        let message = match self.place_pods(search, pods, None, explains, search.now) {
+            Ok(placed) => return Ok(placed),
+            Err((Failure::Plugin(failed), message)) => {
+                return Err(Interrupted::Plugin(Failed { message, ..failed }).into());
+            }
+            Err((Failure::NoNode(_), message)) => message,
+        };
+
+        let is_certain = !is_too_expensive(&message);
+        let unplaced = Unplaced { message, is_certain };
+        if pods.len() == 1 || !is_certain {
+            return Err(unplaced);
+        }
+
+        let nodes: Vec<Slot> = self.placer.table().live_slots().collect();
+        self.search_further(search, effort, pods, &[&nodes])?.ok_or(unplaced)
+    }
+
+    /// Places the pods on nodes that have the same value of a label.
+    fn search_domains(
+        &mut self,
+        search: &mut Search<'_>,
+        effort: &mut Effort,
+        pods: &[Uid],
+        key: &str,
+    ) -> Result<Placed, Unplaced> {
+        let domains = self.domains(key);
+        let ranked = self.rank_domains(search.group, &domains, search);
+        let checks_devices =
+            search.timing.is_none() && pods.iter().any(|uid| self.placer.devices().has_claims(uid));
+
+        let mut is_certain = true;
+        for domain in &ranked {
+            search.full.clear();
+            match self.place_pods(search, pods, Some(domain), checks_devices, search.now) {
+                Ok(placed) => return Ok(placed),
+                Err((Failure::Plugin(failed), _)) => return Err(Interrupted::Plugin(failed).into()),
+                Err((Failure::NoNode(_), message)) => is_certain &= !is_too_expensive(&message),
+            }
+        }
+
+        let message = match domains.is_empty() {
+            true => format!("no node has the label {key}"),
+            false => format!("no set of nodes with the same {key} has room for all {} pods", pods.len()),
+        };
+        self.search_further(search, effort, pods, &ranked)?.ok_or(Unplaced { message, is_certain })
     }
 
     fn domains(&mut self, key: &str) -> Arc<[Vec<Slot>]> {
@@ -160,7 +293,9 @@ impl Trial<'_> {
         let previous = search.previous.values().min();
         // The table does not have the devices of DRA drivers.
         let mut requests = group.requests.clone();
-        for (amount, name) in requests.0.iter_mut().zip(self.jobs.resources.names()) {
+        for (resource, amount) in requests.0.iter_mut().enumerate() {
+            let name =
+                self.jobs.resources.names().get(self.jobs.resources.whole(resource)).map_or("", |it| it);
             *amount *= i64::from(!self.placer.devices().provides(name));
         }
 
@@ -214,7 +349,7 @@ impl Trial<'_> {
 
     fn describe(&mut self, failure: &Failure, search: &Search<'_>, explains: bool, now: Instant) -> String {
         let mut evaluator = match failure {
-            Failure::Plugin(message) => return message.clone(),
+            Failure::Plugin(failed) => return failed.message.clone(),
             Failure::NoNode(class) => self.placer.evaluator(class, now),
         };
 
@@ -282,6 +417,11 @@ impl Trial<'_> {
             full.insert(best);
         }
     }
+}
+
+/// Whether the search for devices has reached its own limit, which its plugin can report only as a reason.
+fn is_too_expensive(reasons: &str) -> bool {
+    reasons.contains(&Unsatisfied::TooExpensive.to_string())
 }
 
 /// Returns a waiting pod's evaluated class.

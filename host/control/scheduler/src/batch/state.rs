@@ -13,6 +13,7 @@ use super::ledger::Ledger;
 use super::queues::Queues;
 use super::reservations::{Hold, Reservations};
 use super::resources::Resources;
+use super::shared_claims::SharedClaims;
 use super::status::Outbox;
 use crate::action::Key;
 use crate::pod::Uid;
@@ -35,6 +36,7 @@ pub(super) enum Timer {
 #[derive(Default)]
 pub(super) struct Jobs {
     pub(super) resources: Resources,
+    pub(super) shared_claims: SharedClaims,
     pub(super) queues: Queues,
     pub(super) reservations: Reservations,
     pub(super) ledger: Ledger,
@@ -97,11 +99,14 @@ impl Jobs {
         }
         for key in std::mem::take(&mut self.regroup) {
             self.form_groups(&key, now);
+            self.shared_claims.job_changed(&key);
         }
+        self.assign_shared_claims(now);
     }
 
     pub(super) fn refresh_queues(&mut self) {
         if self.queues.resolve() {
+            self.shared_claims.queues_changed();
             self.feeds.iter_mut().for_each(|feed| feed.queues = true);
             self.is_changed = true;
             let waiting: Vec<GroupId> =

@@ -259,7 +259,10 @@ impl Jobs {
         let grouped = groups.flat_map(|group| {
             let cannot_fit = group.status.as_ref().is_some_and(|status| status.reason == CANNOT_FIT);
             let needs_nodes = group.reserved.is_some()
-                || cannot_fit && self.queues.allows(&group.submission.queue, &group.requests);
+                || cannot_fit
+                    && self
+                        .queues
+                        .allows(&group.submission.queue, &self.resources.rounded_up(&group.requests));
             group.members.values().map(move |uid| (uid.clone(), needs_nodes))
         });
         grouped.chain(job.ungrouped.values().map(|uid| (uid.clone(), false))).collect()

@@ -4,7 +4,7 @@
 //! They stay out until a step needs them back, so that similar questions in a row are cheap.
 
 use super::reservations::Hold;
-use super::search::{Domains, Placed, Timing};
+use super::search::{Domains, Effort, Placed, Timing};
 use super::state::Jobs;
 use super::{NEVER, UNKNOWN};
 use crate::placement::Placer;
@@ -24,6 +24,7 @@ pub(super) struct WhatIf {
     pub(super) explains: bool,
     /// Whether questions were left unevaluated because the pass had reached its limits.
     pub(super) is_cut_short: bool,
+    pub(super) effort: Effort,
     /// The kept steps, each with the pods that it places.
     pub(super) steps: Vec<(Step, Placed)>,
     /// The groups that have a kept step.
@@ -86,9 +87,7 @@ impl Trial<'_> {
                 let others =
                     self.ended_by(what_if, NEVER).filter(|other| Some(*other) != completes).collect();
                 self.set_absent(what_if, others);
-                let placed = self.place_group(what_if, id, None, now)?;
-                self.unplace(&placed);
-                return Ok(());
+                return self.check_group(what_if, id, now);
             }
             Step::Start { until, .. } => {
                 let end = group.end(time);

@@ -1,34 +1,70 @@
 //! Counts devices as resources of the batch queue.
 //!
-//! A pod counts as a ResourceQuota counts its claims: with the most devices that they can get, and with a whole device for a
-//! share of one. That can be more than the pod takes from the cluster. Such requests are therefore added to the capacity
-//! too, so that a planner's totals never rule out a group that fits.
+//! An allocated claim counts as what it holds, and any other as the most that it can get on its pod's nodes. That can be more
+//! than the pod takes from the cluster. Such requests are therefore added to the capacity too, so that a planner's totals
+//! never rule out a group that fits.
 
-use super::Devices;
-use orlop_apimachinery::{Object, raw};
-use orlop_devices::MAX_RESULTS;
-use orlop_devices::api::{ResourceClaimSpec, ResourceSliceSpec};
+use super::supply::{Offers, Supply};
+use super::{Claim, Devices};
+use crate::action::Key;
+use crate::pod::Uid;
+use crate::table::{NodeTable, Slot};
+use orlop_apimachinery::{NodeSelector, Object, Selector, raw};
+use orlop_devices::api::{AllocationResult, ExactDeviceRequest, ResourceClaimSpec};
 use orlop_devices::extended::IMPLICIT_PREFIX;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use orlop_devices::{Classes, MAX_RESULTS};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-/// A number of devices.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+/// Devices are counted in thousandths.
+pub(crate) const WHOLE: i64 = 1000;
+
+/// Thousandths of devices, by DeviceClass.
+pub(super) type ByClass = BTreeMap<String, i64>;
+/// Thousandths of devices, by resource.
+pub(crate) type ByResource = BTreeMap<String, i64>;
+
+/// Tells a claim from a later one with the same name.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClaimId {
+    key: Key,
+    uid: Arc<str>,
+}
+
+/// The devices of a pod.
+#[derive(Default)]
+pub(crate) struct DeviceRequests {
+    pub(crate) own: ByResource,
+    /// The claims that other pods can name too.
+    pub(crate) shared: Vec<(ClaimId, ByResource)>,
+}
+
+/// What one claim of a pod counts as.
+#[derive(Clone, Default)]
 pub(super) struct Count {
+    uid: Arc<str>,
+    amounts: ByClass,
+    is_shared: bool,
+    /// Whether it depends on the nodes and the published devices, and may be too high.
+    is_estimate: bool,
+}
+
+/// By claim. `None` stands for the pod's extended resources.
+pub(super) type Counts = BTreeMap<Option<Key>, Count>;
+
+/// The thousandths of one class that all queued pods count as.
+#[derive(Clone, Copy, Default)]
+struct Wanted {
     all: i64,
-    /// Among published devices, those that can be shared. Among requested ones, those that may not be needed.
+    /// Those that may not be needed.
     inexact: i64,
 }
 
-/// By class.
-pub(super) type Wanted = BTreeMap<String, Count>;
-
-fn add(totals: &mut Wanted, class: &str, count: Count, sign: i64) {
-    let total = totals.entry(class.to_owned()).or_default();
-    total.all += sign * count.all;
-    total.inexact += sign * count.inexact;
-    if *total == Count::default() {
-        totals.remove(class);
-    }
+/// Finds `request` or `request/subrequest`.
+pub(super) fn find_request<'a>(spec: &'a ResourceClaimSpec, name: &str) -> Option<&'a ExactDeviceRequest> {
+    let (parent, own) = name.split_once('/').unwrap_or((name, ""));
+    spec.devices.requests.iter().find(|it| it.name == parent)?.alternatives().find(|it| it.name == own)
 }
 
 /// Returns the classes of a claim whose spec cannot be decoded. It may have the most devices possible of each.
@@ -41,41 +77,131 @@ fn named_classes(spec: &[u8]) -> BTreeSet<&str> {
     alternatives.filter_map(|it| raw::string(raw::member(it, "deviceClassName")?)).collect()
 }
 
+/// Counts whole devices, with the largest alternative of each class.
+fn whole_devices(spec: &ResourceClaimSpec, count: fn(&ExactDeviceRequest) -> usize) -> ByClass {
+    let mut total = ByClass::new();
+    for request in &spec.devices.requests {
+        let mut most: BTreeMap<&str, usize> = BTreeMap::new();
+        for alternative in request.alternatives().filter(|it| !it.admin_access) {
+            let most = most.entry(&alternative.device_class_name).or_default();
+            *most = count(alternative).min(MAX_RESULTS).max(*most);
+        }
+        for (class, count) in most {
+            *total.entry(class.to_owned()).or_default() += count as i64 * WHOLE;
+        }
+    }
+    total
+}
+
+/// Returns the largest offers of the nodes that a pod selects, or `None` if they make none.
+fn largest_offer(offers: &Offers, pod: &Object, table: &NodeTable) -> Option<ByClass> {
+    let field = |path| Some(pod.value_at(path)).filter(Value::is_object);
+    let selector = field("spec.nodeSelector").map(|it| Selector::from_map(&it));
+    let affinity = field("spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
+        .and_then(|it| NodeSelector::from_value(&it).ok());
+    let is_selected = |slot: &Slot| {
+        let name = table.name(*slot).map_or("", |name| name);
+        selector.as_ref().is_none_or(|it| it.matches_with(|key| table.label(*slot, key)))
+            && affinity.as_ref().is_none_or(|it| it.matches(name, |key| table.label(*slot, key)))
+    };
+
+    let mut largest: Option<ByClass> = None;
+    for (offer, _) in offers.iter().filter(|(_, nodes)| offers.len() == 1 || nodes.iter().any(is_selected)) {
+        for (class, amount) in offer {
+            let most = largest.get_or_insert_default().entry(class.clone()).or_default();
+            *most = (*most).max(*amount);
+        }
+    }
+    largest
+}
+
 #[derive(Default)]
 pub(super) struct Accounts {
-    /// The `spec` of each ResourceSlice, and what it adds to `published`.
-    slices: HashMap<String, (Box<[u8]>, Wanted)>,
-    /// The slices that have yet to be counted. A cluster without queues never does that.
-    uncounted: BTreeSet<String>,
-    published: Wanted,
-    /// By all queued pods.
-    wanted: Wanted,
+    pub(super) supply: Supply,
+    wanted: BTreeMap<String, Wanted>,
+    /// The pods that have an estimate.
+    estimated: BTreeSet<Uid>,
+    are_estimates_stale: bool,
 }
 
 impl Accounts {
-    pub(super) fn classes_changed(&mut self) {
-        self.published.clear();
-        self.slices.values_mut().for_each(|(_, counted)| counted.clear());
-        self.uncounted = self.slices.keys().cloned().collect();
+    /// Adds a pod to the totals if `sign` is 1, and removes it if `sign` is -1.
+    pub(super) fn add_pod(&mut self, uid: &str, counts: &Counts, sign: i64) {
+        for count in counts.values() {
+            for (class, amount) in &count.amounts {
+                let total = self.wanted.entry(class.clone()).or_default();
+                total.all += sign * amount;
+                total.inexact += sign * amount * i64::from(count.is_shared || count.is_estimate);
+            }
+            if count.is_estimate {
+                _ = if sign > 0 { self.estimated.insert(uid.into()) } else { self.estimated.remove(uid) };
+            }
+        }
     }
 
-    pub(super) fn add_wanted(&mut self, wanted: &Wanted, sign: i64) {
-        wanted.iter().for_each(|(class, count)| add(&mut self.wanted, class, *count, sign));
+    /// Returns what a claim holds, unless it is not allocated. A share of an unknown device is estimated as all of it.
+    fn held(&self, claim: &Claim) -> Option<Count> {
+        let AllocationResult { devices, .. } = claim.allocation.as_deref()?;
+        let spec = serde_json::from_slice(&claim.spec).ok()?;
+
+        let mut count = Count { uid: claim.uid.clone(), ..Count::default() };
+        for result in devices.results.iter().filter(|it| it.admin_access != Some(true)) {
+            let class = &find_request(&spec, &result.request)?.device_class_name;
+            let held = self.supply.held(result);
+            count.is_estimate |= held.is_none();
+            *count.amounts.entry(class.clone()).or_default() += held.unwrap_or(WHOLE);
+        }
+        Some(count)
+    }
+
+    /// Returns the most that a claim can get.
+    fn most(&mut self, claim: &Claim, pod: &Object, classes: &mut Classes, table: &NodeTable) -> Count {
+        let count =
+            |amounts, is_estimate| Count { uid: claim.uid.clone(), amounts, is_estimate, is_shared: false };
+        let Ok(spec) = serde_json::from_slice::<ResourceClaimSpec>(&claim.spec) else {
+            let classes = named_classes(&claim.spec).into_iter();
+            return count(
+                classes.map(|class| (class.to_owned(), MAX_RESULTS as i64 * WHOLE)).collect(),
+                true,
+            );
+        };
+
+        let is_plain = |it: &ExactDeviceRequest| {
+            it.exact_count().is_some()
+                && it.capacity.requests.is_empty()
+                && self.supply.published(&it.device_class_name).shareable == 0
+        };
+        if spec.devices.requests.iter().all(|request| request.exactly.as_ref().is_some_and(is_plain)) {
+            return count(whole_devices(&spec, ExactDeviceRequest::max_count), false);
+        }
+
+        let amounts = match self.supply.offers(&claim.spec, &spec, classes, table) {
+            // Without an offer, the pod cannot start before it is counted again.
+            Some(offers) => largest_offer(offers, pod, table)
+                .unwrap_or_else(|| whole_devices(&spec, |it| it.exact_count().unwrap_or(1))),
+            None => whole_devices(&spec, ExactDeviceRequest::max_count),
+        };
+        count(amounts, true)
     }
 }
 
 impl Devices {
     /// Records a change of a ResourceSlice.
     pub(crate) fn set_slice(&mut self, name: &str, object: Option<&Object>) {
-        let Accounts { slices, uncounted, published, .. } = &mut self.accounts;
-        for (class, count) in slices.remove(name).into_iter().flat_map(|(_, counted)| counted) {
-            add(published, &class, count, -1);
-        }
-        uncounted.remove(name);
-        if let Some(spec) = object.and_then(|object| object.part("spec")) {
-            slices.insert(name.to_owned(), ((*spec).into(), Wanted::new()));
-            uncounted.insert(name.to_owned());
-        }
+        self.accounts.supply.set_slice(name, object);
+        self.accounts.are_estimates_stale = true;
+    }
+
+    /// Must be called when a node was added or deleted, or its labels have changed.
+    pub(crate) fn nodes_changed(&mut self) {
+        self.accounts.supply.forget_offers();
+        self.accounts.are_estimates_stale = true;
+    }
+
+    /// Returns the pods that must be counted again before the next pass.
+    pub(crate) fn take_stale(&mut self) -> Vec<Uid> {
+        let is_stale = std::mem::take(&mut self.accounts.are_estimates_stale);
+        if is_stale { self.accounts.estimated.iter().cloned().collect() } else { Vec::new() }
     }
 
     /// Returns the resources that the devices of a class count as.
@@ -89,83 +215,80 @@ impl Devices {
         self.classes.backing(resource).is_some()
     }
 
-    /// Counts a pod as queued, and returns its devices by resource. `is_known` tells the resources that queues name.
+    /// Counts a pod as queued, and returns its devices. `is_known` tells the resources that queues name.
     pub(crate) fn requests(
         &mut self,
-        uid: &str,
+        pod: &Object,
         is_placed: bool,
+        table: &NodeTable,
         is_known: impl Fn(&str) -> bool,
-    ) -> BTreeMap<String, i64> {
-        let mut requests = BTreeMap::new();
-        let Some(pod) = self.pods.get_mut(uid) else { return requests };
-        let mut wanted = Wanted::new();
-        for backed in pod.extended.iter().flat_map(|(_, claim)| claim.resources.values()) {
-            let all = backed.requests.values().map(|count| i64::from(i32::MAX).min(*count)).sum();
-            add(&mut wanted, &backed.class, Count { all, inexact: 0 }, 1);
-        }
-        for (claim, is_own) in
-            pod.claims.iter().filter_map(|(key, is_own)| Some((self.claims.get(key)?, *is_own)))
-        {
-            let Ok(spec) = serde_json::from_slice::<ResourceClaimSpec>(&claim.spec) else {
-                let all = MAX_RESULTS as i64;
-                for class in named_classes(&claim.spec) {
-                    add(&mut wanted, class, Count { all, inexact: all }, 1);
-                }
-                continue;
-            };
-            for request in &spec.devices.requests {
-                let is_exact =
-                    is_own && request.exactly.as_ref().is_some_and(|it| it.exact_count().is_some());
-                let mut most: BTreeMap<&str, i64> = BTreeMap::new();
-                for alternative in request.alternatives().filter(|it| !it.admin_access) {
-                    let most = most.entry(&alternative.device_class_name).or_default();
-                    *most = i64::try_from(alternative.max_count()).unwrap_or(0).max(*most);
-                }
-                for (class, all) in most {
-                    add(&mut wanted, class, Count { all, inexact: if is_exact { 0 } else { all } }, 1);
+    ) -> DeviceRequests {
+        let mut requests = DeviceRequests::default();
+        for (key, count) in self.count(pod, is_placed, table) {
+            let mut shared = ByResource::new();
+            let amounts = if count.is_shared { &mut shared } else { &mut requests.own };
+            for (class, amount) in &count.amounts {
+                for name in self.resources(class, &is_known) {
+                    *amounts.entry(name).or_default() += amount;
                 }
             }
-        }
-        // A running pod keeps its devices even if its user removes the finalizer and deletes or replaces the claim.
-        if is_placed && !pod.counted.is_empty() {
-            wanted.clone_from(&pod.counted);
-        }
-        // Users can invent the names of classes.
-        wanted.retain(|class, _| self.classes.names().any(|name| name == class));
-        self.accounts.add_wanted(&std::mem::replace(&mut pod.counted, wanted.clone()), -1);
-        self.accounts.add_wanted(&wanted, 1);
-        for (class, count) in wanted {
-            self.resources(&class, &is_known)
-                .for_each(|name| *requests.entry(name).or_default() += count.all);
+
+            if let Some(key) = key.filter(|_| count.is_shared) {
+                requests.shared.push((ClaimId { key, uid: count.uid }, shared));
+            }
         }
         requests
     }
 
-    /// Returns an upper bound for the devices that queued pods can have at one time, by resource.
-    pub(crate) fn capacity(&mut self) -> BTreeMap<String, i64> {
-        let Accounts { slices, uncounted, published, .. } = &mut self.accounts;
-        for name in std::mem::take(uncounted) {
-            let Some((spec, counted)) = slices.get_mut(&name) else { continue };
-            let spec: ResourceSliceSpec = match serde_json::from_slice(spec) {
-                Ok(spec) => spec,
-                Err(error) => {
-                    tracing::warn!(name, %error, "cannot read a ResourceSlice; its devices cannot be allocated");
-                    continue;
-                }
+    fn count(&mut self, object: &Object, is_placed: bool, table: &NodeTable) -> Counts {
+        let Self { pods, claims, classes, accounts, .. } = self;
+        let Some(pod) = pods.get_mut(object.uid()) else { return Counts::new() };
+        accounts.supply.refresh(classes);
+
+        // A running pod keeps its devices even if its user removes the finalizer and deletes or replaces the claim.
+        let mut counts = if is_placed { pod.counted.clone() } else { Counts::new() };
+        for (key, is_own) in &pod.claims {
+            let Some(claim) = claims.get(key) else { continue };
+            let key = Some(key.clone());
+            let count = match (accounts.held(claim), counts.get(&key)) {
+                (Some(held), Some(before)) if before.uid == held.uid && !held.is_estimate => held,
+                (_, Some(_)) => continue,
+                (held, None) => held.unwrap_or_else(|| accounts.most(claim, object, classes, table)),
             };
-            for device in &spec.devices {
-                let one = Count { all: 1, inexact: device.allow_multiple_allocations.into() };
-                for class in self.classes.of_device(&spec.driver, device) {
-                    add(counted, &class, one, 1);
-                    add(published, &class, one, 1);
-                }
-            }
+            counts.insert(key, Count { is_shared: !is_own, ..count });
         }
+
+        if let Some((_, claim)) = &pod.extended {
+            let mut count = Count::default();
+            for backed in claim.resources.values() {
+                let all: i64 = backed.requests.values().map(|count| i64::from(i32::MAX).min(*count)).sum();
+                *count.amounts.entry(backed.class.clone()).or_default() += all * WHOLE;
+            }
+            counts.insert(None, count);
+        }
+
+        // Users can invent the names of classes.
+        for count in counts.values_mut() {
+            count.amounts.retain(|class, _| classes.names().any(|name| name == class));
+        }
+        // A class can arrive after its pods, so an empty count must not be kept.
+        counts.retain(|_, count| !count.amounts.is_empty());
+
+        accounts.add_pod(object.uid(), &std::mem::replace(&mut pod.counted, counts.clone()), -1);
+        accounts.add_pod(object.uid(), &counts, 1);
+        counts
+    }
+
+    /// Returns an upper bound for the whole devices that queued pods can have at one time, by resource.
+    pub(crate) fn capacity(&mut self) -> BTreeMap<String, i64> {
+        self.accounts.supply.refresh(&mut self.classes);
+
         let mut capacity = BTreeMap::new();
         for class in self.classes.names() {
-            let [published, wanted] = [&self.accounts.published, &self.accounts.wanted]
-                .map(|it| it.get(class).copied().unwrap_or_default());
-            let devices = published.all + if published.inexact > 0 { wanted.all } else { wanted.inexact };
+            let published = self.accounts.supply.published(class);
+            let wanted = self.accounts.wanted.get(class).copied().unwrap_or_default();
+            let surplus = if published.shareable > 0 { wanted.all } else { wanted.inexact };
+            let devices = published.all + (surplus + WHOLE - 1) / WHOLE;
             for name in self.resources(class, |_| true).filter(|_| devices > 0) {
                 *capacity.entry(name).or_default() += devices;
             }
@@ -192,6 +315,8 @@ mod tests {
         let mut pod = json!({"metadata": {"namespace": "ns", "name": "p", "uid": "p"},
             "computed": {"resourceClaims": [{"name": "c"}]}});
         devices.complete(&Object::from_value(&pod).unwrap(), &mut pod);
-        assert_eq!(devices.requests("p", false, |_| false), [("x.io/gpu".to_owned(), 32)].into());
+        let requests =
+            devices.requests(&Object::from_value(&pod).unwrap(), false, &NodeTable::new(), |_| false);
+        assert_eq!(requests.shared[0].1, [("x.io/gpu".to_owned(), 32 * WHOLE)].into());
     }
 }

@@ -102,7 +102,7 @@ impl Engine {
         self.track_member(uid, now);
     }
 
-    fn track_member(&mut self, uid: &Uid, now: Instant) {
+    pub(super) fn track_member(&mut self, uid: &Uid, now: Instant) {
         let aborted = self.batch.pod_changed(&mut self.placer, &self.binder, uid, now);
         self.requeue_gang(aborted, now);
     }

@@ -70,6 +70,13 @@ impl Engine {
         }
 
         let is_due = self.batch.prepare_pass(&self.placer, now);
+        if is_due {
+            // Counting devices once for a pass costs less than for each change of a node or a ResourceSlice.
+            for uid in self.placer.devices_mut().take_stale() {
+                self.track_member(&uid, now);
+            }
+            self.batch.refresh(now);
+        }
         if is_due && let Some(mut commit) = self.batch.pass(&mut self.placer, now) {
             while let Some(command) =
                 self.batch.next_command(&mut self.placer, &self.binder, &mut commit, now)

@@ -28,6 +28,11 @@ impl PodClass {
         Arc::as_ptr(&self.def).addr()
     }
 
+    /// The fields that the plugins read.
+    pub(crate) fn pod(&self) -> &serde_json::Value {
+        self.def.pod()
+    }
+
     /// Whether a plugin allocates devices for such pods.
     pub(crate) fn claims_devices(&self) -> bool {
         self.def.pod()["computed"].get("claimant").is_some()
@@ -243,6 +248,11 @@ impl<'a> Evaluator<'a> {
 
     pub(crate) fn rejecting_plugins(&self, slot: Slot) -> Vec<String> {
         self.profile.rejecting_plugins(self.id, slot)
+    }
+
+    /// Returns the class's filters that may accept a node because another pod was placed.
+    pub(crate) fn filters_waiting_for_pods(&self) -> Vec<String> {
+        self.profile.filters_waiting_for_pods(self.id)
     }
 
     /// Whether the results can depend on measured usage.

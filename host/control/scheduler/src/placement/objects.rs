@@ -20,6 +20,9 @@ impl Placer {
             }
         };
 
+        if events.intersects(EventSet::NODE_ADD.or(EventSet::NODE_DELETE).or(EventSet::NODE_LABELS)) {
+            self.devices.nodes_changed();
+        }
         self.events.note(events);
         self.compact_table();
         events

@@ -67,6 +67,17 @@ impl Profile {
         self.plugins.get(plugin).map_or(0, |p| p.enabled.weight)
     }
 
+    /// Returns the filters of an evaluated class that read placed pods and declare the event `pod/add`.
+    pub(crate) fn filters_waiting_for_pods(&self, class: u32) -> Vec<String> {
+        let answers = self.classes.get(&class).map_or(&[][..], |class| &class.answers);
+        let filters = self.plugins.iter().zip(answers).filter(|(_, answers)| answers.filters);
+        filters
+            .map(|(plugin, _)| &plugin.descriptor)
+            .filter(|it| !it.placed_pod_fields.is_empty() && it.events.intersects(EventSet::POD_ADD))
+            .map(|it| it.name.clone())
+            .collect()
+    }
+
     /// A plugin's declared events.
     pub(crate) fn plugin_events(&self, plugin: usize) -> EventSet {
         self.plugins.get(plugin).map_or(EventSet::ALL, |p| p.descriptor.events)

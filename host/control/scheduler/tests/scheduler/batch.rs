@@ -1,8 +1,10 @@
 //! The batch queue, with the real engine, scheduler plugins and built-in planner.
 
 mod claims;
+mod device_counts;
 mod devices;
 mod failures;
+mod fitting;
 mod gangs;
 mod lab;
 mod properties;

@@ -1,0 +1,192 @@
+//! Sorts the pods of a group into *shapes* of interchangeable pods, and finds out how they affect each other.
+//!
+//! This only prunes the search. Whether a pod fits a node is always decided by the filter plugins.
+
+use super::effort::Allowance;
+use super::{Interrupted, evaluate_pod};
+use crate::placement::{Placer, PodClass};
+use crate::pod::Uid;
+use crate::table::Footprint;
+use orlop_apimachinery::Selector;
+use orlop_apimachinery::json::{items, list, text};
+use serde_json::Value;
+use std::collections::{BTreeSet, HashMap};
+use std::time::Instant;
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
+const SPREAD: &str = "PodTopologySpread";
+/// The labels that number the pods of a workload end with these.
+const ORDINALS: [&str; 4] = ["-index", "/pod-name", "job-name", "/job-key"];
+
+fn required<'a>(pod: &'a Value, kind: &str) -> &'a [Value] {
+    list(&pod["spec"]["affinity"][kind]["requiredDuringSchedulingIgnoredDuringExecution"])
+}
+
+fn spread(pod: &Value) -> impl Iterator<Item = &Value> {
+    items(&pod["spec"]["topologySpreadConstraints"]).filter(|it| it["whenUnsatisfiable"] != "ScheduleAnyway")
+}
+
+/// Returns the terms by which a pod's node depends on other pods.
+fn terms(pod: &Value) -> impl Iterator<Item = &Value> {
+    required(pod, "podAffinity").iter().chain(required(pod, "podAntiAffinity")).chain(spread(pod))
+}
+
+/// Whether a term's label selector matches a pod.
+fn may_select(term: &Value, pod: &Value) -> bool {
+    Selector::from_label_selector(&term["labelSelector"])
+        .is_ok_and(|it| it.matches_value(&pod["metadata"]["labels"]))
+}
+
+/// Whether a term certainly selects the pod that has it.
+fn selects_itself(term: &Value, pod: &Value) -> bool {
+    let namespaces = list(&term["namespaces"]);
+    let is_default = namespaces.is_empty() && term["namespaceSelector"].is_null();
+    (is_default || namespaces.contains(&pod["metadata"]["namespace"])) && may_select(term, pod)
+}
+
+/// Whether one of these pods has an affinity that only a pod outside them can satisfy.
+pub(super) fn needs_other_pods(placer: &Placer, pods: &[Uid]) -> bool {
+    /// With more distinct terms, the answer is yes, which never rules a group out.
+    const MAX_TERMS: usize = 16;
+
+    let all = || pods.iter().filter_map(|uid| Some(placer.pods().get(uid)?.class.as_ref()?.pod()));
+    let mut satisfied = Vec::new();
+    for term in all().flat_map(|pod| required(pod, "podAffinity")) {
+        if !satisfied.contains(&term) {
+            if satisfied.len() == MAX_TERMS || !all().any(|pod| may_select(term, pod)) {
+                return true;
+            }
+            satisfied.push(term);
+        }
+    }
+    false
+}
+
+/// See the module.
+pub(super) struct Shape {
+    pub(super) pods: Vec<Uid>,
+    pub(super) footprint: Footprint,
+    class: PodClass,
+    /// Whether a plugin may accept a node only after any other pod was placed.
+    pub(super) is_unpredictable: bool,
+    /// Whether placing these pods one by one, on any nodes that fit, places as many as possible.
+    pub(super) is_greedy_optimal: bool,
+    /// The shapes whose pods can make further nodes satisfy its affinity.
+    pub(super) depends_on: Vec<usize>,
+    /// The topology keys in whose domains at most one of these pods fits.
+    pub(super) exclusive_keys: Vec<String>,
+}
+
+impl Shape {
+    fn new(placer: &mut Placer, uid: &Uid, now: Instant) -> Result<Self, Interrupted> {
+        let open = evaluate_pod(placer, uid, now)?;
+        let mut plugins = placer.evaluator(&open, now).filters_waiting_for_pods();
+        // Affinity is handled by `depends_on`, and a further pod never frees a part of a GPU.
+        plugins.retain(|name| name != "InterPodAffinity" && name != "GpuPacking");
+
+        let pod = open.class().pod();
+        let repelling = required(pod, "podAntiAffinity").iter();
+        let across_nodes =
+            repelling.clone().filter(|term| term["topologyKey"] != HOSTNAME).chain(spread(pod));
+        let is_greedy_optimal = across_nodes.count() <= 1
+            && !required(pod, "podAffinity").iter().any(|term| may_select(term, pod))
+            && plugins.iter().all(|name| name == SPREAD && spread(pod).next().is_some())
+            && !placer.devices().affects_other_nodes(uid);
+        let exclusive = repelling.filter(|term| selects_itself(term, pod));
+
+        Ok(Self {
+            pods: Vec::new(),
+            footprint: placer.pods().get(uid).map(|pod| pod.footprint.clone()).unwrap_or_default(),
+            class: open.class().clone(),
+            is_unpredictable: !plugins.is_empty(),
+            is_greedy_optimal,
+            depends_on: Vec::new(),
+            exclusive_keys: exclusive.map(|term| text(&term["topologyKey"]).to_owned()).collect(),
+        })
+    }
+
+    /// Whether the other pods of the group can only take nodes away from it.
+    pub(super) fn is_independent(&self) -> bool {
+        !self.is_unpredictable && self.depends_on.is_empty()
+    }
+
+    pub(super) fn claims_devices(&self) -> bool {
+        self.class.claims_devices()
+    }
+
+    /// Returns the topology keys of its terms, except the host name.
+    pub(super) fn topology_keys(&self) -> impl Iterator<Item = &str> {
+        terms(self.class.pod()).map(|term| text(&term["topologyKey"])).filter(|key| *key != HOSTNAME)
+    }
+
+    fn is_attracted_by(&self, other: &Self) -> bool {
+        let pod = self.class.pod();
+        let affinity = required(pod, "podAffinity");
+        // A pod with the same affinity goes only where this one could go already.
+        let is_peer = affinity == required(other.class.pod(), "podAffinity")
+            && affinity.iter().all(|term| selects_itself(term, pod));
+        !is_peer && affinity.iter().any(|term| may_select(term, other.class.pod()))
+    }
+}
+
+/// Returns the shapes in the order of their first pods.
+pub(super) fn of(
+    placer: &mut Placer,
+    pods: &[Uid],
+    allowance: &mut Allowance,
+    now: Instant,
+) -> Result<Vec<Shape>, Interrupted> {
+    let classes: Vec<_> = pods.iter().map(|uid| placer.pods().get(uid)?.class.clone()).collect();
+    let selected = selected_labels(classes.iter().flatten());
+
+    let mut shapes = Vec::new();
+    let mut by_class = HashMap::new();
+    let mut by_fields = HashMap::new();
+    for (uid, class) in pods.iter().zip(&classes) {
+        let position = *by_class.entry(class.as_ref().map(PodClass::key)).or_insert_with(|| {
+            let fields = class.as_ref().map(|class| anonymous_fields(placer, uid, class, &selected));
+            *by_fields.entry(fields).or_insert(shapes.len())
+        });
+        if position == shapes.len() {
+            allowance.spend(placer.table().nodes() as usize)?;
+            shapes.push(Shape::new(placer, uid, now)?);
+        }
+        shapes[position].pods.push(uid.clone());
+    }
+
+    for at in 0..shapes.len() {
+        allowance.spend(shapes.len())?;
+        let others = (0..shapes.len()).filter(|other| *other != at);
+        shapes[at].depends_on = others.filter(|other| shapes[at].is_attracted_by(&shapes[*other])).collect();
+    }
+    Ok(shapes)
+}
+
+/// Returns the label keys that the terms of these classes use.
+fn selected_labels<'a>(classes: impl Iterator<Item = &'a PodClass>) -> BTreeSet<&'a str> {
+    let mut keys = BTreeSet::new();
+    for term in classes.flat_map(|class| terms(class.pod())) {
+        let selector = &term["labelSelector"];
+        keys.extend(selector["matchLabels"].as_object().into_iter().flatten().map(|(key, _)| key.as_str()));
+        keys.extend(items(&selector["matchExpressions"]).map(|it| text(&it["key"])));
+        keys.extend(items(&term["matchLabelKeys"]).chain(items(&term["mismatchLabelKeys"])).map(text));
+    }
+    keys
+}
+
+/// Returns what plugins read of a pod, without what only names it.
+fn anonymous_fields(placer: &Placer, uid: &Uid, class: &PodClass, selected: &BTreeSet<&str>) -> String {
+    let mut pod = class.pod().clone();
+    if let Some(Value::Object(labels)) = pod.pointer_mut("/metadata/labels") {
+        labels
+            .retain(|key, _| selected.contains(key.as_str()) || !ORDINALS.iter().any(|it| key.ends_with(it)));
+    }
+    for path in ["/computed/claimant", "/computed/resourceClaims", "/computed/extendedResourceClaim/name"] {
+        if let Some(field) = pod.pointer_mut(path) {
+            *field = Value::Null;
+        }
+    }
+
+    let profile = placer.pods().get(uid).map_or("", |pod| &pod.scheduler);
+    format!("{profile}{pod}{}", placer.devices().describe_claims(uid))
+}
