@@ -29,6 +29,12 @@ struct Claim {
     reserved_for: Vec<String>,
 }
 
+impl Claim {
+    fn is_reserved_for(&self, uid: &str) -> bool {
+        self.reserved_for.iter().any(|it| it == uid)
+    }
+}
+
 /// A pod that has claims.
 #[derive(Default)]
 struct Claimant {
@@ -172,9 +178,7 @@ impl Devices {
 
     /// Returns the names of the claims that a scheduler has reserved for a pod.
     pub(crate) fn reserved_for<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
-        let is_reserved = move |key: &&Key| {
-            self.claims.get(*key).is_some_and(|it| it.reserved_for.iter().any(|it| it == uid))
-        };
+        let is_reserved = move |key: &&Key| self.claims.get(*key).is_some_and(|it| it.is_reserved_for(uid));
         self.pods.get(uid).into_iter().flat_map(Claimant::keys).filter(is_reserved).map(|(_, name)| name)
     }
 }

@@ -68,8 +68,7 @@ impl Batch {
             if let (Ok(Some((_, submission))), Some(from), Some(to)) =
                 (Submission::of(pod), bound_at(&status), ended_at(&status))
             {
-                let footprint = placer.footprint_of(pod);
-                let requests = self.jobs.resources.of_pod(&footprint, placer.table());
+                let requests = self.jobs.requests_of_ended(placer, pod);
                 self.jobs.charge_ended(&submission, &requests, from, to.min(time));
             }
         }

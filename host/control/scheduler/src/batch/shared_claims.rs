@@ -65,6 +65,7 @@ impl SharedClaims {
 impl Jobs {
     /// Adds the devices that a pod pays for to its `requests`, which must then become those of its member.
     pub(super) fn count_devices(&mut self, placer: &mut Placer, uid: &Uid, requests: &mut Amounts) {
+        self.restore_devices(placer, uid);
         let devices = placer.count_devices(uid, |name| self.resources.position(name).is_some());
         // They include the extended resources that a class backs.
         for name in devices.own.keys() {

@@ -240,6 +240,19 @@ impl Devices {
         requests
     }
 
+    /// Lets a running pod count as these devices if one of its claims was deleted or replaced before it was first counted.
+    pub(crate) fn restore(&mut self, uid: &str, devices: &ByResource) {
+        let Some(pod) = self.pods.get_mut(uid).filter(|pod| pod.counted.is_empty()) else { return };
+        let is_lost = |key: &&Key| self.claims.get(*key).is_none_or(|claim| !claim.is_reserved_for(uid));
+        let Some(key) = pod.claims.iter().map(|(key, _)| key).find(is_lost) else { return };
+
+        let amounts =
+            devices.iter().filter_map(|(name, it)| Some((self.classes.backing(name)?.to_owned(), *it)));
+        let count = Count { amounts: amounts.collect(), is_estimate: true, ..Count::default() };
+        pod.counted.insert(Some(key.clone()), count);
+        self.accounts.add_pod(uid, &pod.counted, 1);
+    }
+
     fn count(&mut self, object: &Object, is_placed: bool, table: &NodeTable) -> Counts {
         let Self { pods, claims, classes, accounts, .. } = self;
         let Some(pod) = pods.get_mut(object.uid()) else { return Counts::new() };
@@ -250,8 +263,9 @@ impl Devices {
         for (key, is_own) in &pod.claims {
             let Some(claim) = claims.get(key) else { continue };
             let key = Some(key.clone());
+            let is_same = |before: &Count| before.uid == claim.uid || claim.is_reserved_for(object.uid());
             let count = match (accounts.held(claim), counts.get(&key)) {
-                (Some(held), Some(before)) if before.uid == held.uid && !held.is_estimate => held,
+                (Some(held), Some(before)) if is_same(before) && !held.is_estimate => held,
                 (_, Some(_)) => continue,
                 (held, None) => held.unwrap_or_else(|| accounts.most(claim, object, classes, table)),
             };

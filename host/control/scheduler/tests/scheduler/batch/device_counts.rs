@@ -158,3 +158,17 @@ fn only_the_nodes_that_a_pod_selects_count() {
     lab.pass(MINUTE);
     assert_eq!(lab.nodes_of("job"), ["n0"]);
 }
+
+#[test]
+fn a_new_leader_charges_for_claims_that_no_longer_exist() {
+    // In the longer outage, the job also ends.
+    for outage in [MINUTE, 2 * HOUR] {
+        let mut lab = lab(1);
+        lab.submit("job", fraction(2, "25"));
+        lab.pass(MINUTE);
+        lab.store(ResourceClaim, "job-1", Value::Null);
+        lab.change_leader(outage);
+        lab.pass(2 * HOUR);
+        assert_hours(&lab, 0.5);
+    }
+}

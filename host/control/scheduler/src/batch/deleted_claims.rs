@@ -1,0 +1,43 @@
+//! Counts the devices of pods whose claims a new leader cannot read any more, from the stored status of their jobs.
+
+use super::Jobs;
+use crate::devices::ByResource;
+use crate::placement::Placer;
+use crate::pod::Uid;
+use orlop_apimachinery::{Object, Quantity};
+use orlop_batch::JOB_LABEL;
+use orlop_sdk::planner::Amounts;
+
+impl Jobs {
+    /// Returns an equal part of the devices of a pod's job, if the pod has claims.
+    fn stored_devices(&self, placer: &Placer, pod: &Object) -> Option<ByResource> {
+        pod.written("spec.resourceClaims")?;
+        let job = self.jobs.get(&(pod.namespace().into(), pod.label(JOB_LABEL)?.into()))?;
+        let status = job.stored.as_deref().filter(|status| status.running_pods > 0)?;
+        let pods = i64::from(status.running_pods) + i64::from(status.waiting_pods);
+
+        let devices = status.requests.iter().filter(|(name, _)| placer.devices().provides(name));
+        devices
+            .map(|(name, all)| Some((name.clone(), (Quantity::from_value(all)?.milli_value() / pods).max(1))))
+            .collect()
+    }
+
+    /// Must be called before a pod's devices are counted.
+    pub(super) fn restore_devices(&self, placer: &mut Placer, uid: &Uid) {
+        let pod =
+            placer.pods().get(uid).filter(|pod| pod.slot().is_some() && !self.members.contains_key(uid));
+        if let Some(devices) = pod.and_then(|pod| self.stored_devices(placer, &pod.object)) {
+            placer.devices_mut().restore(uid, &devices);
+        }
+    }
+
+    /// Returns the requests of a pod that has ended before this scheduler saw it.
+    pub(super) fn requests_of_ended(&mut self, placer: &mut Placer, pod: &Object) -> Amounts {
+        let footprint = placer.footprint_of(pod);
+        let mut requests = self.resources.of_pod(&footprint, placer.table());
+        if let Some(devices) = self.stored_devices(placer, pod) {
+            requests.raise_to(&self.resources.of_devices(&devices));
+        }
+        requests
+    }
+}
