@@ -46,6 +46,10 @@ pub mod reason {
     pub const START_TIMEOUT: &str = "StartTimeout";
     /// One of its nodes stopped responding.
     pub const NODE_LOST: &str = "NodeLost";
+    /// Its Job has `spec.suspend` set.
+    pub const SUSPENDED: &str = "Suspended";
+    /// The API server rejects its pods for another reason than a full ResourceQuota.
+    pub const FAILED_CREATE: &str = "FailedCreate";
 }
 
 /// A QueuedJob without its metadata.
@@ -159,6 +163,10 @@ pub struct JobStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<_>", optional)]
     pub nodes: Vec<String>,
+    /// How often in a row its containers did not start in time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    pub start_timeouts: Option<u32>,
     /// How it ended, once it is finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

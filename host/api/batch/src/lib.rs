@@ -1,8 +1,10 @@
 //! The API of the batch queue: its objects in `orlop.dev/v1`, and the labels and annotations that submit work to it.
 //!
-//! Admission writes a [`Submission`] on each queued pod, and the scheduler reads nothing else about its owners.
+//! Admission writes a [`Submission`] on each queued pod and Job. The scheduler reads no other kind of owner.
 #![forbid(unsafe_code)]
 
+pub mod condition;
+mod counts;
 mod dependency;
 mod job;
 mod queue;
@@ -11,6 +13,7 @@ mod span;
 mod submission;
 mod usage;
 
+pub use counts::PodCounts;
 pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
 pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QUEUED_JOBS, QueuedJob, reason};
 pub use queue::{

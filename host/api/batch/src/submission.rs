@@ -18,9 +18,9 @@ pub const PREFERRED_TOPOLOGY_ANNOTATION: &str = "orlop.dev/preferred-topology";
 pub const DEPENDENCIES_ANNOTATION: &str = "orlop.dev/dependencies";
 /// On a queued pod that is created with it, the scheduler keeps its value at the end of the time limit, in Unix seconds.
 pub const END_TIME_ANNOTATION: &str = "orlop.dev/end-time";
-/// Set by admission on a queued pod: the name of its QueuedJob. It cannot be changed.
+/// Set by admission on a queued pod or Job: the name of its QueuedJob. It cannot be changed.
 pub const JOB_LABEL: &str = "orlop.dev/queued-job";
-/// Set by admission on a queued pod: its [`Submission`] as JSON. It cannot be changed.
+/// Set by admission on a queued pod or Job: its [`Submission`] as JSON. It cannot be changed.
 pub const SUBMISSION_ANNOTATION: &str = "orlop.dev/submission";
 /// The reason of the condition DisruptionTarget on a pod whose group was evicted and waits again. A Job does not count
 /// such a pod as failed.

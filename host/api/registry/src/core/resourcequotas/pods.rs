@@ -26,6 +26,11 @@ fn is_terminal(pod: &Value, now: jiff::Timestamp) -> bool {
     if matches!(text(pod, &["status", "phase"]), "Failed" | "Succeeded") {
         return true;
     }
+    let is_overdue =
+        |it: &Value| it["type"] == orlop_batch::condition::TERMINATION_OVERDUE && it["status"] == "True";
+    if items(pod, &["status", "conditions"]).iter().any(is_overdue) {
+        return true;
+    }
     let end = text(pod, &["metadata", "deletionTimestamp"]).parse::<jiff::Timestamp>();
     let grace = number(pod, &["metadata", "deletionGracePeriodSeconds"]);
     end.is_ok_and(|end| now.as_second() > end.as_second().saturating_add(grace.max(MIN_OVERDUE_SECONDS)))
