@@ -5,6 +5,7 @@ use crate::builtin::namespaces::finalize;
 use crate::builtin::pods::PodHooks;
 use crate::builtin::pods::binding::{Binding, Bindings};
 use crate::builtin::pods::eviction::Evictions;
+use crate::builtin::queues::JobHooks;
 use crate::builtin::resource_claims::{self, ResourceClaimHooks};
 use crate::builtin::resource_quotas::ResourceQuotaHooks;
 use crate::builtin::reviews::Reviews;
@@ -111,6 +112,7 @@ impl Rest {
             (Gvr::new("", "v1", "resourcequotas"), Box::new(ResourceQuotaHooks(quotas.clone()))),
             (Gvr::new("", "v1", "secrets"), Box::new(secrets)),
             (Gvr::new("", "v1", "services"), Box::new(services)),
+            (Gvr::new("batch", "v1", "jobs"), Box::new(JobHooks)),
             (Gvr::new(resource_claims::GROUP, "v1", "resourceclaims"), Box::new(claims)),
         ]));
         let transactions = Arc::new(Transactions {

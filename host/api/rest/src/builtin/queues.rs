@@ -8,6 +8,7 @@ mod dependencies;
 mod gangs;
 mod hierarchy;
 mod ignored;
+mod jobs;
 mod namespaces;
 mod owners;
 mod pod_groups;
@@ -19,6 +20,7 @@ mod spelling;
 mod time_limits;
 mod workloads;
 
+pub(crate) use jobs::JobHooks;
 pub(crate) use pods::follow_rename;
 
 use crate::hooks::HookFuture;
@@ -123,6 +125,9 @@ impl QueueAdmission {
                 self.check_bypass(cx, target, new, Some(old)).await
             }),
             (Subject::Pod, _) => Box::pin(std::future::ready(self.admit_pod_update(target, write, new))),
+            (Subject::Workload, change) if target.row.gvr.group == "batch" && target.row.kind == "Job" => {
+                Box::pin(self.admit_job(cx, target, change, new))
+            }
             (Subject::Workload, change) => Box::pin(self.admit_workload(cx, target, change, new)),
             (Subject::QueuedJob, change) => Box::pin(self.admit_queued_job(cx, target, new, change.old()?)),
             (Subject::Namespace, change) => Box::pin(self.admit_namespace(cx, target, new, change.old())),

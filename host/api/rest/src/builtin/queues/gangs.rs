@@ -7,7 +7,7 @@ use orlop_admission::metadata;
 use orlop_apimachinery::field::{Path, invalid};
 use orlop_apimachinery::json::path::{items, list, number, text};
 use orlop_apimachinery::status::Cause;
-use orlop_batch::{GANG_SIZE_ANNOTATION, MAX_GANG_SIZE};
+use orlop_batch::{DEPENDENCIES_ANNOTATION, GANG_SIZE_ANNOTATION, MAX_GANG_SIZE, PodCounts};
 use orlop_cacher::cache::WatchCache;
 use serde_json::Value;
 
@@ -28,36 +28,8 @@ pub(super) fn starts_jobs(kind: &str) -> bool {
     matches!(kind, "Pod" | "ScaledJob") || kind.starts_with("Cron") || kind.starts_with("Scheduled")
 }
 
-/// The pod counts of a Job or a Job template.
-#[derive(Clone, Copy)]
-struct Counts {
-    parallelism: i64,
-    completions: Option<i64>,
-}
-
-impl Counts {
-    fn of(job: &Source<'_>) -> Self {
-        let count = |field: &str| job.object["spec"][field].as_i64().map(|it| it.clamp(0, i32::MAX.into()));
-        Self { parallelism: count("parallelism").unwrap_or(1), completions: count("completions") }
-    }
-
-    /// The number of pods that exist at a time.
-    fn active(self, succeeded: i64) -> i64 {
-        match self.completions {
-            Some(completions) => completions.saturating_sub(succeeded).clamp(0, self.parallelism),
-            None if succeeded > 0 => 0,
-            None => self.parallelism,
-        }
-    }
-
-    fn is_array(self) -> bool {
-        self.completions.is_some_and(|completions| completions > self.parallelism)
-    }
-}
-
-fn succeeded(status: &Value) -> i64 {
-    let uncounted = list(status, &["uncountedTerminatedPods", "succeeded"]).len();
-    number(status, &["succeeded"]).saturating_add(i64::try_from(uncounted).unwrap_or(0))
+fn pod_counts(job: &Source<'_>) -> PodCounts {
+    PodCounts::of(&job.object["spec"])
 }
 
 /// An entry of a JobSet's `spec.replicatedJobs`.
@@ -88,6 +60,7 @@ fn is_one_gang(scope: &Scope<'_>, set: &Source<'_>, outer: Option<&str>) -> bool
     let queues: Vec<_> = parts.iter().map(|part| scope.named([&part.pod, &part.job]).or(outer)).collect();
     let stands_alone = |part: &ReplicatedJob<'_>| {
         !list(part.entry, &["dependsOn"]).is_empty()
+            || part.job.annotation(DEPENDENCIES_ANNOTATION).is_some()
             || part.pod.gang_size().or(part.job.gang_size()).is_some()
             || GroupReference::of(&part.pod).is_some()
     };
@@ -103,20 +76,20 @@ fn active_in_set(cache: &WatchCache, set: &Source<'_>) -> i64 {
     let jobs =
         orlop_registry::find("batch", "v1", "jobs").and_then(|row| cache.cacher(row)).filter(|_| is_small);
     let active = |part: ReplicatedJob<'_>| {
-        let (counts, part_name) = (Counts::of(&part.job), text(part.entry, &["name"]));
+        let (counts, part_name) = (pod_counts(&part.job), text(part.entry, &["name"]));
         let Some(jobs) = &jobs else {
             let status =
                 items(set.object, &["status", "replicatedJobsStatus"]).find(|it| it["name"] == part_name);
             let done = status.map_or(0, |status| number(status, &["succeeded"]).clamp(0, part.replicas()));
-            return (part.replicas() - done) * counts.active(0);
+            return (part.replicas() - done) * counts.initial();
         };
         let status = |index: i64| {
             let entry = jobs.get(&format!("{namespace}/{name}-{part_name}-{index}"))?;
             let job = entry.object();
             job.controller_ref().filter(|owner| &*owner.uid == uid && !job.is_being_deleted())?;
-            serde_json::from_slice::<Value>(&job.part("status")?).ok()
+            Some(job.value_at("status"))
         };
-        (0..part.replicas()).map(|index| counts.active(status(index).as_ref().map_or(0, succeeded))).sum()
+        (0..part.replicas()).map(|index| counts.remaining(&status(index).unwrap_or(Value::Null))).sum()
     };
     ReplicatedJob::all(set).map(active).fold(0, i64::saturating_add)
 }
@@ -144,8 +117,8 @@ fn check_size(sources: &[&Source<'_>], active: i64, is_gang: bool, path: &Path, 
 fn check_job(pod: &Source<'_>, job: &Source<'_>, outer: &Source<'_>, errors: &mut Vec<Cause>) {
     // A pod group can span several Jobs.
     if GroupReference::of(pod).is_none() {
-        let (counts, path) = (Counts::of(job), job.path.child("spec").child("parallelism"));
-        check_size(&[pod, job, outer], counts.active(0), !counts.is_array(), &path, errors);
+        let (counts, path) = (pod_counts(job), job.path.child("spec").child("parallelism"));
+        check_size(&[pod, job, outer], counts.initial(), !counts.is_array(), &path, errors);
     }
 }
 
@@ -158,7 +131,7 @@ pub(super) fn check_workload(scope: &Scope<'_>, root: &Source<'_>, errors: &mut 
         check_job(&job.template("template"), &job, root, errors);
     } else if is_job_set(root) && is_one_gang(scope, root, scope.named([root]).or(scope.mandatory.as_deref()))
     {
-        let sizes = ReplicatedJob::all(root).map(|part| part.replicas() * Counts::of(&part.job).active(0));
+        let sizes = ReplicatedJob::all(root).map(|part| part.replicas() * pod_counts(&part.job).initial());
         let path = root.path.child("spec").child("replicatedJobs");
         check_size(&[root], sizes.fold(0, i64::saturating_add), true, &path, errors);
     } else if is_job_set(root) {
@@ -217,19 +190,13 @@ impl<'v> Gang<'v> {
             let templates = ReplicatedJob::all(set).flat_map(|part| [part.pod, part.job]).collect();
             return Self { templates, ..Self::new(set, limit(active)) };
         }
-        let counts = Counts::of(job);
-        check_size(&sources, counts.active(0), !counts.is_array(), &job.path, errors);
+        let counts = pod_counts(job);
+        check_size(&sources, counts.initial(), !counts.is_array(), &job.path, errors);
         let is_task = match wanted {
             None => counts.is_array(),
-            Some(size) => size == 1 && (counts.is_array() || counts.active(0) > 1),
+            Some(size) => size == 1 && (counts.is_array() || counts.initial() > 1),
         };
-        let size = if is_task { 1 } else { limit(counts.active(succeeded(&job.object["status"]))) };
+        let size = if is_task { 1 } else { limit(counts.remaining(&job.object["status"])) };
         Self { is_task, ..Self::new(job, size) }
     }
-}
-
-/// Whether an update makes the gang of a Job smaller.
-pub(super) fn shrinks(new: &Source<'_>, old: &Source<'_>) -> bool {
-    let (counts, before) = (Counts::of(new), Counts::of(old));
-    is_job(new) && !before.is_array() && (1..before.active(0)).contains(&counts.active(0))
 }

@@ -99,7 +99,7 @@ fn owner_of(source: &Source<'_>) -> Owner {
 
 /// Returns a DNS label such as `job-train-3f9a2`. A name that is cut gets a longer hash, because it may no longer be
 /// distinct.
-fn job_name(owner: &Owner, uid: &str, queue: &str) -> String {
+pub(super) fn job_name(owner: &Owner, uid: &str, queue: &str) -> String {
     const HASH_LENGTHS: [usize; 2] = [5, 12];
     let digest = Sha256::digest([&owner.kind, &owner.name, uid, queue].join("\n"));
     let hash: String = digest
@@ -258,31 +258,12 @@ impl QueueAdmission {
 
         let mut errors = Vec::new();
         pod.check_node_name(&mut errors);
-        let wanted = sources().find_map(Source::gang_size);
         let mut submission = Submission {
             queue: queue.to_owned(),
             mandatory: scope.mandatory.is_some(),
             ..Submission::default()
         };
-        let mut templates = Vec::new();
-        (submission.owner, submission.gang_size) = match (&group, reference) {
-            (Some(group), _) => {
-                (owner_of(group), wanted.unwrap_or_else(|| pod_groups::size(group, &mut errors)))
-            }
-            (None, Some(GroupReference { name, .. })) => (
-                Owner { kind: "PodGroup".to_owned(), name: name.to_owned(), ..Owner::default() },
-                wanted.unwrap_or_else(|| pod_groups::labelled_size(&pod, &mut errors)),
-            ),
-            (None, None) => {
-                let gang = Gang::of(&self.cache, scope, &pod, &owners, &mut errors);
-                (submission.task, templates) = (gang.is_task, gang.templates);
-                (owner_of(&gang.owner), gang.size)
-            }
-        };
-        templates.extend(sources().cloned());
-        let Settings { time_limit, topology } = Settings::read(scope, &templates, &mut errors);
-        submission.time_limit = time_limit;
-        submission.topology = group.as_ref().and_then(pod_groups::topology).or(topology);
+        self.describe_gang(scope, &pod, &owners, group.as_ref(), &mut submission, &mut errors);
         reject_if_invalid(target, errors)?;
         if let Some(why) = scope.refusal(cx, queue) {
             return Err(refuse(why));
@@ -302,6 +283,39 @@ impl QueueAdmission {
             submission.owner.uid.clear();
         }
         Ok(Some((job, submission)))
+    }
+
+    /// Fills in the owner, the size and the limits of the gang of a pod or a pod template.
+    pub(super) fn describe_gang<'v>(
+        &self,
+        scope: &Scope<'_>,
+        pod: &Source<'v>,
+        owners: &[Source<'v>],
+        group: Option<&Source<'v>>,
+        submission: &mut Submission,
+        errors: &mut Vec<Cause>,
+    ) {
+        let sources = || std::iter::once(pod).chain(owners).chain(group);
+        let wanted = sources().find_map(Source::gang_size);
+
+        let mut templates = Vec::new();
+        (submission.owner, submission.gang_size) = match (group, GroupReference::of(pod)) {
+            (Some(group), _) => (owner_of(group), wanted.unwrap_or_else(|| pod_groups::size(group, errors))),
+            (None, Some(GroupReference { name, .. })) => (
+                Owner { kind: "PodGroup".to_owned(), name: name.to_owned(), ..Owner::default() },
+                wanted.unwrap_or_else(|| pod_groups::labelled_size(pod, errors)),
+            ),
+            (None, None) => {
+                let gang = Gang::of(&self.cache, scope, pod, owners, errors);
+                (submission.task, templates) = (gang.is_task, gang.templates);
+                (owner_of(&gang.owner), gang.size)
+            }
+        };
+
+        templates.extend(sources().cloned());
+        let Settings { time_limit, topology } = Settings::read(scope, &templates, errors);
+        submission.time_limit = time_limit;
+        submission.topology = group.and_then(pod_groups::topology).or(topology);
     }
 
     /// Keeps the stamp, and keeps a pod from getting more than its queue has granted.

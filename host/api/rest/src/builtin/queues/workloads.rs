@@ -153,12 +153,6 @@ impl<'v> Workload<'v> {
                 );
                 errors.push(forbidden(&root.at(LABELS, QUEUE_LABEL), &reason));
             }
-            if has_pods
-                && (!queues.is_empty() || scope.mandatory.is_some())
-                && gangs::shrinks(root, &old.root)
-            {
-                cx.warn("pods that already wait in the queue keep their gang size; suspend and resume the Job to apply the new size");
-            }
         }
         if !errors.is_empty() {
             return Err(Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, errors));

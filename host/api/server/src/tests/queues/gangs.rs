@@ -21,6 +21,7 @@ fn a_job_is_a_gang_or_an_array_of_tasks() {
                 "topology": {"key": "rack", "required": true}})
         );
         assert_eq!(first["metadata"]["labels"][QUEUE_LABEL], "gpu");
+        assert_eq!((job_name(&train), stamp(&train)), (job_name(&first), stamp(&first)));
         let status = json!({"status": {"succeeded": 1, "uncountedTerminatedPods": {"succeeded": ["u"]}}});
         f.patch(&format!("{JOBS}/train/status"), "merge-patch+json", &status).await.ok();
         let later = f.pod_of(&train).await;
