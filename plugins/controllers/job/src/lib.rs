@@ -12,8 +12,10 @@ mod claims;
 mod indexes;
 mod model;
 mod policies;
+mod queue;
 mod scaling;
 mod sync;
+mod timeouts;
 mod tracking;
 
 use orlop_sdk::controller::{Controller, Item, Plan};

@@ -8,6 +8,10 @@ use serde_json::Value;
 
 /// The reason of the condition DisruptionTarget on a pod whose gang was evicted and waits again.
 const REQUEUED: &str = "RequeuedByScheduler";
+/// The reason of a condition on a pod that a batch queue stops at its time limit, and the type of one on its Job.
+pub(crate) const TIME_LIMIT_EXCEEDED: &str = "TimeLimitExceeded";
+/// The condition of a queued pod whose node has not reported its end after the grace period.
+const TERMINATION_OVERDUE: &str = "TerminationOverdue";
 /// Keeps a pod until its Job has counted it.
 pub(crate) const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// Label and annotation of the pods of indexed Jobs.
@@ -210,16 +214,28 @@ impl Pod {
 
     /// Whether the pod was evicted to wait in its queue again. That is not a failure of the Job.
     pub(crate) fn is_requeued(&self) -> bool {
-        self.requeued().is_some()
+        self.requeued().is_some() && !self.is_timed_out()
     }
 
-    /// Whether the pod ended only because it was requeued. A program that handles SIGTERM may exit with code 0 although
-    /// its work is not done.
+    fn timed_out(&self) -> Option<&Condition> {
+        self.status.conditions.iter().find(|c| c.status == "True" && c.reason == TIME_LIMIT_EXCEEDED)
+    }
+
+    /// Whether the batch queue has told the pod to stop at its time limit.
+    pub(crate) fn is_timed_out(&self) -> bool {
+        self.timed_out().is_some()
+    }
+
+    /// Whether the pod has failed although its phase differs. A program that the batch queue stops may exit with code 0
+    /// before its work is done, and a dead node reports no phase.
     pub(crate) fn was_interrupted(&self, template: &Value) -> bool {
         let is_earlier = |c: &Condition| {
             time(c.last_transition_time.as_ref()).is_some_and(|at| finished_at(self, template) < at)
         };
-        self.metadata.is_being_deleted() && self.requeued().is_some_and(|c| !is_earlier(c))
+        let stopped = self.timed_out().or(self.requeued().filter(|_| self.metadata.is_being_deleted()));
+        let is_lost =
+            self.status.conditions.iter().any(|c| c.kind == TERMINATION_OVERDUE && c.status == "True");
+        is_lost || self.has_succeeded() && stopped.is_some_and(|c| !is_earlier(c))
     }
 
     pub(crate) fn ready(&self) -> Option<&Condition> {

@@ -47,6 +47,9 @@ pub(crate) enum Verdict {
 
 /// The verdict on a failed pod.
 pub(crate) fn verdict(policy: Option<&PodFailurePolicy>, pod: &Pod) -> Verdict {
+    if pod.is_timed_out() {
+        return Verdict::FailIndex;
+    }
     if pod.is_requeued() {
         return Verdict::Ignore;
     }

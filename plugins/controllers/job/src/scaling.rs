@@ -28,31 +28,47 @@ pub(crate) struct Change {
     pub(crate) wait: Option<i64>,
 }
 
-/// Deletes all active pods of a finished Job. `tracking` removes their finalizers.
+/// Deletes the active pods of a finished Job, except those that are stopping at their time limit, whose output is kept.
+/// `tracking` removes their finalizers.
 pub(crate) fn end(view: &View<'_>) -> Change {
-    delete(&view.active)
+    let pods: Vec<&Pod> = view.active.iter().copied().filter(|pod| !pod.is_timed_out()).collect();
+    delete(&pods)
+}
+
+/// Deletes the pods that have no node.
+pub(crate) fn withdraw(view: &View<'_>) -> Change {
+    let waiting = view.active.iter().copied().filter(|pod| pod.spec.node_name.is_empty());
+    discard(&waiting.take(BURST).collect::<Vec<_>>())
+}
+
+/// Deletes pods after removing their finalizers, so that they do not count as failures.
+fn discard(pods: &[&Pod]) -> Change {
+    let mut change = delete(pods);
+    change.writes.splice(0..0, pods.iter().filter_map(|pod| untrack(pod)));
+    change
 }
 
 /// Creates or deletes pods to reach the desired number of active pods.
 pub(crate) fn scale(view: &View<'_>) -> Change {
+    if view.timeouts.ends_gang(view.job) {
+        return withdraw(view);
+    }
+
     let spec = &view.job.spec;
     let (active, limit_count) = (view.active.len(), count(spec.parallelism.unwrap_or(1)));
     let wanted = match spec.completions {
         _ if spec.is_suspended() => 0,
         // The first success completes the Job, and the remaining pods may finish on their own.
-        None if view.succeeded > 0 => active,
+        None if view.done() > 0 => active,
         None => limit_count,
-        Some(completions) => count(completions - view.succeeded).min(limit_count),
+        Some(completions) => count(completions - view.done()).min(limit_count),
     };
     let mut going = surplus(spec, &view.active, active.saturating_sub(wanted));
     if !spec.is_suspended() {
         going.truncate(BURST);
     }
     if !going.is_empty() {
-        // Remove their finalizers first, so that they do not count as failures.
-        let mut change = delete(&going);
-        change.writes.splice(0..0, going.iter().filter_map(|pod| untrack(pod)));
-        return change;
+        return discard(&going);
     }
     let in_place = if spec.replaces_only_failed() { active + view.terminating } else { active };
     let missing = wanted.saturating_sub(in_place).min(BURST);

@@ -6,9 +6,10 @@ use crate::indexes::Indexes;
 use crate::model::{Job, Pod, Status, is_finished, time};
 use crate::policies::{Verdict, verdict};
 use crate::scaling::{self, Change};
-use crate::tracking;
+use crate::timeouts::Timeouts;
+use crate::{queue, tracking};
 use orlop_sdk::apimachinery::Selector;
-use orlop_sdk::controller::{Event, Item, Plan, Write, now_text};
+use orlop_sdk::controller::{Event, Failure, Item, Plan, Write, now_text};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,10 @@ pub(crate) struct View<'a> {
     /// The most recently failed pod of each index that has no replacement yet.
     pub(crate) delayed: BTreeMap<i64, &'a Pod>,
     pub(crate) record: Record,
+    /// The timeouts in the Job's status.
+    pub(crate) recorded_timeouts: Timeouts,
+    /// The same, with those that are not recorded yet.
+    pub(crate) timeouts: Timeouts,
 }
 
 /// The outcome of a Job. It is reported immediately, and becomes final once all pods are counted.
@@ -60,21 +65,20 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         return Ok(plan);
     }
     pods.retain(|pod| selector.matches(&pod.metadata.label_pairs()));
-    for pod in pods.iter_mut().filter(|pod| pod.has_succeeded() && pod.was_interrupted(&job.spec.template)) {
+    for pod in pods.iter_mut().filter(|pod| pod.was_interrupted(&job.spec.template)) {
         pod.status.phase = "Failed".into();
     }
     if job.spec.is_indexed() {
         pods.sort_by_key(Pod::index);
     }
-    let view = View::new(&job, &pods, Record::read(&item.memo), now);
-    decide(&view, item.failure.is_none(), &mut plan);
+    let view = View::new(&job, &pods, Record::read(&item.memo), Timeouts::read(&job)?, now);
+    decide(&view, item.failure.as_ref(), &mut plan);
     plan.memo = view.record.memo();
     Ok(plan)
 }
 
-/// Plans the Job's next step. `is_optimistic` means that the last plan succeeded, so the status may already reflect this
-/// plan's writes.
-fn decide(view: &View<'_>, is_optimistic: bool, plan: &mut Plan) {
+/// Plans the Job's next step. Unless the last plan had a `failure`, the status already reflects this plan's writes.
+fn decide(view: &View<'_>, failure: Option<&Failure>, plan: &mut Plan) {
     let (job, spec, now) = (view.job, &view.job.spec, view.now);
     let mut status = job.status.clone();
     if status.start_time.is_none() && !spec.is_suspended() {
@@ -93,10 +97,11 @@ fn decide(view: &View<'_>, is_optimistic: bool, plan: &mut Plan) {
     } else {
         let is_managed = !job.metadata.is_being_deleted();
         if is_managed {
-            change = scaling::scale(view);
+            change = queue::restrict(view, scaling::scale(view), failure, &mut status);
         }
         let none_active = view.active.len() + change.created == change.deleted;
-        if none_active && spec.completions.map_or(view.succeeded > 0, |wanted| view.succeeded >= wanted) {
+        let has_enough = spec.completions.map_or(view.succeeded > 0, |wanted| view.succeeded >= wanted);
+        if none_active && has_enough && view.timeouts.pods == 0 {
             end = Some(End::new(true, "CompletionsReached", "Reached expected number of succeeded pods"));
         } else if is_managed {
             events.extend(note_suspension(spec.is_suspended(), &mut status, now));
@@ -107,12 +112,13 @@ fn decide(view: &View<'_>, is_optimistic: bool, plan: &mut Plan) {
     }
     let going = tracking::count(view, end.as_ref(), &mut status);
     let (more, fewer, unready) =
-        if is_optimistic { (change.created, change.deleted, change.ready) } else { (0, 0, 0) };
+        if failure.is_none() { (change.created, change.deleted, change.ready) } else { (0, 0, 0) };
     let number = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     status.active = number(view.active.len() + more - fewer);
     status.ready = Some(number(view.active.iter().filter(|p| p.is_ready()).count() - unready));
     status.terminating = Some(number(view.terminating + fewer));
     if let Some(end) = end {
+        queue::clear(&mut status);
         status.set(
             if end.is_success { "SuccessCriteriaMet" } else { "FailureTarget" },
             true,
@@ -122,7 +128,8 @@ fn decide(view: &View<'_>, is_optimistic: bool, plan: &mut Plan) {
         );
         let is_counted =
             status.uncounted_terminated_pods.iter().all(|u| u.succeeded.is_empty() && u.failed.is_empty());
-        if is_counted && going.is_empty() && change.writes.is_empty() && view.terminating == 0 {
+        let has_pods = !view.active.is_empty() || view.terminating > 0;
+        if is_counted && going.is_empty() && change.writes.is_empty() && !has_pods {
             events.extend(finish(&end, spec.completions, &mut status, now));
         }
     }
@@ -184,7 +191,7 @@ fn report(job: &Job, status: &Status) -> Write {
 }
 
 impl<'a> View<'a> {
-    fn new(job: &'a Job, pods: &'a [Pod], mut record: Record, now: i64) -> Self {
+    fn new(job: &'a Job, pods: &'a [Pod], mut record: Record, recorded_timeouts: Timeouts, now: i64) -> Self {
         let spec = &job.spec;
         let uncounted = job.status.uncounted_terminated_pods.clone().unwrap_or_default();
         let known: BTreeSet<&String> = uncounted.succeeded.iter().chain(&uncounted.failed).collect();
@@ -193,7 +200,8 @@ impl<'a> View<'a> {
             pods.iter().filter(counts).filter(|p| !known.contains(&p.metadata.uid)).collect();
         let succeeded: Vec<&Pod> = new.iter().copied().filter(|p| p.has_succeeded()).collect();
         let failed: Vec<&Pod> = new.into_iter().filter(|p| p.has_failed(spec) && !p.is_requeued()).collect();
-        record.note(&succeeded, &failed, &spec.template);
+        let retried: Vec<&Pod> = failed.iter().copied().filter(|p| !p.is_timed_out()).collect();
+        record.note(&succeeded, &retried, &spec.template);
         let policy = spec.pod_failure_policy.as_ref();
         let counted = failed.iter().filter(|p| verdict(policy, p) != Verdict::Ignore).count();
         let total =
@@ -210,6 +218,8 @@ impl<'a> View<'a> {
             failed_indexes: None,
             delayed: BTreeMap::new(),
             record,
+            timeouts: recorded_timeouts.with(spec, &failed),
+            recorded_timeouts,
         };
         if spec.is_indexed() {
             view.evaluate_indexes();
@@ -254,12 +264,21 @@ impl<'a> View<'a> {
         self.succeeded_indexes = succeeded;
     }
 
+    /// Returns the number of completions that need no further pod.
+    pub(crate) fn done(&self) -> i64 {
+        match &self.failed_indexes {
+            Some(failed) => self.succeeded_indexes.with(failed).count(),
+            None if self.job.spec.is_indexed() => self.succeeded_indexes.with(&self.timeouts.indexes).count(),
+            None => self.succeeded + self.timeouts.pods,
+        }
+    }
+
     /// The first indexes that need a pod.
     pub(crate) fn pending_indexes(&self, limit_count: usize) -> Vec<i64> {
         let spec = &self.job.spec;
         let waits = |pod: &&Pod| pod.is_active() || spec.replaces_only_failed() && pod.is_terminating();
         let taken: Indexes = self.pods.iter().filter(waits).filter_map(Pod::index).collect();
-        let taken = self.succeeded_indexes.with(&taken);
+        let taken = self.succeeded_indexes.with(&taken).with(&self.timeouts.indexes);
         let taken = self.failed_indexes.as_ref().map_or(taken.clone(), |failed| taken.with(failed));
         taken.first_missing(spec.completions.unwrap_or(0), limit_count)
     }
@@ -280,7 +299,7 @@ impl<'a> View<'a> {
         {
             return Some(End::new(false, "PodFailurePolicy", message));
         }
-        if self.failed > spec.backoff_limit.unwrap_or(6) || self.restarts_too_often() {
+        if self.failed - self.timeouts.pods > spec.backoff_limit.unwrap_or(6) || self.restarts_too_often() {
             return Some(End::new(
                 false,
                 "BackoffLimitExceeded",
@@ -295,6 +314,10 @@ impl<'a> View<'a> {
             ));
         }
         let completions = spec.completions.unwrap_or(0);
+        let is_exhausted = || self.timeouts.ends_gang(self.job) || self.done() >= completions;
+        if self.timeouts.pods > 0 && self.active.is_empty() && is_exhausted() {
+            return Some(End::new(false, "DeadlineExceeded", "Job has pods that exceeded their time limit"));
+        }
         if let Some(failed) = self.failed_indexes.as_ref().map(Indexes::count) {
             if spec.max_failed_indexes.is_some_and(|limit_count| failed > limit_count) {
                 let message = "Job has exceeded the specified maximal number of failed indexes";

@@ -4,6 +4,7 @@ mod cluster;
 mod endings;
 mod indexed;
 mod interruptions;
+mod queue;
 mod requeue;
 
 use cluster::Cluster;

@@ -34,6 +34,7 @@ pub(crate) fn count(view: &View<'_>, end: Option<&End>, status: &mut Status) -> 
     let mut uncounted = Uncounted { succeeded, failed };
 
     let mut going = Vec::new();
+    let mut newly_failed = Vec::new();
     for pod in view.pods.iter().filter(|p| p.is_tracked() && is_done(view, end, p)).take(BURST) {
         going.extend(untrack(pod));
         let uid = &pod.metadata.uid;
@@ -49,8 +50,10 @@ pub(crate) fn count(view: &View<'_>, end: Option<&End>, status: &mut Status) -> 
             && verdict(spec.pod_failure_policy.as_ref(), pod) != Verdict::Ignore
         {
             uncounted.failed.push(uid.clone());
+            newly_failed.push(pod);
         }
     }
+    view.recorded_timeouts.with(spec, &newly_failed).write(status, view.now);
     status.uncounted_terminated_pods = Some(uncounted);
     if spec.is_indexed() {
         status.succeeded = view.succeeded_indexes.count();

@@ -26,6 +26,8 @@ pub(super) struct Cluster {
     pub(super) is_graceful: bool,
     /// Interrupts each plan after this many writes, as if the controller had stopped.
     pub(super) breaks_after: usize,
+    /// The failure that the next reconciliation is told about.
+    pub(super) failure: Value,
     memo: Value,
     now: i64,
     made: usize,
@@ -48,6 +50,7 @@ impl Cluster {
             again: None,
             is_graceful: false,
             breaks_after: usize::MAX,
+            failure: Value::Null,
             memo: Value::Null,
             now: parse_time(START).unwrap(),
             made: 0,
@@ -121,7 +124,7 @@ impl Cluster {
         let orphans: Vec<&Value> = self.pods.iter().filter(|p| !is_owned(p) && is_selected(p)).collect();
         let plan = ask(
             &json!({"key": {"namespace": "default", "name": "pi"}, "object": self.job, "memo": self.memo,
-                "inputs": {"pods": owned, "orphans": orphans}}),
+                "failure": self.failure.take(), "inputs": {"pods": owned, "orphans": orphans}}),
             self.now,
         );
         self.again = plan["afterMilliseconds"].as_i64();
