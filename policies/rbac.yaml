@@ -141,7 +141,10 @@ rules:
   - {apiGroups: [orlop.dev], resources: [advancereservations, batchqueues], verbs: [get, list, watch]}
   - {apiGroups: [orlop.dev], resources: [batchqueues/status, queuedjobs/status], verbs: [patch, update]}
   - {apiGroups: [orlop.dev], resources: [queuedjobs, queueusages], verbs: [create, delete, get, list, patch, update, watch]}
-  - {apiGroups: [batch], resources: [jobs], verbs: [get, patch]}
+  - {apiGroups: [batch], resources: [jobs], verbs: [get, list, patch, watch]}
+  - {apiGroups: [batch], resources: [jobs/status], verbs: [patch]}
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
+  - {apiGroups: [""], resources: [resourcequotas], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

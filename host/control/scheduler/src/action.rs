@@ -3,6 +3,7 @@
 use crate::pod::Uid;
 use orlop_batch::{JobStatus, QueueStatus, UsageRecord};
 use orlop_client::write::Reference;
+use serde_json::Value;
 use std::sync::Arc;
 
 /// Namespace and name.
@@ -33,10 +34,10 @@ pub(crate) const MAX_GRACE_SECONDS: i64 = 300;
 pub enum Termination {
     /// Its group was evicted, and its replacement waits in the queue again.
     Requeued,
-    /// Its group has reached its time limit.
+    /// Its group has reached its time limit. The pod fails and is kept, so that its output can be read.
     TimeLimit {
-        /// The name and UID of the Job that fails with it.
-        job: Option<(Arc<str>, Uid)>,
+        /// Whether it has had the longest grace period. Only a deletion can cut its own one short.
+        is_overdue: bool,
     },
 }
 
@@ -117,8 +118,8 @@ pub enum Action {
         /// The message of the event.
         message: Arc<str>,
     },
-    /// Sets the condition DisruptionTarget on a queued pod, deletes it and emits an event. The engine repeats the request
-    /// until it sees the deletion.
+    /// Sets a condition on a queued pod, stops it and emits an event. The engine repeats the request until it sees the
+    /// effect.
     Terminate {
         /// The pod.
         pod: PodRef,
@@ -180,6 +181,27 @@ pub enum Publication {
         exists: bool,
         /// Whether the status has a new problem, which its owner gets as an Event.
         warns: bool,
+    },
+    /// Sets `spec.hold` of a QueuedJob.
+    Hold {
+        /// Its namespace and name.
+        key: Key,
+    },
+    /// Changes the conditions of a Job, unless the Job has changed.
+    Workload {
+        /// The namespace and name of its QueuedJob.
+        job: Key,
+        /// Its name.
+        name: Arc<str>,
+        /// A merge patch for the subresource `status`.
+        patch: Value,
+    },
+    /// Sets a condition or an annotation of a queued pod.
+    Pod {
+        /// The pod.
+        pod: PodRef,
+        /// A strategic merge patch for the subresource `status`.
+        patch: Value,
     },
     /// Replaces the status of a BatchQueue.
     Queue {

@@ -1,29 +1,42 @@
-//! The batch queue. [`Batch`] owns the life of a job, from the arrival of its pods until they have ended.
+//! The batch queue. [`Batch`] owns the life of a job, from its submission until its record expires.
 //!
 //! A queued pod never enters the scheduling queue. It gets a node only through a planner's plan. What the batch queue
 //! cannot do alone, it returns as a value for the engine to route.
 
+mod bound;
 mod commit;
 mod deleted_claims;
+mod dependencies;
+mod eligibility;
+mod ended;
 mod feed;
 mod groups;
+mod job_status;
 mod jobs;
 mod ledger;
+mod lifecycle;
 mod members;
+mod owners;
 mod pass;
 mod planning;
 mod queues;
+mod quotas;
+mod records;
 mod reservations;
 mod reserved;
 mod resources;
 mod search;
 mod shared_claims;
+mod startup;
 mod state;
 mod status;
 mod stopping;
+mod summary;
 #[cfg(test)]
 mod tests;
+mod time_limits;
 mod what_if;
+mod workload;
 
 pub use crate::action::Publication;
 pub(crate) use commit::Command;
@@ -54,7 +67,11 @@ const NEVER: Time = Time::MAX;
 const UNKNOWN: Time = NEVER - 1;
 const SECOND: Time = 1000;
 
-/// The kinds of objects that the batch queue reads.
+static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
+static PODS: Gvr = Gvr::new("", "v1", "pods");
+static RESOURCE_QUOTAS: Gvr = Gvr::new("", "v1", "resourcequotas");
+
+/// The kinds of objects that the batch queue reads, in the order in which a new leader must receive them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BatchKind {
     /// BatchQueue
@@ -65,11 +82,18 @@ pub enum BatchKind {
     Usage,
     /// QueuedJob
     Job,
+    /// ResourceQuota
+    Quota,
+    /// A Job of `batch/v1`.
+    Workload,
+    /// A queued pod that has succeeded or failed.
+    EndedPod,
 }
 
 impl BatchKind {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::Queue, Self::Reservation, Self::Usage, Self::Job];
+    pub const ALL: [Self; 7] =
+        [Self::Queue, Self::Reservation, Self::Usage, Self::Job, Self::Quota, Self::Workload, Self::EndedPod];
 
     /// Its resource.
     #[must_use]
@@ -79,6 +103,9 @@ impl BatchKind {
             Self::Reservation => &ADVANCE_RESERVATIONS,
             Self::Usage => &QUEUE_USAGES,
             Self::Job => &QUEUED_JOBS,
+            Self::Quota => &RESOURCE_QUOTAS,
+            Self::Workload => &JOBS,
+            Self::EndedPod => &PODS,
         }
     }
 }
@@ -240,7 +267,7 @@ impl Batch {
 
     /// Requests a round of writes, and tells the waiting pods of its jobs why they wait.
     fn publish(&mut self, placer: &mut Placer, time: Time) {
-        let publications = self.jobs.round(placer.table(), |uid| placer.pods().get(uid)?.slot(), time);
+        let publications = self.jobs.round(placer, time);
         for publication in &publications {
             let Publication::Job { key, status: Some(status), .. } = publication else { continue };
             let queue = &status.queue;

@@ -1,10 +1,11 @@
 //! Groups, and the pods that are their members.
 
 use super::queues::Block;
+use super::startup::NotStarted;
 use super::{AccountKey, Jobs, NEVER, SECOND, Timer, UNKNOWN};
 use crate::action::{Key, MAX_GRACE_SECONDS, Termination};
 use crate::pod::Uid;
-use orlop_batch::Submission;
+use orlop_batch::{Outcome, Submission};
 use orlop_sdk::planner::{self, Amounts, GroupId, State, Status, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +26,15 @@ pub(super) struct Member {
     pub(super) never_preempts: bool,
     /// Whether it has a node, and is therefore charged.
     pub(super) is_placed: bool,
-    /// Whether it could be placed, or, once it is, whether it is not being deleted.
+    /// Whether it could be placed, or, once it is, whether it is not being stopped.
     pub(super) is_usable: bool,
+    /// When it was bound, once the API server has confirmed that.
+    pub(super) bound: Option<Time>,
+    pub(super) not_started: Option<Box<NotStarted>>,
+    /// When it is given up, if it was told to stop.
+    pub(super) lost_at: Option<Time>,
+    /// When its [`Timer::Pod`] expires.
+    pub(super) timer: Option<Time>,
 }
 
 impl Member {
@@ -51,6 +59,10 @@ impl Member {
             never_preempts,
             is_placed,
             is_usable,
+            bound: None,
+            not_started: None,
+            lost_at: None,
+            timer: None,
         }
     }
 
@@ -358,10 +370,15 @@ impl Jobs {
         let Some(group) = self.groups.get(&id) else { return };
         let key = group.job.clone();
         if let Some(job) = self.jobs.get_mut(&key).filter(|_| group.is_running()) {
-            job.stop = Some((cause.reason(), message.clone()));
+            // A start timeout has recorded its own reason.
+            if job.paused_until.is_none() {
+                job.stop = Some((cause.reason(), message.clone()));
+            }
             job.gang.take_if(|gang| *gang == id);
             if cause == Termination::Requeued {
                 job.requeued.push(group.submitted);
+            } else {
+                job.summary.add_outcome(Outcome::TimedOut);
             }
         }
         self.update_group(id, |group, _| {

@@ -3,18 +3,18 @@
 //! A job with a gang size of 1 has a group for each pod. Otherwise its first pods form the gang once enough of them exist.
 //! While the gang runs, new pods replace those that it has lost, and any further pod is a group of its own.
 
-use super::queues::Block;
+use super::lifecycle::JobState;
+use super::quotas::QuotaState;
+use super::summary::Summary;
+use super::workload::Workload;
 use super::{Jobs, Member, NEVER, SECOND, Timer, UNKNOWN, millis};
 use crate::action::Key;
 use crate::pod::Uid;
-use orlop_apimachinery::Object;
-use orlop_batch::{JobPhase, JobStatus, MAX_GANG_SIZE, QueuedJob, Submission, reason};
+use orlop_batch::{JobPhase, JobSpec, JobStatus, Submission};
 use orlop_sdk::planner::{Amounts, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a job is kept after its last pod, which its owner may be about to replace.
-const RETENTION: Time = 60 * SECOND;
 /// How long a gang runs without the pods that it has lost, while their replacements wait.
 const COMPLETION_TIMEOUT: Time = 60 * SECOND;
 /// The longest pause after a failed start.
@@ -23,7 +23,12 @@ const MAX_BACKOFF: Time = 60 * SECOND;
 /// The pods that share a QueuedJob.
 #[derive(Default)]
 pub(super) struct Job {
-    /// That of its latest pod.
+    pub(super) state: JobState,
+    /// Its `batch/v1` Jobs, by name.
+    pub(super) workloads: BTreeMap<Arc<str>, Workload>,
+    /// The number of its other pods that have ended and will not be replaced.
+    pub(super) completed_members: usize,
+    /// That of its latest pod, or without pods, that of a Job.
     pub(super) submission: Option<Arc<Submission>>,
     /// The members that are in no group, in the order of arrival.
     pub(super) ungrouped: BTreeMap<u64, Uid>,
@@ -34,14 +39,18 @@ pub(super) struct Job {
     pub(super) completion: Option<GroupId>,
     /// Since when the groups have waited that were evicted or dissolved. Their successors keep that age.
     pub(super) requeued: Vec<Time>,
-    is_held: bool,
+    pub(super) spec: JobSpec,
     /// Until when it pauses after a failed start, and why.
-    backoff: Option<(Time, Arc<str>)>,
+    pub(super) backoff: Option<(Time, Arc<str>)>,
     failed_starts: u32,
     /// The reason and message with which a group was last stopped.
     pub(super) stop: Option<(&'static str, Arc<str>)>,
-    /// When it is forgotten unless it gets a pod.
-    expires: Option<Time>,
+    /// How often in a row its containers did not start in time.
+    pub(super) start_timeouts: u32,
+    /// Until when it pauses after that.
+    pub(super) paused_until: Option<Time>,
+    pub(super) quota: QuotaState,
+    pub(super) summary: Summary,
     is_dirty: bool,
     /// The status of its QueuedJob, if that exists.
     pub(super) stored: Option<Box<JobStatus>>,
@@ -50,56 +59,18 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub(super) fn gang_size(&self) -> usize {
-        self.submission.as_ref().map_or(1, |it| it.gang_size.clamp(1, MAX_GANG_SIZE)) as usize
-    }
-
     fn restored(&self) -> Option<&JobStatus> {
         self.stored.as_deref().filter(|_| self.is_restored)
     }
 }
 
-/// Keeps the hold of a job that cannot be decoded. Its status is rebuilt from the pods.
-fn read_job(object: &Object) -> QueuedJob {
-    object.parse().unwrap_or_else(|error| {
-        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot read a QueuedJob");
-        let mut job = QueuedJob::default();
-        job.spec.hold = object.written("spec.hold").is_some_and(|hold| *hold != *b"false");
-        job
-    })
-}
-
 impl Jobs {
-    /// Handles a change of a QueuedJob.
-    pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
-        let stored = object.map(read_job);
-        let job = match (self.jobs.contains_key(&key), &stored) {
-            (false, None) => return,
-            _ => self.jobs.entry(key.clone()).or_default(),
-        };
-        let Some(QueuedJob { spec, status }) = stored else {
-            job.stored = None;
-            return self.outbox.publish_job(&key, true);
-        };
-        if job.submission.is_none() && job.stored.is_none() {
-            if status.phase != JobPhase::Running {
-                job.requeued.extend(status.submit_time.map(|time| time.as_millisecond()));
-            }
-            (job.stored, job.is_restored) = (Some(Box::new(status)), true);
-        }
-        let is_changed = std::mem::replace(&mut job.is_held, spec.hold) != spec.hold;
-        if job.submission.is_none() {
-            self.form_groups(&key, now);
-        } else if is_changed {
-            self.review_job(&key);
-        }
-    }
-
     /// Adds a pod. `placed` is the time since which it has had a node.
     pub(super) fn add_member(&mut self, uid: &Uid, mut member: Member, placed: Option<Time>, now: Time) {
         member.serial = self.next_serial();
         let key = member.job.clone();
-        let job = self.jobs.entry(key.clone()).or_default();
+        let job = self.job_entry(&key);
+        job.summary.submit(member.created);
         match &job.submission {
             Some(known) if *known == member.submission => member.submission = known.clone(),
             _ => job.submission = Some(member.submission.clone()),
@@ -123,12 +94,13 @@ impl Jobs {
         }
         let Some(job) = self.jobs.get_mut(&key) else { return };
         job.ungrouped.remove(&member.serial);
+        let Some(job) = self.jobs.get(&key) else { return };
         let size = job.gang_size();
         let gang = job.gang.and_then(|id| self.groups.get(&id));
         // The queue's default may have changed since the group started.
         let time_limit = match job.restored().filter(|stored| stored.phase == JobPhase::Running) {
-            Some(stored) => stored.time_limit.map(millis),
-            None => self.queues.accept(&key.0, &submission).unwrap_or(submission.time_limit.map(millis)),
+            Some(stored) => self.running_limit(&key, &submission.queue, stored.time_limit.map(millis)),
+            None => self.accepted_limit(&key, &submission).unwrap_or(submission.time_limit.map(millis)),
         };
         let submitted =
             job.restored().and_then(|it| it.submit_time).map_or(created, |it| it.as_millisecond());
@@ -210,8 +182,20 @@ impl Jobs {
         // The run time of a cancelled job predicts nothing.
         if let Some(started) = is_last.filter(|_| member.is_usable).and_then(|group| group.started) {
             self.ledger.add_run_time(&member.account(), now - started);
-            self.jobs.get_mut(&member.job).into_iter().for_each(|job| job.failed_starts = 0);
+            if let Some(job) = self.jobs.get_mut(&member.job) {
+                job.failed_starts = 0;
+                job.start_timeouts = 0;
+            }
         }
+
+        if let Some((job, bound)) = self.jobs.get_mut(&member.job).zip(member.bound) {
+            job.summary.pod_left(&member.requests, now - bound, &self.resources);
+            job.summary.time_limit = group.and_then(|group| group.time_limit);
+        }
+        if let Some(at) = member.timer {
+            self.timers.remove(&(at, Timer::Pod(uid.clone())));
+        }
+
         self.leave_group(uid, now);
         if let Some(member) = self.members.remove(uid) {
             self.jobs
@@ -286,18 +270,30 @@ impl Jobs {
 
     pub(super) fn job_timer(&mut self, key: &Key, now: Time) {
         let Some(job) = self.jobs.get_mut(key) else { return };
-        if job.expires.is_some_and(|at| at <= now) && job.groups.is_empty() && job.ungrouped.is_empty() {
-            let is_stored = job.stored.is_some();
-            self.jobs.remove(key);
-            return self.outbox.publish_deletion(key, is_stored);
-        }
-        if job.backoff.take_if(|(until, _)| *until <= now).is_some() {
+        let ends_backoff = job.backoff.take_if(|(until, _)| *until <= now).is_some();
+        let ends_pause = job.paused_until.take_if(|until| *until <= now).is_some();
+        if ends_backoff || ends_pause {
             self.review_job(key);
+        }
+        self.advance_state(key, now);
+    }
+
+    /// Dissolves a waiting gang that has become too small for its job.
+    fn resize_gang(&mut self, key: &Key) {
+        if let Some(job) = self.jobs.get(key)
+            && let Some(gang) = job.gang.and_then(|id| self.groups.get(&id))
+            && gang.is_waiting()
+            && gang.members.len() < job.gang_size()
+        {
+            self.dissolve(gang.id);
         }
     }
 
     /// Forms groups from a job's pods that are in none.
     pub(super) fn form_groups(&mut self, key: &Key, now: Time) {
+        self.update_state(key, now);
+        self.resize_gang(key);
+
         let Some(job) = self.jobs.get(key) else { return };
         let running = job.gang.and_then(|id| self.groups.get(&id)).filter(|gang| !gang.is_waiting());
         let has_news = !job.ungrouped.is_empty() || running.is_none();
@@ -309,9 +305,6 @@ impl Jobs {
         }
         let Some(job) = self.jobs.get_mut(key) else { return };
         job.is_dirty = false;
-        let is_empty = job.groups.is_empty() && job.ungrouped.is_empty();
-        job.expires = is_empty.then(|| job.expires.unwrap_or(now + RETENTION));
-        self.timers.extend(job.expires.map(|at| (at, Timer::Job(key.clone()))));
         let is_usable = |uid: &&Uid| self.members.get(*uid).is_some_and(|member| member.is_usable);
         let mut pods: Vec<Uid> = job.ungrouped.values().filter(is_usable).cloned().collect();
         if pods.is_empty() {
@@ -378,24 +371,6 @@ impl Jobs {
         Some(id)
     }
 
-    /// Returns the time limit for pods of a job, or why they may not start.
-    pub(super) fn admit(&self, key: &Key, submission: &Submission) -> Result<Option<Time>, Block> {
-        let time_limit = self.queues.accept(&key.0, submission)?;
-        match self.jobs.get(key) {
-            Some(Job { is_held: true, .. }) => Err(Block {
-                phase: JobPhase::Held,
-                reason: reason::HELD,
-                message: "The job is held. `orlop queue release` lets it start.".to_owned(),
-            }),
-            Some(Job { backoff: Some((_, cause)), .. }) => Err(Block {
-                phase: JobPhase::Waiting,
-                reason: reason::START_FAILED,
-                message: format!("The job could not start, and will be tried again: {cause}"),
-            }),
-            _ => Ok(time_limit),
-        }
-    }
-
     /// Determines again whether a waiting group may start, and its time limit.
     pub(super) fn review(&mut self, id: GroupId) {
         let Some(group) = self.groups.get(&id).filter(|group| group.is_waiting()) else { return };
@@ -414,24 +389,9 @@ impl Jobs {
         }
     }
 
-    fn review_job(&mut self, key: &Key) {
+    pub(super) fn review_job(&mut self, key: &Key) {
         let groups = self.jobs.get(key).map(|job| job.groups.clone()).unwrap_or_default();
         groups.into_iter().for_each(|id| self.review(id));
         self.outbox.publish_job(key, true);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn an_unreadable_job_keeps_its_hold() {
-        for hold in [true, false] {
-            let job =
-                json!({"metadata": {"name": "j"}, "spec": {"hold": hold}, "status": {"phase": "Unknown"}});
-            assert_eq!(read_job(&Object::from_value(&job).unwrap()).spec.hold, hold);
-        }
     }
 }

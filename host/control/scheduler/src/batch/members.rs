@@ -1,19 +1,25 @@
 //! Keeps the batch queue's members in step with the pods.
 
+use super::bound::kill_time;
 use super::groups::Member;
+use super::summary::add_hours;
+use super::workload::{transition_time, true_condition};
 use super::{Aborted, Batch, parse_time};
+use crate::action::Key;
 use crate::placement::{Binder, Placer, State};
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
-use orlop_batch::{JOB_LABEL, Submission};
+use orlop_batch::condition::TERMINATION_OVERDUE;
+use orlop_batch::{Hours, JOB_LABEL, Submission};
 use orlop_sdk::planner::Time;
 use serde_json::Value;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 /// Returns when a pod got its node.
-fn bound_at(status: &Value) -> Option<Time> {
+pub(super) fn bound_at(status: &Value) -> Option<Time> {
     let is_it = |it: &&Value| it["type"] == "PodScheduled" && it["status"] == "True";
     let condition = items(&status["conditions"]).find(is_it);
     condition
@@ -21,18 +27,18 @@ fn bound_at(status: &Value) -> Option<Time> {
         .or_else(|| parse_time(text(&status["startTime"])))
 }
 
-/// Returns when a pod ended.
-fn ended_at(status: &Value) -> Option<Time> {
+/// Returns when a pod ended, or was given up.
+pub(super) fn ended_at(status: &Value) -> Option<Time> {
+    if let Some(lost) = true_condition(&status["conditions"], TERMINATION_OVERDUE) {
+        return transition_time(lost);
+    }
+
     let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
     let finished =
         containers.filter_map(|it| parse_time(text(&it["state"]["terminated"]["finishedAt"]))).max();
     finished.or_else(|| {
         items(&status["conditions"]).filter_map(|it| parse_time(text(&it["lastTransitionTime"]))).max()
     })
-}
-
-fn status_of(pod: &Object) -> Value {
-    pod.part("status").and_then(|status| serde_json::from_slice(&status).ok()).unwrap_or_default()
 }
 
 impl Batch {
@@ -59,17 +65,26 @@ impl Batch {
         let time = self.time(now);
         self.is_loading = false;
         self.jobs.refresh(time);
+
+        let mut hours: HashMap<Key, Hours> = HashMap::new();
         for pod in ended {
             if placer.pods().get(pod.uid()).is_some() {
                 continue;
             }
 
-            let status = status_of(pod);
-            if let (Ok(Some((_, submission))), Some(from), Some(to)) =
+            let status = pod.value_at("status");
+            if let (Ok(Some((job, submission))), Some(from), Some(to)) =
                 (Submission::of(pod), bound_at(&status), ended_at(&status))
             {
                 let requests = self.jobs.requests_of_ended(placer, pod);
                 self.jobs.charge_ended(&submission, &requests, from, to.min(time));
+                let hours = hours.entry((pod.namespace().into(), job.into())).or_default();
+                add_hours(hours, &requests, to - from, &self.jobs.resources);
+            }
+        }
+        for (key, hours) in hours {
+            if let Some(job) = self.jobs.jobs.get_mut(&key) {
+                job.summary.raise_hours(hours);
             }
         }
 
@@ -96,19 +111,19 @@ impl Batch {
         }
 
         let time = self.time(now);
-        let pod = placer.pods().get(uid)?;
+        let pod = placer.pods().get(uid).filter(|pod| !self.jobs.is_lost(uid, &pod.object))?;
         let is_placed = pod.slot().is_some();
         let is_usable = match pod.state {
             State::Foreign => false,
             State::Waiting => !pod.has_gates && !placer.devices().lacks_claims(uid),
-            State::Assumed(_) | State::Bound(_) => !pod.object.is_being_deleted(),
+            State::Assumed(_) | State::Bound(_) => kill_time(&pod.object).is_none(),
         };
 
         let mut requests = self.jobs.resources.of_pod(&pod.footprint, placer.table());
         self.jobs.count_devices(placer, uid, &mut requests);
 
         let pod = placer.pods().get(uid)?;
-        let since = || bound_at(&status_of(&pod.object)).unwrap_or(time).min(time);
+        let since = || bound_at(&pod.object.value_at("status")).unwrap_or(time).min(time);
         let Some(member) = self.jobs.members.get(uid) else {
             let (job, submission) = match Submission::of(&pod.object) {
                 Ok(Some(found)) => found,
@@ -130,9 +145,9 @@ impl Batch {
             member.requests = requests;
             member.is_usable = is_usable;
 
-            let since = is_placed.then(since);
             self.jobs.refresh_queues();
-            self.jobs.add_member(uid, member, since, time);
+            self.jobs.add_member(uid, member, is_placed.then(since), time);
+            self.jobs.observe_pod(placer, uid, since);
             return None;
         };
 
@@ -145,6 +160,7 @@ impl Batch {
             _ => None,
         };
         self.jobs.update_member(uid, requests, is_usable, time);
+        self.jobs.observe_pod(placer, uid, since);
         aborted
     }
 
@@ -157,6 +173,7 @@ impl Batch {
         uid: &Uid,
         now: Instant,
     ) -> Option<Aborted> {
+        self.jobs.lost.remove(uid);
         let group = self.jobs.members.get(uid)?.group;
         let time = self.time(now);
         self.jobs.remove_member(uid, time);

@@ -1,14 +1,17 @@
 //! The hierarchy of queues, and which jobs each accepts.
 
 use super::resources::Resources;
-use super::{millis, span};
+use super::{SECOND, millis, span};
 use orlop_apimachinery::Object;
-use orlop_batch::{BatchQueue, JobPhase, Period, QueueSpec, QueueStatus, Submission, reason};
+use orlop_batch::{
+    BatchQueue, DEFAULT_RETENTION, JobPhase, Period, QueueSpec, QueueStatus, Span, Submission, reason,
+};
 use orlop_sdk::planner::{self, Amounts, Time};
 use std::collections::BTreeMap;
 
 /// The maximum number of queues from a queue to its root.
 const MAX_DEPTH: usize = 32;
+const DEFAULT_START_TIMEOUT: Time = 15 * 60 * SECOND;
 
 /// Why the host keeps a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,8 +128,32 @@ impl Queues {
         queues.into_iter().map(|(_, queue)| queue).collect()
     }
 
-    /// Returns the time limit of a submission, or why its queue does not accept it.
-    pub(super) fn accept(&self, namespace: &str, submission: &Submission) -> Result<Option<Time>, Block> {
+    /// Returns the specs of a valid queue and its ancestors.
+    fn specs(&self, name: &str) -> impl Iterator<Item = &QueueSpec> {
+        self.path(name).iter().filter_map(|name| Some(&self.all.get(name)?.spec))
+    }
+
+    pub(super) fn max_time_limit(&self, name: &str) -> Option<Time> {
+        self.specs(name).filter_map(|spec| spec.max_time_limit).min().map(millis)
+    }
+
+    pub(super) fn start_timeout(&self, name: &str) -> Time {
+        self.specs(name).find_map(|spec| spec.start_timeout).map_or(DEFAULT_START_TIMEOUT, millis)
+    }
+
+    /// Returns how long the finished jobs of a queue are kept, if it is valid.
+    pub(super) fn retention(&self, name: &str) -> Option<Time> {
+        self.path(name).first()?;
+        Some(millis(self.specs(name).find_map(|spec| spec.retention).unwrap_or(DEFAULT_RETENTION)))
+    }
+
+    /// Returns the time limit of a submission that asks for `requested`, or why its queue does not accept it.
+    pub(super) fn accept(
+        &self,
+        namespace: &str,
+        submission: &Submission,
+        requested: Option<Span>,
+    ) -> Result<Option<Time>, Block> {
         let name = &submission.queue;
         let blocked = |reason, message| Err(Block { phase: JobPhase::Blocked, reason, message });
         let Some(queue) = self.all.get(name) else {
@@ -142,15 +169,14 @@ impl Queues {
                 format!("The queue {name:?} does not list the namespace {namespace:?} in spec.namespaces.");
             return blocked(reason::NAMESPACE_NOT_ALLOWED, message);
         }
-        let specs = || self.path(name).iter().filter_map(|name| Some(&self.all.get(name)?.spec));
-        let longest = specs().filter_map(|spec| spec.max_time_limit).min().map(millis);
-        let default = specs().find_map(|spec| spec.default_time_limit).map(millis);
-        match (submission.time_limit.map(millis), longest) {
+        let default = self.specs(name).find_map(|spec| spec.default_time_limit).map(millis);
+        let longest = self.max_time_limit(name);
+        match (requested.map(millis), longest) {
             (Some(limit), Some(longest)) if limit > longest => {
                 let (limit, longest) = (span(limit), span(longest));
                 let message = format!(
-                    "The time limit of {limit} is above the maximum of {longest} in the queue {name:?}. Submit the job \
-                     again with a shorter one."
+                    "The time limit of {limit} is above the maximum of {longest} in the queue {name:?}. Lower \
+                     it, or ask an administrator to extend the job."
                 );
                 blocked(reason::TIME_LIMIT_TOO_LONG, message)
             }

@@ -2,15 +2,19 @@
 //!
 //! It decides nothing about order or placement.
 //!
-//! Invariants: a queued pod is a member of exactly one job, and of at most one group. The members of a waiting group have
+//! Invariants: a queued pod that is not lost is a member of exactly one job, and of at most one group. The members of a waiting group have
 //! no node, and those of any other group have one. An account's allocation is the sum over its members that have a node.
 
 use super::BatchKind;
+use super::ended::EndedPods;
 use super::feed::Feed;
 use super::groups::{Group, Member};
 use super::jobs::Job;
 use super::ledger::Ledger;
+use super::owners::KnownJob;
 use super::queues::Queues;
+use super::quotas::Quotas;
+use super::records::Records;
 use super::reservations::{Hold, Reservations};
 use super::resources::Resources;
 use super::shared_claims::SharedClaims;
@@ -19,7 +23,7 @@ use crate::action::Key;
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
 use orlop_sdk::planner::{GroupId, Time};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// Something that is due at a time.
@@ -28,8 +32,12 @@ pub(super) enum Timer {
     /// A running group reaches its time limit, the replacements for a gang's lost pods have waited too long, or the pods
     /// of a terminating group are told again to stop.
     Group(GroupId),
-    /// A job may try to start again, or its record is deleted.
+    /// A job may try to start again, is finished, or is forgotten.
     Job(Key),
+    /// A bound pod has not started, or has not ended.
+    Pod(Uid),
+    /// The jobs of a namespace are compared with its ResourceQuotas.
+    Quotas(Arc<str>),
 }
 
 /// See the module.
@@ -42,6 +50,15 @@ pub(super) struct Jobs {
     pub(super) ledger: Ledger,
     pub(super) jobs: HashMap<Key, Job>,
     pub(super) members: HashMap<Uid, Member>,
+    /// The pods that are no members any more, because their end is overdue.
+    pub(super) lost: HashSet<Uid>,
+    pub(super) ended: EndedPods,
+    /// All `batch/v1` Jobs.
+    pub(super) known_jobs: HashMap<Key, KnownJob>,
+    /// Pairs of a Job and the name of one that depends on it.
+    pub(super) dependents: BTreeSet<(Key, Arc<str>)>,
+    pub(super) quotas: Quotas,
+    pub(super) records: Records,
     pub(super) groups: BTreeMap<GroupId, Group>,
     /// The running and terminating groups, by when they will have ended.
     pub(super) deadlines: BTreeSet<(Time, GroupId)>,
@@ -87,6 +104,9 @@ impl Jobs {
                 }
             }
             BatchKind::Job => self.stored_job(key, object, now),
+            BatchKind::Quota => self.quota_changed(key, object, now),
+            BatchKind::Workload => self.workload_changed(&key, object, now),
+            BatchKind::EndedPod => self.ended_pod_changed(key, object),
         }
     }
 
@@ -102,6 +122,7 @@ impl Jobs {
             self.shared_claims.job_changed(&key);
         }
         self.assign_shared_claims(now);
+        self.expire_records(now);
     }
 
     pub(super) fn refresh_queues(&mut self) {
@@ -112,6 +133,12 @@ impl Jobs {
             let waiting: Vec<GroupId> =
                 self.groups.values().filter(|g| g.is_waiting()).map(|g| g.id).collect();
             waiting.into_iter().for_each(|id| self.review(id));
+
+            let starting = self.members.iter().filter(|(_, member)| member.not_started.is_some());
+            let starting: Vec<Uid> = starting.map(|(uid, _)| uid.clone()).collect();
+            starting.iter().for_each(|uid| self.set_pod_timer(uid));
+
+            self.records.queues_changed(&self.queues);
             self.publish_all();
         }
     }
@@ -125,18 +152,15 @@ impl Jobs {
     }
 
     pub(super) fn next_timer(&self) -> Option<Time> {
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.reservations.next_boundary()).min()
+        let timer = self.timers.first().map(|(at, _)| *at);
+        let expiry = self.records.next().map(|(at, _)| *at);
+        [timer, expiry, self.reservations.next_boundary()].into_iter().flatten().min()
     }
 
-    /// Returns a group whose timer has expired, and handles the expired timers of jobs.
-    pub(super) fn next_expired(&mut self, now: Time) -> Option<GroupId> {
-        while self.timers.first().is_some_and(|(at, _)| *at <= now) {
-            match self.timers.pop_first()?.1 {
-                Timer::Group(id) => return Some(id),
-                Timer::Job(key) => self.job_timer(&key, now),
-            }
-        }
-        None
+    /// Removes a timer that has expired.
+    pub(super) fn next_expired(&mut self, now: Time) -> Option<Timer> {
+        self.timers.first().filter(|(at, _)| *at <= now)?;
+        self.timers.pop_first().map(|(_, timer)| timer)
     }
 
     /// Records why there is no working planner, or that there is one.

@@ -2,14 +2,13 @@
 //!
 //! Changes are coalesced, and written in rounds of bounded size, so a long queue cannot flood the store.
 
-use super::jobs::Job;
 use super::ledger::record_name;
-use super::{AccountKey, Group, Jobs, SECOND, UNKNOWN, span};
+use super::{AccountKey, Group, Jobs, SECOND};
 use crate::action::{Key, Publication};
+use crate::placement::Placer;
 use crate::pod::Uid;
-use crate::table::{NodeTable, Slot};
 use jiff::Timestamp;
-use orlop_batch::{JobPhase, JobStatus, QueueStatus, reason};
+use orlop_batch::{JobPhase, QueueStatus, reason};
 use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
@@ -19,11 +18,14 @@ const ROUND: Time = SECOND;
 /// The maximum number of jobs that a round writes, and that it examines.
 const JOBS_PER_ROUND: usize = 200;
 const EXAMINED_PER_ROUND: usize = 5000;
+const PODS_PER_ROUND: usize = 500;
+/// With more unwritten jobs than this, finished jobs are forgotten without a record.
+const MAX_BACKLOG: usize = 50_000;
 /// How often changed accounts and queues are written, and how often accounts that merely accumulate usage.
 const ACCOUNT_INTERVAL: Time = 3 * SECOND;
 const CHECKPOINT_INTERVAL: Time = 60 * SECOND;
 /// The maximum number of nodes in a status.
-const MAX_NODES: usize = 32;
+pub(super) const MAX_NODES: usize = 32;
 
 #[derive(Default, PartialEq)]
 struct Tally {
@@ -39,6 +41,10 @@ struct Pending {
     jobs: [VecDeque<Key>; 2],
     queued: [HashSet<Key>; 2],
     deleted: HashSet<Key>,
+    /// The jobs whose `spec.hold` must be set.
+    holds: HashSet<Key>,
+    pods: VecDeque<Uid>,
+    queued_pods: HashSet<Uid>,
     accounts: BTreeSet<AccountKey>,
     has_queue_changes: bool,
     /// By queue, without its descendants.
@@ -48,7 +54,7 @@ struct Pending {
     next_checkpoint: Time,
 }
 
-fn timestamp(time: Time) -> Option<Timestamp> {
+pub(super) fn timestamp(time: Time) -> Option<Timestamp> {
     Timestamp::from_second(time.div_euclid(SECOND)).ok()
 }
 
@@ -83,6 +89,30 @@ impl Outbox {
             outbox.deleted.insert(key.clone());
             self.publish_job(key, false);
         }
+    }
+
+    pub(super) fn publish_hold(&mut self, key: &Key) {
+        if let Some(outbox) = &mut self.pending {
+            outbox.holds.insert(key.clone());
+            self.publish_job(key, true);
+        }
+    }
+
+    pub(super) fn publish_pod(&mut self, uid: &Uid) {
+        if let Some(outbox) = &mut self.pending
+            && outbox.queued_pods.insert(uid.clone())
+        {
+            outbox.pods.push_back(uid.clone());
+        }
+    }
+
+    fn next_pod(&mut self) -> Option<Uid> {
+        let outbox = self.pending.as_mut()?;
+        outbox.queued_pods.take(&outbox.pods.pop_front()?)
+    }
+
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.pending.iter().flat_map(|outbox| &outbox.jobs).any(|lane| lane.len() > MAX_BACKLOG)
     }
 
     pub(super) fn publish_account(&mut self, key: &AccountKey) {
@@ -131,6 +161,14 @@ impl Jobs {
                 self.outbox.publish_deletion(&key, status.is_none());
                 self.outbox.publish_job(&key, false);
             }
+            Publication::Hold { key } => self.outbox.publish_hold(&key),
+            Publication::Workload { job, name, .. } => {
+                if let Some(workload) = self.jobs.get_mut(&job).and_then(|job| job.workloads.get_mut(&name)) {
+                    workload.is_patched = false;
+                }
+                self.outbox.publish_job(&job, false);
+            }
+            Publication::Pod { pod, .. } => self.outbox.publish_pod(&pod.uid),
             Publication::Queue { .. } => self.outbox.publish_queues(),
             Publication::Usage { record, .. } => self.outbox.publish_account(&(record.queue, record.user)),
         }
@@ -139,7 +177,7 @@ impl Jobs {
     /// Returns when the next round has something to write.
     pub(super) fn next_round(&self) -> Option<Time> {
         let outbox = self.outbox.pending.as_ref()?;
-        let jobs = outbox.jobs.iter().any(|lane| !lane.is_empty()).then_some(0);
+        let jobs = (outbox.jobs.iter().any(|lane| !lane.is_empty()) || !outbox.pods.is_empty()).then_some(0);
         let accounts =
             (outbox.has_queue_changes || !outbox.accounts.is_empty()).then_some(outbox.next_accounts);
         let checkpoint = (!self.ledger.active.is_empty()).then_some(outbox.next_checkpoint);
@@ -164,13 +202,8 @@ impl Jobs {
         accounts.iter().filter_map(publication).collect()
     }
 
-    /// Returns the writes of a round. `node_of` returns the node of a pod.
-    pub(super) fn round(
-        &mut self,
-        table: &NodeTable,
-        node_of: impl Fn(&Uid) -> Option<Slot>,
-        now: Time,
-    ) -> Vec<Publication> {
+    /// Returns the writes of a round.
+    pub(super) fn round(&mut self, placer: &Placer, now: Time) -> Vec<Publication> {
         let Some(outbox) = &mut self.outbox.pending else { return Vec::new() };
         outbox.next_round = now + ROUND;
         let mut publications = Vec::new();
@@ -182,6 +215,12 @@ impl Jobs {
             publications
                 .extend(has_queue_changes.then(|| self.queue_publications(now)).into_iter().flatten());
         }
+
+        for _ in 0..PODS_PER_ROUND {
+            let Some(uid) = self.outbox.next_pod() else { break };
+            publications.extend(self.pod_publication(placer, &uid, now));
+        }
+
         let limit = publications.len() + JOBS_PER_ROUND;
         for _ in 0..EXAMINED_PER_ROUND {
             let Some(outbox) = self.outbox.pending.as_mut().filter(|_| publications.len() < limit) else {
@@ -193,7 +232,12 @@ impl Jobs {
             };
             outbox.queued[lane].remove(&key);
             let is_deleted = outbox.deleted.remove(&key);
-            let status = self.job_status(&key, table, &node_of);
+            if outbox.holds.remove(&key) {
+                publications.push(Publication::Hold { key: key.clone() });
+            }
+            self.publish_workloads(&key, &mut publications, now);
+
+            let status = self.job_status(&key, placer.table(), |uid| placer.pods().get(uid)?.slot());
             let (Some(job), Some(status)) = (self.jobs.get_mut(&key), status) else {
                 publications.extend(is_deleted.then_some(Publication::Job {
                     key,
@@ -204,19 +248,33 @@ impl Jobs {
                 continue;
             };
             let stored = job.stored.as_deref();
-            if stored
-                .map_or(status.phase == JobPhase::Finished && status.reason.is_empty(), |it| *it == status)
-            {
+            if stored == Some(&status) {
                 continue;
             }
             let is_problem = status.phase == JobPhase::Blocked
                 || job.stop.as_ref().is_some_and(|(it, _)| *it == status.reason);
             let warns = is_problem && stored.is_none_or(|stored| stored.reason != status.reason);
+            job.summary.requests.clone_from(&status.requests);
             let exists = job.stored.replace(Box::new(status)).is_some();
             job.is_restored = false;
             publications.push(Publication::Job { status: job.stored.clone(), key, exists, warns });
         }
         publications
+    }
+
+    /// Adds the writes that tell a job's Jobs whether they may have pods.
+    fn publish_workloads(&mut self, key: &Key, publications: &mut Vec<Publication>, now: Time) {
+        // Whatever has changed about the job may change its right to a share of the quota.
+        if self.quotas.exist_in(&key.0) {
+            self.schedule_quota_review(&key.0, now);
+        }
+
+        let Some(job) = self.jobs.get_mut(key).filter(|job| !job.quota.is_unknown) else { return };
+        for (name, workload) in &mut job.workloads {
+            if let Some(patch) = workload.patch(job.quota.withheld.as_ref(), now) {
+                publications.push(Publication::Workload { job: key.clone(), name: name.clone(), patch });
+            }
+        }
     }
 
     fn queue_publications(&self, now: Time) -> Vec<Publication> {
@@ -266,107 +324,5 @@ impl Jobs {
             group.members.values().map(move |uid| (uid.clone(), needs_nodes))
         });
         grouped.chain(job.ungrouped.values().map(|uid| (uid.clone(), false))).collect()
-    }
-
-    /// Returns the status that a job's QueuedJob should have.
-    pub(super) fn job_status(
-        &self,
-        key: &Key,
-        table: &NodeTable,
-        node_of: impl Fn(&Uid) -> Option<Slot>,
-    ) -> Option<JobStatus> {
-        let job = self.jobs.get(key)?;
-        let mut status = match &job.submission {
-            Some(it) => JobStatus {
-                queue: it.queue.clone(),
-                user: it.user.clone(),
-                owner: it.owner.clone(),
-                ..JobStatus::default()
-            },
-            None => {
-                let JobStatus { queue, user, owner, .. } = job.stored.as_deref()?.clone();
-                JobStatus { queue, user, owner, ..JobStatus::default() }
-            }
-        };
-        let groups = || job.groups.iter().filter_map(|id| self.groups.get(id));
-        let mut requests = Amounts::default();
-        let ungrouped = || job.ungrouped.values().filter_map(|uid| self.members.get(uid));
-        ungrouped()
-            .map(|member| &member.requests)
-            .chain(groups().map(|group| &group.requests))
-            .for_each(|it| requests += it);
-        let count = |is_waiting| {
-            groups().filter(|it| it.is_waiting() == is_waiting).map(|it| it.members.len()).sum::<usize>()
-        };
-        status.waiting_pods = u32::try_from(count(true) + job.ungrouped.len()).unwrap_or(u32::MAX);
-        status.running_pods = u32::try_from(count(false)).unwrap_or(u32::MAX);
-        status.requests = self.resources.quantities(&requests);
-        let submitted = groups().map(|group| group.submitted).chain(ungrouped().map(|member| member.created));
-        status.submit_time = submitted.chain(job.requeued.last().copied()).min().and_then(timestamp);
-        let running = groups().filter(|group| group.is_running()).min_by_key(|group| group.started);
-        let waiting = groups().find(|group| group.is_waiting());
-        status.start_time = running.and_then(|group| timestamp(group.started?));
-        status.time_limit = running.or(waiting).and_then(|group| group.time_limit).map(span);
-        let placed = groups().filter(|group| !group.is_waiting()).flat_map(|group| group.members.values());
-        let mut slots: BTreeSet<Slot> = placed.filter_map(node_of).collect();
-        if let Some(hold) = self.holds.iter().find(|hold| job.groups.contains(&hold.group)) {
-            status.reserved = true;
-            status.reservation_time = Some(hold.at).filter(|at| *at != UNKNOWN).and_then(timestamp);
-            slots.extend(hold.pods.keys());
-        }
-        status.nodes = slots
-            .into_iter()
-            .filter_map(|slot| Some(table.name(slot)?.to_string()))
-            .take(MAX_NODES)
-            .collect();
-        self.explain(key, job, waiting, &mut status);
-        if running.is_some() {
-            status.phase = JobPhase::Running;
-        }
-        Some(status)
-    }
-
-    /// Fills in why a job waits or has stopped.
-    fn explain(&self, key: &Key, job: &Job, waiting: Option<&Group>, status: &mut JobStatus) {
-        let usable = job
-            .ungrouped
-            .values()
-            .filter(|uid| self.members.get(*uid).is_some_and(|it| it.is_usable))
-            .count();
-        let submission = waiting.map(|group| &group.submission).or(job.submission.as_ref());
-        let block = submission.filter(|_| status.waiting_pods > 0).and_then(|it| self.admit(key, it).err());
-        let (phase, reason, message) = match (block, waiting, &self.planner_failure) {
-            (Some(block), ..) => (block.phase, block.reason, block.message),
-            (None, None, _) if status.waiting_pods > 0 => {
-                let (size, unusable) = (job.gang_size(), job.ungrouped.len() - usable);
-                let mut message =
-                    format!("The job starts with {size} pods, and {usable} are ready to be scheduled.");
-                if unusable > 0 {
-                    message += &format!(
-                        " {unusable} more have scheduling gates, lack a ResourceClaim, are being deleted, or name a \
-                         scheduler that is not a profile of this one."
-                    );
-                }
-                (JobPhase::Waiting, reason::WAITING_FOR_PODS, message)
-            }
-            (None, None, _) => {
-                let phase = if status.running_pods > 0 { JobPhase::Terminating } else { JobPhase::Finished };
-                let (reason, message) = job.stop.clone().unwrap_or_default();
-                (phase, reason, message.to_string())
-            }
-            (None, Some(_), Some(failure)) => {
-                (JobPhase::Waiting, reason::PLANNER_FAILED, failure.to_string())
-            }
-            (None, Some(Group { status: Some(reported), .. }), None) => {
-                (status.position, status.expected_start_time) =
-                    (reported.position, reported.expected_start.and_then(timestamp));
-                let phase = if reported.reason == CANNOT_FIT { JobPhase::Blocked } else { JobPhase::Waiting };
-                (phase, reported.reason.as_str(), reported.message.clone())
-            }
-            (None, Some(_), None) => {
-                (JobPhase::Waiting, reason::QUEUED, "The job waits for its turn.".to_owned())
-            }
-        };
-        (status.phase, status.reason, status.message) = (phase, reason.to_owned(), message);
     }
 }

@@ -1,18 +1,16 @@
 //! Aborts the start of a gang, and stops groups as a whole.
 
+use super::bound::{grace_seconds, kill_time};
 use super::groups::GroupState;
-use super::state::Jobs;
+use super::state::{Jobs, Timer};
 use super::{Batch, SECOND};
-use crate::action::{Action, Termination};
+use crate::action::{Action, MAX_GRACE_SECONDS, Termination};
 use crate::placement::{Binder, Placer};
 use crate::pod::Uid;
 use orlop_batch::Span;
-use orlop_sdk::planner::{GroupId, Time};
+use orlop_sdk::planner::GroupId;
 use std::sync::Arc;
 use std::time::Instant;
-
-/// The default of `spec.terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: Time = 30;
 
 /// The pods of a failed start. They have left their group, and must give their nodes back.
 pub(crate) struct Aborted {
@@ -45,7 +43,21 @@ impl Batch {
 
         let time = self.time(now);
         loop {
-            let id = self.jobs.next_expired(time)?;
+            let id = match self.jobs.next_expired(time)? {
+                Timer::Group(id) => id,
+                Timer::Pod(uid) => match self.jobs.pod_timer(&uid, time) {
+                    None => continue,
+                    stop => return stop,
+                },
+                Timer::Job(key) => {
+                    self.jobs.job_timer(&key, time);
+                    continue;
+                }
+                Timer::Quotas(namespace) => {
+                    self.jobs.review_quotas(&namespace, time);
+                    continue;
+                }
+            };
             let Some(group) = self.jobs.groups.get(&id) else { continue };
 
             let stop = |id, cause, message| Some(Stop { group: Some(id), cause, message });
@@ -62,7 +74,7 @@ impl Batch {
                 (_, None) => {
                     let limit = Span(group.time_limit.unwrap_or(0).cast_unsigned());
                     let message = format!("The time limit of {limit} was exceeded.");
-                    return stop(id, Termination::TimeLimit { job: None }, message.into());
+                    return stop(id, Termination::TimeLimit { is_overdue: false }, message.into());
                 }
             }
         }
@@ -157,20 +169,20 @@ impl Batch {
         let mut grace = 0;
         for uid in group.members.values() {
             let Some(pod) = placer.pods().get(uid) else { continue };
-            let own = pod.object.written("spec.terminationGracePeriodSeconds");
-            grace = grace
-                .max(own.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or(DEFAULT_GRACE_SECONDS));
-            if pod.evicting && pod.object.is_being_deleted() {
+            grace = grace.max(grace_seconds(&pod.object));
+
+            let is_stopping = pod.evicting && kill_time(&pod.object).is_some();
+            let deletion_grace = pod.object.value_at("metadata.deletionGracePeriodSeconds").as_i64();
+            let is_too_slow =
+                deletion_grace.unwrap_or_else(|| grace_seconds(&pod.object)) > MAX_GRACE_SECONDS;
+            let is_overdue = is_stopping && is_too_slow && !group.is_running() && group.deadline <= time;
+            if is_stopping && !is_overdue {
                 continue;
             }
 
-            let job =
-                pod.object.controller_ref().filter(|owner| &*owner.kind == "Job" && !group.submission.task);
             let cause = match cause {
                 Termination::Requeued => Termination::Requeued,
-                Termination::TimeLimit { .. } => {
-                    Termination::TimeLimit { job: job.map(|job| ((*job.name).into(), (*job.uid).into())) }
-                }
+                Termination::TimeLimit { .. } => Termination::TimeLimit { is_overdue },
             };
 
             if pod.slot().is_some() {

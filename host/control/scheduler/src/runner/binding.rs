@@ -8,7 +8,9 @@ use crate::engine::{Action, BindResult, PodRef};
 use crate::pod::Uid;
 use bytes::Bytes;
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Reason};
+use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_batch::REQUEUED_REASON;
+use orlop_batch::condition::TIME_LIMIT_EXCEEDED;
 use orlop_client::write::Write;
 use orlop_client::{ApiClient, ApiError, DeleteOptions, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
@@ -22,9 +24,6 @@ use tokio_util::task::TaskTracker;
 pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// `nodes`
 pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
-
-/// `jobs`
-static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 
 /// The maximum number of concurrent binding requests.
 const CONCURRENT_BINDINGS: usize = 64;
@@ -221,66 +220,84 @@ async fn write_all(client: &dyn ApiClient, plugin: &str, writes: &[Vec<u8>]) -> 
 /// Preempts a pod, with its own grace period.
 async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Result<(), ApiError> {
     let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler);
-    disrupt(client, pod, ("PreemptionByScheduler", &message), since, i64::MAX).await
+    let condition =
+        json!({"type": "DisruptionTarget", "reason": "PreemptionByScheduler", "message": message});
+    let Some(marked) = mark(client, pod, condition, since).await? else { return Ok(()) };
+    delete(client, &marked, i64::MAX).await
 }
 
-/// Stops a queued pod. A Job that has reached its time limit is made to fail first, so that it does not replace the pod.
+/// Stops a queued pod. At its time limit, it gets a deadline that has passed, so that its node fails it and keeps its logs.
 async fn terminate(
     client: &dyn ApiClient,
     pod: &PodRef,
     cause: &Termination,
     message: &str,
 ) -> Result<(), ApiError> {
-    if let Termination::TimeLimit { job: Some((job, uid)) } = cause {
-        let (at, body) = (
-            ResourceRef::new(&JOBS, &pod.namespace, job),
-            json!({"metadata": {"uid": uid}, "spec": {"activeDeadlineSeconds": 1}}),
-        );
-        // The pod is stopped even if a policy protects the Job.
-        if let Err(error) =
-            client.patch(at, PatchType::Merge, bytes_of(&body), &WriteOptions::default()).await
-        {
-            tracing::warn!(namespace = &*pod.namespace, name = &**job, %error, "Job could not be made to fail");
+    let condition = match cause {
+        Termination::Requeued => {
+            json!({"type": "DisruptionTarget", "reason": REQUEUED_REASON, "message": message})
+        }
+        Termination::TimeLimit { .. } => {
+            json!({"type": TIME_LIMIT_EXCEEDED, "reason": cause.reason(), "message": message})
+        }
+    };
+    let Some(marked) = mark(client, pod, condition, None).await? else { return Ok(()) };
+
+    // A Deployment would leave a failed pod behind at each time limit.
+    let is_service = marked.controller_ref().is_some() && marked.value_at("spec.restartPolicy") == "Always";
+    match cause {
+        Termination::TimeLimit { is_overdue: true } => return delete(client, &marked, 1).await,
+        Termination::TimeLimit { .. } if !is_service && !marked.is_being_deleted() => {}
+        _ => return delete(client, &marked, MAX_GRACE_SECONDS).await,
+    }
+
+    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
+    let body = json!({"metadata": {"uid": pod.uid}, "spec": {"activeDeadlineSeconds": 1}});
+    match client.patch(at, PatchType::Merge, bytes_of(&body), &WriteOptions::default()).await {
+        Ok(_) => Ok(()),
+        Err(error @ ApiError::Transport { .. }) => Err(error),
+        // The pod is stopped even if a policy rejects the change.
+        Err(error) => {
+            tracing::warn!(namespace = &*pod.namespace, name = &*pod.name, %error, "pod could not be made to fail; deleting it");
+            delete(client, &marked, MAX_GRACE_SECONDS).await
         }
     }
-    let reason = if *cause == Termination::Requeued { orlop_batch::REQUEUED_REASON } else { cause.reason() };
-    disrupt(client, pod, (reason, message), None, MAX_GRACE_SECONDS).await
 }
 
-/// Marks a pod as disrupted, keeping an existing transition time, and deletes it.
-async fn disrupt(
+/// Whether a pod is gone, or another pod now has its name.
+fn is_gone(error: &ApiError) -> bool {
+    error.is_not_found() || error.is_conflict()
+}
+
+/// Makes a condition of a pod true, keeping an existing transition time. Returns the pod unless it is gone.
+async fn mark(
     client: &dyn ApiClient,
     pod: &PodRef,
-    (reason, message): (&str, &str),
+    mut condition: Value,
     since: Option<&str>,
-    max_grace_seconds: i64,
-) -> Result<(), ApiError> {
-    let mut condition = json!({
-        "type": "DisruptionTarget",
-        "status": "True",
-        "reason": reason,
-        "message": message,
-        "lastProbeTime": null,
-        "lastTransitionTime": since.map_or_else(|| seconds(Timestamp::now()), str::to_owned),
-    });
+) -> Result<Option<Arc<Object>>, ApiError> {
+    condition["status"] = "True".into();
+    condition["lastProbeTime"] = Value::Null;
+    condition["lastTransitionTime"] = since.map_or_else(|| seconds(Timestamp::now()), str::to_owned).into();
     observed(pod, &mut condition);
+
     let body = json!({"metadata": {"uid": pod.uid}, "status": {"conditions": [condition]}});
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
-    let gone = |error: &ApiError| error.is_not_found() || error.is_conflict();
-    let (patch, options) = (PatchType::StrategicMerge, WriteOptions::default());
-    let patched = match client.patch(at.subresource("status"), patch, bytes_of(&body), &options).await {
-        // The pod is gone, or another pod now has its name.
-        Err(error) if gone(&error) => return Ok(()),
-        patched => patched?,
-    };
+    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
+    match client.patch(at, PatchType::StrategicMerge, bytes_of(&body), &WriteOptions::default()).await {
+        Err(error) if is_gone(&error) => Ok(None),
+        patched => patched.map(Some),
+    }
+}
+
+async fn delete(client: &dyn ApiClient, pod: &Object, max_grace_seconds: i64) -> Result<(), ApiError> {
     let fields = ["spec.terminationGracePeriodSeconds", "metadata.deletionGracePeriodSeconds"];
-    let mut periods =
-        fields.iter().filter_map(|field| serde_json::from_slice::<i64>(&patched.written(field)?).ok());
+    let mut periods = fields.iter().filter_map(|field| pod.value_at(field).as_i64());
     let grace_period_seconds = periods.any(|period| period > max_grace_seconds).then_some(max_grace_seconds);
+
     let options =
-        DeleteOptions { uid: pod.uid.to_string(), grace_period_seconds, ..DeleteOptions::default() };
-    match client.delete(at, &options).await {
-        Err(error) if gone(&error) => Ok(()),
+        DeleteOptions { uid: pod.uid().to_owned(), grace_period_seconds, ..DeleteOptions::default() };
+    match client.delete(ResourceRef::new(&PODS, pod.namespace(), pod.name()), &options).await {
+        Err(error) if is_gone(&error) => Ok(()),
         deleted => deleted,
     }
 }

@@ -1,6 +1,6 @@
 //! Changes that the scheduling thread has not processed yet.
 //!
-//! Changes to the same object are coalesced, so the inbox never has more entries than the cluster has objects.
+//! Changes to the same object are coalesced, so the inbox has at most two entries for each.
 //! Producers never block.
 
 use super::node_metrics::Measurements;
@@ -161,7 +161,14 @@ impl Inbox {
 
     pub(crate) fn batch_object(&self, kind: BatchKind, object: &Object, state: Option<Arc<Object>>) {
         let key = (object.namespace().into(), object.name().into());
-        self.put(|b| b.batch_objects.entry(kind).or_default().put(key, state));
+        self.put(|b| {
+            let changes = b.batch_objects.entry(kind).or_default();
+            // A deletion must not hide how a Job or a pod has ended.
+            if state.is_none() && matches!(kind, BatchKind::Workload | BatchKind::EndedPod) {
+                changes.at.remove(&key);
+            }
+            changes.put(key, state);
+        });
     }
 
     pub(crate) fn planner(&self, role: Role, planner: Option<Box<dyn Planner>>) {

@@ -68,27 +68,29 @@ impl Informers {
     /// timeout, because usage would be lost. This call, and with it other pods, waits only for a while: until then,
     /// they could take reserved nodes.
     pub(crate) async fn follow_batch(&self) {
-        let start = |kind: BatchKind| {
-            let inbox = self.inbox.clone();
-            self.start("", kind.gvr().clone(), ListOptions::default(), move |delta: &Delta| {
-                if let Some(object) = delta.latest() {
-                    inbox.batch_object(kind, object, delta.new.clone());
-                }
-            })
-        };
-        let (all, client, inbox) = (BatchKind::ALL.map(start), (self.clients)(""), self.inbox.clone());
+        let this = self.clone();
         let loaded = self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
-            for mut running in all {
-                _ = running.settled.wait_for(|settled| *settled).await;
-            }
             let ended = ListOptions {
                 label_selector: orlop_batch::JOB_LABEL.to_owned(),
                 field_selector: "status.phase!=Pending,status.phase!=Running".to_owned(),
                 ..ListOptions::default()
             };
+            for kind in BatchKind::ALL {
+                let inbox = this.inbox.clone();
+                let options =
+                    if kind == BatchKind::EndedPod { ended.clone() } else { ListOptions::default() };
+                let mut running = this.start("", kind.gvr().clone(), options, move |delta: &Delta| {
+                    if let Some(object) = delta.latest() {
+                        inbox.batch_object(kind, object, delta.new.clone());
+                    }
+                });
+                _ = running.settled.wait_for(|settled| *settled).await;
+            }
+
+            let client = (this.clients)("");
             loop {
                 match client.list(&PODS, &ended).await {
-                    Ok(list) => return inbox.report(Report::BatchLoaded(list.items)),
+                    Ok(list) => return this.inbox.report(Report::BatchLoaded(list.items)),
                     Err(error) => tracing::warn!(%error, "queued pods could not be listed; retrying"),
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;

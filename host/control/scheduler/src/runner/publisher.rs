@@ -1,7 +1,8 @@
 //! Writes the batch queue's objects.
 
+use super::binding::PODS;
 use super::events::Recorder;
-use crate::batch::Publication;
+use crate::batch::{BatchKind, Publication};
 use bytes::Bytes;
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Reason};
@@ -25,7 +26,9 @@ pub(crate) async fn publish(
         futures::stream::iter(all).map(attempt).buffer_unordered(CONCURRENT_WRITES).collect().await;
     let (failed, errors): (Vec<Publication>, Vec<ApiError>) = results.into_iter().flatten().unzip();
     // A namespace that is being deleted refuses new objects.
-    if let Some(error) = errors.iter().find(|error| !error.is_not_found() && !error.is(Reason::Forbidden)) {
+    let is_expected =
+        |error: &ApiError| error.is_not_found() || error.is_conflict() || error.is(Reason::Forbidden);
+    if let Some(error) = errors.iter().find(|error| !is_expected(error)) {
         tracing::warn!(%error, writes = failed.len(), "the batch queue's state could not be written; retrying");
     }
     failed
@@ -47,7 +50,20 @@ async fn write(
                 recorder.warn_owner(namespace, &status.owner, &status.reason, &status.message);
             }
             let field = Field { gvr: &QUEUED_JOBS, namespace, name, key: "status", value: json!(status) };
-            field.put(client, "QueuedJob", *exists).await
+            // Its namespace may have been deleted.
+            ignore_absence(field.put(client, "QueuedJob", *exists).await)
+        }
+        Publication::Hold { key: (namespace, name) } => {
+            let at = ResourceRef::new(&QUEUED_JOBS, namespace, name);
+            ignore_absence(send_patch(client, at, PatchType::Merge, &json!({"spec": {"hold": true}})).await)
+        }
+        Publication::Workload { job: (namespace, _), name, patch } => {
+            let at = ResourceRef::new(BatchKind::Workload.gvr(), namespace, name).subresource("status");
+            ignore_absence(send_patch(client, at, PatchType::Merge, patch).await)
+        }
+        Publication::Pod { pod, patch } => {
+            let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
+            ignore_absence(send_patch(client, at, PatchType::StrategicMerge, patch).await)
         }
         Publication::Queue { name, status } => {
             let field =
@@ -59,6 +75,15 @@ async fn write(
             field.put(client, "QueueUsage", true).await
         }
     }
+}
+
+async fn send_patch(
+    client: &dyn ApiClient,
+    at: ResourceRef<'_>,
+    kind: PatchType,
+    patch: &Value,
+) -> Result<(), ApiError> {
+    client.patch(at, kind, Bytes::from(patch.to_string()), &WriteOptions::default()).await.map(drop)
 }
 
 /// A top-level field of an object, and its new value.
@@ -75,10 +100,7 @@ impl Field<'_> {
         let patch = json!([{ "op": "add", "path": format!("/{}", self.key), "value": self.value }]);
         let at = ResourceRef::new(self.gvr, self.namespace, self.name);
         let at = if self.key == "status" { at.subresource("status") } else { at };
-        client
-            .patch(at, PatchType::Json, Bytes::from(patch.to_string()), &WriteOptions::default())
-            .await
-            .map(drop)
+        send_patch(client, at, PatchType::Json, &patch).await
     }
 
     /// Replaces the field, or creates the object with it. `exists` says which to try first.

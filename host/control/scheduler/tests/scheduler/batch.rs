@@ -6,6 +6,8 @@ mod devices;
 mod failures;
 mod fitting;
 mod gangs;
+mod job_cluster;
 mod lab;
+mod progress;
 mod properties;
 mod reservations;

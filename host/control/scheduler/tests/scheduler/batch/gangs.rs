@@ -21,7 +21,7 @@ fn two_gangs_that_do_not_fit_together_run_in_turn() {
         lab.objects[&(BatchKind::Queue, "main".into())]["status"]["allocated"]["nvidia.com/gpu"],
         "24"
     );
-    lab.pass(3 * HOUR);
+    lab.pass(8 * 24 * HOUR);
     assert_eq!(lab.starts("b"), [3600]);
     assert!(lab.status("a").is_none() && lab.engine.next_wakeup().is_none());
     assert!((lab.gpu_hours() - 48.0).abs() < 1e-9, "{}", lab.gpu_hours());

@@ -414,7 +414,7 @@ impl Lab {
                 };
                 match cause {
                     Termination::Requeued => job.evicted_pods += 1,
-                    Termination::TimeLimit { job: name } => job.result = name.map(|_| Err(())),
+                    Termination::TimeLimit { .. } => job.result = Some(Err(())),
                 }
                 self.replace(&pod.name);
             }
@@ -434,6 +434,8 @@ impl Lab {
                         Publication::Job { key, status: None, .. } => self.remove(BatchKind::Job, &key.1),
                         Publication::Job { key, status, .. } => {
                             self.put(BatchKind::Job, &key.1, "status", json!(status))
+                        }
+                        Publication::Hold { .. } | Publication::Workload { .. } | Publication::Pod { .. } => {
                         }
                         Publication::Queue { name, status } => {
                             self.put(BatchKind::Queue, &name, "status", json!(status))

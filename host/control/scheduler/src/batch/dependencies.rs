@@ -1,0 +1,142 @@
+//! Jobs that wait for other Jobs.
+//!
+//! A satisfied dependency is recorded in a condition of the waiting Job, so the other Job may be deleted afterwards.
+
+use super::queues::Block;
+use super::state::Jobs;
+use crate::action::Key;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use orlop_batch::condition::DEPENDENCIES_MET;
+use orlop_batch::{After, DEPENDENCIES_ANNOTATION, Dependency, DependencyError, JobPhase, Outcome, reason};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+const SATISFIED: &str = "satisfied: ";
+
+/// The dependencies of a Job whose condition DependenciesMet is not true yet.
+pub(super) struct Dependencies {
+    all: Result<Vec<Dependency>, DependencyError>,
+    /// In the syntax of the annotation.
+    satisfied: BTreeSet<String>,
+}
+
+fn entry(dependency: &Dependency) -> String {
+    let after = match dependency.after {
+        After::Success => "afterok",
+        After::Failure => "afternotok",
+        After::Any => "afterany",
+    };
+    format!("{after}:{}", dependency.job)
+}
+
+impl Dependencies {
+    pub(super) fn read(job: &Object, conditions: &Value) -> Option<Self> {
+        let condition = items(conditions).find(|it| it["type"] == DEPENDENCIES_MET).unwrap_or(&Value::Null);
+        let list = job.annotation(DEPENDENCIES_ANNOTATION).filter(|_| condition["status"] != "True")?;
+
+        let recorded = text(&condition["message"]).strip_prefix(SATISFIED);
+        let satisfied = recorded.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
+        Some(Self { all: Dependency::parse_list(&list), satisfied })
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Dependency> {
+        self.all.iter().flatten()
+    }
+
+    fn unsatisfied(&self) -> impl Iterator<Item = &Dependency> {
+        self.iter().filter(|dependency| !self.satisfied.contains(&entry(dependency)))
+    }
+
+    /// Satisfies the dependencies on the Jobs for which `outcome_of` returns a suitable outcome.
+    fn satisfy(&mut self, outcome_of: impl Fn(&str) -> Option<Outcome>) {
+        let is_satisfied = |dependency: &&Dependency| match (dependency.after, outcome_of(&dependency.job)) {
+            (_, None) => false,
+            (After::Any, _) => true,
+            (After::Success, Some(outcome)) => outcome == Outcome::Succeeded,
+            (After::Failure, Some(outcome)) => outcome != Outcome::Succeeded,
+        };
+        self.satisfied.extend(self.all.iter().flatten().filter(is_satisfied).map(entry));
+    }
+
+    /// Returns the fields of the condition, if there is anything to record.
+    pub(super) fn condition(&self) -> Option<Value> {
+        if self.all.is_ok() && self.unsatisfied().next().is_none() {
+            return Some(json!({"status": "True", "reason": DEPENDENCIES_MET}));
+        }
+
+        let satisfied: Vec<String> =
+            self.iter().map(entry).filter(|it| self.satisfied.contains(it)).collect();
+        let message = format!("{SATISFIED}{}", satisfied.join(","));
+        (!satisfied.is_empty())
+            .then(|| json!({"status": "False", "reason": reason::DEPENDENCY, "message": message}))
+    }
+}
+
+impl Jobs {
+    /// Replaces the dependencies of a Job in the index, and evaluates the new ones.
+    pub(super) fn track_dependencies(
+        &mut self,
+        dependent: &Key,
+        old: Option<Dependencies>,
+        new: Option<&mut Dependencies>,
+    ) {
+        let key = |name: &str| -> Key { (dependent.0.clone(), name.into()) };
+        for dependency in old.iter().flat_map(Dependencies::iter) {
+            self.dependents.remove(&(key(&dependency.job), dependent.1.clone()));
+        }
+
+        let Some(new) = new else { return };
+        self.dependents.extend(new.iter().map(|dependency| (key(&dependency.job), dependent.1.clone())));
+        if let Some(old) = old {
+            // They may not have been written yet.
+            new.satisfied.extend(old.iter().map(entry).filter(|it| old.satisfied.contains(it)));
+        }
+        new.satisfy(|name| self.known_jobs.get(&key(name))?.outcome);
+    }
+
+    /// Must be called after a Job was created, has finished or was deleted.
+    pub(super) fn notify_dependents(&mut self, changed: &Key, outcome: Option<Outcome>) {
+        let entries =
+            self.dependents.range((changed.clone(), "".into())..).take_while(|(on, _)| on == changed);
+        let dependents: Vec<Key> = entries.map(|(_, name)| (changed.0.clone(), name.clone())).collect();
+
+        for dependent in dependents {
+            let Some(key) = self.known_jobs.get(&dependent).and_then(|known| known.job.clone()) else {
+                continue;
+            };
+            let workload = self.jobs.get_mut(&key).and_then(|job| job.workloads.get_mut(&dependent.1));
+            if let Some(dependencies) = workload.and_then(|workload| workload.dependencies.as_mut()) {
+                dependencies.satisfy(|name| outcome.filter(|_| name == &*changed.1));
+            }
+            self.review_job(&key);
+        }
+    }
+
+    /// Returns why a job with these dependencies cannot start.
+    pub(super) fn dependency_block(&self, key: &Key, dependencies: &Dependencies) -> Option<Block> {
+        let never = |cause: String| {
+            let message =
+                format!("{cause}. Change the Job's annotation {DEPENDENCIES_ANNOTATION}, or cancel the job.");
+            Some(Block { phase: JobPhase::Blocked, reason: reason::DEPENDENCY_FAILED, message })
+        };
+        if let Err(error) = &dependencies.all {
+            return never(format!("The job's dependencies are invalid: {error}"));
+        }
+
+        for dependency in dependencies.unsatisfied() {
+            let state = match self.known_jobs.get(&(key.0.clone(), dependency.job.as_str().into())) {
+                None => "does not exist",
+                Some(other) if other.job.as_ref() == Some(key) => "is a part of this job",
+                Some(other) if other.outcome == Some(Outcome::Succeeded) => "has succeeded",
+                Some(other) if other.outcome.is_some() => "has failed",
+                Some(_) => continue,
+            };
+            return never(format!("The job depends on {}, but that Job {state}", entry(dependency)));
+        }
+
+        let message =
+            format!("The job waits for the Job {:?} to finish.", dependencies.unsatisfied().next()?.job);
+        Some(Block { phase: JobPhase::Waiting, reason: reason::DEPENDENCY, message })
+    }
+}

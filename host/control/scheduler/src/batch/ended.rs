@@ -1,0 +1,116 @@
+//! Queued pods that have succeeded or failed: their exit codes, and the places that they leave empty in a gang.
+
+use super::members::{bound_at, ended_at};
+use super::state::Jobs;
+use super::summary::Exit;
+use super::workload::transition_time;
+use crate::action::Key;
+use crate::pod::Uid;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, number, text};
+use orlop_batch::{JOB_LABEL, Outcome, REQUEUED_REASON, reason};
+use serde_json::Value;
+use std::collections::HashMap;
+
+/// See the module.
+pub(super) struct EndedPod {
+    uid: Uid,
+    job: Key,
+    pub(super) outcome: Outcome,
+    pub(super) exit: Option<Exit>,
+    /// Whether no pod will replace it. The pods of a Job are left to the Job's status.
+    is_completed: bool,
+}
+
+impl EndedPod {
+    fn read(pod: &Object, status: &Value) -> Option<Self> {
+        let time = ended_at(status).unwrap_or(0);
+        let was_stopped = |reason: &str| {
+            let mut conditions = items(&status["conditions"]);
+            conditions.any(|it| it["reason"] == reason && transition_time(it).is_some_and(|at| at <= time))
+        };
+        let outcome = if was_stopped(reason::TIME_LIMIT_EXCEEDED) || status["reason"] == "DeadlineExceeded" {
+            Outcome::TimedOut
+        } else if pod.is_being_deleted() {
+            Outcome::Cancelled
+        } else if status["phase"] == "Succeeded" {
+            Outcome::Succeeded
+        } else {
+            Outcome::Failed
+        };
+
+        let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+        let code =
+            containers.map(|it| number(&it["state"]["terminated"]["exitCode"])).find(|code| *code != 0);
+        let code = code.filter(|_| outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON));
+        let exit =
+            |code: i64| Some(Exit { is_kept: !pod.is_being_deleted(), time, code: code.try_into().ok()? });
+
+        Some(Self {
+            uid: pod.uid().into(),
+            job: (pod.namespace().into(), pod.label(JOB_LABEL)?.into()),
+            outcome,
+            exit: code.and_then(exit),
+            is_completed: match pod.controller_ref() {
+                Some(owner) => &*owner.kind != "Job" && outcome == Outcome::Succeeded,
+                None => outcome != Outcome::Cancelled,
+            },
+        })
+    }
+}
+
+/// The ended pods that still exist.
+#[derive(Default)]
+pub(super) struct EndedPods {
+    by_name: HashMap<Key, EndedPod>,
+    /// By job: how many of them no pod will replace.
+    completed: HashMap<Key, usize>,
+}
+
+impl EndedPods {
+    pub(super) fn completed(&self, job: &Key) -> usize {
+        self.completed.get(job).copied().unwrap_or(0)
+    }
+}
+
+impl Jobs {
+    /// Handles a change of a queued pod that has ended.
+    pub(super) fn ended_pod_changed(&mut self, name: Key, object: Option<&Object>) {
+        if self.ended.by_name.get(&name).map(|pod| &*pod.uid) == object.map(Object::uid) {
+            return;
+        }
+        if let Some(before) = self.ended.by_name.remove(&name).filter(|pod| pod.is_completed) {
+            self.count_completed(&before.job, -1);
+        }
+
+        let Some(object) = object else { return };
+        let status = object.value_at("status");
+        let Some(pod) = EndedPod::read(object, &status) else { return };
+        if pod.is_completed {
+            self.count_completed(&pod.job, 1);
+        }
+
+        if let Some(job) = self.jobs.get_mut(&pod.job) {
+            job.summary.pod_ended(&pod);
+            // It may have started and ended before this scheduler saw it on its node.
+            if let Some(bound) = bound_at(&status).filter(|_| pod.outcome != Outcome::Cancelled) {
+                job.summary.ran_on(text(&object.value_at("spec.nodeName")), bound);
+            }
+            self.outbox.publish_job(&pod.job, false);
+        }
+        self.ended.by_name.insert(name, pod);
+    }
+
+    fn count_completed(&mut self, key: &Key, change: isize) {
+        let count = self.ended.completed(key).saturating_add_signed(change);
+        match count {
+            0 => self.ended.completed.remove(key),
+            _ => self.ended.completed.insert(key.clone(), count),
+        };
+
+        if let Some(job) = self.jobs.get_mut(key) {
+            job.completed_members = count;
+            self.job_changed(key);
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! Decides which Jobs of a namespace with a ResourceQuota may have waiting pods, so that they cannot deadlock in it.
+//!
+//! The API server alone enforces quotas. A Job reports a rejected pod, and is told here when to try again. A gang that is
+//! incomplete, and a job that cannot start, give up their waiting pods until then.
+
+use super::SECOND;
+use super::jobs::Job;
+use super::queues::Block;
+use super::state::{Jobs, Timer};
+use crate::action::Key;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::resources::{self, ResourceList};
+use orlop_batch::{JobPhase, reason};
+use orlop_sdk::planner::{CANNOT_FIT, Time};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+/// How long the changes in a namespace are collected before a review.
+const REVIEW_DELAY: Time = SECOND / 2;
+/// How long room is kept for a job that was told to create its pods.
+const CLAIM_TIME: Time = 2 * SECOND;
+/// How long a stalled job leaves its share to others before the planner examines it again.
+const YIELD_TIME: Time = 120 * SECOND;
+/// The planner's reasons that the end of other jobs does not resolve.
+const STALLED: [&str; 4] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused"];
+
+struct Quota {
+    hard: ResourceList,
+    used: ResourceList,
+}
+
+/// The ResourceQuotas, and the jobs whose pods can be withheld. Both are by namespace.
+#[derive(Default)]
+pub(super) struct Quotas {
+    all: HashMap<Arc<str>, BTreeMap<Arc<str>, Quota>>,
+    jobs: BTreeSet<Key>,
+    /// The namespaces whose review is about to happen.
+    scheduled: HashSet<Arc<str>>,
+}
+
+impl Quotas {
+    pub(super) fn add_job(&mut self, key: &Key) {
+        self.jobs.insert(key.clone());
+    }
+
+    pub(super) fn remove_job(&mut self, key: &Key) {
+        self.jobs.remove(key);
+    }
+
+    pub(super) fn exist_in(&self, namespace: &str) -> bool {
+        self.all.contains_key(namespace)
+    }
+
+    fn jobs_in(&self, namespace: &Arc<str>) -> impl Iterator<Item = &Key> {
+        self.jobs.range((namespace.clone(), "".into())..).take_while(move |key| key.0 == *namespace)
+    }
+}
+
+/// One entry of a ResourceQuota.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Limit {
+    quota: String,
+    resource: String,
+}
+
+/// Amounts in thousandths.
+type Demand = BTreeMap<Limit, i64>;
+
+fn add(total: &mut Demand, demand: &Demand) {
+    for (limit, amount) in demand {
+        let sum = total.entry(limit.clone()).or_default();
+        *sum = sum.saturating_add(*amount);
+    }
+}
+
+/// The result of a job's last review.
+#[derive(Default)]
+pub(super) struct QuotaState {
+    /// Why its Jobs must have no waiting pods.
+    pub(super) withheld: Option<Block>,
+    /// Why it cannot have all its pods.
+    pub(super) shortage: Option<Block>,
+    /// Whether an earlier leader has withheld its pods, and it has not been reviewed since.
+    pub(super) is_unknown: bool,
+    /// What its last attempt to create pods needs, and when that began.
+    claim: Demand,
+    attempted: Time,
+    /// The number of attempts since its gang was last complete.
+    attempts: u32,
+    /// Until when it leaves its share to others, and why it was stalled.
+    yielded: Option<(Time, Block)>,
+}
+
+impl Job {
+    /// Returns the number of pods that must be created together for the job to make progress.
+    fn needed_pods(&self) -> usize {
+        if self.gang.is_some() { 1 } else { self.gang_size() }
+    }
+
+    /// Returns the least that these pods need of the limits that have rejected one.
+    fn demand(&self) -> Demand {
+        let mut demand = Demand::new();
+        for shortage in self.workloads.values().filter_map(|workload| workload.shortage.as_ref()) {
+            for resource in shortage.requested.keys() {
+                let limit = Limit { quota: shortage.quota.clone(), resource: resource.clone() };
+                demand.entry(limit).or_insert_with(|| self.least_usage(resource));
+            }
+        }
+        demand
+    }
+
+    fn least_usage(&self, resource: &str) -> i64 {
+        let mut needed = self.needed_pods();
+        let mut workloads: Vec<_> =
+            self.workloads.values().filter(|it| needed > 1 || it.shortage.is_some()).collect();
+        workloads.sort_by_key(|workload| workload.quota_usage(resource));
+
+        let mut usage: i64 = 0;
+        for workload in workloads {
+            let pods = workload.remaining.min(needed);
+            needed -= pods;
+            usage = usage.saturating_add(workload.quota_usage(resource).saturating_mul(pods as i64));
+        }
+        usage
+    }
+}
+
+/// The state of one review.
+#[derive(Default)]
+struct Review {
+    /// The room that is kept for jobs that are creating pods.
+    claimed: Demand,
+    /// Whether a job needs room that a stalled job may hold.
+    is_contended: bool,
+    now: Time,
+}
+
+impl Jobs {
+    /// Handles a change of a ResourceQuota.
+    pub(super) fn quota_changed(&mut self, (namespace, name): Key, object: Option<&Object>, now: Time) {
+        let quotas = self.quotas.all.entry(namespace.clone()).or_default();
+        match object.map(|object| object.value_at("status")) {
+            Some(status) => {
+                let list = |field| resources::list(status.get(field));
+                quotas.insert(name, Quota { hard: list("hard"), used: list("used") })
+            }
+            None => quotas.remove(&name),
+        };
+
+        if quotas.is_empty() {
+            self.quotas.all.remove(&namespace);
+        }
+        self.schedule_quota_review(&namespace, now);
+    }
+
+    pub(super) fn schedule_quota_review(&mut self, namespace: &Arc<str>, now: Time) {
+        if self.quotas.jobs_in(namespace).next().is_some() && self.quotas.scheduled.insert(namespace.clone())
+        {
+            self.timers.insert((now + REVIEW_DELAY, Timer::Quotas(namespace.clone())));
+        }
+    }
+
+    /// Gives the free room of a namespace to the oldest jobs that fit in it.
+    pub(super) fn review_quotas(&mut self, namespace: &Arc<str>, now: Time) {
+        self.quotas.scheduled.remove(namespace);
+        let mut review = Review { now, ..Review::default() };
+        let mut order = Vec::new();
+        for key in self.quotas.jobs_in(namespace) {
+            if let Some(job) = self.jobs.get_mut(key) {
+                job.quota.yielded.take_if(|(until, _)| *until <= now);
+            }
+            let Some(job) = self.jobs.get(key) else { continue };
+            if now < job.quota.attempted + CLAIM_TIME {
+                add(&mut review.claimed, &job.quota.claim);
+                review.is_contended |= job.quota.yielded.is_none();
+            }
+
+            // Stalled jobs come last, because they yield only if another job needs room.
+            order.push((self.stalled(job).is_some(), job.summary.submitted, key.clone()));
+        }
+        order.sort_unstable();
+
+        for (.., key) in order {
+            let Some(job) = self.jobs.get_mut(&key) else { continue };
+            let was_unknown = std::mem::take(&mut job.quota.is_unknown);
+            let withheld = job.quota.withheld.take();
+            let shortage = job.quota.shortage.take();
+            self.review_quota_of(&key, &mut review);
+
+            let is_changed = |job: &Job| job.quota.withheld != withheld || job.quota.shortage != shortage;
+            if was_unknown || self.jobs.get(&key).is_some_and(is_changed) {
+                self.review_job(&key);
+            }
+        }
+    }
+
+    fn review_quota_of(&mut self, key: &Key, review: &mut Review) {
+        let Some(job) = self.jobs.get(key).filter(|job| job.remaining_pods() > 0) else { return };
+        let refusal = job.submission.as_ref().and_then(|it| self.eligibility(key, it).err());
+        let stalled = self.stalled(job).filter(|_| review.is_contended);
+        let demand = job.demand();
+        let shortage = self.shortage(key, &demand, &review.claimed);
+        let is_incomplete = job.needed_pods() > 1;
+
+        let Some(Job { quota: state, workloads, .. }) = self.jobs.get_mut(key) else { return };
+        if !is_incomplete {
+            state.attempts = 0;
+        }
+        if refusal.is_some() {
+            state.withheld = refusal.filter(|_| self.quotas.exist_in(&key.0));
+            return;
+        }
+
+        let now = review.now;
+        let mut review_at = |time| self.timers.insert((time, Timer::Quotas(key.0.clone())));
+        if let Some(stalled) = stalled {
+            review_at(state.yielded.get_or_insert((now + YIELD_TIME, stalled.clone())).0);
+            state.withheld = Some(stalled);
+            return;
+        }
+        if demand.is_empty() || now < state.attempted + CLAIM_TIME {
+            return;
+        }
+
+        // The demand is only a lower bound, so an attempt can fail again.
+        let retry_at = state.attempted + (SECOND << state.attempts.min(5));
+        if shortage.is_none() && retry_at <= now {
+            add(&mut review.claimed, &demand);
+            review.is_contended |= state.yielded.is_none();
+            state.claim = demand;
+            state.attempted = now;
+            state.attempts += 1;
+            workloads.values_mut().for_each(|workload| workload.should_retry = true);
+            review_at(now + CLAIM_TIME);
+            return self.outbox.publish_job(key, true);
+        }
+
+        let shortage = shortage.unwrap_or_else(|| {
+            review_at(retry_at);
+            let message = "A ResourceQuota rejected a pod of the job, which will be tried again.".to_owned();
+            Block { phase: JobPhase::Waiting, reason: reason::RESOURCE_QUOTA, message }
+        });
+        review.is_contended |= shortage.phase == JobPhase::Waiting && state.yielded.is_none();
+        state.withheld = is_incomplete.then(|| shortage.clone());
+        state.shortage = Some(shortage);
+    }
+
+    /// Returns why a job will not start soon.
+    fn stalled(&self, job: &Job) -> Option<Block> {
+        let waiting = job.groups.iter().filter_map(|id| self.groups.get(id)).find(|group| group.is_waiting());
+        let Some(reported) = waiting.and_then(|group| group.status.as_ref()) else {
+            let is_incomplete = job.groups.is_empty() && job.has_pods();
+            let rejected = job.rejection().filter(|it| is_incomplete && it.reason == reason::FAILED_CREATE);
+            return rejected.or_else(|| job.quota.yielded.as_ref().map(|(_, block)| block.clone()));
+        };
+
+        let reason = STALLED.into_iter().find(|reason| *reason == reported.reason)?;
+        let phase = if reason == CANNOT_FIT { JobPhase::Blocked } else { JobPhase::Waiting };
+        Some(Block { phase, reason, message: reported.message.clone() })
+    }
+
+    /// Returns why a demand does not fit.
+    fn shortage(&self, key: &Key, demand: &Demand, claimed: &Demand) -> Option<Block> {
+        let mut shortage = None;
+        for (limit, amount) in demand {
+            let Limit { quota: name, resource } = limit;
+            let Some(quota) = self.quotas.all.get(&key.0)?.get(name.as_str()) else { continue };
+            let Some(hard) = quota.hard.get(resource) else { continue };
+            let used = quota.used.get(resource).map_or(0, |used| used.milli_value());
+            let taken = used.saturating_add(claimed.get(limit).copied().unwrap_or(0));
+
+            let needed = Quantity::from_milli(*amount, hard.format());
+            if *amount > hard.milli_value() {
+                let message = format!(
+                    "The job needs {resource}={needed}, but the ResourceQuota {name:?} allows only {hard}. Make the \
+                     job smaller, or ask an administrator to raise the quota."
+                );
+                return Some(Block { phase: JobPhase::Blocked, reason: reason::RESOURCE_QUOTA, message });
+            }
+            if taken.saturating_add(*amount) > hard.milli_value() {
+                let message = format!(
+                    "The job waits until the ResourceQuota {name:?} has room for {resource}={needed}."
+                );
+                shortage = Some(Block { phase: JobPhase::Waiting, reason: reason::RESOURCE_QUOTA, message });
+            }
+        }
+        shortage
+    }
+}

@@ -1,0 +1,260 @@
+//! Every job ends or has a true reason for waiting, also across changes of leader.
+
+use super::job_cluster::JobCluster;
+use super::lab::{GPU, SECOND, START};
+use orlop_batch::{DEPENDENCIES_ANNOTATION, END_TIME_ANNOTATION, TIME_LIMIT_ANNOTATION};
+use orlop_scheduler::batch::BatchKind;
+use serde_json::{Value, json};
+
+fn annotate(job: &mut Value, key: &str, value: &str) {
+    job["metadata"]["annotations"][key] = json!(value);
+}
+
+/// Runs a job that evicts all others.
+fn evict_all(c: &mut JobCluster) {
+    c.submit("urgent", 8)["spec"]["template"]["spec"]["priority"] = json!(100);
+    c.pass(5);
+    assert_eq!(c.state("urgent"), "Running//8");
+    c.delete_job("urgent");
+    c.pass(5);
+}
+
+#[test]
+fn an_evicted_gang_waits_only_for_the_pods_that_its_jobs_still_want() {
+    let mut c = JobCluster::new(json!({}));
+    let spec = &mut c.submit("sweep", 4)["spec"];
+    spec["completionMode"] = json!("Indexed");
+    spec["backoffLimitPerIndex"] = json!(0);
+    spec["backoffLimit"] = json!(9);
+    c.submit_part("leader", 1, "set", 4);
+    c.submit_part("workers", 3, "set", 4);
+    c.pass(2);
+
+    c.exit("sweep", 1, 7);
+    c.exit("sweep", 1, 0);
+    c.exit("set", 1, 0);
+    evict_all(&mut c);
+    assert_eq!([c.state("sweep"), c.state("set")], ["Running//2", "Running//3"]);
+
+    c.exit("sweep", 2, 0);
+    c.pass(3);
+    let status = c.status("sweep").unwrap();
+    assert_eq!(c.state("sweep"), "Failed/FailedIndexes/0");
+    assert_eq!((status.exit_code, status.succeeded_pods, status.failed_pods), (Some(7), Some(3), Some(1)));
+}
+
+#[test]
+fn a_pod_group_does_not_wait_for_members_that_have_ended() {
+    let mut c = JobCluster::new(json!({}));
+    let template = c.submit("group", 3)["spec"]["template"].take();
+    c.delete_job("group");
+    (0..3).for_each(|_| c.create_pod("group", &template));
+    c.pass(2);
+
+    c.exit("group", 1, 0);
+    evict_all(&mut c);
+    assert_eq!(c.state("group"), "Failed/Evicted/0");
+
+    c.change_leader();
+    c.create_pod("group", &template);
+    c.pass(2);
+    assert_eq!(c.state("group"), "Waiting/WaitingForPods/1");
+    c.create_pod("group", &template);
+    c.pass(2);
+    c.exit("group", 2, 0);
+    c.pass(4);
+    assert_eq!(c.state("group"), "Succeeded//0");
+}
+
+#[test]
+fn a_gang_follows_suspension_and_parallelism() {
+    let mut c = JobCluster::new(json!({}));
+    c.submit("a", 9)["spec"]["suspend"] = json!(true);
+    c.pass(2);
+    assert_eq!(c.state("a"), "Held/Suspended/0");
+    assert_eq!(c.status("a").unwrap().requests[GPU], "9");
+
+    c.job("a")["spec"]["suspend"] = json!(false);
+    c.pass(3);
+    assert_eq!(c.state("a"), "Blocked/CannotFit/9");
+
+    c.job("a")["spec"]["parallelism"] = json!(5);
+    c.pass(3);
+    assert_eq!(c.state("a"), "Running//5");
+}
+
+#[test]
+fn a_pod_on_a_dead_node_leaves_its_queue_but_not_its_node() {
+    let mut c = JobCluster::new(json!({"limit": {GPU: 6}}));
+    annotate(c.submit("lost", 4), TIME_LIMIT_ANNOTATION, "10s");
+    c.pass(2);
+    c.is_node_dead = true;
+    c.submit("next", 4);
+    c.pass(30);
+    assert_eq!([c.state("lost"), c.state("next")], ["TimedOut/TimeLimitExceeded/4", "Running//4"]);
+    assert_eq!(c.status("lost").unwrap().hours[GPU], 4.0 * 27.0 / 3600.0);
+
+    c.change_leader();
+    c.submit("extra", 1);
+    c.pass(5);
+    assert_eq!(c.object(BatchKind::Queue, "main")["status"]["allocated"][GPU], "4");
+    assert_eq!(c.state("extra"), "Waiting/Reserved/1");
+}
+
+#[test]
+fn gangs_take_turns_in_a_quota() {
+    let mut c = JobCluster::new(json!({}));
+    c.quota = Some(4);
+    c.submit("first", 2);
+    c.pass(2);
+    c.submit("a", 4);
+    c.submit("huge", 5);
+    c.pass(5);
+    c.submit_part("leader", 1, "set", 4);
+    c.submit_part("workers", 3, "set", 4);
+    c.pass(5);
+    c.change_leader();
+    c.pass(2);
+    let states = |c: &JobCluster| ["a", "set", "huge"].map(|name| c.state(name));
+    assert_eq!(states(&c), ["Waiting/ResourceQuota/0", "Waiting/ResourceQuota/0", "Blocked/ResourceQuota/0"]);
+
+    c.delete_job("first");
+    c.pass(5);
+    assert_eq!(states(&c), ["Running//4", "Waiting/ResourceQuota/0", "Blocked/ResourceQuota/0"]);
+    assert_eq!(c.state("first"), "Cancelled//0");
+
+    c.exit("a", 4, 0);
+    c.pass(5);
+    assert_eq!(states(&c), ["Succeeded//0", "Running//4", "Blocked/ResourceQuota/0"]);
+}
+
+#[test]
+fn jobs_that_cannot_start_leave_their_quota_to_others() {
+    let mut c = JobCluster::new(json!({"limit": {GPU: 3}}));
+    c.quota = Some(4);
+    c.submit("large", 4);
+    c.pass(3);
+    assert_eq!(c.state("large"), "Blocked/CannotFit/4");
+
+    c.submit("small", 2);
+    c.pass(10);
+    assert_eq!(c.state("small"), "Running//2");
+
+    c.delete_job("large");
+    c.submit("held", 2);
+    c.pass(5);
+    assert_eq!(c.status("held").unwrap().waiting_pods, 2);
+    c.object(BatchKind::Job, "held")["spec"]["hold"] = json!(true);
+    c.pass(5);
+    assert_eq!(c.state("held"), "Held/Held/0");
+
+    c.exit("small", 2, 0);
+    c.object(BatchKind::Job, "held")["spec"]["hold"] = json!(false);
+    c.pass(5);
+    assert_eq!(c.state("held"), "Running//2");
+}
+
+#[test]
+fn an_array_that_is_larger_than_its_quota_runs_each_task_once() {
+    let mut c = JobCluster::new(json!({"defaultTimeLimit": "3s"}));
+    c.quota = Some(2);
+    c.submit_part("array", 4, "array", 1)["spec"]["completions"] = json!(5);
+    c.pass(22);
+    assert_eq!(c.state("array"), "TimedOut/TimeLimitExceeded/0");
+    assert_eq!((c.pods.len(), c.status("array").unwrap().failed_pods), (5, Some(5)));
+}
+
+#[test]
+fn a_job_that_never_starts_is_held_and_a_slow_one_gets_more_time() {
+    let mut c = JobCluster::new(json!({"startTimeout": "5s"}));
+    c.waiting_reason = Some("ImagePullBackOff");
+    c.submit("a", 2);
+    c.pass(3);
+    let message = "The container \"c\" of the pod \"a-1\" has not started: ImagePullBackOff.";
+    assert_eq!(c.status("a").unwrap().message, message);
+
+    c.pass(5);
+    c.change_leader();
+    c.pass(2);
+    assert_eq!(c.state("a"), "Waiting/StartTimeout/2");
+    c.pass(22);
+    assert_eq!(c.state("a"), "Held/StartTimeout/2");
+
+    c.waiting_reason = Some("ContainerCreating");
+    c.object(BatchKind::Job, "a")["spec"]["hold"] = json!(false);
+    c.pass(38);
+    assert_eq!(c.state("a"), "Running/ContainersNotStarted/2");
+    assert_eq!(c.status("a").unwrap().start_timeouts, Some(3));
+}
+
+#[test]
+fn a_changed_time_limit_takes_effect_and_is_told_to_the_pod() {
+    let end = |c: &JobCluster| {
+        let written = c.pods["a-1"]["metadata"]["annotations"][END_TIME_ANNOTATION].as_str().unwrap();
+        written.parse::<i64>().unwrap() - START / SECOND - 2
+    };
+    let mut c = JobCluster::new(json!({"maxTimeLimit": "10s"}));
+    annotate(c.submit("a", 1), TIME_LIMIT_ANNOTATION, "1h");
+    c.pass(2);
+    assert_eq!(c.state("a"), "Blocked/TimeLimitTooLong/1");
+
+    for (limit, expected) in [("5s", 5), ("8s", 8), ("1h", 10)] {
+        annotate(c.job("a"), TIME_LIMIT_ANNOTATION, limit);
+        c.pass(2);
+        assert_eq!(end(&c), expected);
+    }
+
+    c.object(BatchKind::Job, "a")["spec"]["timeLimit"] = json!("20s");
+    c.change_leader();
+    c.pass(12);
+    assert_eq!((c.state("a").as_str(), end(&c)), ("Running//1", 20));
+    c.pass(5);
+    assert_eq!((c.state("a").as_str(), c.pods.len()), ("TimedOut/TimeLimitExceeded/0", 1));
+}
+
+#[test]
+fn a_satisfied_dependency_outlives_its_job() {
+    let mut c = JobCluster::new(json!({}));
+    annotate(c.submit("both", 1), DEPENDENCIES_ANNOTATION, "afterok:a,afterany:b");
+    annotate(c.submit("never", 1), DEPENDENCIES_ANNOTATION, "afternotok:a");
+    c.pass(2);
+    assert_eq!(c.state("both"), "Blocked/DependencyNeverSatisfied/0");
+
+    c.submit("a", 1);
+    c.submit("b", 1);
+    c.pass(2);
+    c.exit("a", 1, 0);
+    c.pass(2);
+    assert_eq!(c.state("never"), "Blocked/DependencyNeverSatisfied/0");
+
+    c.delete_job("a");
+    c.change_leader();
+    c.pass(2);
+    assert_eq!(c.state("both"), "Waiting/Dependency/0");
+    c.delete_job("b");
+    c.pass(3);
+    assert_eq!(c.state("both"), "Running//1");
+}
+
+#[test]
+fn a_record_is_kept_unchanged_for_the_retention() {
+    let mut c = JobCluster::new(json!({"retention": "90s"}));
+    c.submit("a", 2);
+    c.pass(9);
+    c.exit("a", 2, 0);
+    c.change_leader();
+    c.pass(4);
+
+    let status = c.status("a").unwrap();
+    assert_eq!((c.state("a").as_str(), status.exit_code), ("Succeeded//0", Some(0)));
+    assert_eq!(json!([status.nodes, status.requests[GPU], status.hours[GPU]]), json!([["n"], "2", 0.005]));
+    assert_eq!(status.end_time.unwrap().as_second() - status.start_time.unwrap().as_second(), 9);
+
+    c.delete_job("a");
+    c.pass(70);
+    c.change_leader();
+    c.pass(10);
+    assert_eq!(c.status("a"), Some(status));
+    c.pass(10);
+    assert_eq!(c.status("a"), None);
+}
