@@ -15,7 +15,9 @@ use orlop_admission::metadata;
 use orlop_admission::target::{Target, set_type};
 use orlop_apimachinery::Status;
 use orlop_apimachinery::json::path::flag;
-use orlop_batch::{JOB_LABEL, SUBMISSION_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION};
+use orlop_batch::{
+    DEPENDENCIES_ANNOTATION, JOB_LABEL, SUBMISSION_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION,
+};
 use serde_json::Value;
 
 /// Returns `None` also for a stamp that admission has not written, which is then replaced.
@@ -73,6 +75,13 @@ impl QueueAdmission {
         let has_pods = before.is_some() && old.is_some_and(|old| !flag(old, &["spec", "suspend"]));
         if has_pods && stamp.as_ref().map(name_of) != before.as_ref().map(name_of) {
             stamp = before;
+        }
+
+        // Without a stamp, the Job would not wait.
+        if old.is_none() && stamp.is_none() && get(job, ANNOTATIONS, DEPENDENCIES_ANNOTATION).is_some() {
+            let reason =
+                format!("{DEPENDENCIES_ANNOTATION} needs a queue; create the Job's queue and PodGroup first");
+            return Err(Status::forbidden(&target.row.gvr, target.name, &reason));
         }
 
         if let Some((stamp, old)) = stamp.as_mut().zip(old) {
