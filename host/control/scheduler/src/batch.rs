@@ -4,6 +4,7 @@
 //! cannot do alone, it returns as a value for the engine to route.
 
 mod bound;
+mod check;
 mod commit;
 mod deleted_claims;
 mod dependencies;

@@ -37,18 +37,6 @@ fn class_of(group: &Group) -> ClassKey {
 pub(crate) struct Line {
     pub(crate) places: BTreeSet<Place>,
     pub(crate) classes: BTreeMap<ClassKey, Class>,
-    /// When its first group last left.
-    advanced: Option<Time>,
-}
-
-impl Line {
-    /// Returns how long a group has been the first in this line. Only that time counts for aging. Otherwise, a user who
-    /// submits thousands of jobs at once would have all of them ahead of everyone else a few days later.
-    pub(crate) fn age(&self, group: &Group, now: Time) -> Time {
-        let is_first = self.places.first().is_some_and(|first| first.id == group.id);
-        let since = self.advanced.map_or(group.submitted, |advanced| advanced.max(group.submitted));
-        if is_first { now.saturating_sub(since).max(0) } else { 0 }
-    }
 }
 
 #[derive(Default)]
@@ -64,6 +52,10 @@ impl Backlog {
     /// Returns the users who wait in a queue.
     pub(crate) fn lines(&self, queue: &str) -> impl Iterator<Item = (&String, &Line)> {
         self.queues.get(queue).into_iter().flatten()
+    }
+
+    pub(crate) fn classes(&self) -> impl Iterator<Item = &Class> {
+        self.queues.values().flat_map(BTreeMap::values).flat_map(|line| line.classes.values())
     }
 
     pub(crate) fn insert(&mut self, group: &Group) {
@@ -82,16 +74,12 @@ impl Backlog {
         line.places.insert(Place::of(group));
     }
 
-    /// Removes a group. `left` is the time at which it stopped waiting, if it did.
-    pub(crate) fn remove(&mut self, group: &Group, left: Option<Time>) {
+    pub(crate) fn remove(&mut self, group: &Group) {
         self.completing.remove(&group.id);
         self.unfit.remove(&group.id);
         let Some(lines) = self.queues.get_mut(&group.queue) else { return };
         let Some(line) = lines.get_mut(&group.user) else { return };
         let (place, key) = (Place::of(group), class_of(group));
-        if line.places.first() == Some(&place) {
-            line.advanced = left.or(line.advanced);
-        }
         line.places.remove(&place);
         if line
             .classes

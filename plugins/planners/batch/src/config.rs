@@ -37,12 +37,22 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Whether this is plain EASY backfill, which has one reservation for all partitions.
+    pub(crate) fn is_easy(&self) -> bool {
+        self.order == QueueOrder::FirstComeFirstServed && self.backfill_order == BackfillOrder::QueueOrder
+    }
+
+    /// Whether short groups may go before a group that could start before its reserved time.
+    pub(crate) fn has_slack(&self) -> bool {
+        self.order == QueueOrder::FairShare && self.backfill_order == BackfillOrder::ShortestFirst
+    }
+
     /// The time after which past usage counts half.
     pub(crate) fn half_life(&self) -> Time {
         Time::from(self.half_life_days.get()) * DAY
     }
 
-    /// The wait after which a group is ranked as if its user and its queues had used half as much.
+    /// The age at which backfill ranks a group as if its user and its queues had used half as much.
     pub(crate) fn aging(&self) -> Time {
         Time::from(self.aging_minutes.get()) * 60_000
     }

@@ -5,11 +5,13 @@
 //! waiting group after another. The host is asked about a group only if the totals in [`room`] and [`budgets`] allow it to
 //! start. [`report`] explains why the others wait.
 
+mod aging;
 mod backlog;
 mod budgets;
 mod config;
 mod memory;
 mod order;
+mod partitions;
 mod pass;
 mod planner;
 mod report;

@@ -1,5 +1,6 @@
 //! What one pass leaves for the next. If it is lost, the host still knows which groups had a reservation.
 
+use crate::partitions::Partitions;
 use crate::tree::UNKNOWN;
 use orlop_sdk::planner::{GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +15,14 @@ pub(crate) struct Reservation {
     pub(crate) since: Time,
     /// When `without` is chosen again.
     pub(crate) review_at: Time,
+    /// Whether it leaves time for backfill when it moves to an earlier time.
+    pub(crate) has_slack: bool,
 }
 
 impl Reservation {
     /// A reservation whose time the next pass has to find.
     pub(crate) const fn pending(group: GroupId, now: Time) -> Self {
-        Self { group, at: UNKNOWN, without: Vec::new(), since: now, review_at: now }
+        Self { group, at: UNKNOWN, without: Vec::new(), since: now, review_at: now, has_slack: false }
     }
 }
 
@@ -34,6 +37,14 @@ pub(crate) struct Holders {
     pub(crate) limits: Vec<GroupId>,
 }
 
+impl Holders {
+    pub(crate) fn contains(&self, group: GroupId) -> bool {
+        self.preemptors.iter().any(|(id, _)| *id == group)
+            || self.reservations.iter().any(|reservation| reservation.group == group)
+            || self.limits.contains(&group)
+    }
+}
+
 /// What is known about a waiting group.
 #[derive(Default)]
 pub(crate) struct Note {
@@ -41,12 +52,29 @@ pub(crate) struct Note {
     pub(crate) is_checked: bool,
     /// Whether it has taken over another group's reservation. It may do so once.
     pub(crate) has_displaced: bool,
-    /// When to search for victims again, after a search that failed.
-    pub(crate) preempt_after: Option<Time>,
-    /// When to search for a reservation again, after a search that failed.
-    pub(crate) reserve_after: Option<Time>,
+    /// Whether it could start in the last pass, and left that pass to backfill.
+    pub(crate) has_yielded: bool,
+    /// Its last search for victims that failed.
+    pub(crate) failed_preemption: Option<FailedSearch>,
+    /// Its last search for a reservation that failed.
+    pub(crate) failed_reservation: Option<FailedSearch>,
     /// Why the host last refused to start it.
     pub(crate) refusal: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct FailedSearch {
+    pub(crate) at: Time,
+    /// [`Memory::generation`] at that time.
+    pub(crate) generation: u64,
+}
+
+/// The passes in which reservations that may collide move one by one.
+#[derive(Default)]
+pub(crate) struct Round {
+    pub(crate) moved: BTreeSet<GroupId>,
+    /// Whether the cluster has changed since the first of them moved.
+    pub(crate) is_stale: bool,
 }
 
 /// A rotation through all waiting groups, for those that passes do not reach.
@@ -66,9 +94,20 @@ pub(crate) struct Memory {
     /// The groups that began to wait since the last pass.
     pub(crate) arrived: BTreeSet<GroupId>,
     pub(crate) sweep: Sweep,
+    pub(crate) round: Round,
+    pub(crate) partitions: Partitions,
+    /// Counts the changes after which a search that has failed may succeed.
+    pub(crate) generation: u64,
 }
 
 impl Memory {
+    /// Records a change that may have made room.
+    pub(crate) fn changed(&mut self) {
+        self.generation += 1;
+        self.sweep.visited = 0;
+        self.round.is_stale |= !self.round.moved.is_empty();
+    }
+
     pub(crate) fn note(&mut self, group: GroupId) -> &mut Note {
         self.notes.entry(group).or_default()
     }

@@ -3,6 +3,7 @@
 //! Each user offers one group, each queue chooses among its users, and each parent among its children. A queue offers its
 //! groups in order until one of them has to wait. From then on it *backfills*: it offers only groups that may fit.
 
+use crate::aging::{Clock, Competitor};
 use crate::backlog::{Class, Line, Place};
 use crate::config::{BackfillOrder, QueueOrder};
 use crate::planner::View;
@@ -21,6 +22,9 @@ const MAX_REFUSED_IN_CLASS: u32 = 2;
 /// In the order, no group counts as longer than this. So does one whose run time is unknown.
 const LONG: Time = DAY;
 
+/// Age counts this many times as much for a turn as in backfill, because a large group can start in no other way.
+const TURN_AGING: Time = 32;
+
 /// A group competing with those of other users or queues. The lowest is considered first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
@@ -36,6 +40,11 @@ impl Rank {
     pub(crate) const fn new(tier: i64, score: f64, group: &Group) -> Self {
         Self { tier, score: (score * 1e9) as i64, submitted: group.submitted, id: group.id }
     }
+}
+
+/// Returns the age with which a group competes for a turn, or in backfill.
+pub(crate) fn age(view: View, clock: Clock, group: &Group, is_backfill: bool) -> Time {
+    clock.age(group, view.cluster.now).saturating_mul(if is_backfill { 1 } else { TURN_AGING })
 }
 
 /// Rates a group by the share that its user or queue would have with it. The scale is logarithmic: twice the share adds 1,
@@ -67,7 +76,6 @@ struct Offer<'a> {
     queue: QueueId,
     /// A position in the queue's `users`, or `None` for its pinned group.
     user: Option<usize>,
-    age: Time,
     is_guaranteed: bool,
     rank: Rank,
 }
@@ -166,10 +174,8 @@ impl<'a> Order<'a> {
         placed.iter().for_each(|group| order.charge(group));
         for group in pinned.iter().rev() {
             let queue = tree.find(&group.queue);
-            let age = order.user_of(queue, group).map_or(0, |user| user.line.age(group, cluster.now));
             let rank = Rank::new(i64::MIN, 0.0, group);
-            order.lanes[queue].pinned =
-                Some(Offer { group, queue, user: None, age, is_guaranteed: false, rank });
+            order.lanes[queue].pinned = Some(Offer { group, queue, user: None, is_guaranteed: false, rank });
         }
         for queue in (0..tree.nodes.len()).rev() {
             (0..order.lanes[queue].users.len()).for_each(|user| order.advance(queue, user));
@@ -279,7 +285,8 @@ impl<'a> Order<'a> {
         };
         let offer = next.and_then(|(place, run_time)| {
             let group = view.cluster.waiting.get(&place.id)?;
-            let age = user.line.age(group, view.cluster.now);
+            let clock = view.aging.borrow().clock(view, Competitor::User(queue, user.name));
+            let age = age(view, clock, group, lane.is_backfilling);
             let length = match view.config.order {
                 QueueOrder::FairShare => length_score(view, &user.load, &lane.mean_load, group),
                 QueueOrder::FirstComeFirstServed => {
@@ -288,7 +295,7 @@ impl<'a> Order<'a> {
             };
             let rank =
                 Rank::new(-i64::from(group.priority), score(view, &user.load, 1, group, age) + length, group);
-            Some(Offer { group, queue, user: Some(position), age, is_guaranteed: false, rank })
+            Some(Offer { group, queue, user: Some(position), is_guaranteed: false, rank })
         });
         lane.offers.extend(offer.map(|offer| (offer.rank, offer)));
     }
@@ -300,16 +307,22 @@ impl<'a> Order<'a> {
     /// Lets a queue choose among the offers of its users and its children.
     fn choose(&mut self, queue: QueueId, room: &Room) {
         let (view, lane) = (self.view, &self.lanes[queue]);
-        let ranked = |offer: Offer<'a>, load, weight| {
-            let score = score(view, load, weight, offer.group, offer.age);
+        let ranked = |offer: Offer<'a>, competitor, load, weight| {
+            let clock = view.aging.borrow().clock(view, competitor);
+            let age = age(view, clock, offer.group, self.lanes[offer.queue].is_backfilling);
+            let score = score(view, load, weight, offer.group, age);
             Offer { rank: Rank::new(i64::from(!offer.is_guaranteed), score, offer.group), ..offer }
         };
         let own = first(lane.pinned.into_iter().chain(lane.offers.values().next().copied()));
         let children = view.tree[queue].children.iter().filter_map(|&child| self.lanes[child].offer);
-        let best = first(own.map(|offer| ranked(offer, &lane.own_load, 1)).into_iter().chain(children));
+        let best = first(
+            own.map(|offer| ranked(offer, Competitor::OwnGroups(queue), &lane.own_load, 1))
+                .into_iter()
+                .chain(children),
+        );
         self.lanes[queue].offer = best.map(|mut offer| {
             offer.is_guaranteed |= room.covers(queue, room.owned(queue), &offer.group.requests);
-            ranked(offer, &lane.load, view.tree[queue].spec.weight)
+            ranked(offer, Competitor::Queue(queue), &lane.load, view.tree[queue].spec.weight)
         });
     }
 }

@@ -1,19 +1,22 @@
 //! One pass: takes the steps of the plan.
 
+mod independent;
 mod preempt;
+mod renew;
 mod reserve;
 mod sweep;
 mod victims;
 
 use crate::backlog::Class;
 use crate::budgets::Budgets;
-use crate::memory::{Holders, Memory, Reservation};
+use crate::memory::{FailedSearch, Holders, Memory, Reservation};
 use crate::order::{Order, Outcome};
+use crate::partitions::Partition;
 use crate::planner::View;
 use crate::room::{Obstacle, Room};
 use crate::tree::{CLUSTER, QueueId, UNKNOWN};
 use crate::unfit;
-use orlop_sdk::planner::{Group, GroupId, Host, State, Step, Time};
+use orlop_sdk::planner::{Group, GroupId, Host, Question, State, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// After starting this many pods, a pass ends, and the next one continues.
@@ -32,6 +35,8 @@ const GROUPS_PER_QUESTION: usize = 64;
 const MAX_EVICTIONS: usize = 1_000;
 /// The time before a search that has failed is repeated.
 const RETRY_INTERVAL: Time = 5_000;
+/// The same, if nothing has happened that could make room.
+const IDLE_RETRY_INTERVAL: Time = 600_000;
 
 /// Returns the cost of a question that assumes this many groups to have ended. A simple question costs 1.
 fn cost(ended: usize) -> u32 {
@@ -93,7 +98,7 @@ impl<'a> Pass<'a> {
     }
 
     pub(crate) async fn run(&mut self) {
-        let mut before = std::mem::take(&mut self.memory.holders);
+        let before = std::mem::take(&mut self.memory.holders);
         self.clear_windows().await;
         for &id in &self.view.backlog.completing {
             if let Some(group) = self.eligible(id).filter(|_| self.effort.refusals < MAX_REFUSALS)
@@ -110,18 +115,12 @@ impl<'a> Pass<'a> {
                 self.considered.remove(id);
             }
         }
-        before.reservations.sort_by_key(|reservation| reservation.at);
-        for reservation in &before.reservations {
-            if let Some(group) = self.eligible(reservation.group)
-                && self.start(group).await != Outcome::Placed
-                && !self.preempt(group).await
-                && !self.reserve(group, reservation, None).await
-            {
-                self.considered.remove(&group.id);
-            }
-        }
+        self.renew_reservations(before.reservations).await;
         let pinned = self.keep_limits(&before.limits);
         self.serve_in_order(&pinned).await;
+        if !self.is_cut_short {
+            self.reserve_independent().await;
+        }
     }
 
     /// Returns when the next pass is due, and the groups that cannot fit.
@@ -237,6 +236,9 @@ impl<'a> Pass<'a> {
             return Outcome::Passed;
         }
         let outcome = self.start(group).await;
+        if outcome == Outcome::Placed && !is_backfill {
+            self.charge_turn(group);
+        }
         if outcome == Outcome::Placed || self.preempt(group).await {
             return Outcome::Placed;
         }
@@ -266,9 +268,11 @@ impl<'a> Pass<'a> {
             Some(true) => {}
         }
         let reservation = Reservation::pending(group.id, self.view.cluster.now);
-        if let Some(position) = displaced.filter(|_| !waits_for_limit) {
+        // The check has found its partition, which can rule out a reservation on other nodes.
+        if let Some(position) = self.displaced_by(group).filter(|_| !waits_for_limit) {
             self.memory.note(group.id).has_displaced = true;
             self.holders.reservations[position] = reservation;
+            self.memory.changed();
             self.cut_short();
         } else if claims_limit {
             self.claim_limits(group);
@@ -296,10 +300,11 @@ impl<'a> Pass<'a> {
             return None;
         }
         let holder = |reservation: &Reservation| self.view.cluster.waiting.get(&reservation.group);
-        self.holders
-            .reservations
-            .iter()
-            .position(|r| holder(r).is_some_and(|other| self.room.outranks(group, other)))
+        self.holders.reservations.iter().position(|r| {
+            holder(r).is_some_and(|other| {
+                self.room.outranks(group, other) && self.memory.partitions.share_nodes(group.id, other.id)
+            })
+        })
     }
 
     async fn start(&mut self, group: &'a Group) -> Outcome {
@@ -316,6 +321,11 @@ impl<'a> Pass<'a> {
         self.room.start(group);
         self.place(group);
         Outcome::Placed
+    }
+
+    fn charge_turn(&self, group: &Group) {
+        let started = self.placed.iter().copied().filter(|other| self.started.contains(&other.id));
+        self.view.aging.borrow_mut().charge_turn(self.view, &self.room, group, started);
     }
 
     /// Records that a group starts, preempts or has a reservation.
@@ -335,11 +345,24 @@ impl<'a> Pass<'a> {
             return None;
         }
         self.effort.check_cost += cost(self.view.cluster.running.len());
-        match self.host.ask(Step::Check { group: group.id }).await {
-            Ok(()) => self.memory.note(group.id).is_checked = true,
-            Err(message) => _ = self.unfit.insert(group.id, unfit::by_host(&message)),
-        }
+        self.check_all(&[group.id]).await;
         Some(!self.unfit.contains_key(&group.id))
+    }
+
+    /// Asks the host whether groups fit if no other group runs, and on which nodes.
+    async fn check_all(&mut self, groups: &[GroupId]) {
+        let cluster = self.view.cluster;
+        let questions = groups.iter().map(|&group| Question { step: Step::Check { group }, keep: false });
+        let answers = self.host.ask_all(questions.collect()).await;
+
+        for (&id, answer) in groups.iter().zip(answers) {
+            self.memory.note(id).is_checked = answer.possible;
+            if !answer.possible {
+                self.unfit.insert(id, unfit::by_host(&answer.message));
+            } else if let Some(group) = cluster.waiting.get(&id) {
+                self.memory.partitions.insert(group, Partition::new(cluster, group, &answer.message));
+            }
+        }
     }
 
     /// Asks a question of a search, and returns whether the step is possible.
@@ -352,8 +375,21 @@ impl<'a> Pass<'a> {
         if keep { self.host.take(step).await } else { self.host.ask(step).await }.is_ok()
     }
 
-    /// Whether a search can begin that last failed shortly before `retry_after`. If not, a later pass is requested.
-    fn may_search(&mut self, retry_after: Option<Time>) -> bool {
+    const fn failed_search(&self) -> FailedSearch {
+        FailedSearch { at: self.view.cluster.now, generation: self.memory.generation }
+    }
+
+    /// Whether a search can begin, given its last failure. If not, a later pass is requested.
+    fn may_search(&mut self, failed: Option<FailedSearch>) -> bool {
+        let retry_after = failed.map(|failed| {
+            failed.at
+                + if failed.generation == self.memory.generation {
+                    IDLE_RETRY_INTERVAL
+                } else {
+                    RETRY_INTERVAL
+                }
+        });
+
         let now = self.view.cluster.now;
         let is_tired = self.effort.search_cost >= MAX_SEARCH_COST;
         let postponed = retry_after.filter(|after| *after > now).or(is_tired.then_some(now + RETRY_INTERVAL));

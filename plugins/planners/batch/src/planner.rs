@@ -1,5 +1,6 @@
 //! Keeps the indexes up to date, and runs passes.
 
+use crate::aging::{Aging, largest_weights};
 use crate::backlog::Backlog;
 use crate::config::Config;
 use crate::memory::{Memory, Reservation};
@@ -7,7 +8,8 @@ use crate::pass::Pass;
 use crate::report::Reporter;
 use crate::tree::{Tree, UNKNOWN};
 use crate::usage::Usage;
-use orlop_sdk::planner::{Changes, Cluster, Host, Plan, Planner, State, Time};
+use orlop_sdk::planner::{Changes, Cluster, DAY, Host, Plan, Planner, State, Time};
+use std::cell::RefCell;
 
 /// The shortest interval at which groups that cannot fit are reconsidered.
 const RECONSIDER_INTERVAL: Time = 5_000;
@@ -20,6 +22,7 @@ pub struct BatchPlanner {
     tree: Option<Tree>,
     backlog: Backlog,
     usage: Usage,
+    aging: RefCell<Aging>,
     memory: Memory,
     reporter: Reporter,
     /// Whether groups that could not fit may fit now.
@@ -27,7 +30,7 @@ pub struct BatchPlanner {
     reconsider_after: Option<Time>,
 }
 
-/// What a pass reads but does not change.
+/// What all parts of a pass read.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) cluster: &'a Cluster,
@@ -35,6 +38,10 @@ pub(crate) struct View<'a> {
     pub(crate) tree: &'a Tree,
     pub(crate) backlog: &'a Backlog,
     pub(crate) usage: &'a Usage,
+    /// The only part that a pass changes: each turn affects the order of the groups behind it.
+    pub(crate) aging: &'a RefCell<Aging>,
+    /// See [`largest_weights`].
+    pub(crate) largest_weights: &'a [f64],
 }
 
 impl Planner for BatchPlanner {
@@ -44,7 +51,8 @@ impl Planner for BatchPlanner {
 
     fn changing(&mut self, cluster: &Cluster, changes: &Changes) {
         if changes.full {
-            *self = Self { config: self.config, ..Self::default() };
+            *self = Self { config: self.config, aging: std::mem::take(&mut self.aging), ..Self::default() };
+            self.aging.get_mut().began.get_or_insert(changes.now);
         } else {
             self.forget(cluster, changes);
         }
@@ -53,11 +61,15 @@ impl Planner for BatchPlanner {
         }
         let is_revised = changes.queues.is_some() || changes.capacity.revision != cluster.capacity.revision;
         self.is_revised |= is_revised;
+
+        // Budgets are renewed at midnight.
+        let is_new_day = changes.now.div_euclid(DAY) != cluster.now.div_euclid(DAY);
         if is_revised
-            || changes.reservations.is_some()
+            || is_new_day
+            || changes.reservations.as_ref().is_some_and(|windows| *windows != cluster.reservations)
             || !changes.capacity.free.fits_in(&cluster.capacity.free)
         {
-            self.memory.sweep.visited = 0;
+            self.memory.changed();
         }
         for group in &changes.groups {
             if group.state != State::Waiting {
@@ -66,6 +78,7 @@ impl Planner for BatchPlanner {
             }
             self.backlog.insert(group);
             self.memory.arrived.insert(group.id);
+            self.memory.partitions.add_unknown(group);
             self.reporter.arrived(group.id);
             let reservations = &mut self.memory.holders.reservations;
             if group.reserved && reservations.iter().all(|reservation| reservation.group != group.id) {
@@ -80,7 +93,15 @@ impl Planner for BatchPlanner {
         let reconsider_at = self.reconsider(cluster);
         let tree = &*self.tree.get_or_insert_with(|| Tree::new(cluster));
         self.usage.update(cluster, tree, self.config.half_life());
-        let view = View { cluster, config: &self.config, tree, backlog: &self.backlog, usage: &self.usage };
+        let view = View {
+            cluster,
+            config: &self.config,
+            tree,
+            backlog: &self.backlog,
+            usage: &self.usage,
+            aging: &self.aging,
+            largest_weights: &largest_weights(tree, &self.backlog),
+        };
 
         let mut pass = Pass::new(view, host, &mut self.memory);
         pass.run().await;
@@ -88,7 +109,10 @@ impl Planner for BatchPlanner {
         let (wake_at, unfit) = pass.finish();
 
         for (id, message) in unfit {
-            cluster.waiting.get(&id).into_iter().for_each(|group| self.backlog.remove(group, None));
+            if let Some(group) = cluster.waiting.get(&id) {
+                self.backlog.remove(group);
+                self.memory.partitions.remove(group);
+            }
             self.backlog.unfit.insert(id, message);
         }
         Plan {
@@ -102,15 +126,18 @@ impl Planner for BatchPlanner {
 impl BatchPlanner {
     /// Removes the old versions of the changed groups from the indexes.
     fn forget(&mut self, cluster: &Cluster, changes: &Changes) {
-        let changed = changes.groups.iter().map(|group| (group.id, group.state == State::Waiting));
-        for (id, still_waits) in changes.removed.iter().map(|id| (*id, false)).chain(changed) {
+        for id in changes.removed.iter().copied().chain(changes.groups.iter().map(|group| group.id)) {
             if let Some(group) = cluster.waiting.get(&id) {
-                self.backlog.remove(group, (!still_waits).then_some(changes.now));
+                self.backlog.remove(group);
+                self.memory.partitions.remove(group);
+                if self.memory.holders.contains(id) {
+                    self.memory.changed();
+                }
                 self.memory.notes.remove(&id);
                 self.reporter.forget(id);
             } else if let Some(group) = cluster.running.get(&id) {
                 self.tree.iter_mut().for_each(|tree| tree.remove(group));
-                self.memory.sweep.visited = 0;
+                self.memory.changed();
             }
         }
     }
@@ -128,7 +155,10 @@ impl BatchPlanner {
         }
         self.is_revised = false;
         let unfit = std::mem::take(&mut self.backlog.unfit);
-        unfit.keys().filter_map(|id| cluster.waiting.get(id)).for_each(|group| self.backlog.insert(group));
+        for group in unfit.keys().filter_map(|id| cluster.waiting.get(id)) {
+            self.backlog.insert(group);
+            self.memory.partitions.add_unknown(group);
+        }
         self.reporter.reconsider(unfit);
         None
     }

@@ -9,7 +9,7 @@ use crate::room::Obstacle;
 use crate::tree::{CLUSTER, UNKNOWN};
 use crate::{budgets, text, unfit};
 use forecast::Forecast;
-use orlop_sdk::planner::{CANNOT_FIT, Cluster, Group, GroupId, MAX_STATUSES, Question, Status, Step, Time};
+use orlop_sdk::planner::{Cluster, Group, GroupId, MAX_STATUSES, Question, Status, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of the first groups get a status with an expected start in every report.
@@ -94,7 +94,7 @@ impl Reporter {
             let known =
                 [&pass.unfit, &backlog.unfit, &self.unfit].into_iter().find_map(|unfit| unfit.get(&group.id));
             let (reason, message) = match unfit::by_totals(cluster, tree, group).or_else(|| known.cloned()) {
-                Some(message) => (CANNOT_FIT, message),
+                Some(message) => (unfit::status_reason(&message), message),
                 None => {
                     let (reason, message, _) = explain(pass, group);
                     (reason, message)

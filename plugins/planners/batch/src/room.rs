@@ -226,6 +226,28 @@ impl<'a> Room<'a> {
         self.claims[queue].push(Claim { group, at, spare });
     }
 
+    /// Like [`Self::claim`], for a group that can run at the same time as the claims that `is_independent` selects.
+    pub(crate) fn claim_beside(
+        &mut self,
+        queue: QueueId,
+        group: &'a Group,
+        at: Time,
+        is_independent: impl Fn(GroupId) -> bool,
+    ) {
+        let mut spare = self.left_at(queue, at);
+        spare -= &group.requests;
+
+        for other in self.claims[queue].iter_mut().filter(|other| is_independent(other.group.id)) {
+            if (other.at..end_of(other.group, other.at)).contains(&at) {
+                spare -= &other.group.requests;
+            }
+            if (at..end_of(group, at)).contains(&other.at) {
+                other.spare -= &group.requests;
+            }
+        }
+        self.claims[queue].push(Claim { group, at, spare });
+    }
+
     pub(crate) fn start(&mut self, group: &'a Group) {
         self.tree.path(group).iter().for_each(|&queue| self.totals[queue].used += &group.requests);
         self.add(group);

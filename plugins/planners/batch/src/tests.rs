@@ -1,5 +1,6 @@
 //! The planner's policy, against a mock host.
 
+mod load;
 mod pool;
 
 use crate::BatchPlanner;

@@ -1,8 +1,11 @@
-//! Recognizes groups that cannot start however long they wait.
+//! Recognizes groups that cannot start even if all other groups end.
 
 use crate::tree::Tree;
 use crate::{budgets, text};
-use orlop_sdk::planner::{Cluster, Group};
+use orlop_sdk::planner::{CANNOT_FIT, Cluster, Group};
+
+/// How the host's answer to a `check` begins if the group would fit without the pods that have no queue.
+const UNQUEUED_PODS: &str = "Pods without a queue";
 
 /// Returns the reason if the totals alone rule a group out.
 pub(crate) fn by_totals(cluster: &Cluster, tree: &Tree, group: &Group) -> Option<String> {
@@ -51,5 +54,13 @@ pub(crate) fn by_totals(cluster: &Cluster, tree: &Tree, group: &Group) -> Option
 
 /// Returns the reason for a group whose `check` step failed.
 pub(crate) fn by_host(message: &str) -> String {
+    if message.starts_with(UNQUEUED_PODS) {
+        return message.to_owned();
+    }
     format!("The job would not fit even if no other job ran: {message}")
+}
+
+/// Returns the `reason` of the status that has one of these messages.
+pub(crate) fn status_reason(message: &str) -> &'static str {
+    if message.starts_with(UNQUEUED_PODS) { "UnqueuedPods" } else { CANNOT_FIT }
 }

@@ -203,11 +203,12 @@ fn converse(
             what_if.is_cut_short |= asked > MAX_QUESTIONS || budget.count() > 1.0;
             let result = match what_if.is_cut_short {
                 // A group must not be told that it can never fit without having been tried.
-                true if matches!(question.step, Step::Check { .. }) => Ok(()),
+                true if matches!(question.step, Step::Check { .. }) => Ok(String::new()),
                 true => Err("the pass has reached its limits".to_owned()),
                 false => trial.evaluate_step(what_if, question.step, question.keep, now),
             };
-            answers.push(Answer { possible: result.is_ok(), message: result.err().unwrap_or_default() });
+            answers
+                .push(Answer { possible: result.is_ok(), message: result.unwrap_or_else(|reason| reason) });
         }
         response = call(planner, &Request { answers, ..Request::default() })?;
     }

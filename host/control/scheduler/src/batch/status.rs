@@ -315,7 +315,10 @@ impl Jobs {
         let groups =
             job.groups.iter().filter_map(|id| self.groups.get(id)).filter(|group| group.is_waiting());
         let grouped = groups.flat_map(|group| {
-            let cannot_fit = group.status.as_ref().is_some_and(|status| status.reason == CANNOT_FIT);
+            let cannot_fit = group
+                .status
+                .as_ref()
+                .is_some_and(|status| matches!(&*status.reason, CANNOT_FIT | "UnqueuedPods"));
             let needs_nodes = group.reserved.is_some()
                 || cannot_fit
                     && self

@@ -37,6 +37,8 @@ pub(super) struct WhatIf {
     pub(super) preferred_devices: BTreeMap<GroupId, Arc<Selector>>,
     /// The groups whose pods are out of the table.
     pub(super) absent: BTreeSet<GroupId>,
+    /// The pods without a queue that the last `check` has left out of the table.
+    pub(super) absent_unqueued: Placed,
 }
 
 impl WhatIf {
@@ -53,7 +55,7 @@ pub(super) struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Evaluates a step, and adds it to the plan if it is possible and `keep` is set.
+    /// Evaluates a step, and adds it to the plan if it is possible and `keep` is set. Returns the answer's message.
     ///
     /// # Errors
     /// Why it is not possible, for the group's user.
@@ -63,7 +65,7 @@ impl Trial<'_> {
         mut step: Step,
         keep: bool,
         now: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<String, String> {
         let id = step.group();
         let time = what_if.now;
         let group = self.jobs.groups.get(&id).ok_or_else(|| format!("there is no group {id}"))?;
@@ -74,6 +76,10 @@ impl Trial<'_> {
 
         if what_if.planned.contains(&id) && !matches!(step, Step::Check { .. }) {
             return Err(format!("the plan already has a step for group {id}"));
+        }
+
+        if !matches!(step, Step::Check { .. }) {
+            self.restore_unqueued(what_if);
         }
 
         let priority = group.priority;
@@ -87,7 +93,7 @@ impl Trial<'_> {
                 let others =
                     self.ended_by(what_if, NEVER).filter(|other| Some(*other) != completes).collect();
                 self.set_absent(what_if, others);
-                return self.check_group(what_if, id, now);
+                return self.answer_check(what_if, id, now);
             }
             Step::Start { until, .. } => {
                 let end = group.end(time);
@@ -136,7 +142,7 @@ impl Trial<'_> {
             what_if.planned.insert(id);
             what_if.steps.push((step, placed));
         }
-        Ok(())
+        Ok(String::new())
     }
 
     fn is_running(&self, id: GroupId) -> bool {
@@ -197,6 +203,7 @@ impl Trial<'_> {
 
     /// Restores the table.
     pub(super) fn undo(&mut self, what_if: &mut WhatIf) {
+        self.restore_unqueued(what_if);
         self.set_absent(what_if, BTreeSet::new());
         for (_, at) in std::mem::take(&mut what_if.started).into_values() {
             if let Some((_, placed)) = what_if.steps.get(at) {

@@ -9,5 +9,6 @@ mod gangs;
 mod job_cluster;
 mod lab;
 mod progress;
+mod partitions;
 mod properties;
 mod reservations;

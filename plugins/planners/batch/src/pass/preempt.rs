@@ -1,7 +1,7 @@
 //! Evicts running groups for a waiting one: to reclaim a guarantee, or for a higher priority within a queue.
 
+use super::Pass;
 use super::victims::{Right, eviction_order};
-use super::{Pass, RETRY_INTERVAL};
 use crate::planner::View;
 use crate::tree::{QueueId, UNKNOWN};
 use orlop_sdk::planner::{Amounts, Group, GroupId, Step};
@@ -45,14 +45,14 @@ impl<'a> Pass<'a> {
 
     /// Returns whether the group will fit once the victims that this finds have ended.
     pub(super) async fn preempt(&mut self, group: &'a Group) -> bool {
-        let View { cluster, tree, .. } = self.view;
+        let tree = self.view.tree;
         let queue = tree.find(&group.queue);
         if group.never_preempts || !self.may_preempt(queue, group.priority, &group.requests) {
             return false;
         }
-        let retry_after = self.memory.notes.get(&group.id).and_then(|note| note.preempt_after);
+        let failed = self.memory.notes.get(&group.id).and_then(|note| note.failed_preemption);
         let questions = self.effort.search_questions;
-        if self.may_search(retry_after) {
+        if self.may_search(failed) {
             for guarantor in self.guarantors(group) {
                 if self.search_victims(group, &Right::new(tree, &self.room, group, guarantor)).await {
                     return true;
@@ -60,7 +60,7 @@ impl<'a> Pass<'a> {
             }
         }
         if self.effort.search_questions > questions {
-            self.memory.note(group.id).preempt_after = Some(cluster.now + RETRY_INTERVAL);
+            self.memory.note(group.id).failed_preemption = Some(self.failed_search());
         }
         *self.effort.failed_preemptions.entry(queue).or_default() += 1;
         false

@@ -2,10 +2,11 @@
 //!
 //! All times come from time limits and never from predictions, so a group that is backfilled cannot delay a reservation.
 //!
-//! Invariant: reservations with a known time never overlap in time. A pass renews them one by one, the earliest first, and
-//! may move each to an earlier time and to other nodes. If they overlapped, that could take the nodes of a later one.
+//! Invariant: competing reservations with a known time never overlap in time. A pass renews them one by one, the earliest
+//! first, and may move each to an earlier time and to other nodes. If they overlapped, that could take a later one's nodes.
 
-use super::{Pass, RETRY_INTERVAL};
+use super::Pass;
+use super::renew::with_slack;
 use crate::memory::Reservation;
 use crate::tree::{CLUSTER, UNKNOWN, end_of};
 use orlop_sdk::planner::{Group, GroupId, Step, Time};
@@ -29,8 +30,8 @@ impl<'a> Pass<'a> {
     }
 
     pub(super) fn may_search_reservation(&mut self, group: &Group) -> bool {
-        let retry_after = self.memory.note(group.id).reserve_after;
-        self.may_search(retry_after)
+        let failed = self.memory.note(group.id).failed_reservation;
+        self.may_search(failed)
     }
 
     /// Reserves nodes at the earliest time, and returns whether that was possible. `before` is the group's last reservation.
@@ -45,12 +46,11 @@ impl<'a> Pass<'a> {
         let earliest = |queue| self.room.earliest(queue, &group.requests);
         let limits =
             path.iter().copied().filter(|&queue| queue != CLUSTER && !self.room.limit(queue).is_empty());
-        let within_limits = limits.clone().map(earliest).fold(now, Time::max);
+        let within_limits = limits.map(earliest).fold(now, Time::max);
         if within_limits == UNKNOWN {
             return false;
         }
-        let from = within_limits.max(earliest(CLUSTER));
-        let limits: Vec<_> = limits.collect();
+        let from = with_slack(group, before, within_limits.max(earliest(CLUSTER)));
         let questions = self.effort.search_questions;
 
         let mut reservation = before.clone();
@@ -62,19 +62,45 @@ impl<'a> Pass<'a> {
         } else {
             if self.effort.search_questions > questions {
                 // The cluster may have changed so that the group can no longer fit.
+                let failed = self.failed_search();
                 let note = self.memory.note(group.id);
-                (note.reserve_after, note.is_checked) = (Some(now + RETRY_INTERVAL), false);
+                note.failed_reservation = Some(failed);
+                note.is_checked = false;
             }
             return false;
         }
-        self.room.claim(CLUSTER, group, reservation.at, &reservation.without);
-        limits.into_iter().for_each(|queue| self.room.claim(queue, group, reservation.at, &[]));
-        self.holders.reservations.push(reservation);
-        self.place(group);
+        self.hold(group, reservation);
         true
     }
 
-    /// Reserves before the other reservations with a known time, or else after them.
+    /// Reserves nodes for exactly the time of `reservation`, and returns whether that was possible.
+    pub(super) async fn keep_reservation(&mut self, group: &'a Group, reservation: &Reservation) -> bool {
+        let step = Step::Reserve { group: group.id, at: Some(reservation.at), without: Vec::new() };
+        let is_possible = self.probe(step, true).await;
+        if is_possible {
+            self.hold(group, reservation.clone());
+        }
+        is_possible
+    }
+
+    /// Records a reservation that the host has accepted.
+    fn hold(&mut self, group: &'a Group, reservation: Reservation) {
+        self.room.claim(CLUSTER, group, reservation.at, &reservation.without);
+        for &queue in self.view.tree.path(group) {
+            if queue != CLUSTER && !self.room.limit(queue).is_empty() {
+                let is_independent = |other| {
+                    !self.memory.partitions.compete(group.id, other)
+                        && self.holders.reservations.iter().any(|it| it.group == other)
+                };
+                self.room.claim_beside(queue, group, reservation.at, is_independent);
+            }
+        }
+
+        self.holders.reservations.push(reservation);
+        self.place(group);
+    }
+
+    /// Reserves before the competing reservations with a known time, or else after them.
     async fn reserve_without_overlap(
         &mut self,
         group: &Group,
@@ -83,7 +109,12 @@ impl<'a> Pass<'a> {
         hint: Time,
     ) -> Option<Time> {
         let waiting = &self.view.cluster.waiting;
-        let others = || self.holders.reservations.iter().filter(|other| other.at != UNKNOWN);
+        let others = || {
+            self.holders
+                .reservations
+                .iter()
+                .filter(|other| other.at != UNKNOWN && self.memory.partitions.compete(group.id, other.group))
+        };
         let first_start = others().map(|other| other.at).min();
         let last_end = others().filter_map(|other| Some(end_of(waiting.get(&other.group)?, other.at))).max();
         match (self.reserve_at_time(group, from, horizon.or(first_start), hint).await, horizon, last_end) {
@@ -154,6 +185,9 @@ impl<'a> Pass<'a> {
             unlimited.filter(|other| other.started.is_some() || self.started.contains(&other.id)).collect();
         latest.sort_by_key(|other| Reverse((other.started.unwrap_or(cluster.now), other.id)));
         let Some(without) = self.take_fewest(group, &latest, false).await else { return false };
+        if without != reservation.without {
+            self.memory.changed();
+        }
         reservation.without = without;
         reservation.review_at = cluster.now + FIRST_REVIEW.max(cluster.now - reservation.since);
         true

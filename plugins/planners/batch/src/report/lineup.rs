@@ -1,17 +1,17 @@
 //! The order in which the waiting groups would start if each had to wait for those before it.
 
-use crate::order::{Rank, length_score, score};
+use crate::aging::{Competitor, Turn};
+use crate::order::{Rank, age, length_score, score};
 use crate::pass::Pass;
 use crate::planner::View;
 use crate::tree::{CLUSTER, QueueId};
 use crate::usage::Load;
-use orlop_sdk::planner::{Group, GroupId, Time};
+use orlop_sdk::planner::{Amounts, Group, GroupId};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy)]
 struct Entry<'a> {
     group: &'a Group,
-    age: Time,
     is_guaranteed: bool,
     rank: Rank,
 }
@@ -35,16 +35,15 @@ fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<GroupId>) -> (
     let lines = || backlog.lines(&tree[queue].spec.name).filter(|_| tree[queue].paused_by.is_none());
     let loads: Vec<Load> = lines().map(|(user, _)| usage.of_user(queue, user, cluster.now)).collect();
     let mean = Load::mean(loads.iter());
-    for ((_, line), load) in lines().zip(loads) {
+    for ((user, line), load) in lines().zip(loads) {
         let from = entries.len();
         let places = line.places.iter().filter(|place| !left_out.contains(&place.id));
         entries.extend(places.filter_map(|place| cluster.waiting.get(&place.id)).map(|group| Entry {
             group,
-            age: line.age(group, cluster.now),
             is_guaranteed: false,
             rank: Rank::new(0, 0.0, group),
         }));
-        rank(pass.view, &mut entries[from..], load, 1, |entry, load| {
+        rank(pass.view, &mut entries[from..], load, Competitor::User(queue, user), |entry, load| {
             (-i64::from(entry.group.priority), length_score(pass.view, load, &mean, entry.group))
         });
     }
@@ -55,7 +54,7 @@ fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<GroupId>) -> (
         return (entries, load);
     }
     let tier = |entry: &Entry, _: &Load| (i64::from(!entry.is_guaranteed), 0.0);
-    rank(pass.view, &mut entries, load.clone(), 1, tier);
+    rank(pass.view, &mut entries, load.clone(), Competitor::OwnGroups(queue), tier);
     for &child in &tree[queue].children {
         let (mut of_child, child_load) = below(pass, child, left_out);
         let mut owned = pass.room.owned(child).clone();
@@ -64,7 +63,7 @@ fn below<'a>(pass: &Pass<'a>, queue: QueueId, left_out: &BTreeSet<GroupId>) -> (
             owned += &entry.group.requests;
         }
         load.add(&child_load, 1.0);
-        rank(pass.view, &mut of_child, child_load, tree[child].spec.weight, tier);
+        rank(pass.view, &mut of_child, child_load, Competitor::Queue(child), tier);
         entries.append(&mut of_child);
     }
     entries.sort_by_key(|entry| entry.rank);
@@ -77,15 +76,26 @@ fn rank(
     view: View,
     entries: &mut [Entry],
     mut load: Load,
-    weight: u32,
+    competitor: Competitor,
     terms: impl Fn(&Entry, &Load) -> (i64, f64),
 ) {
+    let weight = competitor.weight(view);
+    let aging = view.aging.borrow();
+    let mut clock = aging.clock(view, competitor);
+    let mut in_use = Amounts::default();
+
     let mut last: Option<Rank> = None;
     for entry in entries {
         let (tier, length) = terms(entry, &load);
-        let rank = Rank::new(tier, score(view, &load, weight, entry.group, entry.age) + length, entry.group);
+        let age = age(view, clock, entry.group, false);
+        let rank = Rank::new(tier, score(view, &load, weight, entry.group, age) + length, entry.group);
         entry.rank = last.filter(|last| *last > rank).unwrap_or(rank);
         last = Some(entry.rank);
+
         load.charge(&entry.group.requests);
+        if age > 0 {
+            in_use += &entry.group.requests;
+            clock = aging.after(view, clock, &Turn { competitor, group: entry.group, in_use: &in_use });
+        }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Pool {
     pub(crate) running: BTreeMap<GroupId, Group>,
     run_times: BTreeMap<GroupId, Time>,
     accounts: BTreeMap<(String, String), Account>,
-    wake_at: Option<Time>,
+    pub(crate) wake_at: Option<Time>,
     /// The steps of the last pass.
     pub(crate) steps: Vec<Step>,
     pub(crate) questions: usize,
