@@ -30,6 +30,8 @@ pub(super) struct Member {
     pub(super) is_usable: bool,
     /// When it was bound, once the API server has confirmed that.
     pub(super) bound: Option<Time>,
+    /// When its requests last changed while it was bound. Its job's summary has the hours up to then.
+    pub(super) settled: Option<Time>,
     pub(super) not_started: Option<Box<NotStarted>>,
     /// When it is given up, if it was told to stop.
     pub(super) lost_at: Option<Time>,
@@ -60,6 +62,7 @@ impl Member {
             is_placed,
             is_usable,
             bound: None,
+            settled: None,
             not_started: None,
             lost_at: None,
             timer: None,

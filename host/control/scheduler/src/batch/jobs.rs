@@ -171,7 +171,19 @@ impl Jobs {
             });
         }
         self.set_placed(uid, is_placed, now);
+        self.settle_summary(uid, &before, now);
         self.job_changed(&job);
+    }
+
+    /// Must be called after a member's requests have changed from `before`.
+    pub(super) fn settle_summary(&mut self, uid: &Uid, before: &Amounts, now: Time) {
+        let Some(member) = self.members.get_mut(uid) else { return };
+        let Some(since) = member.settled.or(member.bound) else { return };
+        let Some(job) = self.jobs.get_mut(&member.job) else { return };
+
+        job.summary.pod_left(before, now - since, &self.resources);
+        job.summary.allocate(&member.requests);
+        member.settled = Some(now);
     }
 
     /// Removes a pod that has ended or was deleted.
@@ -188,7 +200,7 @@ impl Jobs {
             }
         }
 
-        if let Some((job, bound)) = self.jobs.get_mut(&member.job).zip(member.bound) {
+        if let Some((job, bound)) = self.jobs.get_mut(&member.job).zip(member.settled.or(member.bound)) {
             job.summary.pod_left(&member.requests, now - bound, &self.resources);
             job.summary.time_limit = group.and_then(|group| group.time_limit);
         }

@@ -149,6 +149,7 @@ impl Jobs {
         let is_placed = self.members.get(uid).is_some_and(|member| member.is_placed);
         self.set_placed(uid, false, now);
         let Some(member) = self.members.get_mut(uid) else { return };
+        let before = member.requests.clone();
         apply(&mut member.requests);
 
         let requests = member.requests.clone();
@@ -162,5 +163,6 @@ impl Jobs {
             });
         }
         self.set_placed(uid, is_placed, now);
+        self.settle_summary(uid, &before, now);
     }
 }

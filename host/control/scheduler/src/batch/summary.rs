@@ -4,7 +4,7 @@ use super::ended::EndedPod;
 use super::resources::Resources;
 use super::status::{MAX_NODES, timestamp};
 use super::workload::Workload;
-use orlop_batch::{Hours, JobStatus, Outcome, Quantities, unit};
+use orlop_batch::{Hours, JobStatus, Outcome, Quantities};
 use orlop_sdk::planner::{Amounts, HOUR, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -108,10 +108,14 @@ impl Summary {
     }
 
     pub(super) fn pod_bound(&mut self, requests: &Amounts, node: &str, time: Time) {
+        self.allocate(requests);
+        self.ran_on(node, time);
+    }
+
+    pub(super) fn allocate(&mut self, requests: &Amounts) {
         self.bound_pods += 1;
         self.allocated += requests;
         self.peak.raise_to(&self.allocated);
-        self.ran_on(node, time);
     }
 
     pub(super) fn ran_on(&mut self, node: &str, since: Time) {
@@ -180,8 +184,10 @@ impl Summary {
 }
 
 pub(super) fn add_hours(hours: &mut Hours, requests: &Amounts, duration: Time, resources: &Resources) {
-    for (name, amount) in resources.names().iter().zip(&requests.0).filter(|(_, amount)| **amount > 0) {
-        *hours.entry(name.clone()).or_default() +=
-            *amount as f64 / unit(name) * duration.max(0) as f64 / HOUR as f64;
+    let elapsed = duration.max(0) as f64 / HOUR as f64;
+    let by_resource: Vec<f64> = requests.0.iter().map(|amount| *amount as f64 * elapsed).collect();
+
+    for (name, added) in resources.hours(&by_resource) {
+        *hours.entry(name).or_default() += added;
     }
 }

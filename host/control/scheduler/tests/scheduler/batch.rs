@@ -8,7 +8,7 @@ mod fitting;
 mod gangs;
 mod job_cluster;
 mod lab;
-mod progress;
 mod partitions;
+mod progress;
 mod properties;
 mod reservations;

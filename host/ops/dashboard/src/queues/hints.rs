@@ -67,7 +67,7 @@ fn while_active(job: &Job, tree: &QueueTree) -> Option<String> {
              run {}.",
             command("cancel", job)
         ),
-        "FailedCreate" => format!(
+        reason::FAILED_CREATE => format!(
             "Its pods are tried again, so it can start once the cause is fixed. If the pods themselves must change, run \
              {} and submit it again.",
             command("cancel", job)

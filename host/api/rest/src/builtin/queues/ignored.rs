@@ -93,7 +93,7 @@ pub(super) fn check_workload_update(
     let count = |field| number(old.object, &["status", field]);
     let reports_no_pods = is_job(old) && ["active", "succeeded", "failed"].map(count) == [0; 3];
     let are_dependencies_met = items(old.object, &["status", "conditions"])
-        .any(|it| it["type"] == "DependenciesMet" && it["status"] == "True");
+        .any(|it| it["type"] == orlop_batch::condition::DEPENDENCIES_MET && it["status"] == "True");
     let is_idle = flag(old.object, &["spec", "suspend"])
         || old.annotation(DEPENDENCIES_ANNOTATION).is_some() && !are_dependencies_met;
 
