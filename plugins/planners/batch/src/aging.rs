@@ -41,6 +41,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) group: &'a Group,
     /// What the user or queue uses with it.
     pub(crate) in_use: &'a Amounts,
+    /// Whether it was out of order. A queue then adds its cost to that of earlier turns, so that weights hold.
+    pub(crate) is_extra: bool,
 }
 
 /// A user or queue that is ranked against its siblings.
@@ -100,7 +102,10 @@ impl Aging {
         let age = if runs_many { 0 } else { Clock(clock.0.or(self.began)).age(turn.group, now) };
 
         let cost = run_time as f64 * TURN_COST * turn.competitor.cost_factor(view);
-        Clock(Some((now - age).saturating_add(cost as Time)))
+        let debt = clock.0.filter(|since| {
+            *since > now && turn.is_extra && !matches!(turn.competitor, Competitor::User(..))
+        });
+        Clock(Some(debt.unwrap_or(now - age).saturating_add(cost as Time)))
     }
 
     /// Charges the user and the queues of a group that has just started. `started` has all starts of the pass.
@@ -110,6 +115,7 @@ impl Aging {
         room: &Room,
         group: &Group,
         started: impl Iterator<Item = &'a Group>,
+        is_extra: bool,
     ) {
         let queue = view.tree.find(&group.queue);
         let account = view.cluster.accounts.get(&(group.queue.clone(), group.user.clone()));
@@ -117,16 +123,22 @@ impl Aging {
         for other in started.filter(|other| other.queue == group.queue && other.user == group.user) {
             in_use += &other.requests;
         }
-        self.charge(view, &Turn { competitor: Competitor::User(queue, &group.user), group, in_use: &in_use });
+        self.charge(
+            view,
+            &Turn { competitor: Competitor::User(queue, &group.user), group, is_extra, in_use: &in_use },
+        );
 
         let mut in_use = room.owned(queue).clone();
         view.tree[queue].children.iter().for_each(|&child| in_use -= room.owned(child));
-        self.charge(view, &Turn { competitor: Competitor::OwnGroups(queue), group, in_use: &in_use });
+        self.charge(
+            view,
+            &Turn { competitor: Competitor::OwnGroups(queue), group, is_extra, in_use: &in_use },
+        );
 
         for &above in &view.tree[queue].path {
             self.charge(
                 view,
-                &Turn { competitor: Competitor::Queue(above), group, in_use: room.owned(above) },
+                &Turn { competitor: Competitor::Queue(above), group, is_extra, in_use: room.owned(above) },
             );
         }
     }

@@ -42,8 +42,8 @@ impl Config {
         self.order == QueueOrder::FirstComeFirstServed && self.backfill_order == BackfillOrder::QueueOrder
     }
 
-    /// Whether short groups may go before a group that could start before its reserved time.
-    pub(crate) fn has_slack(&self) -> bool {
+    /// Whether the order may be relaxed to shorten waits: by slack in reservations, and by reusing a drain.
+    pub(crate) fn is_default_order(&self) -> bool {
         self.order == QueueOrder::FairShare && self.backfill_order == BackfillOrder::ShortestFirst
     }
 

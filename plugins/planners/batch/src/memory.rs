@@ -54,6 +54,8 @@ pub(crate) struct Note {
     pub(crate) has_displaced: bool,
     /// Whether it could start in the last pass, and left that pass to backfill.
     pub(crate) has_yielded: bool,
+    /// Whether it got its turn because the cluster was drained for another group.
+    pub(crate) reuses_drain: bool,
     /// Its last search for victims that failed.
     pub(crate) failed_preemption: Option<FailedSearch>,
     /// Its last search for a reservation that failed.
@@ -77,6 +79,23 @@ pub(crate) struct Round {
     pub(crate) is_stale: bool,
 }
 
+/// The capacity that the reservation of a wide group leaves idle.
+#[derive(Clone, Copy)]
+pub(crate) struct Drain {
+    pub(crate) group: GroupId,
+    pub(crate) as_of: Time,
+    /// Up to `as_of`, in milliseconds of the whole cluster.
+    pub(crate) idle_time: f64,
+    /// Since `as_of`.
+    pub(crate) idle_fraction: f64,
+}
+
+impl Drain {
+    pub(crate) fn idle_time_at(self, now: Time) -> f64 {
+        self.idle_time + self.idle_fraction * (now - self.as_of) as f64
+    }
+}
+
 /// A rotation through all waiting groups, for those that passes do not reach.
 #[derive(Default)]
 pub(crate) struct Sweep {
@@ -95,6 +114,9 @@ pub(crate) struct Memory {
     pub(crate) arrived: BTreeSet<GroupId>,
     pub(crate) sweep: Sweep,
     pub(crate) round: Round,
+    pub(crate) drain: Option<Drain>,
+    /// Until when wide groups go first.
+    pub(crate) drained_until: Option<Time>,
     pub(crate) partitions: Partitions,
     /// Counts the changes after which a search that has failed may succeed.
     pub(crate) generation: u64,

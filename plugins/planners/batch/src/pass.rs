@@ -1,5 +1,6 @@
 //! One pass: takes the steps of the plan.
 
+mod drain;
 mod independent;
 mod preempt;
 mod renew;
@@ -117,10 +118,14 @@ impl<'a> Pass<'a> {
         }
         self.renew_reservations(before.reservations).await;
         let pinned = self.keep_limits(&before.limits);
+        if pinned.is_empty() {
+            self.reuse_drain().await;
+        }
         self.serve_in_order(&pinned).await;
         if !self.is_cut_short {
             self.reserve_independent().await;
         }
+        self.measure_drain();
     }
 
     /// Returns when the next pass is due, and the groups that cannot fit.
@@ -325,7 +330,8 @@ impl<'a> Pass<'a> {
 
     fn charge_turn(&self, group: &Group) {
         let started = self.placed.iter().copied().filter(|other| self.started.contains(&other.id));
-        self.view.aging.borrow_mut().charge_turn(self.view, &self.room, group, started);
+        let is_extra = self.memory.notes.get(&group.id).is_some_and(|note| note.reuses_drain);
+        self.view.aging.borrow_mut().charge_turn(self.view, &self.room, group, started, is_extra);
     }
 
     /// Records that a group starts, preempts or has a reservation.

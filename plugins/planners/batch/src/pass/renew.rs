@@ -62,6 +62,7 @@ impl<'a> Pass<'a> {
 
         if self.start(group).await == Outcome::Placed {
             self.charge_turn(group);
+            self.end_drain(group);
             return true;
         }
         self.preempt(group).await || self.reserve(group, &reservation, None).await
@@ -69,7 +70,7 @@ impl<'a> Pass<'a> {
 
     fn may_have_slack(&self, group: &Group, reservation: &Reservation) -> bool {
         let cluster = self.view.cluster;
-        self.view.config.has_slack()
+        self.view.config.is_default_order()
             && (cluster.now + 1..UNKNOWN).contains(&reservation.at)
             // With a delay, it could miss the gap before a window.
             && cluster.reservations.iter().all(|window| window.start >= end_of(group, reservation.at))

@@ -95,7 +95,11 @@ fn rank(
         load.charge(&entry.group.requests);
         if age > 0 {
             in_use += &entry.group.requests;
-            clock = aging.after(view, clock, &Turn { competitor, group: entry.group, in_use: &in_use });
+            clock = aging.after(
+                view,
+                clock,
+                &Turn { competitor, group: entry.group, in_use: &in_use, is_extra: false },
+            );
         }
     }
 }

@@ -134,3 +134,18 @@ fn passes_stop_while_nothing_changes() {
     pool.pass();
     assert_eq!(pool.wake_at, None);
 }
+
+#[test]
+fn wide_jobs_reuse_a_drain_for_a_limited_time() {
+    let mut pool = quiet_pool("{}", 8, vec![queue("a")]);
+    pool.one(job("a/bob", 4, 2 * HOUR));
+    pool.pass();
+    let wide = pool.add(20, &job("a", 8, HOUR));
+    pool.run_until(HOUR);
+    let small = pool.one(job("a/eve", 1, 9 * HOUR));
+
+    // Half of the cluster is idle for two hours, so wide jobs get the reservations of the next three.
+    pool.run_until(12 * HOUR);
+    assert_eq!(pool.count_started(&wide), 4);
+    assert_eq!(pool.started[&small], 6 * HOUR);
+}
