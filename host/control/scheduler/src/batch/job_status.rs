@@ -73,10 +73,16 @@ impl Jobs {
 
         if status.phase == JobPhase::Terminating {
             job.summary.describe_run(&mut status, &self.resources);
-        } else if !job.has_pods() {
-            status.requests = expected_requests(job);
-            status.time_limit =
-                job.submission.as_ref().and_then(|it| self.accepted_limit(key, it).ok()?).map(span);
+        } else if running.is_none() {
+            // A group learns its limit only when it may start.
+            let submission = waiting.map(|group| &group.submission).or(job.submission.as_ref());
+            let accepted = submission.and_then(|it| self.accepted_limit(key, it).ok());
+            let own = accepted.map_or(status.time_limit, |limit| limit.map(span));
+            status.time_limit = job.spec.time_limit.or(own);
+
+            if !job.has_pods() {
+                status.requests = expected_requests(job);
+            }
         }
         if let Some(end) = job.end_time() {
             describe_end(job, end, &mut status);

@@ -6,7 +6,7 @@ use super::reference::{Reference, resolve};
 use crate::cli::terminal::{self, printable};
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
-use orlop_batch::{JobPhase, JobStatus, QUEUED_JOBS, QueuedJob, Span, SpanError, reason};
+use orlop_batch::{JobPhase, JobStatus, QUEUED_JOBS, QueuedJob, Span, SpanError};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
 use orlop_dashboard::queues::{Job, moment};
 use serde_json::json;
@@ -90,12 +90,6 @@ async fn extend(api: &Api, job: &Job, extension: Extension) -> Result<String> {
         stored.parse::<QueuedJob>()?.spec.time_limit == Some(limit),
         "the master ignored spec.timeLimit; it needs a newer version of Orlop"
     );
-
-    // The scheduler reports a new limit only for pods that can start.
-    let is_incomplete = job.status.running_pods == 0 && job.status.reason == reason::WAITING_FOR_PODS;
-    if job.status.phase == JobPhase::Held || is_incomplete {
-        return Ok(format!("cannot start yet; the time limit of {limit} is stored, and applies when it can"));
-    }
 
     let extended = wait_for_limit(api, at, limit).await?;
     let change = if job.status.time_limit == Some(limit) { "unchanged" } else { "extended" };

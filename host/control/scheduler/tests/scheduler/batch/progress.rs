@@ -258,3 +258,15 @@ fn a_record_is_kept_unchanged_for_the_retention() {
     c.pass(10);
     assert_eq!(c.status("a"), None);
 }
+
+#[test]
+fn a_held_job_reports_a_changed_time_limit() {
+    let mut c = JobCluster::new(json!({"defaultTimeLimit": "1h"}));
+    c.submit("a", 9);
+    c.pass(2);
+
+    c.object(BatchKind::Job, "a")["spec"] = json!({"hold": true, "timeLimit": "3h"});
+    c.pass(2);
+    assert_eq!(c.state("a"), "Held/Held/9");
+    assert_eq!(c.status("a").unwrap().time_limit.unwrap().to_string(), "3h");
+}
