@@ -173,7 +173,15 @@ impl Queues {
         let longest = self.max_time_limit(name);
         match (requested.map(millis), longest) {
             (Some(limit), Some(longest)) if limit > longest => {
-                let (limit, longest) = (span(limit), span(longest));
+                // A Span shows only its two largest units.
+                let look_equal = span(limit).to_string() == span(longest).to_string();
+                let [limit, longest] = [limit, longest].map(|time| {
+                    if look_equal {
+                        format!("{}s", time as f64 / SECOND as f64)
+                    } else {
+                        span(time).to_string()
+                    }
+                });
                 let message = format!(
                     "The time limit of {limit} is above the maximum of {longest} in the queue {name:?}. Lower \
                      it, or ask an administrator to extend the job."

@@ -270,3 +270,13 @@ fn a_held_job_reports_a_changed_time_limit() {
     assert_eq!(c.state("a"), "Held/Held/9");
     assert_eq!(c.status("a").unwrap().time_limit.unwrap().to_string(), "3h");
 }
+
+#[test]
+fn a_limit_just_above_the_maximum_is_shown_exactly() {
+    let mut c = JobCluster::new(json!({"maxTimeLimit": "2h"}));
+    annotate(c.submit("a", 1), TIME_LIMIT_ANNOTATION, "7201s");
+    c.pass(2);
+
+    let message = c.status("a").unwrap().message;
+    assert!(message.contains("7201s is above the maximum of 7200s"), "{message}");
+}
