@@ -24,7 +24,7 @@ const MAX_DOUBLINGS: u32 = 6;
 /// Why a bound pod does not run.
 #[derive(PartialEq, Eq)]
 pub(super) struct NotStarted {
-    /// When it was bound, or its last init container succeeded.
+    /// When it was bound, or its last init container succeeded, plus the last run of a container that must restart.
     since: Time,
     /// Whether its node reports an error.
     has_error: bool,
@@ -64,8 +64,24 @@ impl NotStarted {
 
         let succeeded = containers().map(|it| &it["state"]["terminated"]).filter(|it| it["exitCode"] == 0);
         let since = succeeded.filter_map(|it| parse_time(text(&it["finishedAt"]))).fold(bound, Time::max);
-        Some(Self { since, has_error: failing.is_some(), message })
+
+        // One failure after a long run is not a timeout. Only the last run is excused, so a crash loop still is one.
+        let excused = containers().filter_map(interrupted_run_time).fold(0, Time::max);
+        Some(Self { since: since + excused, has_error: failing.is_some(), message })
     }
+}
+
+/// Returns how long a container last ran, unless it has succeeded.
+fn interrupted_run_time(container: &Value) -> Option<Time> {
+    let run = match container["state"].get("terminated") {
+        Some(run) if run["exitCode"] == 0 => return None,
+        Some(run) => run,
+        None => &container["lastState"]["terminated"],
+    };
+
+    // A container that could not be started can have 1970 as its start.
+    let started = parse_time(text(&run["startedAt"])).filter(|time| *time > 0)?;
+    Some(parse_time(text(&run["finishedAt"]))? - started)
 }
 
 impl Jobs {

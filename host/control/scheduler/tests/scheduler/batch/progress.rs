@@ -1,7 +1,7 @@
 //! Every job ends or has a true reason for waiting, also across changes of leader.
 
 use super::job_cluster::JobCluster;
-use super::lab::{GPU, SECOND, START};
+use super::lab::{GPU, SECOND, START, timestamp};
 use orlop_batch::{DEPENDENCIES_ANNOTATION, END_TIME_ANNOTATION, TIME_LIMIT_ANNOTATION};
 use orlop_scheduler::batch::BatchKind;
 use serde_json::{Value, json};
@@ -279,4 +279,28 @@ fn a_limit_just_above_the_maximum_is_shown_exactly() {
 
     let message = c.status("a").unwrap().message;
     assert!(message.contains("7201s is above the maximum of 7200s"), "{message}");
+}
+
+#[test]
+fn the_run_of_a_failed_init_container_does_not_count_toward_the_start_timeout() {
+    let report = |c: &mut JobCluster, status: Value| {
+        c.pods.get_mut("a-1").unwrap()["status"]["initContainerStatuses"] = json!([status]);
+    };
+    let mut c = JobCluster::new(json!({"startTimeout": "10s"}));
+    c.waiting_reason = Some("PodInitializing");
+    c.submit("a", 1);
+    c.pass(2);
+
+    let started = timestamp(c.now);
+    report(&mut c, json!({"state": {"running": {}}}));
+    c.pass(30);
+
+    let run = json!({"exitCode": 1, "startedAt": started, "finishedAt": timestamp(c.now)});
+    let waiting = json!({"reason": "CrashLoopBackOff"});
+    report(&mut c, json!({"state": {"waiting": waiting}, "lastState": {"terminated": run}}));
+    c.pass(4);
+    assert_eq!(c.state("a"), "Running/ContainersNotStarted/1");
+
+    c.pass(8);
+    assert_eq!(c.status("a").unwrap().start_timeouts, Some(1));
 }
