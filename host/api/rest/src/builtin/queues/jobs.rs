@@ -42,6 +42,16 @@ fn changed_time_limit(new: &Value, old: &Value) -> Option<Span> {
     own(new).filter(|_| own(new) != own(old) || read_stamp(old).is_some_and(|it| it.time_limit == own(new)))
 }
 
+/// Whether an unchanged time limit annotation takes effect, because the Job's template or queue has changed.
+fn activates_time_limit(new: &Value, old: &Value, stamp: &Submission) -> bool {
+    let own = get(new, ANNOTATIONS, TIME_LIMIT_ANNOTATION);
+    let unchanged = own.filter(|_| own == get(old, ANNOTATIONS, TIME_LIMIT_ANNOTATION));
+    let Some(limit) = unchanged.and_then(|limit| limit.parse::<Span>().ok()) else { return false };
+
+    let before = read_stamp(old).filter(|before| name_of(before) == name_of(stamp));
+    stamp.time_limit == Some(limit) && before.is_none_or(|before| before.time_limit != Some(limit))
+}
+
 pub(crate) struct JobHooks;
 
 impl TypeHooks for JobHooks {
@@ -86,6 +96,9 @@ impl QueueAdmission {
 
         if let Some((stamp, old)) = stamp.as_mut().zip(old) {
             stamp.time_limit = changed_time_limit(job, old).or(stamp.time_limit);
+            if !cx.is_internal && activates_time_limit(job, old, stamp) {
+                self.check_new_time_limit(cx, target, &Source::root(job), &Source::root(old)).await?;
+            }
         }
         write_stamp(job, stamp.as_ref())
     }

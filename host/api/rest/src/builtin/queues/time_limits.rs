@@ -53,7 +53,17 @@ impl QueueAdmission {
         if new.annotation(TIME_LIMIT_ANNOTATION) == old.annotation(TIME_LIMIT_ANNOTATION) {
             return Ok(false);
         }
+        self.check_new_time_limit(cx, target, new, old).await
+    }
 
+    /// Like [`Self::check_job_time_limit`], for an annotation that takes effect with this update.
+    pub(super) async fn check_new_time_limit(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &Source<'_>,
+        old: &Source<'_>,
+    ) -> Result<bool, Status> {
         self.catch_up().await?;
         let Some(job) = self.active_job(target.namespace, metadata::text(old.object, "uid"))? else {
             return Ok(false);

@@ -55,6 +55,20 @@ fn only_an_administrator_extends_a_running_job() {
 }
 
 #[test]
+fn queueing_its_job_later_does_not_extend_a_running_pod() {
+    run(async {
+        let f = cluster().await;
+        let made = f.r#as("ann", "POST", JOBS, &limited(job("j", json!({"suspend": true})), "4h")).await.ok();
+        f.post(PODS, &limited(queued(owned(pod("p"), &made), "gpu"), "10m")).await.ok();
+        let binding = json!({"metadata": {"name": "p"}, "target": {"name": "n1"}});
+        f.post(&format!("{PODS}/p/binding"), &binding).await.ok();
+
+        let labelled = f.merge_as("ann", &format!("{JOBS}/j"), &queued(json!({}), "gpu")).await;
+        says(&labelled.refused(403), "it has started");
+    });
+}
+
+#[test]
 fn a_setting_without_effect_gets_a_warning() {
     run(async {
         let f = cluster().await;
