@@ -58,6 +58,11 @@ fn while_active(job: &Job, tree: &QueueTree) -> Option<String> {
             "It can start when its pods exist and have no scheduling gates. `kubectl events -n {namespace}` shows \
              whether pods are rejected, for example by a ResourceQuota."
         ),
+        reason::SUSPENDED => format!(
+            "`orlop queue release` does not resume a suspended Job. `kubectl get jobs {}` lists its Jobs. If a JobSet \
+             or another object owns them, resume that owner.",
+            pods(job)
+        ),
         reason::DEPENDENCY => format!(
             "It can start when the Jobs in its `{DEPENDENCIES_ANNOTATION}` have finished as required. `orlop queue \
              list -n {namespace}` shows the queued ones."
