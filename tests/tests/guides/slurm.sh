@@ -34,6 +34,21 @@ test $code = 7
 grep -xF 'warned 2001 $(HOME) $$' ann.out
 prints 'warned 2001' kubectl logs "job/$job"
 
+# A job can be named at once, and by its ID
+job=$(orlop queue submit --parsable --gpus 3 --wrap true)
+orlop queue hold "$job"
+orlop queue cancel "${job##*-}"
+
+# --wait reports a job that cannot start
+orlop queue submit --wait --parsable --gpus 3 --wrap true >blocked.name 2>blocked.log &
+eventually prints 'cannot start' cat blocked.log
+orlop queue cancel "$(cat blocked.name)"
+wait $! || test $? = 1
+
+# A shell at its time limit
+orlop queue shell --job-name brief --time 10s sleep 600 </dev/null || true
+eventually prints 'job-brief-.*TimedOut' orlop queue list
+
 # A shell whose terminal is closed while it waits
 orlop queue shell --gpus 3 2>shell.log &
 eventually prints 'in the queue lab' cat shell.log

@@ -196,6 +196,13 @@ impl BatchOptions {
                 "no output file is written, because the namespace has no home directory; use `kubectl logs`",
             );
         }
+        if let Some(home) = &context.home
+            && self.output.iter().chain(&self.error).any(|file| file.is_outside(home))
+        {
+            warnings.push(
+                "an output file outside your home directory is lost when the job ends, or cannot be written",
+            );
+        }
         warnings
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::error::Expected;
 use crate::launcher::quote;
+use std::path::Path;
 use std::str::FromStr;
 
 const EXPECTED: Expected =
@@ -14,13 +15,26 @@ pub(crate) struct Pattern {
     pub(crate) word: String,
     pub(crate) is_per_job: bool,
     pub(crate) is_per_node: bool,
+    /// The text before the first `%`.
+    prefix: String,
+}
+
+impl Pattern {
+    /// Whether this names a regular file outside `home`, whatever its fields expand to.
+    pub(crate) fn is_outside(&self, home: &Path) -> bool {
+        let path = Path::new(&self.prefix);
+        let may_be_inside =
+            path.starts_with(home) || home.to_string_lossy().starts_with(self.prefix.as_str());
+        path.is_absolute() && !path.starts_with("/dev") && !may_be_inside
+    }
 }
 
 impl FromStr for Pattern {
     type Err = Expected;
 
     fn from_str(text: &str) -> Result<Self, Expected> {
-        let mut pattern = Self::default();
+        let prefix = text.split_once('%').map_or(text, |(prefix, _)| prefix);
+        let mut pattern = Self { prefix: prefix.to_owned(), ..Self::default() };
         let mut rest = text;
         if let Some(relative) = text.strip_prefix("~/") {
             pattern.word += "\"$HOME\"/";

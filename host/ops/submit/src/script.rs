@@ -48,7 +48,7 @@ impl Script {
 
     /// Returns the words of the `#!` line. The launcher searches the PATH, so a plain `env` is dropped.
     pub(crate) fn interpreter(&self) -> Vec<&str> {
-        let line = self.text.lines().next().and_then(|line| line.strip_prefix("#!"));
+        let line = self.text.trim_start().lines().next().and_then(|line| line.strip_prefix("#!"));
         let words: Vec<_> = line.unwrap_or_default().split_whitespace().collect();
         match words[..] {
             [env, program] if env.ends_with("/env") => vec![program],

@@ -102,6 +102,32 @@ fn other_options_of_sbatch_are_not_mistaken_for_ours() {
 }
 
 #[test]
+fn output_outside_the_home_gets_a_warning() {
+    for option in ["-o /scratch/%u/a", "-e /tmp/a", "-o /home/anna/a"] {
+        assert_eq!(plan(option).unwrap().warnings.len(), 1, "{option}");
+    }
+    for option in ["-o /home/%u/a", "-o /home/ann/a", "-o ~/a", "-o %j", "-e /dev/null"] {
+        assert!(plan(option).unwrap().warnings.is_empty(), "{option}");
+    }
+}
+
+#[test]
+fn blank_lines_can_precede_the_interpreter() {
+    let script = Script::new("a", b"\n#!/usr/bin/env python3\nimport os\n").unwrap();
+    assert_eq!(script.interpreter(), ["python3"]);
+}
+
+#[test]
+fn a_shell_gets_the_warning_signal_only_if_it_has_a_trap_for_it() {
+    for (shell, signal, expected) in [("bash", "USR1", true), ("sh", "USR1", true), ("bash", "EXIT", false)] {
+        // The last command keeps the shell from replacing itself with its child.
+        let script = format!(r#"trap : {signal}; sh -c "$0 handlers USR1 10" | grep -qx $$; exit $?"#);
+        let output = Command::new(shell).args(["-c", &script, include_str!("launcher/signal.sh")]).output();
+        assert_eq!(output.unwrap().status.success(), expected, "{shell} {signal}");
+    }
+}
+
+#[test]
 fn errors_say_what_is_wrong() {
     for (directives, message) in [
         ("--time=1:2:3:4", "line 1: --time=1:2:3:4: expected a time"),

@@ -82,8 +82,8 @@ fn while_active(job: &Job, tree: &QueueTree) -> Option<String> {
              other pods use. If the job alone exceeds the quota, it needs smaller requests or a larger quota."
         ),
         reason::CONTAINERS_NOT_STARTED => format!(
-            "Pulling a large image can take minutes. `kubectl describe pods {}` shows what the containers wait for. Pods \
-             that have not started lose their nodes after the queue's `startTimeout`.",
+            "Pulling a large image can take minutes. `kubectl describe pods {}` shows what the containers wait for, such \
+             as a missing volume or home directory. Pods that have not started lose their nodes after the queue's `startTimeout`.",
             pods(job)
         ),
         reason::START_TIMEOUT => start_timeout(job),

@@ -23,13 +23,27 @@ send_warning() {
 handlers() {
     for _process in /proc/[0-9]*; do
         [ $_process != /proc/1 ] || continue
-        # Shells also catch signals only to clean up and exit.
-        case $(readlink $_process/exe) in
-            */bash | */dash | */sh) grep -Eqi "trap.*($1| $2)" /orlop/job/script || continue ;;
-        esac
+        catches $_process $2 || continue
 
-        while read -r _field _mask; do
-            [ "$_field" = SigCgt: ] && [ $((0x${_mask#????????} >> ($2 - 1) & 1)) = 1 ] && echo ${_process#/proc/}
-        done <$_process/status
+        # Shells catch SIGINT without a trap. With a trap for EXIT, bash catches all fatal signals, even SIGVTALRM (26),
+        # only to clean up and exit. The script then shows whether it has a handler; bash keeps it open as 255.
+        case $(readlink $_process/exe) in
+            */bash | */dash | */sh)
+                if [ $1 = INT ] || catches $_process 26; then
+                    _source=$_process/fd/255
+                    [ -f $_source ] || _source=/orlop/job/script
+                    grep -Eqi "trap.*($1| $2)" $_source || continue
+                fi
+                ;;
+        esac
+        echo ${_process#/proc/}
     done
+}
+
+# catches PROCESS NUMBER
+catches() {
+    while read -r _field _mask; do
+        [ "$_field" = SigCgt: ] && [ $((0x${_mask#????????} >> ($2 - 1) & 1)) = 1 ] && return
+    done <$1/status
+    return 1
 }

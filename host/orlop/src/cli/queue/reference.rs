@@ -5,16 +5,21 @@ use crate::cli::terminal;
 use anyhow::{Result, bail, ensure};
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Gvr, Reason};
-use orlop_batch::{JobPhase, QUEUED_JOBS};
+use orlop_batch::{JOB_LABEL, JobPhase, QUEUED_JOBS};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_dashboard::queues::Job;
+use orlop_submit::JOB_IDS;
 use std::fmt;
 use std::str::FromStr;
+use std::time::{Duration, Instant};
 
 static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 const MAX_CANDIDATES: usize = 20;
+/// How long to wait for the QueuedJob of a new Job.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it.
+/// A job ID, `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it.
 #[derive(Clone, Debug)]
 pub(super) struct Reference {
     /// In lower case, singular or plural.
@@ -57,9 +62,18 @@ impl Reference {
         self.has_kind(&QUEUED_JOBS.group, "QueuedJob")
     }
 
+    /// `orlop queue submit` appends the job's ID to the name of its Job.
+    fn is_id_of(&self, job: &Job) -> bool {
+        let owner = &job.status.owner;
+        owner.kind == "Job"
+            && self.name.parse::<u32>().is_ok_and(|id| JOB_IDS.contains(&id))
+            && owner.name.rsplit_once('-').is_some_and(|(_, id)| id == self.name)
+    }
+
     fn matches(&self, job: &Job) -> bool {
         let (owner, is_bare) = (&job.status.owner, self.kind.is_none());
         job.name == self.name && (is_bare || self.is_queued_job())
+            || is_bare && self.is_id_of(job)
             || owner.name == self.name
                 && (is_bare || self.has_kind(split_api_version(&owner.api_version).0, &owner.kind))
     }
@@ -123,9 +137,29 @@ async fn ensure_latest(api: &Api, job: &Job) -> Result<()> {
     Ok(())
 }
 
+/// Returns the QueuedJob of a Job that was just submitted, which the scheduler writes a moment later.
+async fn wait_for_record(api: &Api, namespace: &str, reference: &Reference) -> Option<Job> {
+    if reference.kind.is_some() && !reference.has_kind("batch", "Job") {
+        return None;
+    }
+    let owner = api.0.get(ResourceRef::new(&JOBS, namespace, &reference.name)).await.ok()?;
+    let name = owner.label(JOB_LABEL)?;
+
+    let start = Instant::now();
+    while start.elapsed() < RECORD_TIMEOUT {
+        let record = api.0.get(ResourceRef::new(&QUEUED_JOBS, namespace, name)).await;
+        let job: Option<Job> = record.ok().and_then(|record| record.parse().ok());
+        if let Some(job) = job.filter(|job| !job.status.owner.name.is_empty()) {
+            return reference.matches(&job).then_some(job);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    None
+}
+
 /// Returns the jobs without duplicates, or an error if any reference does not name exactly one job.
 pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]) -> Result<Vec<Job>> {
-    let mut candidates = Vec::new();
+    let mut candidates: Vec<Job> = Vec::new();
     if let [only] = references
         && only.is_queued_job()
     {
@@ -138,6 +172,10 @@ pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]
     }
     let mut jobs: Vec<Job> = Vec::new();
     for reference in references {
+        if !candidates.iter().any(|job| reference.matches(job)) {
+            candidates.extend(wait_for_record(api, namespace, reference).await);
+        }
+
         let job = reference.choose(&candidates, namespace)?;
         if job.name != reference.name {
             ensure_latest(api, &job).await?;
@@ -180,6 +218,8 @@ mod tests {
             ("train-1", "batch/v1", "Job", "train", "Finished"),
             ("train-2", "batch/v1", "Job", "train", "Waiting"),
             ("train-3", "jobset.x-k8s.io/v1alpha2", "JobSet", "train", "Waiting"),
+            ("sweep-5", "batch/v1", "Job", "sweep-482193706", "Running"),
+            ("run-6", "batch/v1", "Job", "run-7", "Running"),
             ("solo-4", "v1", "Pod", "train-2", "Running"),
         ]
         .map(|(name, api_version, kind, owner, phase)| {
@@ -190,6 +230,7 @@ mod tests {
         let choose = |text: &str| text.parse::<Reference>()?.choose(&jobs, "lab").map(|job| job.name);
         for (text, name) in [
             ("train-1", "train-1"),
+            ("482193706", "sweep-5"),
             ("job/train", "train-2"),
             ("jobs.batch/train", "train-2"),
             ("JobSet/train", "train-3"),
@@ -202,6 +243,7 @@ mod tests {
             ("train", "matches 2 jobs"),
             ("train", "queuedjob/train-3   JobSet/train   Waiting"),
             ("train-2", "queuedjob/solo-4"),
+            ("7", "there is no job"),
             ("job.volcano.sh/train", "there is no job"),
             ("lab/job/train", "pass NAME or KIND/NAME"),
             ("/train", "pass NAME or KIND/NAME"),

@@ -4,9 +4,11 @@ mod session;
 mod waiting;
 
 use super::Scope;
-use super::submitter::{JOBS, Submitter, is_transient, report, warn};
+use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, report, warn};
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
+use orlop_apimachinery::json::pointer::items;
+use orlop_batch::reason;
 use orlop_client::{ApiClient, DeleteOptions, PatchType, Propagation, WriteOptions};
 use orlop_submit::{JobOptions, Plan, SHELL_LEASE};
 use serde_json::json;
@@ -14,6 +16,8 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
 #[command(args_override_self = true)]
@@ -66,12 +70,33 @@ async fn wait_and_connect(submitter: &Submitter, job: &str, command: &[String]) 
     let code = session::run(submitter, &pod, command)
         .await
         .with_context(|| format!("the session in {pod} failed"))?;
-    if code == exit_code(Signal::SIGKILL) {
+    if code != exit_code(Signal::SIGKILL) {
+        return Ok(code);
+    }
+
+    if has_timed_out(submitter, &pod).await {
+        report("The shell reached its time limit; request a longer one with --time.");
+        // A Job that is deleted before it has failed is recorded as cancelled.
+        let _ = tokio::time::timeout(OUTCOME_TIMEOUT, until_failed(submitter, job)).await;
+    } else {
         report(&format!(
             "The shell was killed, perhaps at its time or memory limit; see `orlop queue explain {job}`."
         ));
     }
     Ok(code)
+}
+
+async fn has_timed_out(submitter: &Submitter, pod: &str) -> bool {
+    let Ok(Some(pod)) = submitter.get(&PODS, pod).await else { return false };
+    items(&pod, "/status/conditions").any(|condition| condition["reason"] == reason::TIME_LIMIT_EXCEEDED)
+}
+
+async fn until_failed(submitter: &Submitter, name: &str) {
+    while let Ok(Some(job)) = submitter.get(&JOBS, name).await
+        && condition(&job, "Failed").is_none()
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Returns only if the lease cannot be renewed any more.

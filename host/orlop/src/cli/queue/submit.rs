@@ -135,10 +135,20 @@ async fn ensure_service(submitter: &Submitter, service: &Value) -> Result<()> {
 async fn wait(submitter: &Submitter, name: &str) -> Result<i32> {
     let mut interval = MIN_POLL_INTERVAL;
     let mut is_connected = true;
+    let mut reported: Option<String> = None;
     loop {
         match exit_code(submitter, name).await {
             Ok(Some(code)) => return Ok(code),
-            Ok(None) => is_connected = true,
+            Ok(None) => {
+                is_connected = true;
+                let blocked = why_blocked(submitter, name).await;
+                if blocked != reported
+                    && let Some(message) = &blocked
+                {
+                    report(&format!("warning: still waiting, but {name} cannot start: {message}"));
+                }
+                reported = blocked;
+            }
             Err(error) if !is_transient(&error) => return Err(error),
             Err(error) if is_connected => {
                 report(&format!("warning: {error:#}; still waiting"));
@@ -150,6 +160,14 @@ async fn wait(submitter: &Submitter, name: &str) -> Result<i32> {
         tokio::time::sleep(interval).await;
         interval = MAX_POLL_INTERVAL.min(interval + interval / 4);
     }
+}
+
+/// Returns the scheduler's message if the job cannot start unless something changes.
+async fn why_blocked(submitter: &Submitter, name: &str) -> Option<String> {
+    let job = submitter.get(&JOBS, name).await.ok()??;
+    let record_name = job["metadata"]["labels"][orlop_batch::JOB_LABEL].as_str()?;
+    let record = submitter.get(&orlop_batch::QUEUED_JOBS, record_name).await.ok()??;
+    (text(&record, "/status/phase") == "Blocked").then(|| text(&record, "/status/message").to_owned())
 }
 
 /// Returns the highest exit code of a Job's pods, once it has finished.

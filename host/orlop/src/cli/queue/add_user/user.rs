@@ -8,6 +8,7 @@ use orlop_batch::{Homes, QUEUE_LABEL};
 use orlop_dashboard::queues::QueueTree;
 use serde_json::{Value, json};
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 // The annotations of the Namespace. The plugin UserIdentity reads all but the last.
@@ -105,6 +106,11 @@ impl User {
                     ensure!(
                         wanted[key] != value,
                         "the {what} {value} belongs to the user of the namespace {name}"
+                    );
+                    ensure!(
+                        key != HOME || !Path::new(value).starts_with(&self.home),
+                        "{} contains the home of the user of the namespace {name}; set --home to the user's own directory",
+                        self.home
                     );
                 }
             }

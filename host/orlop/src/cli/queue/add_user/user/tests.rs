@@ -50,6 +50,16 @@ fn a_second_run_keeps_the_omitted_settings() {
 }
 
 #[test]
+fn a_home_cannot_contain_another() {
+    let ann = resolve("ann --queue lab --uid 2001 --home /mnt/home/ann", &[]).unwrap();
+    let namespaces = [namespace("ann", &ann.annotations())];
+
+    let error = resolve("an --queue lab --uid 2002 --home /mnt/home", &namespaces).unwrap_err();
+    assert!(error.to_string().contains("contains the home"), "{error}");
+    resolve("an --queue lab --uid 2002 --home /mnt/home/an", &namespaces).unwrap();
+}
+
+#[test]
 fn unsafe_or_incomplete_settings_are_refused() {
     let jane = resolve("Jane.Doe --queue course", &[]).unwrap();
     let namespaces = [namespace("jane-doe", &jane.annotations()), namespace("shop", &json!({}))];
