@@ -1,20 +1,17 @@
 //! How much of its wait counts in a group's favor.
 //!
-//! A group ages from its submission, but its user and its queues pay for every *turn*: a start that was not a backfill. So
-//! a series of large groups keeps most of its age, and runs without draining the cluster again for each. A flood of small
-//! groups pays more than it gains, and fair share alone orders it.
+//! A group ages from its submission, but its queues pay for every start, and its user for every *turn*: a start that was not
+//! a backfill. They pay in proportion to the work, so those who flood the queue share the turns by age fairly.
 
 use crate::backlog::Backlog;
 use crate::planner::View;
-use crate::room::Room;
 use crate::tree::{QueueId, Tree};
-use orlop_sdk::planner::{Amounts, Group, Time};
+use crate::usage::Load;
+use orlop_sdk::planner::{Changes, Cluster, Group, GroupId, Time};
 use std::collections::BTreeMap;
 
-/// A turn costs this many times the predicted run time. So aging alone keeps one group running for half of the time.
+/// A turn costs a user this many times the predicted cluster time. So aging alone wins at most half of the cluster.
 const TURN_COST: f64 = 2.0;
-/// A turn costs all of the age if it brings the use to this many times the group's requests.
-const FLOOD_SIZE: i64 = 8;
 
 /// The time from which the groups of a user or a queue age. It can be in the future.
 #[derive(Clone, Copy, Default)]
@@ -35,16 +32,6 @@ struct Clocks {
     users: BTreeMap<String, Clock>,
 }
 
-/// A group's turn, for one of the competitors that pay for it.
-pub(crate) struct Turn<'a> {
-    pub(crate) competitor: Competitor<'a>,
-    pub(crate) group: &'a Group,
-    /// What the user or queue uses with it.
-    pub(crate) in_use: &'a Amounts,
-    /// Whether it was out of order. A queue then adds its cost to that of earlier turns, so that weights hold.
-    pub(crate) is_extra: bool,
-}
-
 /// A user or queue that is ranked against its siblings.
 #[derive(Clone, Copy)]
 pub(crate) enum Competitor<'a> {
@@ -63,25 +50,76 @@ impl Competitor<'_> {
         }
     }
 
-    /// Returns how many times as much it pays as the sibling with the largest weight, so that aging follows the weights.
-    fn cost_factor(self, view: View) -> f64 {
+    /// Returns the age that it pays for running a group. A queue that gets exactly its weight keeps its age.
+    fn cost(self, view: View, group: &Group, run_time: Time) -> Time {
         let parent = match self {
             Self::Queue(queue) => view.tree[queue].path.get(1).copied(),
             Self::OwnGroups(queue) => Some(queue),
             Self::User(..) => None,
         };
-        parent.map_or(1.0, |parent| view.largest_weights[parent] / f64::from(self.weight(view)))
+
+        let size = Load::default().dominant_share(&group.requests, view.cluster);
+        let rate = parent.map_or(size * TURN_COST, |parent| {
+            // Without a maximum, a series of large groups would wait for months among many busy queues.
+            let Demand { total_weight, largest_weight, .. } = view.demands[parent];
+            (size * total_weight).min(TURN_COST * largest_weight) / f64::from(self.weight(view))
+        });
+        (run_time as f64 * rate) as Time
     }
+}
+
+/// Returns the queues that pay for a group.
+fn queues_of(tree: &Tree, group: &Group) -> impl Iterator<Item = Competitor<'static>> {
+    let queue = tree.find(&group.queue);
+    tree[queue].path.iter().copied().map(Competitor::Queue).chain([Competitor::OwnGroups(queue)])
+}
+
+/// A group that has ended.
+struct Correction {
+    group: Group,
+    /// Its run time minus the prediction.
+    excess: Time,
 }
 
 #[derive(Default)]
 pub(crate) struct Aging {
     queues: BTreeMap<String, Clocks>,
     /// When this instance began. It does not know the earlier turns, so the age from that time lasts for one turn only.
-    pub(crate) began: Option<Time>,
+    began: Option<Time>,
+    /// The run time that the queues of each running group have paid for.
+    prepaid: BTreeMap<GroupId, Time>,
+    corrections: Vec<Correction>,
 }
 
 impl Aging {
+    pub(crate) fn changing(&mut self, cluster: &Cluster, changes: &Changes) {
+        if changes.full {
+            self.began.get_or_insert(changes.now);
+            self.prepaid.clear();
+        }
+
+        for id in &changes.removed {
+            if let Some(prepaid) = self.prepaid.remove(id)
+                && let Some(group) = cluster.running.get(id)
+                && let Some(started) = group.started
+            {
+                self.corrections
+                    .push(Correction { group: group.clone(), excess: changes.now - started - prepaid });
+            }
+        }
+    }
+
+    /// Charges or refunds the queues of the groups that have ended, so that wrong predictions do not distort the weights.
+    pub(crate) fn correct(&mut self, view: View) {
+        for Correction { group, excess } in std::mem::take(&mut self.corrections) {
+            for queue in queues_of(view.tree, &group) {
+                let cost = queue.cost(view, &group, excess);
+                let since = self.clock(view, queue).0.map(|since| since.saturating_add(cost));
+                self.set(view, queue, Clock(since));
+            }
+        }
+    }
+
     pub(crate) fn clock(&self, view: View, competitor: Competitor) -> Clock {
         let clocks = |queue: QueueId| self.queues.get(&view.tree[queue].spec.name);
         let clock = match competitor {
@@ -93,60 +131,36 @@ impl Aging {
     }
 
     /// Returns a clock as it is after a turn.
-    pub(crate) fn after(&self, view: View, clock: Clock, turn: &Turn) -> Clock {
+    pub(crate) fn after(&self, view: View, clock: Clock, competitor: Competitor, group: &Group) -> Clock {
         let now = view.cluster.now;
-        let Some(run_time) = view.usage.predict(view.tree, turn.group) else { return Clock(Some(now)) };
+        let Some(run_time) = view.usage.predict(view.tree, group) else { return Clock(Some(now)) };
 
-        let mut requests = turn.group.requests.iter();
-        let runs_many = requests.all(|(resource, amount)| turn.in_use.get(resource) / FLOOD_SIZE >= amount);
-        let age = if runs_many { 0 } else { Clock(clock.0.or(self.began)).age(turn.group, now) };
-
-        let cost = run_time as f64 * TURN_COST * turn.competitor.cost_factor(view);
-        let debt = clock.0.filter(|since| {
-            *since > now && turn.is_extra && !matches!(turn.competitor, Competitor::User(..))
-        });
-        Clock(Some(debt.unwrap_or(now - age).saturating_add(cost as Time)))
+        // A young group that is backfilled must not take the age of the others in its queue.
+        let submitted = match competitor {
+            Competitor::Queue(queue) | Competitor::OwnGroups(queue) => view.demands[queue].oldest,
+            Competitor::User(..) => Some(group.submitted),
+        };
+        let since = clock.0.or(self.began).max(submitted).map_or(now, |since| since.min(now));
+        Clock(Some(since.saturating_add(competitor.cost(view, group, run_time))))
     }
 
-    /// Charges the user and the queues of a group that has just started. `started` has all starts of the pass.
-    pub(crate) fn charge_turn<'a>(
-        &mut self,
-        view: View,
-        room: &Room,
-        group: &Group,
-        started: impl Iterator<Item = &'a Group>,
-        is_extra: bool,
-    ) {
-        let queue = view.tree.find(&group.queue);
-        let account = view.cluster.accounts.get(&(group.queue.clone(), group.user.clone()));
-        let mut in_use = account.map(|account| account.allocated.clone()).unwrap_or_default();
-        for other in started.filter(|other| other.queue == group.queue && other.user == group.user) {
-            in_use += &other.requests;
+    /// Must be called for every group that starts.
+    pub(crate) fn charge_queues(&mut self, view: View, group: &Group) {
+        for queue in queues_of(view.tree, group) {
+            self.charge(view, queue, group);
         }
-        self.charge(
-            view,
-            &Turn { competitor: Competitor::User(queue, &group.user), group, is_extra, in_use: &in_use },
-        );
-
-        let mut in_use = room.owned(queue).clone();
-        view.tree[queue].children.iter().for_each(|&child| in_use -= room.owned(child));
-        self.charge(
-            view,
-            &Turn { competitor: Competitor::OwnGroups(queue), group, is_extra, in_use: &in_use },
-        );
-
-        for &above in &view.tree[queue].path {
-            self.charge(
-                view,
-                &Turn { competitor: Competitor::Queue(above), group, is_extra, in_use: room.owned(above) },
-            );
+        if let Some(run_time) = view.usage.predict(view.tree, group) {
+            self.prepaid.insert(group.id, run_time);
         }
     }
 
-    fn charge(&mut self, view: View, turn: &Turn) {
-        let competitor = turn.competitor;
-        let clock = self.after(view, self.clock(view, competitor), turn);
+    /// Charges a user or a queue for a group that has just started.
+    pub(crate) fn charge(&mut self, view: View, competitor: Competitor, group: &Group) {
+        let clock = self.after(view, self.clock(view, competitor), competitor, group);
+        self.set(view, competitor, clock);
+    }
 
+    fn set(&mut self, view: View, competitor: Competitor, clock: Clock) {
         let (Competitor::Queue(queue) | Competitor::OwnGroups(queue) | Competitor::User(queue, _)) =
             competitor;
         let clocks = self.queues.entry(view.tree[queue].spec.name.clone()).or_default();
@@ -158,15 +172,36 @@ impl Aging {
     }
 }
 
-/// Returns, for each queue, the largest weight among its children in which groups wait. It is at least 1.
-pub(crate) fn largest_weights(tree: &Tree, backlog: &Backlog) -> Vec<f64> {
-    let mut largest = vec![1.0_f64; tree.nodes.len()];
-    for node in &tree.nodes {
-        if node.paused_by.is_none() && backlog.lines(&node.spec.name).next().is_some() {
-            for &[child, parent] in node.path.array_windows() {
-                largest[parent] = largest[parent].max(tree[child].spec.weight.into());
-            }
+/// What waits in and below a queue. The weights are those of its waiting children, and 1 for its own groups.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Demand {
+    total_weight: f64,
+    largest_weight: f64,
+    /// The earliest submission among the first groups of the users.
+    oldest: Option<Time>,
+}
+
+impl Demand {
+    fn add(&mut self, weight: u32, submitted: Time) {
+        self.total_weight += f64::from(weight);
+        self.largest_weight = self.largest_weight.max(weight.into());
+        self.oldest = Some(self.oldest.map_or(submitted, |oldest| oldest.min(submitted)));
+    }
+}
+
+pub(crate) fn demands(tree: &Tree, backlog: &Backlog) -> Vec<Demand> {
+    let mut demands = vec![Demand::default(); tree.nodes.len()];
+    for (queue, node) in tree.nodes.iter().enumerate().rev().filter(|(_, node)| node.paused_by.is_none()) {
+        let firsts = backlog.lines(&node.spec.name).filter_map(|(_, line)| line.places.first());
+        if let Some(oldest) = firsts.map(|place| place.submitted).min() {
+            demands[queue].add(1, oldest);
+        }
+
+        if let Some(oldest) = demands[queue].oldest
+            && let Some(&parent) = node.path.get(1)
+        {
+            demands[parent].add(node.spec.weight.max(1), oldest);
         }
     }
-    largest
+    demands
 }

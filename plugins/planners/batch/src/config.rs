@@ -42,7 +42,7 @@ impl Config {
         self.order == QueueOrder::FirstComeFirstServed && self.backfill_order == BackfillOrder::QueueOrder
     }
 
-    /// Whether the order may be relaxed to shorten waits: by slack in reservations, and by reusing a drain.
+    /// Whether the order may be relaxed to shorten waits: by slack in reservations, and by the recovery from a drain.
     pub(crate) fn is_default_order(&self) -> bool {
         self.order == QueueOrder::FairShare && self.backfill_order == BackfillOrder::ShortestFirst
     }

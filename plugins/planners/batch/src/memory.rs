@@ -1,5 +1,6 @@
 //! What one pass leaves for the next. If it is lost, the host still knows which groups had a reservation.
 
+use crate::order::Turn;
 use crate::partitions::Partitions;
 use crate::tree::UNKNOWN;
 use orlop_sdk::planner::{GroupId, Time};
@@ -54,8 +55,9 @@ pub(crate) struct Note {
     pub(crate) has_displaced: bool,
     /// Whether it could start in the last pass, and left that pass to backfill.
     pub(crate) has_yielded: bool,
-    /// Whether it got its turn because the cluster was drained for another group.
-    pub(crate) reuses_drain: bool,
+    /// How it got its reservation or its claim on a limit.
+    pub(crate) turn: Turn,
+    pub(crate) drain: Drain,
     /// Its last search for victims that failed.
     pub(crate) failed_preemption: Option<FailedSearch>,
     /// Its last search for a reservation that failed.
@@ -79,10 +81,9 @@ pub(crate) struct Round {
     pub(crate) is_stale: bool,
 }
 
-/// The capacity that the reservation of a wide group leaves idle.
-#[derive(Clone, Copy)]
+/// The capacity that a reservation leaves idle.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Drain {
-    pub(crate) group: GroupId,
     pub(crate) as_of: Time,
     /// Up to `as_of`, in milliseconds of the whole cluster.
     pub(crate) idle_time: f64,
@@ -114,9 +115,10 @@ pub(crate) struct Memory {
     pub(crate) arrived: BTreeSet<GroupId>,
     pub(crate) sweep: Sweep,
     pub(crate) round: Round,
-    pub(crate) drain: Option<Drain>,
-    /// Until when wide groups go first.
-    pub(crate) drained_until: Option<Time>,
+    /// How this pass gives turns. A pass that is cut short leaves it to the next.
+    pub(crate) turn: Turn,
+    /// When the recovery from the last drain ends.
+    pub(crate) recovers_until: Option<Time>,
     pub(crate) partitions: Partitions,
     /// Counts the changes after which a search that has failed may succeed.
     pub(crate) generation: u64,
@@ -128,6 +130,14 @@ impl Memory {
         self.generation += 1;
         self.sweep.visited = 0;
         self.round.is_stale |= !self.round.moved.is_empty();
+    }
+
+    /// Returns how the successor of a group with a reservation or a claim is chosen.
+    pub(crate) fn turn_after(&self, holder: GroupId) -> Turn {
+        match self.notes.get(&holder).map(|note| note.turn) {
+            Some(Turn::ByUse) => Turn::ByAge,
+            Some(Turn::ByAge) | None => Turn::ByUse,
+        }
     }
 
     pub(crate) fn note(&mut self, group: GroupId) -> &mut Note {

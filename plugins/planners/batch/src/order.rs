@@ -6,6 +6,7 @@
 use crate::aging::{Clock, Competitor};
 use crate::backlog::{Class, Line, Place};
 use crate::config::{BackfillOrder, QueueOrder};
+use crate::memory::Memory;
 use crate::planner::View;
 use crate::room::Room;
 use crate::tree::{CLUSTER, QueueId};
@@ -23,7 +24,17 @@ const MAX_REFUSED_IN_CLASS: u32 = 2;
 const LONG: Time = DAY;
 
 /// Age counts this many times as much for a turn as in backfill, because a large group can start in no other way.
-const TURN_AGING: Time = 32;
+const TURN_AGING: Time = 256;
+
+/// How groups are ranked outside backfill. Successive reservations alternate between the two.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// By [`score`], in which age soon outweighs the share. This bounds the longest wait.
+    #[default]
+    ByAge,
+    /// By [`use_score`]. This protects light users from any number of older groups.
+    ByUse,
+}
 
 /// A group competing with those of other users or queues. The lowest is considered first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +70,11 @@ pub(crate) fn score(view: View, load: &Load, weight: u32, group: &Group, age: Ti
     }
 }
 
+/// Rates a user or queue by its share alone. With the requests, a new user could lose to a flood of smaller groups.
+pub(crate) fn use_score(view: View, load: &Load, weight: u32) -> f64 {
+    (load.dominant_share(&Amounts::default(), view.cluster) / f64::from(weight.max(1))).log2()
+}
+
 /// Lets short groups go first among the users of a queue: half the predicted run time counts like half the share. That ends
 /// once a user has used more than the mean of those who wait, so short groups do not win a larger share in the long run.
 pub(crate) fn length_score(view: View, load: &Load, mean: &Load, group: &Group) -> f64 {
@@ -82,6 +98,36 @@ struct Offer<'a> {
 
 fn first<'a>(offers: impl Iterator<Item = Offer<'a>>) -> Option<Offer<'a>> {
     offers.min_by_key(|offer| offer.rank)
+}
+
+/// The offer of a child, or of a queue's own groups.
+#[derive(Clone, Copy)]
+struct Candidate<'a, 'l> {
+    offer: Offer<'a>,
+    load: &'l Load,
+    /// The load without what is in use now.
+    past: &'l Load,
+    weight: u32,
+}
+
+/// Chooses among queues. A turn by use goes to the lightest only if it is below the first one's past use. Otherwise a queue
+/// with large groups would lose every such turn while one of them runs, whatever its weight.
+fn best_offer<'a, 'l>(
+    view: View,
+    turn: Turn,
+    candidates: impl Iterator<Item = Candidate<'a, 'l>> + Clone,
+) -> Option<Offer<'a>> {
+    let first = candidates.clone().min_by_key(|candidate| candidate.offer.rank)?;
+    if turn == Turn::ByAge {
+        return Some(first.offer);
+    }
+
+    let rank = |candidate: &Candidate, load| {
+        Rank::new(candidate.offer.rank.tier, use_score(view, load, candidate.weight), candidate.offer.group)
+    };
+    let lightest = candidates.min_by_key(|candidate| rank(candidate, candidate.load))?;
+    let is_lighter = rank(&lightest, lightest.load) < rank(&first, first.past);
+    Some(if is_lighter { lightest.offer } else { first.offer })
 }
 
 /// The groups of a class that have not been offered yet.
@@ -117,12 +163,16 @@ struct Lane<'a> {
     /// It holds a claim on a limit, and is offered before the groups of the users.
     pinned: Option<Offer<'a>>,
     is_backfilling: bool,
+    /// How it chooses among its users and its children.
+    turn: Turn,
     /// Of the queue's own groups, which compete with its children like a child of weight 1.
     own_load: Load,
+    own_past: Load,
     /// Of the users who wait.
     mean_load: Load,
     /// With its descendants.
     load: Load,
+    past: Load,
     /// The best offer in or below it, ranked for its parent.
     offer: Option<Offer<'a>>,
 }
@@ -151,7 +201,13 @@ pub(crate) struct Order<'a> {
 
 impl<'a> Order<'a> {
     /// `placed` are the groups that the pass has already made room for, and `pinned` those that hold a claim on a limit.
-    pub(crate) fn new(view: View<'a>, room: &Room, placed: &[&'a Group], pinned: &[&'a Group]) -> Self {
+    pub(crate) fn new(
+        view: View<'a>,
+        room: &Room,
+        memory: &Memory,
+        placed: &[&'a Group],
+        pinned: &[&'a Group],
+    ) -> Self {
         let View { cluster, tree, usage, backlog, .. } = view;
         let mut order =
             Self { view, lanes: tree.nodes.iter().map(|_| Lane::default()).collect(), has_left_out: false };
@@ -170,6 +226,10 @@ impl<'a> Order<'a> {
             order.lanes[queue].users = users.collect();
             order.lanes[queue].mean_load = Load::mean(order.lanes[queue].users.iter().map(|user| &user.load));
             order.lanes[queue].own_load = load;
+
+            let past = usage.past_of_queue(queue, cluster.now);
+            node.path.iter().for_each(|&above| order.lanes[above].past.add(&past, 1.0));
+            order.lanes[queue].own_past = past;
         }
         placed.iter().for_each(|group| order.charge(group));
         for group in pinned.iter().rev() {
@@ -177,11 +237,28 @@ impl<'a> Order<'a> {
             let rank = Rank::new(i64::MIN, 0.0, group);
             order.lanes[queue].pinned = Some(Offer { group, queue, user: None, is_guaranteed: false, rank });
         }
+        if view.config.order == QueueOrder::FairShare {
+            order.set_turns(room, memory, pinned);
+        }
         for queue in (0..tree.nodes.len()).rev() {
             (0..order.lanes[queue].users.len()).for_each(|user| order.advance(queue, user));
             order.choose(queue, room);
         }
         order
+    }
+
+    /// The claims on each limit alternate on their own. Other queues follow their parent.
+    fn set_turns(&mut self, room: &Room, memory: &Memory, pinned: &[&Group]) {
+        for (queue, node) in self.view.tree.nodes.iter().enumerate() {
+            let inherited = node.path.get(1).map_or(memory.turn, |&parent| self.lanes[parent].turn);
+            let mut holders = room.claims(queue).iter().map(|claim| claim.group.id);
+            let holder = holders.find(|id| pinned.iter().any(|group| group.id == *id));
+            self.lanes[queue].turn = holder.map_or(inherited, |id| memory.turn_after(id));
+        }
+    }
+
+    pub(crate) fn turn(&self, queue: QueueId) -> Turn {
+        self.lanes[queue].turn
     }
 
     /// Returns the next group, and whether its queue backfills.
@@ -287,14 +364,19 @@ impl<'a> Order<'a> {
             let group = view.cluster.waiting.get(&place.id)?;
             let clock = view.aging.borrow().clock(view, Competitor::User(queue, user.name));
             let age = age(view, clock, group, lane.is_backfilling);
-            let length = match view.config.order {
-                QueueOrder::FairShare => length_score(view, &user.load, &lane.mean_load, group),
+            let score = match view.config.order {
+                QueueOrder::FairShare if lane.turn == Turn::ByUse && !lane.is_backfilling => {
+                    use_score(view, &user.load, 1)
+                }
+                QueueOrder::FairShare => {
+                    score(view, &user.load, 1, group, age)
+                        + length_score(view, &user.load, &lane.mean_load, group)
+                }
                 QueueOrder::FirstComeFirstServed => {
                     run_time.map_or(0.0, |(predicted, _)| (predicted.max(1) as f64).log2())
                 }
             };
-            let rank =
-                Rank::new(-i64::from(group.priority), score(view, &user.load, 1, group, age) + length, group);
+            let rank = Rank::new(-i64::from(group.priority), score, group);
             Some(Offer { group, queue, user: Some(position), is_guaranteed: false, rank })
         });
         lane.offers.extend(offer.map(|offer| (offer.rank, offer)));
@@ -314,12 +396,18 @@ impl<'a> Order<'a> {
             Offer { rank: Rank::new(i64::from(!offer.is_guaranteed), score, offer.group), ..offer }
         };
         let own = first(lane.pinned.into_iter().chain(lane.offers.values().next().copied()));
-        let children = view.tree[queue].children.iter().filter_map(|&child| self.lanes[child].offer);
-        let best = first(
-            own.map(|offer| ranked(offer, Competitor::OwnGroups(queue), &lane.own_load, 1))
-                .into_iter()
-                .chain(children),
-        );
+        let own = own.map(|offer| Candidate {
+            offer: ranked(offer, Competitor::OwnGroups(queue), &lane.own_load, 1),
+            load: &lane.own_load,
+            past: &lane.own_past,
+            weight: 1,
+        });
+        let children = view.tree[queue].children.iter().filter_map(|&child| {
+            let Lane { offer, load, past, .. } = &self.lanes[child];
+            offer.map(|offer| Candidate { offer, load, past, weight: view.tree[child].spec.weight })
+        });
+
+        let best = best_offer(view, lane.turn, own.into_iter().chain(children));
         self.lanes[queue].offer = best.map(|mut offer| {
             offer.is_guaranteed |= room.covers(queue, room.owned(queue), &offer.group.requests);
             ranked(offer, Competitor::Queue(queue), &lane.load, view.tree[queue].spec.weight)

@@ -8,10 +8,11 @@ mod reserve;
 mod sweep;
 mod victims;
 
+use crate::aging::Competitor;
 use crate::backlog::Class;
 use crate::budgets::Budgets;
 use crate::memory::{FailedSearch, Holders, Memory, Reservation};
-use crate::order::{Order, Outcome};
+use crate::order::{Order, Outcome, Turn};
 use crate::partitions::Partition;
 use crate::planner::View;
 use crate::room::{Obstacle, Room};
@@ -118,14 +119,12 @@ impl<'a> Pass<'a> {
         }
         self.renew_reservations(before.reservations).await;
         let pinned = self.keep_limits(&before.limits);
-        if pinned.is_empty() {
-            self.reuse_drain().await;
-        }
         self.serve_in_order(&pinned).await;
         if !self.is_cut_short {
             self.reserve_independent().await;
+            self.memory.turn = Turn::ByAge;
         }
-        self.measure_drain();
+        self.measure_drains();
     }
 
     /// Returns when the next pass is due, and the groups that cannot fit.
@@ -183,7 +182,7 @@ impl<'a> Pass<'a> {
 
     async fn serve_in_order(&mut self, pinned: &[&'a Group]) {
         let tree = self.view.tree;
-        let mut order = Order::new(self.view, &self.room, &self.placed, pinned);
+        let mut order = Order::new(self.view, &self.room, self.memory, &self.placed, pinned);
         if !self.may_add_reservation() {
             for claim in self.room.claims(CLUSTER) {
                 let queue = tree.find(&claim.group.queue);
@@ -198,9 +197,15 @@ impl<'a> Pass<'a> {
                 order.pop(Outcome::Blocked, &self.room);
                 continue;
             }
-            let outcome = self.consider(group, is_backfill).await;
-            order.pop(outcome, &self.room);
+
             let queue = tree.find(&group.queue);
+            let is_candidate = !is_backfill && !self.holders.contains(group.id);
+            let outcome = self.consider(group, is_backfill).await;
+            if is_candidate && self.holders.contains(group.id) {
+                self.memory.note(group.id).turn = order.turn(queue);
+            }
+
+            order.pop(outcome, &self.room);
             if matches!(outcome, Outcome::Blocked | Outcome::Refused) || order.is_stalled(queue) {
                 order.backfill(queue, &self.room, |class| self.may_fit(queue, class));
             }
@@ -324,14 +329,17 @@ impl<'a> Pass<'a> {
         self.effort.started_pods += group.pods.max(1);
         self.started.insert(group.id);
         self.room.start(group);
+        self.view.aging.borrow_mut().charge_queues(self.view, group);
         self.place(group);
         Outcome::Placed
     }
 
+    /// Charges a group's user. After a drain, turns are free, so that a series of large groups keeps its age.
     fn charge_turn(&self, group: &Group) {
-        let started = self.placed.iter().copied().filter(|other| self.started.contains(&other.id));
-        let is_extra = self.memory.notes.get(&group.id).is_some_and(|note| note.reuses_drain);
-        self.view.aging.borrow_mut().charge_turn(self.view, &self.room, group, started, is_extra);
+        if !self.is_recovering() {
+            let user = Competitor::User(self.view.tree.find(&group.queue), &group.user);
+            self.view.aging.borrow_mut().charge(self.view, user, group);
+        }
     }
 
     /// Records that a group starts, preempts or has a reservation.

@@ -1,6 +1,6 @@
 //! Keeps the indexes up to date, and runs passes.
 
-use crate::aging::{Aging, largest_weights};
+use crate::aging::{Aging, Demand, demands};
 use crate::backlog::Backlog;
 use crate::config::Config;
 use crate::memory::{Memory, Reservation};
@@ -40,8 +40,8 @@ pub(crate) struct View<'a> {
     pub(crate) usage: &'a Usage,
     /// The only part that a pass changes: each turn affects the order of the groups behind it.
     pub(crate) aging: &'a RefCell<Aging>,
-    /// See [`largest_weights`].
-    pub(crate) largest_weights: &'a [f64],
+    /// By queue.
+    pub(crate) demands: &'a [Demand],
 }
 
 impl Planner for BatchPlanner {
@@ -50,9 +50,9 @@ impl Planner for BatchPlanner {
     }
 
     fn changing(&mut self, cluster: &Cluster, changes: &Changes) {
+        self.aging.get_mut().changing(cluster, changes);
         if changes.full {
             *self = Self { config: self.config, aging: std::mem::take(&mut self.aging), ..Self::default() };
-            self.aging.get_mut().began.get_or_insert(changes.now);
         } else {
             self.forget(cluster, changes);
         }
@@ -100,8 +100,9 @@ impl Planner for BatchPlanner {
             backlog: &self.backlog,
             usage: &self.usage,
             aging: &self.aging,
-            largest_weights: &largest_weights(tree, &self.backlog),
+            demands: &demands(tree, &self.backlog),
         };
+        self.aging.borrow_mut().correct(view);
 
         let mut pass = Pass::new(view, host, &mut self.memory);
         pass.run().await;

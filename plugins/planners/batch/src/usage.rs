@@ -126,6 +126,13 @@ impl Usage {
         self.load(&self.queues[queue].0, now)
     }
 
+    /// The same, without what is in use now.
+    pub(crate) fn past_of_queue(&self, queue: QueueId, now: Time) -> Load {
+        let mut load = self.of_queue(queue, now);
+        load.add(&self.queues[queue].0.allocated, -1.0);
+        load
+    }
+
     pub(crate) fn of_user(&self, queue: QueueId, user: &str, now: Time) -> Load {
         self.queues[queue].1.get(user).map(|user| self.load(&user.trend, now)).unwrap_or_default()
     }

@@ -41,6 +41,7 @@ impl<'a> Pass<'a> {
                 // Backfill left it out, so the groups behind it may fit too.
                 self.wake(self.view.cluster.now);
             } else if self.check(group).await == Some(true) {
+                self.memory.note(group.id).turn = self.memory.turn;
                 self.reserve(group, &Reservation::pending(group.id, self.view.cluster.now), None).await;
             }
         }
@@ -88,7 +89,7 @@ impl<'a> Pass<'a> {
         }
         let Some(backlog) = &candidates else { return Vec::new() };
 
-        let mut order = Order::new(View { backlog, ..self.view }, &self.room, &self.placed, &[]);
+        let mut order = Order::new(View { backlog, ..self.view }, &self.room, self.memory, &self.placed, &[]);
         let mut groups = Vec::new();
         while let Some((group, _)) = order.peek() {
             groups.extend(waiting.get(&group.id));

@@ -8,10 +8,12 @@ use super::Pass;
 use crate::memory::Reservation;
 use crate::order::Outcome;
 use crate::tree::{CLUSTER, UNKNOWN, end_of};
-use orlop_sdk::planner::{Group, GroupId, Step, Time};
+use orlop_sdk::planner::{Group, GroupId, HOUR, Step, Time};
 
 /// A reservation that moves to an earlier time leaves the wait divided by this for backfill.
 const SLACK_DIVISOR: Time = 10;
+/// Slack can leave the cluster idle. Without a maximum, long waits would cause more slack and thus longer waits.
+const MAX_SLACK: Time = HOUR;
 
 impl<'a> Pass<'a> {
     pub(super) async fn renew_reservations(&mut self, mut reservations: Vec<Reservation>) {
@@ -63,6 +65,9 @@ impl<'a> Pass<'a> {
         if self.start(group).await == Outcome::Placed {
             self.charge_turn(group);
             self.end_drain(group);
+            if !self.is_recovering() {
+                self.memory.turn = self.memory.turn_after(group.id);
+            }
             return true;
         }
         self.preempt(group).await || self.reserve(group, &reservation, None).await
@@ -147,5 +152,5 @@ impl<'a> Pass<'a> {
 /// Returns the time to reserve for a group that could start at `earliest`. Slack never delays it beyond its last reservation.
 pub(super) fn with_slack(group: &Group, last: &Reservation, earliest: Time) -> Time {
     let slack = if last.has_slack { earliest.saturating_sub(group.submitted) / SLACK_DIVISOR } else { 0 };
-    earliest.saturating_add(slack).min(last.at).max(earliest)
+    earliest.saturating_add(slack.min(MAX_SLACK)).min(last.at).max(earliest)
 }

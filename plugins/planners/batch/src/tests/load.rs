@@ -52,7 +52,7 @@ fn the_default_has_a_lower_slowdown_than_easy_and_a_similar_longest_wait() {
 
 #[test]
 fn a_light_user_goes_before_an_old_flood() {
-    for (flooders, gpus) in [(1, 1), (5, 1), (1, 4), (3, 4), (1, 8), (2, 8)] {
+    for (flooders, gpus) in [(1, 1), (5, 1), (1, 4), (3, 4), (1, 8), (2, 8), (20, 1), (20, 4)] {
         let mut pool = quiet_pool("{}", 8, vec![queue("a")]);
         for user in 0..flooders {
             pool.add((600 / flooders / gpus) as usize, &job(&format!("a/{user}"), gpus, HOUR));
@@ -66,7 +66,45 @@ fn a_light_user_goes_before_an_old_flood() {
 }
 
 #[test]
-fn a_flood_that_had_to_wait_loses_its_age_once_it_runs() {
+fn a_new_user_goes_before_a_class_that_floods_the_cluster_or_a_limit() {
+    for (gpus, course) in [(2, queue("a")), (8, queue("a")), (64, limited(8, queue("a")))] {
+        let mut pool = quiet_pool("{}", gpus, vec![course]);
+        for student in 0..20 {
+            pool.add(30, &job(&format!("a/{student}"), 2, HOUR));
+        }
+        pool.run_until(2 * DAY + MINUTE);
+
+        pool.reports = true;
+        let new = pool.one(job("a/new", gpus.min(4), 4 * HOUR));
+        pool.pass();
+        assert!(pool.statuses[&new].position.is_some_and(|position| position <= 3));
+
+        pool.reports = false;
+        pool.run_until(2 * DAY + 3 * HOUR);
+        assert_eq!(pool.count_started(&[new]), 1, "{gpus} GPUs");
+    }
+}
+
+#[test]
+fn weights_hold_while_large_jobs_keep_draining_the_cluster() {
+    for (weights, expected) in [([1, 4], 20), ([1, 1], 50), ([4, 1], 80)] {
+        let queues = [0, 1].map(|n| Queue { weight: weights[n], ..queue(["large", "small"][n]) });
+        let mut pool = quiet_pool("{}", 8, queues.into());
+        let large = pool.add(400, &job("large", 8, HOUR));
+        let small: Vec<GroupId> = (0..800).map(|n| pool.one(job("small", 2, (1 + n % 3) * HOUR))).collect();
+        pool.run_until(400 * HOUR);
+
+        let hours = |ids: &[GroupId], of: fn(usize) -> usize| -> usize {
+            (0..ids.len()).filter(|&n| pool.started.contains_key(&ids[n])).map(of).sum()
+        };
+        let used = [hours(&large, |_| 8), hours(&small, |n| 2 * (1 + n % 3))];
+        let percent = 100 * used[0] / (used[0] + used[1]);
+        assert!(percent.abs_diff(expected) <= 5, "{weights:?}: {percent} %");
+    }
+}
+
+#[test]
+fn a_flood_that_had_to_wait_gets_only_every_other_turn() {
     let mut pool = quiet_pool("{}", 8, vec![queue("a")]);
     pool.one(job("a/long", 8, 5 * DAY));
     pool.pass();
@@ -75,7 +113,7 @@ fn a_flood_that_had_to_wait_loses_its_age_once_it_runs() {
 
     let light = pool.one(job("a/light", 1, HOUR));
     pool.run_until(6 * DAY);
-    assert_eq!(pool.started[&light], 5 * DAY + HOUR);
+    assert_eq!(pool.started[&light], 5 * DAY + 2 * HOUR);
 }
 
 #[test]
@@ -136,16 +174,63 @@ fn passes_stop_while_nothing_changes() {
 }
 
 #[test]
-fn wide_jobs_reuse_a_drain_for_a_limited_time() {
+fn slack_is_at_most_an_hour() {
     let mut pool = quiet_pool("{}", 8, vec![queue("a")]);
-    pool.one(job("a/bob", 4, 2 * HOUR));
-    pool.pass();
-    let wide = pool.add(20, &job("a", 8, HOUR));
+    pool.submit(job("a", 8, 9 * DAY), 5 * DAY);
+    let large = pool.one(job("a", 8, DAY));
     pool.run_until(HOUR);
-    let small = pool.one(job("a/eve", 1, 9 * HOUR));
 
-    // Half of the cluster is idle for two hours, so wide jobs get the reservations of the next three.
+    pool.add(30, &job("a/bob", 8, 10 * MINUTE));
+    pool.run_until(6 * DAY);
+    assert_eq!(pool.started[&large], 5 * DAY + HOUR);
+}
+
+#[test]
+fn turns_go_by_age_for_a_limited_time_after_a_drain() {
+    // Half of the cluster is idle during the drain. The job that has the reservation when the recovery ends runs too.
+    for (drain, recovery) in [(6 * HOUR, 15 * HOUR), (4 * DAY, DAY)] {
+        let mut pool = quiet_pool("{}", 8, vec![queue("a")]);
+        pool.one(job("a/bob", 4, drain));
+        pool.pass();
+        pool.add(40, &job("a", 8, HOUR));
+        pool.run_until(drain - HOUR);
+
+        let small = pool.one(job("a/eve", 1, 9 * HOUR));
+        pool.run_until(7 * DAY);
+        assert_eq!(pool.started[&small], drain + recovery + HOUR);
+    }
+}
+
+#[test]
+fn a_queue_that_floods_late_gets_its_weight() {
+    let names = ["a", "b", "c", "d"];
+    let mut queues = names.map(queue).to_vec();
+    queues.push(Queue { weight: 4, ..queue("late") });
+    let mut pool = quiet_pool("{}", 8, queues);
+    for name in names {
+        pool.add(300, &job(name, 1, HOUR));
+    }
+    pool.run_until(4 * DAY + MINUTE);
+
+    let late = pool.add(300, &job("late", 1, HOUR));
+    pool.run_until(5 * DAY);
+    let started = pool.count_started(&late);
+    assert!((88..=120).contains(&started), "{started} of 192");
+}
+
+#[test]
+fn a_backfilled_job_does_not_reset_the_age_of_its_queue() {
+    let mut pool = quiet_pool("{}", 8, vec![queue("a"), queue("b"), queue("c")]);
+    pool.one(job("b", 7, DAY));
+    pool.pass();
+    pool.one(job("b", 8, HOUR));
+    pool.pass();
+    let old = pool.one(job("a", 8, HOUR));
     pool.run_until(12 * HOUR);
-    assert_eq!(pool.count_started(&wide), 4);
-    assert_eq!(pool.started[&small], 6 * HOUR);
+
+    pool.one(job("c", 8, HOUR));
+    pool.run_until(20 * HOUR);
+    pool.one(job("a/bob", 1, HOUR));
+    pool.run_until(2 * DAY);
+    assert_eq!(pool.started[&old], DAY + HOUR);
 }
