@@ -14,6 +14,7 @@ mod owners;
 mod pod_groups;
 mod pods;
 mod priorities;
+mod quotas;
 mod scope;
 mod settings;
 mod spelling;
@@ -70,6 +71,7 @@ pub(crate) struct QueueAdmission {
     priority_classes: Option<Arc<Cacher>>,
     queued_jobs: Option<Arc<Cacher>>,
     queues: Option<Arc<Cacher>>,
+    quotas: Option<Arc<Cacher>>,
     reservations: Option<Arc<Cacher>>,
 }
 
@@ -82,6 +84,7 @@ impl QueueAdmission {
             priority_classes: cacher("scheduling.k8s.io", "priorityclasses"),
             queued_jobs: cacher("orlop.dev", "queuedjobs"),
             queues: cacher("orlop.dev", "batchqueues"),
+            quotas: cacher("", "resourcequotas"),
             reservations: cacher("orlop.dev", "advancereservations"),
             cache,
             authorizer,

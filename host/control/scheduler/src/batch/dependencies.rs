@@ -11,8 +11,11 @@ use orlop_batch::condition::DEPENDENCIES_MET;
 use orlop_batch::{After, DEPENDENCIES_ANNOTATION, Dependency, DependencyError, JobPhase, Outcome, reason};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const SATISFIED: &str = "satisfied: ";
+/// The search for a cycle follows at most this many dependencies, so that a long pipeline stays cheap.
+const MAX_FOLLOWED: usize = 64;
 
 /// The dependencies of a Job whose condition DependenciesMet is not true yet.
 pub(super) struct Dependencies {
@@ -81,6 +84,9 @@ impl Jobs {
         old: Option<Dependencies>,
         new: Option<&mut Dependencies>,
     ) {
+        self.publish_cycle(dependent, old.as_ref());
+        self.publish_cycle(dependent, new.as_deref());
+
         let key = |name: &str| -> Key { (dependent.0.clone(), name.into()) };
         for dependency in old.iter().flat_map(Dependencies::iter) {
             self.dependents.remove(&(key(&dependency.job), dependent.1.clone()));
@@ -97,6 +103,32 @@ impl Jobs {
 
     /// Must be called after a Job was created, has finished or was deleted.
     pub(super) fn notify_dependents(&mut self, changed: &Key, outcome: Option<Outcome>) {
+        self.update_dependents(changed, |dependencies| {
+            dependencies.satisfy(|name| outcome.filter(|_| name == &*changed.1));
+        });
+    }
+
+    /// Handles the queued Jobs that were deleted while there was no leader. They may have succeeded first, so only
+    /// `afterany` is known to be satisfied. Must be called once all Jobs and QueuedJobs are loaded.
+    pub(super) fn notify_missed_deletions(&mut self) {
+        let mut deleted: Vec<Key> = Vec::new();
+        for (key, job) in &self.jobs {
+            let Some(stored) = job.stored.as_deref().filter(|it| it.owner.kind == "Job") else { continue };
+            let owner: Key = (key.0.clone(), stored.owner.name.as_str().into());
+            if !self.known_jobs.contains_key(&owner) {
+                deleted.push(owner);
+            }
+        }
+
+        for owner in deleted {
+            let satisfied = entry(&Dependency { after: After::Any, job: owner.1.to_string() });
+            self.update_dependents(&owner, |dependencies| {
+                dependencies.satisfied.insert(satisfied.clone());
+            });
+        }
+    }
+
+    fn update_dependents(&mut self, changed: &Key, update: impl Fn(&mut Dependencies)) {
         let entries =
             self.dependents.range((changed.clone(), "".into())..).take_while(|(on, _)| on == changed);
         let dependents: Vec<Key> = entries.map(|(_, name)| (changed.0.clone(), name.clone())).collect();
@@ -107,9 +139,48 @@ impl Jobs {
             };
             let workload = self.jobs.get_mut(&key).and_then(|job| job.workloads.get_mut(&dependent.1));
             if let Some(dependencies) = workload.and_then(|workload| workload.dependencies.as_mut()) {
-                dependencies.satisfy(|name| outcome.filter(|_| name == &*changed.1));
+                update(dependencies);
             }
             self.review_job(&key);
+        }
+    }
+
+    fn queued_job_of(&self, name: &Key) -> Option<&Key> {
+        self.known_jobs.get(name)?.job.as_ref()
+    }
+
+    /// Returns the Jobs for which these dependencies wait, directly or through other Jobs.
+    fn prerequisites(&self, namespace: &Arc<str>, dependencies: &Dependencies) -> BTreeSet<Key> {
+        let mut found = BTreeSet::new();
+        let mut pending = vec![dependencies];
+        let mut followed = 0;
+
+        while let Some(next) = pending.pop() {
+            for dependency in next.unsatisfied().take(MAX_FOLLOWED - followed) {
+                followed += 1;
+                let name: Key = (namespace.clone(), dependency.job.as_str().into());
+                let job = self.queued_job_of(&name).and_then(|key| self.jobs.get(key));
+                let further = job.and_then(|job| job.workloads.get(&name.1)?.dependencies.as_ref());
+                if found.insert(name) {
+                    pending.extend(further);
+                }
+            }
+        }
+        found
+    }
+
+    /// Updates the statuses of the other jobs in a cycle that a change of a Job may close or break.
+    fn publish_cycle(&mut self, dependent: &Key, dependencies: Option<&Dependencies>) {
+        let Some(dependencies) = dependencies else { return };
+        let prerequisites = self.prerequisites(&dependent.0, dependencies);
+        if !prerequisites.contains(dependent) {
+            return;
+        }
+
+        for name in &prerequisites {
+            if let Some(key) = self.queued_job_of(name).cloned() {
+                self.outbox.publish_job(&key, true);
+            }
         }
     }
 
@@ -133,6 +204,10 @@ impl Jobs {
                 Some(_) => continue,
             };
             return never(format!("The job depends on {}, but that Job {state}", entry(dependency)));
+        }
+
+        if self.prerequisites(&key.0, dependencies).iter().any(|name| self.queued_job_of(name) == Some(key)) {
+            return never("The job's dependencies form a cycle".to_owned());
         }
 
         let message =

@@ -9,6 +9,9 @@ use crate::action::Key;
 use orlop_batch::{JobPhase, Submission, reason};
 use orlop_sdk::planner::Time;
 
+/// Precedes the cause in the message of a job that is held after start timeouts.
+pub(super) const RELEASE_ADVICE: &str = "`orlop queue release` tries again. ";
+
 fn waiting(reason: &'static str, message: impl Into<String>) -> Block {
     Block { phase: JobPhase::Waiting, reason, message: message.into() }
 }
@@ -31,9 +34,7 @@ impl Job {
 
         let attempts = self.start_timeouts;
         if attempts > 0 && attempts.is_multiple_of(MAX_ATTEMPTS) {
-            let message = format!(
-                "The job is held after {attempts} attempts; `orlop queue release` tries again. {cause}"
-            );
+            let message = format!("The job is held after {attempts} attempts; {RELEASE_ADVICE}{cause}");
             return Some(Block { phase: JobPhase::Held, reason: reason::START_TIMEOUT, message });
         }
 
@@ -45,6 +46,13 @@ impl Job {
         let (name, _) = self.workloads.iter().find(|(_, workload)| workload.is_suspended)?;
         let message = format!("The Job {name:?} is suspended. Set spec.suspend to false to let it start.");
         Some(Block { phase: JobPhase::Held, reason: reason::SUSPENDED, message })
+    }
+
+    fn scaled_to_zero(&self) -> Option<Block> {
+        let (name, _) = self.workloads.iter().find(|(_, it)| it.initial == 0 && !it.is_ending)?;
+        let message =
+            format!("The Job {name:?} is scaled to 0 pods. Raise spec.parallelism to let it start.");
+        (self.remaining_pods() == 0).then(|| waiting(reason::WAITING_FOR_PODS, message))
     }
 
     /// Returns why the API server does not accept its pods.
@@ -102,6 +110,6 @@ impl Jobs {
     pub(super) fn missing_pods(&self, key: &Key, job: &Job) -> Option<Block> {
         let refusal = self.admit(key, job.submission.as_ref()?).err();
         let cause = refusal.or_else(|| self.absent_workload(key, job)).or_else(|| job.rejection());
-        cause.or_else(|| (!job.has_pods()).then(awaits_controller))
+        cause.or_else(|| (!job.has_pods()).then(|| job.scaled_to_zero().unwrap_or_else(awaits_controller)))
     }
 }

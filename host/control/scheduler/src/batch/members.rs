@@ -65,6 +65,7 @@ impl Batch {
         let time = self.time(now);
         self.is_loading = false;
         self.jobs.refresh(time);
+        self.jobs.notify_missed_deletions();
 
         let mut hours: HashMap<Key, Hours> = HashMap::new();
         for pod in ended {

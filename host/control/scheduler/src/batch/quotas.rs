@@ -23,7 +23,7 @@ const CLAIM_TIME: Time = 2 * SECOND;
 /// How long a stalled job leaves its share to others before the planner examines it again.
 const YIELD_TIME: Time = 120 * SECOND;
 /// The planner's reasons that the end of other jobs does not resolve.
-const STALLED: [&str; 4] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused"];
+const STALLED: [&str; 5] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused", "UnqueuedPods"];
 
 struct Quota {
     hard: ResourceList,

@@ -46,12 +46,19 @@ impl NotStarted {
             )
         };
         let failing = containers().find(is_failing);
-        if failing.is_none() && in_state("running").next().is_some() {
+        if failing.is_none() && is_initializing(pod, &status) {
             return None;
         }
 
         let name = pod.name();
-        let mut message = match failing.or(in_state("waiting").next()) {
+        let probed = in_state("running").find(|it| it["started"] == false);
+        let mut message = match failing.or(probed).or(in_state("waiting").next()) {
+            Some(container) if container["state"]["running"].is_object() => {
+                format!(
+                    "The container {} of the pod {name:?} has not passed its startup probe.",
+                    container["name"]
+                )
+            }
             Some(container) => {
                 let waiting = &container["state"]["waiting"];
                 let cause = format!("{}: {}", text(&waiting["reason"]), text(&waiting["message"]));
@@ -69,6 +76,16 @@ impl NotStarted {
         let excused = containers().filter_map(interrupted_run_time).fold(0, Time::max);
         Some(Self { since: since + excused, has_error: failing.is_some(), message })
     }
+}
+
+/// Whether an init container runs. A sidecar does not count, because it also runs while the pod is stuck.
+fn is_initializing(pod: &Object, status: &Value) -> bool {
+    let specs = pod.value_at("spec.initContainers");
+    let is_sidecar =
+        |name: &Value| items(&specs).any(|it| it["name"] == *name && it["restartPolicy"] == "Always");
+
+    items(&status["initContainerStatuses"])
+        .any(|it| it["state"]["running"].is_object() && !is_sidecar(&it["name"]))
 }
 
 /// Returns how long a container last ran, unless it has succeeded.

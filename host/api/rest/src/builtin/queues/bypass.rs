@@ -60,7 +60,7 @@ impl Bypass {
         Self::of_spec(&new["spec"]).filter(|_| old.is_none()).or(by_owner)
     }
 
-    /// Any change of the spec counts, because it could run another program with an existing bypass.
+    /// Any change of the spec but a reduction counts, because it could run another program with an existing bypass.
     fn of_workload(scope: &Scope<'_>, new: &Value, old: Option<&Value>) -> Option<Self> {
         if scope.mandatory.is_some() {
             return None;
@@ -69,8 +69,9 @@ impl Bypass {
         // Even a DaemonSet that names a queue can adopt a pod that has none.
         let by_kind = Source::root(new).is("apps", "DaemonSet").then_some(Self::DaemonSet);
         let find = |workload: &Value| Self::within(scope, workload).or(by_kind);
-        find(new)
-            .filter(|found| old.is_none_or(|old| old["spec"] != new["spec"] || find(old) != Some(*found)))
+        find(new).filter(|found| {
+            old.is_none_or(|old| !keeps_or_reduces(&new["spec"], &old["spec"]) || find(old) != Some(*found))
+        })
     }
 
     const fn advice(self) -> &'static str {
@@ -86,6 +87,22 @@ impl Bypass {
             }
         }
     }
+}
+
+/// Whether an update leaves a workload's spec unchanged, except to scale it down or to suspend it.
+fn keeps_or_reduces(new: &Value, old: &Value) -> bool {
+    let (Some(new_fields), Some(old_fields)) = (new.as_object(), old.as_object()) else { return new == old };
+
+    new_fields.keys().chain(old_fields.keys()).all(|field| {
+        let is_reduced = match field.as_str() {
+            "replicas" | "parallelism" => {
+                new[field].as_u64().zip(old[field].as_u64()).is_some_and(|(new, old)| new < old)
+            }
+            "suspend" => new[field] == true,
+            _ => false,
+        };
+        is_reduced || new.get(field) == old.get(field)
+    })
 }
 
 impl QueueAdmission {

@@ -52,6 +52,12 @@ fn activates_time_limit(new: &Value, old: &Value, stamp: &Submission) -> bool {
     stamp.time_limit == Some(limit) && before.is_none_or(|before| before.time_limit != Some(limit))
 }
 
+/// Whether a Job from an earlier release can get its stamp without an edit. While it has pods, the stamp could stop them,
+/// by applying a time limit that was ignored until then.
+fn is_queued_and_idle(job: &Value) -> bool {
+    submitter([job]).is_some() && job["status"]["active"].as_u64().unwrap_or(0) == 0
+}
+
 pub(crate) struct JobHooks;
 
 impl TypeHooks for JobHooks {
@@ -77,7 +83,9 @@ impl QueueAdmission {
         let old = change.old();
         let before = old.and_then(read_stamp);
         if matches!(change, Change::Update(Part::Status | Part::Field, _)) {
-            return write_stamp(job, before.as_ref());
+            let is_missing = before.is_none() && is_queued_and_idle(job);
+            let stamp = if is_missing { self.submission_of_job(target, job)? } else { before };
+            return write_stamp(job, stamp.as_ref());
         }
 
         // Existing pods keep their job, even if the labels of an owner or of the namespace have changed.

@@ -217,6 +217,7 @@ impl QueueAdmission {
             inputs = Inputs::read(self, target.namespace, pod);
         }
         if let Some((job, submission)) = self.submit(cx, target, pod, &inputs).await? {
+            self.check_gang_quota(cx, target, pod, &job, &submission)?;
             return write_stamp(pod, &job, &submission);
         }
 

@@ -99,6 +99,8 @@ fn an_update_cannot_add_or_reuse_a_bypass() {
         let path = format!("{DEPLOYMENTS}/web");
         f.post(DEPLOYMENTS, &with_field(deployment("web"), "nodeName", "n1")).await.ok();
         f.merge_as("ann", &format!("{path}/scale"), &json!({"spec": {"replicas": 9}})).await.refused(403);
+        f.merge_as("ann", &path, &json!({"spec": {"replicas": 0, "minReadySeconds": 7}})).await.refused(403);
+        f.merge_as("ann", &format!("{path}/scale"), &json!({"spec": {"replicas": 0}})).await.ok();
         f.merge_as("ann", &path, &with(json!({}), "labels", "team", "a")).await.ok();
         f.merge_as("ann", &path, &json!({"spec": {"template": {"spec": {"nodeName": null}}}})).await.ok();
     });

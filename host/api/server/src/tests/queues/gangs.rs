@@ -282,3 +282,46 @@ fn the_label_of_kueue_counts_only_with_queues_and_without_kueue() {
         assert_eq!(submit("theirs").await, json!([true, null]));
     });
 }
+
+#[test]
+fn two_pod_groups_cannot_each_take_half_of_a_quota() {
+    run(async {
+        let f = cluster().await;
+        crate::tests::quota::limit(&f, "q", json!({"hard": {"pods": "4"}})).await;
+        let create = async |group: &str| {
+            let member = with(queued(unnamed(), "gpu"), "labels", "kueue.x-k8s.io/pod-group-name", group);
+            f.post(PODS, &with(member, "annotations", "kueue.x-k8s.io/pod-group-total-count", "3")).await
+        };
+
+        for group in ["a", "b", "a"] {
+            create(group).await.ok();
+        }
+        says(&create("b").await.refused(403), "podgroup-a-");
+        says(&create("c").await.refused(403), "podgroup-a-");
+
+        create("a").await.ok();
+        says(&create("b").await.refused(403), "exceeded quota");
+    });
+}
+
+#[test]
+fn a_job_without_a_stamp_gets_one_when_it_has_no_pods() {
+    run(async {
+        let f = cluster().await;
+
+        // Like a Job of an earlier release, one that is older than its PodGroup has no stamp.
+        let mut early = queued(job("j", json!({})), "gpu");
+        early["spec"]["template"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"});
+        f.post(JOBS, &early).await.ok();
+        let group =
+            json!({"metadata": {"name": "g"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 1}}}});
+        f.post("/apis/scheduling.k8s.io/v1beta1/namespaces/default/podgroups", &group).await.ok();
+        f.settled().await;
+
+        for (active, is_stamped) in [(1, false), (0, true)] {
+            let status = json!({"status": {"active": active}});
+            let updated = f.patch(&format!("{JOBS}/j/status"), "merge-patch+json", &status).await.ok();
+            assert_eq!(stamp(&updated).is_object(), is_stamped);
+        }
+    });
+}

@@ -180,6 +180,10 @@ fn a_job_that_never_starts_is_held_and_a_slow_one_gets_more_time() {
     c.pass(22);
     assert_eq!(c.state("a"), "Held/StartTimeout/2");
 
+    c.change_leader();
+    c.pass(2);
+    assert!(c.status("a").unwrap().message.ends_with("ImagePullBackOff."));
+
     c.waiting_reason = Some("ContainerCreating");
     c.object(BatchKind::Job, "a")["spec"]["hold"] = json!(false);
     c.pass(38);
@@ -303,4 +307,60 @@ fn the_run_of_a_failed_init_container_does_not_count_toward_the_start_timeout() 
 
     c.pass(8);
     assert_eq!(c.status("a").unwrap().start_timeouts, Some(1));
+}
+
+#[test]
+fn a_running_sidecar_does_not_suspend_the_start_timeout() {
+    let mut c = JobCluster::new(json!({"startTimeout": "10s"}));
+    c.waiting_reason = Some("PodInitializing");
+    c.submit("a", 1)["spec"]["template"]["spec"]["initContainers"] =
+        json!([{"name": "proxy", "restartPolicy": "Always"}]);
+    c.pass(2);
+
+    c.pods.get_mut("a-1").unwrap()["status"]["initContainerStatuses"] =
+        json!([{"name": "proxy", "started": false, "state": {"running": {}}}]);
+    c.pass(3);
+    assert!(c.status("a").unwrap().message.ends_with("has not passed its startup probe."));
+
+    c.pass(9);
+    assert_eq!(c.status("a").unwrap().start_timeouts, Some(1));
+}
+
+#[test]
+fn a_deletion_between_two_leaders_satisfies_only_afterany() {
+    let mut c = JobCluster::new(json!({}));
+    c.submit("a", 1);
+    annotate(c.submit("any", 1), DEPENDENCIES_ANNOTATION, "afterany:a");
+    annotate(c.submit("notok", 1), DEPENDENCIES_ANNOTATION, "afternotok:a");
+    c.pass(2);
+
+    c.object(BatchKind::Job, "a")["status"]["owner"] = json!({"kind": "Job", "name": "a", "uid": "a"});
+    c.delete_job("a");
+    c.change_leader();
+    c.pass(4);
+    assert_eq!([c.state("any"), c.state("notok")], ["Running//1", "Blocked/DependencyNeverSatisfied/0"]);
+}
+
+#[test]
+fn jobs_are_blocked_while_their_dependencies_form_a_cycle() {
+    let states = |c: &JobCluster| ["a", "b", "c"].map(|name| c.state(name));
+    let mut c = JobCluster::new(json!({}));
+    for (name, dependency) in [("a", "afterok:b"), ("b", "afterok:c"), ("c", "afterok:a")] {
+        annotate(c.submit(name, 1), DEPENDENCIES_ANNOTATION, dependency);
+        c.pass(2);
+    }
+    assert_eq!(states(&c), ["Blocked/DependencyNeverSatisfied/0"; 3]);
+
+    c.submit("d", 1);
+    annotate(c.job("c"), DEPENDENCIES_ANNOTATION, "afterok:d");
+    c.pass(2);
+    assert_eq!(states(&c), ["Waiting/Dependency/0"; 3]);
+}
+
+#[test]
+fn a_job_that_is_scaled_to_zero_reports_it() {
+    let mut c = JobCluster::new(json!({}));
+    c.submit("a", 1)["spec"]["parallelism"] = json!(0);
+    c.pass(2);
+    assert!(c.status("a").unwrap().message.contains("spec.parallelism"));
 }
