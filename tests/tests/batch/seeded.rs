@@ -18,7 +18,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-const MAIN_TIER_SEEDS: Range<u64> = 0..4;
+const MAIN_TIER_SEEDS: Range<u64> = 4..8;
 const SEEDS_PER_SERVER: usize = 8;
 /// The final state must last this long, because a snapshot is not atomic and statuses lag.
 const STABLE_ROUNDS: u64 = 2 * ROUNDS_PER_SECOND;

@@ -108,7 +108,7 @@ impl User {
                         "the {what} {value} belongs to the user of the namespace {name}"
                     );
                     ensure!(
-                        key != HOME || !Path::new(value).starts_with(&self.home),
+                        key != HOME || !Path::new(&value).starts_with(&self.home),
                         "{} contains the home of the user of the namespace {name}; set --home to the user's own directory",
                         self.home
                     );
