@@ -28,6 +28,7 @@ use orlop_rest::decode::Format;
 use orlop_rest::delete::DeleteRequest;
 use orlop_rest::dispatch::{Outcome, Rest, Write};
 use orlop_rest::list_options::ListQuery;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
@@ -212,8 +213,12 @@ impl ApiClient for LoopbackClient {
         let own =
             described.filter(|one| self.api.aggregation.remote(&one.gvr.group, &one.gvr.version).is_none());
         let mut all: Vec<ApiResource> = own.chain(local_client::resources(&self.api.aggregation)).collect();
-        // The versions of a group are in priority order.
-        for one in &mut all {
+
+        // The sort is stable, because the versions of CRDs and aggregated APIs are already in order.
+        let mut by_priority: Vec<_> = all.iter_mut().collect();
+        by_priority
+            .sort_by_key(|one| Reverse(crate::aggregation::priority(&one.gvr.group, &one.gvr.version)));
+        for one in by_priority {
             one.preferred = seen.insert((one.gvr.group.clone(), one.gvr.resource.clone()));
         }
         Ok(all)
