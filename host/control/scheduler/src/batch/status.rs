@@ -19,6 +19,9 @@ const ROUND: Time = SECOND;
 const JOBS_PER_ROUND: usize = 200;
 const EXAMINED_PER_ROUND: usize = 5000;
 const PODS_PER_ROUND: usize = 500;
+/// The time after a round with few writes, one of which has created the QueuedJob of a Job that has no pods yet.
+const SHORT_ROUND: Time = ROUND / 10;
+const WRITES_PER_SHORT_ROUND: usize = JOBS_PER_ROUND / 10;
 /// With more unwritten jobs than this, finished jobs are forgotten without a record.
 const MAX_BACKLOG: usize = 50_000;
 /// How often changed accounts and queues are written, and how often accounts that merely accumulate usage.
@@ -222,6 +225,7 @@ impl Jobs {
         }
 
         let limit = publications.len() + JOBS_PER_ROUND;
+        let mut expects_pods = false;
         for _ in 0..EXAMINED_PER_ROUND {
             let Some(outbox) = self.outbox.pending.as_mut().filter(|_| publications.len() < limit) else {
                 break;
@@ -258,6 +262,13 @@ impl Jobs {
             let exists = job.stored.replace(Box::new(status)).is_some();
             job.is_restored = false;
             publications.push(Publication::Job { status: job.stored.clone(), key, exists, warns });
+            expects_pods |= !exists && !job.has_pods();
+        }
+
+        // Otherwise a job that starts at once would be reported as waiting while it runs.
+        let is_short = expects_pods && publications.len() <= WRITES_PER_SHORT_ROUND;
+        if let Some(outbox) = self.outbox.pending.as_mut().filter(|_| is_short) {
+            outbox.next_round = now + SHORT_ROUND;
         }
         publications
     }
