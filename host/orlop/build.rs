@@ -1,4 +1,4 @@
-//! Embeds the built-in plugins and the pod shim that `cargo xtask plugins` built, and records the commit of the binary.
+//! Embeds the built-in plugins, their native code and the pod shim that `cargo xtask` built, and records the commit.
 //!
 //! A release build that does not go through `cargo xtask`, such as `cargo install`, builds them here. Any other build
 //! omits them if they are missing, and the binary reports that when a server is started.
@@ -25,10 +25,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let artifacts = if is_alone { build(&manifest.join("../.."))? } else { target }.join("orlop");
     let plugins_dir = artifacts.join("embedded");
     let cross_target = env::var("TARGET").ok().filter(|target| env::var("HOST").as_ref() != Ok(target));
-    let shim = artifacts.join(cross_target.unwrap_or_default()).join("orlop-shim");
+    let native = artifacts.join(cross_target.unwrap_or_default());
+    let shim = native.join("orlop-shim");
+    let precompiled = native.join("precompiled");
     if !is_alone {
         println!("cargo::rerun-if-changed={}", plugins_dir.display());
         println!("cargo::rerun-if-changed={}", shim.display());
+        println!("cargo::rerun-if-changed={}", precompiled.display());
     }
 
     let mut plugins: Vec<PathBuf> = match fs::read_dir(&plugins_dir) {
@@ -59,10 +62,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         )?;
     }
     out.push_str("];\n");
-    if shim.is_file() {
-        writeln!(out, "pub(crate) static SHIM: &[u8] = include_bytes!({});", literal(&shim)?)?;
-    } else {
-        out.push_str("pub(crate) static SHIM: &[u8] = &[];\n");
+    for (name, file) in [("SHIM", shim), ("PRECOMPILED", precompiled)] {
+        let bytes =
+            if file.is_file() { format!("include_bytes!({})", literal(&file)?) } else { "&[]".into() };
+        writeln!(out, "pub(crate) static {name}: &[u8] = {bytes};")?;
     }
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("embedded.rs"), out)?;
     Ok(())
@@ -91,12 +94,15 @@ fn links_with_lld() -> bool {
 /// Builds the embedded artifacts and returns their target directory. It is separate because the outer cargo has locked
 /// its own.
 fn build(repository: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
-    for sources in ["Cargo.lock", "host", "plugins", "runtime/shim"] {
+    for sources in ["Cargo.lock", "host", "plugins", "runtime"] {
         println!("cargo::rerun-if-changed={}", repository.join(sources).display());
     }
     let target = PathBuf::from(env::var("OUT_DIR")?).join("target");
     let mut cargo = Command::new(env::var("CARGO")?);
-    cargo.args(["xtask", "plugins", "--no-image"]).current_dir(repository).env("CARGO_TARGET_DIR", &target);
+    cargo
+        .args(["xtask", "plugins", "--no-image", "--precompile"])
+        .current_dir(repository)
+        .env("CARGO_TARGET_DIR", &target);
     // These variables are meant for the host build, and would override the flags for plugins.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WORKSPACE_WRAPPER"] {
         cargo.env_remove(name);

@@ -2,6 +2,7 @@
 //!
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
 //! - `embedded/<name>.zst`: the same, compressed for the binary with `embedded/dictionary`
+//! - `precompiled`: their native code, and `<target>/precompiled` for another architecture
 //! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
@@ -15,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use zstd::bulk::{Compressor, Decompressor};
+
+const PRECOMPILER: &str = "orlop-precompile";
 
 /// The directory of all artifacts.
 pub(crate) fn directory() -> PathBuf {
@@ -67,6 +70,10 @@ pub(crate) fn embedded() -> Result<()> {
 /// Builds the artifacts that the binary embeds.
 pub(crate) fn embedded_files() -> Result<()> {
     guests()?;
+
+    // While an input of its build script is missing, cargo rebuilds the binary every time.
+    fs::File::options().create(true).append(true).open(precompiled_file(Architecture::HOST))?;
+
     shim(Architecture::HOST)
 }
 
@@ -92,9 +99,36 @@ fn build_release(architecture: Architecture, cargo_args: Vec<String>) -> Result<
     if architecture != Architecture::HOST {
         shim(architecture)?;
     }
+
+    let output = target().join(architecture.cross_target().unwrap_or_default()).join("release");
+    progress::build("orlop", &packages, &["--release", "--bin", PRECOMPILER])?;
+    precompile(architecture, &output)?;
+
     step("linking orlop");
     progress::build("orlop", &packages, &["--release", "--bin", "orlop"])?;
-    Ok(target().join(architecture.cross_target().unwrap_or_default()).join("release/orlop"))
+    Ok(output.join("orlop"))
+}
+
+/// Compiles the built-in plugins to native code with a development build of the compiler; needs [`embedded_files`].
+/// `build` is a `cargo build` command with the packages and settings of the surrounding build, to share its libraries.
+pub(crate) fn precompile_with(build: &mut Command) -> Result<()> {
+    run(build.args(["--bin", PRECOMPILER]))?;
+    precompile(Architecture::HOST, &target().join("debug"))
+}
+
+/// Runs the compiler in the directory `binaries`, under emulation if it is for another architecture.
+fn precompile(architecture: Architecture, binaries: &Path) -> Result<()> {
+    step("compiling the plugins to native code");
+    let mut command = architecture.command(&binaries.join(PRECOMPILER));
+    command.arg(precompiled_file(architecture));
+    for entry in fs::read_dir(directory().join("plugins"))? {
+        command.arg(entry?.path());
+    }
+    run(&mut command)
+}
+
+fn precompiled_file(architecture: Architecture) -> PathBuf {
+    shim_file(architecture).with_file_name("precompiled")
 }
 
 /// The cargo arguments that select the binary and its libraries. Builds of the same packages resolve the same features.
@@ -175,6 +209,8 @@ pub(crate) fn shim_file(architecture: Architecture) -> PathBuf {
 pub(crate) fn for_tests() -> Result<()> {
     step("building orlop for the tests (the first build takes several minutes)");
     // Use the features of the whole workspace, so that the tests do not compile any dependency twice.
+    precompile_with(cargo().args(["build", "--workspace"]))?;
+    step("linking orlop");
     run(cargo().args(["build", "--workspace", "--bin", "orlop"]))
 }
 

@@ -76,6 +76,9 @@ enum Command {
         /// Skip the test image, which needs busybox
         #[arg(long)]
         no_image: bool,
+        /// Also compile the plugins to native code, which first builds the WebAssembly compiler
+        #[arg(long)]
+        precompile: bool,
     },
     /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
@@ -116,9 +119,13 @@ fn run(command: Command) -> Result<()> {
         Command::Verify => suite::verify(),
         Command::Fix => suite::fix(),
         Command::Package(args) => package::make(args),
-        Command::Plugins { no_image } => {
+        Command::Plugins { no_image, precompile } => {
             prerequisites::wasm_target()?;
-            if no_image { artifacts::embedded_files() } else { artifacts::embedded() }
+            if no_image { artifacts::embedded_files() } else { artifacts::embedded() }?;
+            if precompile {
+                artifacts::precompile_with(shell::cargo().args(["build", "--package=orlop-plugin"]))?;
+            }
+            Ok(())
         }
         Command::PreviousRelease { commit } => {
             println!("{}", releases::build(&commit)?.display());

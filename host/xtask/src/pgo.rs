@@ -45,6 +45,7 @@ pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
     prerequisites::wasm_target()?;
     let profdata = llvm_profdata()?;
     artifacts::embedded()?;
+    artifacts::precompile_with(cargo().args(["build", "--quiet", "--workspace"]))?;
 
     // Profiles of another binary must not be merged in.
     let work = std::path::absolute(target().join("pgo"))?;

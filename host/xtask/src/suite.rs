@@ -35,6 +35,7 @@ pub(crate) fn test_once() -> Result<()> {
     let lints = Alongside::new()?;
     step("building the libraries, with their lints");
     artifacts::embedded_beside(|| run(lints.tell(cargo().args(["build", "--workspace", "--lib"]))))?;
+    artifacts::precompile_with(lints.tell(cargo().args(["build", "--workspace"])))?;
     step("building the binary and the tests, with their lints");
     run(lints.tell(cargo().args(["build", "--workspace", "--all-targets"])))?;
     tests(&[], Some(&lints))
@@ -66,14 +67,6 @@ pub(crate) fn processors() -> usize {
 }
 
 fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
-    if filter.is_empty() {
-        // Otherwise the first tests would spend their timeouts waiting for that, in competition with those that run rustc.
-        artifacts::compile_plugins(
-            &artifacts::binary(Profile::Dev),
-            &artifacts::directory(),
-            &artifacts::plugin_cache(),
-        )?;
-    }
     step("running the tests");
     // Most tests spend half of their time waiting for a server or a node.
     let mut command = runner("default", processors() + processors().div_ceil(2).min(4));

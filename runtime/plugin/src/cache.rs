@@ -1,7 +1,7 @@
 //! An on-disk cache of compiled code, keyed by digest and by the engine's compatibility hash.
 //!
 //! Loaded code runs natively, so the cache is as trusted as this binary. Only our user can access the directory, and it
-//! contains only code that this process or its child compiled from validated WebAssembly. Files are written under a
+//! contains only code that this binary embeds, or has compiled from validated WebAssembly. Files are written under a
 //! temporary name and renamed. A checksum file next to each detects torn writes.
 //!
 //! Invariant: the only user-derived input to [`Cache::load`] is a digest that this process computed from the
@@ -76,24 +76,22 @@ impl Cache {
         deserialize(engine, &path)
     }
 
-    /// Stores `component` and returns it mapped from the file, so that its code can be paged.
+    /// Stores a serialized component and returns it mapped from the file, so that its code can be paged.
     pub(crate) fn store(
         &self,
         engine: &Engine,
         digest: &Digest,
-        component: &Component,
+        code: &[u8],
     ) -> io::Result<Option<Component>> {
-        let code = component.serialize().map_err(io::Error::other)?;
         let path = self.path(digest);
-        self.trim();
         // A file that a power cut damaged fails its checksum and is compiled again.
-        write_unsynced(&path, &code, PRIVATE)?;
-        write_unsynced(path.with_extension(CHECKSUM), crc32fast::hash(&code).to_be_bytes(), PRIVATE)?;
+        write_unsynced(&path, code, PRIVATE)?;
+        write_unsynced(path.with_extension(CHECKSUM), crc32fast::hash(code).to_be_bytes(), PRIVATE)?;
         Ok(deserialize(engine, &path))
     }
 
     /// Removes the oldest files beyond the limits, and partial files left by a killed process.
-    fn trim(&self) {
+    pub(crate) fn trim(&self) {
         let Ok(entries) = fs::read_dir(&self.directory) else { return };
         let mut files: Vec<(std::time::SystemTime, u64, PathBuf)> = Vec::new();
         for entry in entries.flatten() {
@@ -145,12 +143,12 @@ fn checksum(path: &Path) -> io::Result<[u8; 4]> {
 )]
 fn deserialize(engine: &Engine, path: &Path) -> Option<Component> {
     // SAFETY: the file is in a directory that only our user can write to (checked in `Cache::open`). `Cache::store`
-    // wrote it from a component that this binary compiled, under a name that contains the engine's compatibility hash.
-    // wasmtime checks the version and settings again.
+    // wrote it from a component that this binary embeds or compiled, under a name that contains the engine's
+    // compatibility hash. wasmtime checks the version and settings again.
     match unsafe { Component::deserialize_file(engine, path) } {
         Ok(component) => Some(component),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "compiled plugin cannot be loaded, compiling it again");
+            tracing::warn!(path = %path.display(), %error, "cannot map a compiled plugin from the cache");
             None
         }
     }

@@ -4,6 +4,7 @@ use crate::error::PluginError;
 use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
 use crate::wasi;
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use wasmtime::Engine;
@@ -138,8 +139,8 @@ fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
 }
 
 impl Runtime {
-    /// Compiles a plugin or loads it from the cache. Compilation uses all cores for between tens of milliseconds and
-    /// several seconds, in this process or in a child, so call this on a blocking thread.
+    /// Compiles a plugin, unless the cache or the binary has its code. Compilation uses all cores for between tens of
+    /// milliseconds and several seconds, in this process or in a child, so call this on a blocking thread.
     ///
     /// # Errors
     /// See [`inspect`]. Also fails if the code is invalid.
@@ -153,23 +154,16 @@ impl Runtime {
     /// # Errors
     /// See [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
-        let (is_component, manifest, imports) = read(wasm)?;
-        check_imports(&imports, manifest.kind)?;
+        let manifest = manifest_of(wasm)?;
         let engine = self.engine(manifest.kind);
-        let mut found = self.cached(engine, &digest);
+
+        let mut found = self.cached(engine, &digest).or_else(|| self.precompiled(engine, &digest));
         if found.is_none() {
             found = self.compile_in_child(engine, &digest, wasm)?;
         }
         let component = match found {
             Some(component) => component,
-            None => {
-                let component = if is_component {
-                    compile(engine, wasm)?
-                } else {
-                    compile(engine, &componentize(wasm)?)?
-                };
-                self.remember(engine, &digest, component)
-            }
+            None => self.remember(engine, &digest, compile(engine, &to_component(wasm)?)?),
         };
         Ok(Compiled { digest, manifest: Arc::new(manifest), component })
     }
@@ -179,15 +173,19 @@ fn compile(engine: &Engine, component: &[u8]) -> Result<Component, PluginError> 
     Component::from_binary(engine, component).map_err(|e| malformed(chain(&e)))
 }
 
-/// Wraps a core module that carries `component-type` sections into a component.
-fn componentize(module: &[u8]) -> Result<Vec<u8>, PluginError> {
+/// Wraps a core module that carries `component-type` sections into a component. A component is returned unchanged.
+pub(crate) fn to_component(module: &[u8]) -> Result<Cow<'_, [u8]>, PluginError> {
+    if wasmparser::Parser::is_component(module) {
+        return Ok(module.into());
+    }
+
     let encoder = ComponentEncoder::default();
     let incompatible = |e| PluginError::Incompatible { message: format!("{e:#}") };
     let encoder = encoder.module(module).map_err(incompatible)?;
     // The adapter is included only if the module imports WASI preview 1.
     let adapter = wasi_preview1_component_adapter_provider::WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER;
     let mut encoder = encoder.adapter(wasi::PREVIEW_1, adapter).map_err(incompatible)?;
-    encoder.encode().map_err(|e| PluginError::Incompatible { message: format!("{e:#}") })
+    encoder.encode().map(Cow::Owned).map_err(incompatible)
 }
 
 fn malformed(message: impl Into<String>) -> PluginError {

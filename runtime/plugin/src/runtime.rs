@@ -6,6 +6,7 @@ use crate::compiler::Compiler;
 use crate::error::PluginError;
 use crate::manifest::Kind;
 use crate::observer::Observer;
+use crate::precompiled::{Precompiled, Selected};
 use crate::ticker::Ticker;
 use std::ffi::OsString;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -43,6 +44,8 @@ pub struct RuntimeOptions {
     /// A command that runs [`compile_from_stdin`](crate::compile_from_stdin), with the cache directory appended as its
     /// last argument. Without it, or without a cache, compilation runs in-process. Not supported for metered runtimes.
     pub compiler: Option<Vec<OsString>>,
+    /// Native code that is used instead of compiling, if it matches the CPU and the engine.
+    pub precompiled: Option<Precompiled>,
     /// If set, deadlines are measured in fuel at this rate instead of in time, so a call has the same outcome on every
     /// host. This slows code down and is meant for tests and replay.
     pub fuel_per_millisecond: Option<u64>,
@@ -59,6 +62,7 @@ pub struct Runtime {
     background: Engine,
     cache: Option<Cache>,
     compiler: Option<Compiler>,
+    precompiled: Option<Selected>,
     pub(crate) ticker: Arc<Ticker>,
     pub(crate) fuel_per_millisecond: Option<u64>,
     pub(crate) predictable_random: bool,
@@ -71,7 +75,7 @@ impl Runtime {
     /// # Errors
     /// See [`RuntimeError`].
     pub fn new(options: &RuntimeOptions) -> Result<Self, RuntimeError> {
-        let config = config(options.fuel_per_millisecond.is_some());
+        let config = config(options.fuel_per_millisecond.is_some(), AddressSpace::of_process());
         let hot = Engine::new(&config).map_err(|e| RuntimeError::Engine(e.into()))?;
         let background = Engine::new(&config).map_err(|e| RuntimeError::Engine(e.into()))?;
         let ticker = Ticker::start(vec![hot.clone(), background.clone()]).map_err(RuntimeError::Thread)?;
@@ -80,13 +84,20 @@ impl Runtime {
             Some(directory) => {
                 let cache = Cache::open(directory, compatibility(&hot))
                     .map_err(|source| RuntimeError::Cache { directory: directory.clone(), source })?;
+                cache.trim();
                 Some(cache)
             }
         };
+        let precompiled = options.precompiled.map(|code| code.select(&hot)).transpose().unwrap_or_else(|reason| {
+            tracing::warn!(%reason, "the precompiled plugins cannot run on this host; compiling those that are not cached");
+            None
+        });
+
         Ok(Self {
             hot,
             background,
             cache,
+            precompiled,
             compiler: options
                 .compiler
                 .clone()
@@ -110,6 +121,18 @@ impl Runtime {
 
     pub(crate) fn cached(&self, engine: &Engine, digest: &Digest) -> Option<Component> {
         self.cache.as_ref()?.load(engine, digest)
+    }
+
+    /// Loads a built-in plugin's code from the binary. It is mapped from the cache if possible, so that code that never
+    /// runs is not resident.
+    pub(crate) fn precompiled(&self, engine: &Engine, digest: &Digest) -> Option<Component> {
+        let code = self.precompiled.as_ref()?.unpack(digest)?;
+
+        let mapped = self.cache.as_ref().and_then(|cache| {
+            let _alone = cache.lock_compilation(digest);
+            store(cache, engine, digest, code.bytes())
+        });
+        mapped.or_else(|| code.load(engine).ok())
     }
 
     /// Compiles in a child process and loads the result from the cache. Returns `None` if the caller must compile.
@@ -141,17 +164,20 @@ impl Runtime {
     /// Caches compiled code on disk if possible, and returns its memory-mapped form.
     pub(crate) fn remember(&self, engine: &Engine, digest: &Digest, component: Component) -> Component {
         let Some(cache) = &self.cache else { return component };
-        match cache.store(engine, digest, &component) {
-            Ok(mapped) => mapped.unwrap_or(component),
-            Err(error) => {
-                tracing::warn!(%error, "compiled plugin could not be cached");
-                component
-            }
-        }
+        cache.trim();
+        let mapped = component.serialize().ok().and_then(|code| store(cache, engine, digest, &code));
+        mapped.unwrap_or(component)
     }
 }
 
-fn config(metered: bool) -> Config {
+fn store(cache: &Cache, engine: &Engine, digest: &Digest, code: &[u8]) -> Option<Component> {
+    cache.store(engine, digest, code).unwrap_or_else(|error| {
+        tracing::warn!(%error, "compiled plugin could not be cached");
+        None
+    })
+}
+
+pub(crate) fn config(metered: bool, address_space: AddressSpace) -> Config {
     let mut config = Config::new();
     config
         .epoch_interruption(!metered)
@@ -167,7 +193,7 @@ fn config(metered: bool) -> Config {
         .native_unwind_info(false)
         .max_wasm_stack(512 << 10)
         .parallel_compilation(true);
-    if has_small_address_space() {
+    if address_space == AddressSpace::Small {
         // Compiled code then checks bounds itself, and a memory that outgrows this is moved.
         config
             .memory_reservation(256 << 20)
@@ -183,15 +209,23 @@ fn config(metered: bool) -> Config {
 
 /// Each instance normally reserves 4 GiB of addresses. The kernels of many arm64 boards give a process 512 GiB, which
 /// would limit a master to about 120 instances.
-fn has_small_address_space() -> bool {
-    use nix::sys::resource::{Resource, getrlimit};
-    let limit = getrlimit(Resource::RLIMIT_AS).map_or(u64::MAX, |(soft, _)| soft);
-    // Stacks are near the top of the address space.
-    limit.min((&raw const limit).addr() as u64) < 1 << 43
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AddressSpace {
+    Large,
+    Small,
+}
+
+impl AddressSpace {
+    fn of_process() -> Self {
+        use nix::sys::resource::{Resource, getrlimit};
+        let limit = getrlimit(Resource::RLIMIT_AS).map_or(u64::MAX, |(soft, _)| soft);
+        // Stacks are near the top of the address space.
+        if limit.min((&raw const limit).addr() as u64) < 1 << 43 { Self::Small } else { Self::Large }
+    }
 }
 
 /// Returns a key for the engine's settings and for the way this crate builds components.
-fn compatibility(engine: &Engine) -> String {
+pub(crate) fn compatibility(engine: &Engine) -> String {
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
     env!("CARGO_PKG_VERSION").hash(&mut hasher);

@@ -38,6 +38,8 @@ use tokio_util::task::TaskTracker;
 pub struct Options {
     /// The plugins embedded in the binary.
     pub builtins: Builtins,
+    /// Their native code.
+    pub precompiled: Option<orlop_plugin::Precompiled>,
     /// The command that compiles a plugin; see [`orlop_plugin::compile_from_stdin`]. `None` compiles in-process.
     pub compiler: Option<Vec<OsString>>,
     /// The directory of compiled plugins.
@@ -116,6 +118,7 @@ impl PluginSystem {
         let runtime = Runtime::new(&RuntimeOptions {
             cache: Some(options.cache.clone()),
             compiler: options.compiler.clone(),
+            precompiled: options.precompiled,
             observer: Some(monitor.clone()),
             ..RuntimeOptions::default()
         });

@@ -22,7 +22,7 @@ pub const HOST: Host = Host {
     check_plan,
     check_object,
     wakes: wakes::wakes,
-    scheduler_plugins: || orlop_simulator::Modules::new([], None),
+    scheduler_plugins: || orlop_simulator::Modules::new([], None, None),
 };
 
 /// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.

@@ -55,9 +55,10 @@ impl Modules {
     /// If the runtime cannot start.
     pub fn new(
         builtins: impl IntoIterator<Item = EmbeddedModule>,
+        precompiled: Option<orlop_plugin::Precompiled>,
         cache: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let options = RuntimeOptions { predictable_random: true, ..RuntimeOptions::default() };
+        let options = RuntimeOptions { precompiled, predictable_random: true, ..RuntimeOptions::default() };
         let cached = Runtime::new(&RuntimeOptions { cache, ..options.clone() });
         let runtime = Arc::new(cached.or_else(|_| Runtime::new(&options))?);
         let mut this = Self {

@@ -131,7 +131,11 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
     let builtins = crate::embedded::plugins()?.iter().map(|(_, wasm)| *wasm);
     let experiment = Experiment {
         input,
-        modules: Modules::new(builtins, args.plugin_cache.clone().or_else(plugin::compiled_cache))?,
+        modules: Modules::new(
+            builtins,
+            crate::embedded::precompiled(),
+            args.plugin_cache.clone().or_else(plugin::compiled_cache),
+        )?,
         module_files: args.modules.clone(),
         scheduler_config: args.scheduler_config.clone(),
         variants,

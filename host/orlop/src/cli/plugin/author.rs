@@ -98,8 +98,13 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
 
 /// The host's adapters, with this binary's scheduler plugins.
 fn host() -> Host {
-    let scheduler_plugins =
-        || Modules::new(crate::embedded::PLUGINS.iter().map(|(_, wasm)| *wasm), compiled());
+    let scheduler_plugins = || {
+        Modules::new(
+            crate::embedded::PLUGINS.iter().map(|(_, wasm)| *wasm),
+            crate::embedded::precompiled(),
+            compiled(),
+        )
+    };
     Host { scheduler_plugins, ..HOST }
 }
 

@@ -14,6 +14,7 @@ fn workbench() -> Workbench {
     let scheduler_plugins = || {
         Modules::new(
             built_in().iter().map(|(_, wasm)| orlop_plugin_manager::object::EmbeddedModule::Plain(wasm)),
+            None,
             Some(compiled()),
         )
     };
