@@ -53,8 +53,7 @@ pub(crate) fn up(size: Size) -> Result<()> {
     }
     step("importing the example's image");
     server.import(&artifacts::image_file())?;
-    step(&format!("applying {EXAMPLE}, once the plugins are compiled"));
-    // On the first start, a small host needs about a second to compile each plugin, and each step needs some.
+    step(&format!("applying {EXAMPLE}"));
     wait("the namespace's ServiceAccount", Duration::from_mins(5), || {
         Ok(server.kubectl().args(["get", "serviceaccount", "default"]).output()?.status.success())
     })?;

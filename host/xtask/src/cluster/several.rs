@@ -151,7 +151,6 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
 fn wait_for_node(machine: Machine, started: &mut Started<'_>) -> Result<()> {
     let name = machine.name();
     let condition = r#"jsonpath={.status.conditions[?(@.type=="Ready")].status}"#;
-    // The first master compiles the plugins, some of which nodes need.
     wait(&format!("{name} to be Ready"), Duration::from_mins(5), || {
         started.check_alive()?;
         let said = process(FIRST).kubectl().args(["get", "node", &name, "-o", condition]).output()?;

@@ -15,8 +15,7 @@ use tempfile::TempDir;
 /// The longest wait for one step of an emulated CPU.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The features that Cranelift looks for, except AVX-512, which QEMU cannot emulate. Plugins that were compiled on a host
-/// with the same ones are valid in the guest; otherwise the guest compiles them itself, which takes many minutes.
+/// It includes x86-64-v2, which the precompiled plugins need.
 const CPU: &str =
     "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+xsave,+xsaveopt,+avx,+avx2,+fma,+bmi1,+bmi2,+abm,+aes,+pclmulqdq";
 

@@ -2,7 +2,7 @@
 
 use crate::guest::{Files, Guest, lan, retry};
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, NetNs, Running, artifact, repository, succeed};
+use orlop_tests::{NetNs, Running, repository, succeed};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,6 @@ type Step = fn(&mut Server) -> Result<()>;
 #[test]
 fn from_installation_to_removal() -> Result<()> {
     let (files, netns) = (Files::new()?, NetNs::new()?);
-    compile_plugins(&files)?;
     succeed(Command::new("sh").args(["-c", "cp -L \"$(command -v kubectl)\" \"$0\""]).arg(files.input()))?;
     let _lan = lan(&netns)?;
     let guest = Guest::new(&files, &netns, 1)?;
@@ -46,15 +45,6 @@ fn from_installation_to_removal() -> Result<()> {
         println!("{name}: {} s", start.elapsed().as_secs());
     }
     Ok(())
-}
-
-/// Lets a cluster on this host compile the built-in plugins, which takes an emulated CPU many times longer.
-fn compile_plugins(files: &Files) -> Result<()> {
-    let cluster = Cluster::start()?;
-    cluster.apply(&fs::read_to_string(repository().join("docs/examples/web.yaml"))?)?;
-    cluster.wait_for(&["deployment", "web"], "{.status.readyReplicas}", "3")?;
-    let cache = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name("plugin-cache");
-    succeed(Command::new("cp").arg("-a").arg(cache).arg(files.input())).map(drop)
 }
 
 struct Server {
@@ -131,7 +121,6 @@ fn install(s: &mut Server) -> Result<()> {
         "test $(stat -fc %T /sys/fs/cgroup) = cgroup2fs
          install_package
          orlop check
-         cp -a plugin-cache /var/lib/orlop/
          echo 'ORLOP_FLAGS=\"--eviction-hard memory.available<{EVICTION_THRESHOLD_MIB}Mi --leader-elect-lease-duration 90s\"' >>/etc/orlop/orlop.env
          systemctl enable --now orlop-server"
     ))?;

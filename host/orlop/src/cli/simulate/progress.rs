@@ -14,7 +14,7 @@ pub(super) fn show_during<T>(work: impl FnOnce(&Progress) -> T) -> T {
     let show = move || {
         while finished.recv_timeout(Duration::from_secs(interval)) == Err(RecvTimeoutError::Timeout) {
             let state = match progress.jobs() {
-                (_, 0) => "Compiling plugins".to_owned(),
+                (_, 0) => "Loading plugins".to_owned(),
                 (done, total) => format!("Simulating: {} %, {done} of {total} jobs", done * 100 / total),
             };
             _ = write!(std::io::stderr(), "{start}{state} ({} s){end}", started.elapsed().as_secs());
