@@ -1,4 +1,4 @@
-//! Builds a small, reproducible OCI image from Debian's busybox-static, because a test host may not reach any registry.
+//! Writes reproducible OCI archives, and a test image from Debian's busybox-static for hosts that reach no registry.
 
 use crate::shell::output;
 use anyhow::{Context, Result};
@@ -25,16 +25,26 @@ pub(crate) fn busybox(binary: &Path) -> Result<Vec<u8>> {
         "rootfs": { "type": "layers", "diff_ids": [layer_digest] },
         "history": [{ "created_by": "busybox-static" }],
     }))?;
+    Ok(layout(REFERENCE, &config, "application/vnd.oci.image.layer.v1.tar", &layer)?.into_inner()?)
+}
+
+/// Starts the archive of an image with one layer.
+pub(crate) fn layout(
+    reference: &str,
+    config: &[u8],
+    layer_type: &str,
+    layer: &[u8],
+) -> Result<Builder<Vec<u8>>> {
     let manifest = serde_json::to_vec(&json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
+        "config": descriptor("application/vnd.oci.image.config.v1+json", config),
+        "layers": [descriptor(layer_type, layer)],
     }))?;
     let mut entry = descriptor("application/vnd.oci.image.manifest.v1+json", &manifest);
     entry["annotations"] = json!({
-        "org.opencontainers.image.ref.name": "latest",
-        "io.containerd.image.name": REFERENCE,
+        "org.opencontainers.image.ref.name": reference.rsplit(':').next(),
+        "io.containerd.image.name": reference,
     });
     let index = serde_json::to_vec(&json!({
         "schemaVersion": 2,
@@ -45,10 +55,14 @@ pub(crate) fn busybox(binary: &Path) -> Result<Vec<u8>> {
     let mut out = Builder::new(Vec::new());
     file(&mut out, "oci-layout", 0o644, br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     file(&mut out, "index.json", 0o644, &index)?;
-    for blob in [&layer, &config, &manifest] {
-        file(&mut out, &format!("blobs/sha256/{}", digest(blob).trim_start_matches("sha256:")), 0o644, blob)?;
+    for blob in [layer, config, &manifest] {
+        file(&mut out, &blob_path(blob), 0o644, blob)?;
     }
-    Ok(out.into_inner()?)
+    Ok(out)
+}
+
+pub(crate) fn blob_path(blob: &[u8]) -> String {
+    format!("blobs/{}", digest(blob).replace(':', "/"))
 }
 
 fn layer(binary: &Path) -> Result<Vec<u8>> {
@@ -85,7 +99,7 @@ fn layer(binary: &Path) -> Result<Vec<u8>> {
     Ok(out.into_inner()?)
 }
 
-fn file(out: &mut Builder<Vec<u8>>, path: &str, mode: u32, bytes: &[u8]) -> Result<()> {
+pub(crate) fn file(out: &mut Builder<Vec<u8>>, path: &str, mode: u32, bytes: &[u8]) -> Result<()> {
     let mut header = Header::new_gnu();
     header.set_entry_type(EntryType::Regular);
     header.set_mode(mode);
@@ -102,7 +116,7 @@ fn root_owned(header: &mut Header) {
     header.set_mtime(0);
 }
 
-fn digest(bytes: &[u8]) -> String {
+pub(crate) fn digest(bytes: &[u8]) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
 

@@ -21,9 +21,11 @@ mod package;
 mod pgo;
 mod prerequisites;
 mod progress;
+mod release;
 mod releases;
 mod shell;
 mod suite;
+mod third_party;
 mod tidy;
 mod timings;
 
@@ -79,6 +81,8 @@ enum Command {
     },
     /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
+    /// Build the packages, container image, SBOM, notices and checksums into target/release-files/
+    Release(release::Args),
     /// Build an earlier release from git without optimization, and print the path of its binary
     PreviousRelease {
         /// The release's commit
@@ -116,6 +120,7 @@ fn run(command: Command) -> Result<()> {
         Command::Verify => suite::verify(),
         Command::Fix => suite::fix(),
         Command::Package(args) => package::make(args),
+        Command::Release(args) => release::make(&args),
         Command::Plugins { no_image } => {
             prerequisites::wasm_target()?;
             if no_image { artifacts::embedded_files() } else { artifacts::embedded() }

@@ -50,6 +50,17 @@ pub(crate) fn build() -> Result<Vec<(String, PathBuf)>> {
     Ok(modules)
 }
 
+/// The cargo arguments that select the plugins in the main workspace.
+pub(crate) fn package_args() -> Result<Vec<String>> {
+    let mut args = Vec::new();
+    for (kind, _) in KINDS {
+        args.extend(
+            packages(&root().join("plugins").join(kind))?.iter().map(|(name, _)| format!("--package={name}")),
+        );
+    }
+    Ok(args)
+}
+
 fn write_wrapper(directory: &Path, name: &str, package: &str, source: &Path) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     let manifest = format!(

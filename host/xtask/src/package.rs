@@ -1,16 +1,18 @@
 //! `package`: assembles one file tree, and packs it as a Debian package, an RPM and a tarball. Its static files are in
-//! `packaging/`.
+//! `packaging/`. The same binary, commit and tools give the same bytes.
 
 use crate::architecture::Architecture;
 use crate::artifacts;
-use crate::shell::{cargo, output, root, run, step, target, which};
-use crate::{pgo, prerequisites};
-use anyhow::{Context, Result};
+use crate::shell::{cargo, git, output, root, run, step, target, which};
+use crate::{pgo, prerequisites, third_party};
+use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The third-party notices are outside share/doc, because some systems exclude documentation.
+pub(crate) const NOTICES: &str = "share/orlop/THIRD-PARTY-NOTICES.txt";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -29,43 +31,157 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn make(args: Args) -> Result<()> {
-    let level = if args.binary.is_some() { 1 } else { 9 };
-    let arch = args.arch;
-    let optimized = args.pgo.then(|| pgo::build(arch)).transpose()?;
-    arch.install_tools()?;
-    let binary = match args.binary.or(optimized) {
-        Some(binary) => binary,
-        None => {
-            prerequisites::packages_to_run()?;
-            prerequisites::wasm_target()?;
-            artifacts::release_for(arch)?
-        }
-    };
+    args.arch.install_tools()?;
+    let notices = third_party::notices(&third_party::collect(args.arch)?);
     let out = std::path::absolute(args.out.unwrap_or_else(|| target().join("package")))?;
-    let name = format!("orlop-{VERSION}-linux-{}", arch.machine());
-    let work = out.join(format!("{name}.work"));
-    if work.exists() {
-        fs::remove_dir_all(&work)?;
-    }
-    let tree = work.join(&name);
-    step("gathering the files");
-    gather(arch, &binary, &tree)?;
+    let packing = Packing::new(args.arch, &out, args.binary.is_some())?;
 
-    step("packing");
-    let tarball = out.join(format!("{name}.tar.gz"));
-    let mut tar = Command::new("tar");
-    tar.args(["--owner=0", "--group=0", "--sort=name", "-I", &format!("gzip -{level}"), "-cf"]);
-    run(tar.arg(&tarball).arg(&name).current_dir(&work))?;
-    println!("{}", tarball.display());
-    match which("rpmbuild") {
-        Some(_) => println!("{}", rpm(arch, &tree, &work.join("rpm"), &out, level)?.display()),
-        None => eprintln!("skipping the RPM, because rpmbuild is not installed"),
+    let binary = args.binary.map_or_else(|| build(args.arch, args.pgo), Ok)?;
+    document_sdk()?;
+    packing.gather(&binary, &notices)?;
+    for file in packing.pack()? {
+        println!("{}", file.display());
     }
-    match which("dpkg-deb") {
-        Some(_) => println!("{}", debian(arch, &tree, &work.join("deb"), &out, level)?.display()),
-        None => eprintln!("skipping the Debian package, because dpkg-deb is not installed"),
+    Ok(())
+}
+
+/// Builds the binary, and returns its path.
+pub(crate) fn build(arch: Architecture, uses_pgo: bool) -> Result<PathBuf> {
+    if uses_pgo {
+        return pgo::build(arch);
     }
-    Ok(fs::remove_dir_all(work)?)
+    prerequisites::packages_to_run()?;
+    prerequisites::wasm_target()?;
+    artifacts::release_for(arch)
+}
+
+/// Builds the documentation that [`Packing::gather`] copies.
+pub(crate) fn document_sdk() -> Result<()> {
+    step("documenting the SDK");
+    // rustdoc adds to what it finds, so its output depends on earlier runs and on the order of the crates.
+    let directory = target().join("sdk-doc");
+    remove_directory(&directory.join("doc"))?;
+    for package in ["orlop-apimachinery", "orlop-sdk"] {
+        run(cargo().args(["doc", "--quiet", "--no-deps", "-p", package, "--target-dir"]).arg(&directory))?;
+    }
+    Ok(())
+}
+
+/// The settings and paths for the packages of one architecture.
+pub(crate) struct Packing {
+    pub(crate) arch: Architecture,
+    /// gzip's compression level.
+    pub(crate) level: u8,
+    /// The modification time of all files, in Unix seconds.
+    epoch: u64,
+    name: String,
+    out: PathBuf,
+}
+
+impl Packing {
+    pub(crate) fn new(arch: Architecture, out: &Path, is_quick: bool) -> Result<Self> {
+        ensure!(
+            which("rpmbuild").is_none() || !out.to_string_lossy().contains(char::is_whitespace),
+            "rpmbuild cannot work in `{}`; choose a path without spaces with --out",
+            out.display()
+        );
+
+        Ok(Self {
+            arch,
+            level: if is_quick { 1 } else { 9 },
+            epoch: source_date_epoch()?,
+            name: format!("orlop-{VERSION}-linux-{}", arch.machine()),
+            out: out.to_owned(),
+        })
+    }
+
+    /// The path of an output file.
+    pub(crate) fn file(&self, extension: &str) -> PathBuf {
+        self.out.join(format!("{}.{extension}", self.name))
+    }
+
+    /// A directory that exists from [`Self::gather`] to [`Self::pack`].
+    pub(crate) fn work(&self) -> PathBuf {
+        self.file("work")
+    }
+
+    pub(crate) fn tree(&self) -> PathBuf {
+        self.work().join(&self.name)
+    }
+
+    /// The stripped binary in the tree.
+    pub(crate) fn binary(&self) -> PathBuf {
+        self.tree().join("bin/orlop")
+    }
+
+    pub(crate) fn required_libc(&self) -> Result<String> {
+        required_libc(self.arch, &self.binary())
+    }
+
+    /// The time of the files in RFC 3339.
+    pub(crate) fn timestamp(&self) -> Result<String> {
+        Ok(output(Command::new("date").args(["-u", &format!("-d@{}", self.epoch), "+%FT%TZ"]))?
+            .trim()
+            .to_owned())
+    }
+
+    /// Returns a command that writes a reproducible archive of its further arguments.
+    pub(crate) fn tar(&self, archive: &Path) -> Command {
+        let mut tar = Command::new("tar");
+        tar.args(["--format=gnu", "--owner=0", "--group=0", "--numeric-owner", "--sort=name"]);
+        tar.arg(format!("--mtime=@{}", self.epoch)).arg("-cf").arg(archive);
+        tar
+    }
+
+    /// Assembles the tree.
+    pub(crate) fn gather(&self, binary: &Path, notices: &str) -> Result<()> {
+        step("gathering the files");
+        remove_directory(&self.work())?;
+        let tree = self.tree();
+        gather(self.arch, binary, &tree)?;
+
+        write(&tree.join(NOTICES), notices)?;
+        let readme =
+            template("README.txt")?.replace("@VERSION@", VERSION).replace("@LIBC@", &self.required_libc()?);
+        write(&tree.join("README.txt"), &readme)?;
+        run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
+    }
+
+    /// Packs the tree, and returns the paths of the packages.
+    pub(crate) fn pack(self) -> Result<Vec<PathBuf>> {
+        step("packing");
+        let tarball = self.file("tar.gz");
+        run(self
+            .tar(&tarball)
+            .args(["-I", &format!("gzip -n{}", self.level), &self.name])
+            .current_dir(self.work()))?;
+
+        let mut files = vec![tarball];
+        match which("rpmbuild") {
+            Some(_) => files.push(rpm(&self, &self.tree(), &self.work().join("rpm"))?),
+            None => eprintln!("skipping the RPM, because rpmbuild is not installed"),
+        }
+        match which("dpkg-deb") {
+            Some(_) => files.push(debian(&self, &self.tree(), &self.work().join("deb"))?),
+            None => eprintln!("skipping the Debian package, because dpkg-deb is not installed"),
+        }
+
+        remove_directory(&self.work())?;
+        Ok(files)
+    }
+}
+
+/// `SOURCE_DATE_EPOCH`, or the time of the commit. A source archive has that time on its files.
+fn source_date_epoch() -> Result<u64> {
+    let seconds = std::env::var("SOURCE_DATE_EPOCH")
+        .or_else(|_| {
+            output(git().args(["show", "--no-patch", "--no-show-signature", "--format=%ct", "HEAD"]))
+        })
+        .or_else(|_| output(Command::new("stat").arg("--format=%Y").arg(root().join("Cargo.toml"))))?;
+    seconds
+        .trim()
+        .parse()
+        .with_context(|| format!("SOURCE_DATE_EPOCH must be a number of seconds, not `{seconds}`"))
 }
 
 /// Fills `tree` with the files for `/usr` or `/usr/local`.
@@ -108,18 +224,17 @@ fn gather(arch: Architecture, binary: &Path, tree: &Path) -> Result<()> {
     for name in ["authorization.yaml", "plugins.yaml", "scheduler.yaml"] {
         copy(&root().join("policies").join(name), &tree.join("share/orlop/policies").join(name))?;
     }
-    run(cargo()
-        .args(["doc", "--quiet", "--no-deps", "-p", "orlop-sdk", "-p", "orlop-apimachinery", "--target-dir"])
-        .arg(target().join("sdk-doc")))?;
-    copy(&target().join("sdk-doc/doc"), &docs.join("sdk"))?;
-    run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
+    copy(&target().join("sdk-doc/doc"), &docs.join("sdk"))
 }
 
-fn rpm(arch: Architecture, tree: &Path, work: &Path, out: &Path, level: u8) -> Result<PathBuf> {
-    let (spec, libc) = (work.join("orlop.spec"), required_libc(arch, &tree.join("bin/orlop"))?);
+fn rpm(packing: &Packing, tree: &Path, work: &Path) -> Result<PathBuf> {
+    let Packing { arch, level, epoch, out, .. } = packing;
+    let spec = work.join("orlop.spec");
+    let libc = packing.required_libc()?;
     write(&spec, &template("orlop.spec")?.replace("@VERSION@", VERSION).replace("@LIBC@", &libc))?;
     let name = format!("orlop-{VERSION}-1.{}.rpm", arch.machine());
     let mut rpmbuild = Command::new("rpmbuild");
+    rpmbuild.env("SOURCE_DATE_EPOCH", epoch.to_string());
     for definition in [
         format!("tree {}", tree.display()),
         format!("_topdir {}", work.display()),
@@ -128,6 +243,8 @@ fn rpm(arch: Architecture, tree: &Path, work: &Path, out: &Path, level: u8) -> R
         format!("_rpmfilename {name}"),
         format!("_binary_payload w{level}.gzdio"),
         "_buildhost localhost".to_owned(),
+        "use_source_date_epoch_as_buildtime 1".to_owned(),
+        "clamp_mtime_to_source_date_epoch 1".to_owned(),
     ] {
         rpmbuild.arg("--define").arg(definition);
     }
@@ -136,20 +253,22 @@ fn rpm(arch: Architecture, tree: &Path, work: &Path, out: &Path, level: u8) -> R
 }
 
 /// Moves `tree` into the package.
-fn debian(arch: Architecture, tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
+fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
+    let Packing { arch, level, epoch, out, .. } = packing;
+    let libc = packing.required_libc()?;
+
     copy(&root().join("packaging/debian"), &deb.join("DEBIAN"))?;
     copy(&tree.join("share/orlop/orlop.env"), &deb.join("etc/orlop/orlop.env"))?;
     fs::create_dir(deb.join("etc/orlop/policies"))?;
     fs::remove_file(tree.join("install.sh"))?;
+    fs::remove_file(tree.join("README.txt"))?;
     fs::rename(tree, deb.join("usr"))?;
-    let size = output(Command::new("du").arg("-sk").arg(deb))?;
     let architecture = arch.debian();
-    let libc = required_libc(arch, &deb.join("usr/bin/orlop"))?;
     let control = template("debian/control")?
         .replace("@VERSION@", VERSION)
         .replace("@ARCHITECTURE@", architecture)
         .replace("@LIBC@", &libc)
-        .replace("@SIZE@", size.split_whitespace().next().unwrap_or_default());
+        .replace("@SIZE@", &installed_size(deb)?.to_string());
     write(&deb.join("DEBIAN/control"), &control)?;
     // The scripts must contain their functions, because they also run after the package's files are removed.
     for script in ["prerm", "postrm"] {
@@ -163,11 +282,18 @@ fn debian(arch: Architecture, tree: &Path, deb: &Path, out: &Path, level: u8) ->
     let file = out.join(format!("orlop_{VERSION}_{architecture}.deb"));
     output(
         Command::new("dpkg-deb")
+            .env("SOURCE_DATE_EPOCH", epoch.to_string())
             .args(["--root-owner-group", "-Zgzip", &format!("-z{level}"), "--build"])
             .arg(deb)
             .arg(&file),
     )?;
     Ok(file)
+}
+
+/// The size in KiB. The result of `du` depends on the file system.
+fn installed_size(directory: &Path) -> Result<u64> {
+    let sizes = output(Command::new("find").arg(directory).args(["-type", "f", "-printf", "%s\n"]))?;
+    sizes.lines().map(|size| Ok(size.parse::<u64>()?.div_ceil(1024))).sum()
 }
 
 /// Returns the oldest glibc on which the binary and the shim that it embeds run, which can be older than this host's.
@@ -193,12 +319,19 @@ fn template(name: &str) -> Result<String> {
         .with_context(|| format!("cannot read packaging/{name}"))
 }
 
-fn write(file: &Path, text: &str) -> Result<()> {
+pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
     fs::create_dir_all(file.parent().unwrap_or(file))?;
     fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn remove_directory(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to.parent().unwrap_or(to))?;
     run(Command::new("cp").arg("-RLT").arg(from).arg(to))
 }

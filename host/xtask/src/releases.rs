@@ -1,7 +1,7 @@
 //! Builds earlier releases from the repository's history, for the upgrade tests and for fixtures.
 
 use crate::artifacts;
-use crate::shell::{cargo, root, run, step, target};
+use crate::shell::{cargo, git, run, step, target};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
@@ -44,10 +44,4 @@ pub(crate) fn build(commit: &str) -> Result<PathBuf> {
     fs::rename(built, &binary)?;
     fs::remove_dir_all(source)?;
     Ok(binary)
-}
-
-fn git() -> Command {
-    let mut command = Command::new("git");
-    command.current_dir(root());
-    command
 }
