@@ -7,6 +7,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Defines the bash functions `as_user COMMAND...` and `deploy_with BINARY`, which run without root in the new `$home`.
+pub const DEV_AS_USER: &str = include_str!("dev-as-user.sh");
+
 /// Returns the cache directory `name`, after `fill` has succeeded on it once. Concurrent callers wait for each other.
 ///
 /// The cache is `ORLOP_ACCEPTANCE_CACHE`, or `target/acceptance`. Put a version into `name` if the content can change.

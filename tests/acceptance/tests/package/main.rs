@@ -1,13 +1,37 @@
-//! The packages, installed on a clean Debian without a clone of the repository.
+//! The files of a release, used on a clean Debian without a clone of the repository.
 
 mod root;
 
 use anyhow::{Result, ensure};
+use orlop_acceptance::{DEV_AS_USER, apt};
 use orlop_tests::{ANY_DISK, NetNs, repository, succeed};
 use root::Root;
 use std::process::Command;
 
 const JOB: &str = include_str!("job.sh");
+
+#[test]
+fn the_tarball_the_package_and_the_image_have_notices_and_run_without_root() -> Result<()> {
+    apt(&["jq", "skopeo", "umoci"])?;
+    let root = Root::new()?;
+    let host = NetNs::new()?;
+    let run = |script: &str| root.run(host.command("unshare"), &format!("{DEV_AS_USER}\n{script}"));
+
+    run("sha256sum --check --strict SHA256SUMS
+        grep -q '^wasmtime ' orlop-*.notices.txt
+        as_user tar -xf /in/orlop-*.tar.gz
+        cmp orlop-*.notices.txt $home/orlop-*/share/orlop/THIRD-PARTY-NOTICES.txt
+        deploy_with $home/orlop-*/bin/orlop")?;
+
+    root.install("apt-get update; apt-get install -y --no-install-recommends ./orlop_*.deb")?;
+    run("cmp orlop-*.notices.txt /usr/share/orlop/THIRD-PARTY-NOTICES.txt; deploy_with orlop")?;
+
+    let rpm = succeed(Command::new("sh").args(["-c", "rpm -qlp orlop-*.rpm"]).current_dir(root.path("in")))?;
+    ensure!(rpm.contains("/usr/share/orlop/THIRD-PARTY-NOTICES.txt"), "{rpm}");
+
+    succeed(Command::new("bash").args(["-euxc", include_str!("image.sh")]).current_dir(root.path("in")))?;
+    Ok(())
+}
 
 #[test]
 fn both_packages_run_a_cluster_and_ask_before_they_delete_it() -> Result<()> {

@@ -1,4 +1,4 @@
-//! A minimal Debian with only the output of `cargo xtask package`, in `/in`.
+//! A minimal Debian with only the output of `cargo xtask release`, in `/in`.
 
 use anyhow::{Context, Result};
 use orlop_tests::{artifact, binary, repository, succeed};
@@ -17,8 +17,9 @@ echo force-unsafe-io >root/etc/dpkg/dpkg.cfg.d/quick
 printf '#!/bin/sh\nexit 101\n' >root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
 cp -L "$(command -v kubectl)" root/usr/bin/
-mkdir root/in
+mv release root/in
 cp "$@" root/in/
+chmod -R a+rX root/in
 "#;
 
 /// runc cannot work in a chroot. The processes and mounts are removed when the script exits.
@@ -36,18 +37,19 @@ impl Root {
         let this = Self(tempfile::Builder::new().prefix("orlop-test-").tempdir()?);
         let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
         let mut make = Command::new("unshare");
-        make.args(["--mount", "sh", "-ec", MAKE, "make"])
-            .arg(&image)
-            .arg(repository().join("docs/examples/web.yaml"));
-        succeed(make.current_dir(this.0.path()))?;
+        make.args(["--mount", "sh", "-ec", MAKE, "make"]).arg(&image).args(
+            ["docs/examples/web.yaml", "examples/scenarios/node-outage.yaml"]
+                .map(|file| repository().join(file)),
+        );
         let xtask = image.ancestors().nth(2).context("the target folder")?.join("debug/orlop-xtask");
         succeed(
             Command::new(xtask)
-                .args(["package", "--binary"])
+                .args(["release", "--binary"])
                 .arg(binary()?)
                 .arg("--out")
-                .arg(this.path("in")),
+                .arg(this.0.path().join("release")),
         )?;
+        succeed(make.current_dir(this.0.path()))?;
         Ok(this)
     }
 
