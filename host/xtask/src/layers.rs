@@ -41,6 +41,7 @@ const LAYERS: &[&[&str]] = &[
         "host/node/network-policy",
         "host/node/proxy",
         "host/ops/device-report",
+        "host/ops/simulated-nodes",
         "host/storage/encryption",
         "host/storage/raft",
         "host/trust/join",

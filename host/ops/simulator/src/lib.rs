@@ -23,7 +23,7 @@ mod workload;
 
 pub use error::Error;
 pub use experiment::{Experiment, Progress};
-pub use input::{Format, Input, InputError, Queue, read_file};
+pub use input::{Format, Input, InputError, Queue, ScenarioCluster, read_file};
 pub use modules::{FirstFailure, Modules};
 pub use report::{Report, cell as csv_cell};
 pub use snapshot::{ClusterPlugin, Snapshot};

@@ -1,13 +1,15 @@
 //! A scenario: nodes, generated workloads and variants, in YAML.
 
+mod cluster;
 mod queues;
 mod values;
 mod workloads;
 
 use super::{InputError, nodes};
-use crate::span::Span;
+use crate::span::{EPOCH, Span};
 use crate::variant::Variant;
 use crate::workload::{ContextObject, MAX_NODES, NodeEvent, Workload, ZONE_LABEL, node};
+pub use cluster::ScenarioCluster;
 use orlop_apimachinery::json::text;
 pub use queues::Queue;
 use queues::Reservation;
@@ -28,6 +30,7 @@ pub(super) struct Scenario {
     duration: Option<Span>,
     #[serde(default)]
     nodes: Vec<NodeGroup>,
+    #[serde(default)]
     workloads: Vec<Generator>,
     #[serde(default)]
     objects: Vec<Manifest>,
@@ -142,24 +145,29 @@ impl NodeGroup {
 }
 
 impl Scenario {
-    /// `nodes` replace the scenario's own.
-    pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Self, InputError> {
+    fn parse_with_nodes(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Self, InputError> {
         let mut scenario: Self = orlop_yaml::from_str(text)
             .map_err(|error| InputError::new(orlop_plugin::hinted(error.to_string())))?;
         scenario.cluster = nodes.map_or_else(|| NodeGroup::expand(&scenario.nodes), Ok)?;
         nodes::check(&scenario.cluster)?;
+        Ok(scenario)
+    }
+
+    /// `nodes` replace the scenario's own.
+    pub(super) fn parse(text: &str, nodes: Option<Vec<NodeEvent>>) -> Result<Self, InputError> {
+        let mut scenario = Self::parse_with_nodes(text, nodes)?;
         if scenario.workloads.is_empty() {
-            return Err(InputError::new("`workloads` is empty"));
+            return Err(InputError::new("`workloads` is empty or missing"));
         }
         scenario.workloads.iter().try_for_each(|workload| workload.check(scenario.duration))?;
-        scenario.add_batch_objects()?;
+        scenario.add_batch_objects(EPOCH)?;
         Ok(scenario)
     }
 
     /// Turns `queues` and `reservations` into objects, and checks the names of queues.
-    fn add_batch_objects(&mut self) -> Result<(), InputError> {
+    fn add_batch_objects(&mut self, epoch_millis: i64) -> Result<(), InputError> {
         let mut seen = BTreeSet::new();
-        let reservations = self.reservations.iter().map(Reservation::object);
+        let reservations = self.reservations.iter().map(|reservation| reservation.object(epoch_millis));
         for object in self.queues.iter().map(|queue| Ok(queue.0.clone())).chain(reservations) {
             let object = object?;
             let name = text(&object.object["metadata"]["name"]);

@@ -3,7 +3,7 @@
 use super::values::{Amount, Labels, Name, Resources, check_fields};
 use crate::input::InputError;
 use crate::queues::object;
-use crate::span::{EPOCH, Millis, Span};
+use crate::span::{Millis, Span};
 use crate::workload::ContextObject;
 use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QueueSpec};
 use serde::Deserialize;
@@ -61,7 +61,7 @@ struct Repeat {
 }
 
 impl Reservation {
-    pub(super) fn object(&self) -> Result<ContextObject, InputError> {
+    pub(super) fn object(&self, epoch_millis: i64) -> Result<ContextObject, InputError> {
         let (every, count) =
             self.repeat.as_ref().map_or((0, 1), |repeat| (repeat.every.0, repeat.count.get()));
         let invalid = |problem| InputError::new(format!("reservation {:?}: {problem}", self.name.0));
@@ -69,7 +69,7 @@ impl Reservation {
             return Err(invalid("`duration` must be above 0, and at most `repeat.every`"));
         }
         let time = |since_start: Millis| {
-            jiff::Timestamp::from_millisecond(EPOCH + since_start.cast_signed())
+            jiff::Timestamp::from_millisecond(epoch_millis + since_start.cast_signed())
                 .map_err(|_| invalid("its last window is too late"))
         };
         let window = |number| {
