@@ -9,6 +9,7 @@ mod client;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod dashboard;
+pub(crate) mod dev;
 pub(crate) mod disk;
 pub(crate) mod dns;
 pub(crate) mod doctor;
@@ -40,6 +41,7 @@ pub(crate) mod version;
 pub(crate) mod why;
 
 use crate::cidrs::{PodCidrs, ServiceCidrs};
+use crate::directories::is_dev_cluster;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 use client::Kubeconfigs;
@@ -64,6 +66,8 @@ pub(crate) enum Command {
     Server(Box<ServerArgs>),
     /// Run a worker node that joins an existing cluster
     Agent(Box<AgentArgs>),
+    /// Run a development cluster with simulated nodes, without root
+    Dev(Box<dev::DevArgs>),
     /// Run a management host outside the cluster for administrator logins, audit logs and backups
     Supervisor(Box<supervisor::SupervisorArgs>),
     /// Check that this host meets the requirements of a node, and show how to install what is missing
@@ -155,7 +159,9 @@ pub(crate) struct ApiAccess {
 
 impl ApiAccess {
     fn kubeconfigs(&self) -> Kubeconfigs {
-        let own = Some(self.directories.data_dir.join("admin.kubeconfig")).filter(|file| file.is_file());
+        let data = &self.directories.data_dir;
+        // A stopped development cluster has no kubeconfig, and another cluster must not take its place.
+        let own = Some(data.join("admin.kubeconfig")).filter(|file| file.is_file() || is_dev_cluster(data));
         Kubeconfigs::new(self.kubeconfig.as_deref().or(own.as_deref()))
     }
 
@@ -259,12 +265,7 @@ pub(crate) struct NodeArgs {
     #[command(flatten)]
     pub(crate) telemetry: telemetry::TelemetryArgs,
     /// Log filter, such as `info` or `info,orlop_scheduler=debug`
-    #[arg(
-        long,
-        value_name = "FILTER",
-        env = "ORLOP_LOG",
-        default_value = "info,openraft=off,fjall=warn,lsm_tree=warn"
-    )]
+    #[arg(long, value_name = "FILTER", env = "ORLOP_LOG", default_value = crate::roles::log::DEFAULT_FILTER)]
     pub(crate) log: String,
 }
 

@@ -6,6 +6,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+/// The record that marks the data directory of `orlop dev`.
+pub(crate) const DEV_RECORD: &str = "orlop-dev.json";
+
+pub(crate) fn is_dev_cluster(data: &Path) -> bool {
+    data.join(DEV_RECORD).exists()
+}
+
 /// The paths in the data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
@@ -50,8 +57,18 @@ impl Layout {
     /// Returns the layout of an existing data directory.
     ///
     /// # Errors
-    /// If it does not exist.
+    /// If it does not exist, or belongs to `orlop dev`.
     pub(crate) fn existing(data: &Path) -> Result<Self> {
+        anyhow::ensure!(
+            !is_dev_cluster(data),
+            "{} belongs to `orlop dev`, whose nodes are simulated; this command needs the --data-dir of a real node",
+            data.display()
+        );
+        Self::resolve(data)
+    }
+
+    /// Returns the layout of an existing directory, whatever it contains.
+    pub(crate) fn resolve(data: &Path) -> Result<Self> {
         let data = fs::canonicalize(data)
             .with_context(|| format!("cannot use the data directory {}", data.display()))?;
         Ok(Self { data })
@@ -121,6 +138,11 @@ impl Layout {
 
     pub(crate) fn kubeconfig(&self) -> PathBuf {
         self.data.join("admin.kubeconfig")
+    }
+
+    /// The log of `orlop dev`. A node logs to standard error.
+    pub(crate) fn log(&self) -> PathBuf {
+        self.data.join("orlop.log")
     }
 
     pub(crate) fn plugin_cache(&self) -> PathBuf {

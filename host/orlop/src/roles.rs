@@ -1,4 +1,5 @@
-//! Starts and stops the components of a process: a master ([`master`]), which is also a node, or a worker ([`agent`]).
+//! Starts and stops the components of a process: a master ([`master`]), which is also a node, a worker ([`agent`]),
+//! or a development cluster ([`dev`]).
 
 pub(crate) mod agent;
 mod api_server;
@@ -7,7 +8,9 @@ mod certificates;
 mod cloud;
 mod cluster_cidrs;
 mod cluster_record;
+mod control_plane;
 mod dashboard;
+pub(crate) mod dev;
 mod dns;
 mod encryption;
 mod handover;
@@ -168,7 +171,7 @@ pub(crate) fn supervise(config: orlop_supervisor::Config) -> Result<()> {
 }
 
 /// Runs `serve` on a new multi-threaded runtime.
-fn block_on(serve: impl Future<Output = Result<()>>) -> Result<()> {
+fn block_on<T>(serve: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .on_thread_start(crate::allocator::use_shared_arena)
         .enable_all()

@@ -206,6 +206,12 @@ impl PluginSystem {
         clouds
     }
 
+    /// Turns true when the plugins that existed at startup have been loaded.
+    #[must_use]
+    pub fn loaded(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.manager.complete()
+    }
+
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
         let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;

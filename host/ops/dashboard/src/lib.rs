@@ -59,6 +59,8 @@ pub struct Options {
     pub modules: PathBuf,
     /// The directory of compiled plugins.
     pub plugin_cache: PathBuf,
+    /// The directory for the temporary files of replays and simulations.
+    pub scratch: PathBuf,
     /// Tracks the background tasks.
     pub tasks: TaskTracker,
     /// Stops the background tasks.

@@ -24,6 +24,7 @@ pub(crate) async fn answer(
 ) -> Result<ReplayResult, Status> {
     let revision = runnable_revision(user_request).await?;
     let (packed, modules) = (user_request.request.body.clone(), Modules::of(options));
+    let scratch = options.scratch.clone();
     let prepare = move || {
         let module = modules.of_revision(&revision["spec"])?;
         let size =
@@ -35,7 +36,7 @@ pub(crate) async fn answer(
                 "the recording is too large for the dashboard; use `orlop plugin replay`",
             ));
         }
-        let directory = tempfile::tempdir().map_err(internal)?;
+        let directory = tempfile::tempdir_in(scratch).map_err(internal)?;
         std::fs::write(directory.path().join("module"), module).map_err(internal)?;
         std::fs::write(directory.path().join("recording"), packed).map_err(internal)?;
         Ok(directory)

@@ -64,8 +64,9 @@ async fn simulate(
         let plugin = json!({ "name": "module.wasm", "weight": (weight > 0).then_some(weight), "config": is_changed.then_some(config) });
         json!({ "name": format!("revision {}", spec["revision"]), "plugins": [plugin] })
     };
+    let scratch = options.scratch.clone();
     let prepare = move || {
-        let directory = tempfile::tempdir()?;
+        let directory = tempfile::tempdir_in(scratch)?;
         std::fs::write(directory.path().join("module.wasm"), module)?;
         std::fs::write(directory.path().join("variants"), json!({ "variants": [variant] }).to_string())?;
         std::fs::write(directory.path().join("history"), serde_json::to_vec(&snapshot)?)?;

@@ -156,10 +156,20 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
         command.get_arguments().any(|arg| arg.get_long() == Some(key) && is_default(arg.get_id().as_str()))
     };
     let is_role = ROLES.contains(&name);
-    // A supervisor is not a node, and has a data directory of its own.
-    if !is_role && (name == "supervisor" || !SHARED.into_iter().any(is_wanted)) {
+    // A supervisor and a development cluster are not nodes, and have their own data directories.
+    if !is_role && (matches!(name, "supervisor" | "dev") || !SHARED.into_iter().any(is_wanted)) {
         return Ok(line);
     }
+
+    // A user who has selected a development cluster must not act on the node that is installed on this host.
+    if !is_role
+        && name != "check"
+        && is_wanted("data-dir")
+        && let Some(directory) = super::dev::selected_directory()
+    {
+        return Ok(with_flags(line, ["--data-dir".into(), directory.into()]));
+    }
+
     let given = matches.try_get_one::<PathBuf>("config").ok().flatten().cloned();
     let files = ConfigArgs { config: given.or_else(|| std::env::var_os(VARIABLE).map(PathBuf::from)) };
     let mut settings = match files.read(root, if is_role { std::slice::from_ref(&name) } else { &ROLES }) {
@@ -178,7 +188,11 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
         line.splice(at..=at, policies.into_iter().map(OsString::from));
     }
     settings.retain(|key, _| (is_role || SHARED.contains(&&**key)) && is_wanted(key));
+    Ok(with_flags(line, settings.into_values().flatten().map(OsString::from)))
+}
+
+fn with_flags(mut line: Vec<OsString>, flags: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let end = line.iter().position(|word| word == "--").unwrap_or(line.len());
-    line.splice(end..end, settings.into_values().flatten().map(OsString::from));
-    Ok(line)
+    line.splice(end..end, flags);
+    line
 }

@@ -6,7 +6,7 @@ use super::cluster::read_only_options;
 use super::config::{ConfigArgs, ConfigError};
 use super::dry_run::{self, DryRunError};
 use super::{ApiAccess, block_on};
-use crate::directories::Layout;
+use crate::directories::{Layout, is_dev_cluster};
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, Run};
 use orlop_doctor::probe_pods::PROBE_FAILED;
@@ -42,7 +42,7 @@ pub(crate) struct DoctorArgs {
 
 async fn target(api: &ApiAccess) -> Result<Target> {
     let data = api.directories.data_dir.clone();
-    let is_node = data.join("pki").is_dir() || data.join(Run::FILE).is_file();
+    let is_node = !is_dev_cluster(&data) && (data.join("pki").is_dir() || data.join(Run::FILE).is_file());
     let runs = Layout::existing(&data).is_ok_and(|layout| layout.ensure_stopped().is_err());
     // On a node, any kubeconfig other than its own may belong to another cluster.
     let (kubeconfigs, uses_own) = (api.kubeconfigs(), is_node && api.kubeconfig.is_none());
@@ -86,8 +86,15 @@ fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Sever
 }
 
 async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
+    let is_dev =
+        args.api.kubeconfigs().files().first().and_then(|file| file.parent()).is_some_and(is_dev_cluster);
+    ensure!(
+        !(is_dev && args.probe),
+        "--probe needs real containers, and the nodes of `orlop dev` are simulated"
+    );
+
     let target = target(&args.api).await;
-    let problem = settings_problem(args, target.as_ref().ok());
+    let problem = if is_dev { None } else { settings_problem(args, target.as_ref().ok()) };
     let has_kubeconfig = target.as_ref().is_ok_and(|target| target.kubeconfig.is_some());
     ensure!(
         !args.probe || has_kubeconfig,

@@ -110,6 +110,7 @@ fn decorate(mut command: Command, path: &str) -> Command {
     command = match path {
         "server" | "agent" => with_headings(command.mut_args(require_local), NODE_HEADINGS),
         "supervisor" => with_headings(command.mut_args(require_local), SUPERVISOR_HEADINGS),
+        "dev" => command.mut_args(require_local),
         _ => command,
     };
     if let Some(examples) = examples::of(path) {

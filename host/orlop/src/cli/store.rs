@@ -1,7 +1,7 @@
 //! `orlop store`, and the flags of a master's store.
 
 mod access;
-mod etcd;
+pub(crate) mod etcd;
 mod migrate;
 pub(crate) mod snapshot;
 

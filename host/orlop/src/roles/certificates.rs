@@ -1,7 +1,7 @@
 //! Keeps a master's keys up to date, renews its certificates and signs certificate requests.
 
 use super::Tasks;
-use super::master::Master;
+use super::control_plane::ControlPlane;
 use super::store::StoreBackend;
 use async_trait::async_trait;
 use orlop_apimachinery::UserInfo;
@@ -48,10 +48,10 @@ pub(super) fn keep(
 }
 
 /// Notifies the controllers that publish the CA bundle to pods whenever it changes.
-pub(super) fn publish(master: &Master<'_>) {
-    let (clients, tell) = (master.pki.clients(), master.plugins.root_ca());
+pub(super) fn publish(plane: &ControlPlane<'_>, pki: &Pki) {
+    let (clients, tell) = (pki.clients(), plane.plugins.root_ca());
     let mut generations = clients.generation();
-    master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {
+    plane.tasks.tracker.spawn(plane.tasks.cancel.clone().run_until_cancelled_owned(async move {
         while generations.changed().await.is_ok() {
             tell(clients.ca());
         }

@@ -1,27 +1,18 @@
-//! Starts the cloud controllers on a master.
+//! Starts the cloud controllers.
 
-use super::master::Master;
-use crate::cli::Component;
-use anyhow::Result;
+use super::control_plane::ControlPlane;
 use orlop_apimachinery::UserInfo;
+use orlop_client::LeaderConfig;
 
 /// The cloud controllers take part in leader election once there is a cloud plugin.
-pub(super) fn start(master: &Master<'_>) -> Result<()> {
-    if !master.args.node.runs(Component::ControllerManager) {
-        return Ok(());
-    }
+pub(super) fn start(plane: &ControlPlane<'_>, election: LeaderConfig) {
     let options = orlop_cloud::Options {
-        client: master.api.loopback(UserInfo::master("system:cloud-controller-manager")),
-        election: master.election.clone(),
-        url: master.url.to_owned(),
-        routed: (master.cluster.network == orlop_network::Mode::None)
-            .then(|| master.cluster.cluster_cidr.ipv4.to_string()),
-        tasks: master.tasks.tracker.clone(),
+        client: plane.api.loopback(UserInfo::master("system:cloud-controller-manager")),
+        election,
+        url: plane.url.to_owned(),
+        routed: (plane.cluster.network == orlop_network::Mode::None)
+            .then(|| plane.cluster.cluster_cidr.ipv4.to_string()),
+        tasks: plane.tasks.tracker.clone(),
     };
-    master.tasks.tracker.spawn(orlop_cloud::run(
-        options,
-        master.plugins.clouds(),
-        master.tasks.cancel.clone(),
-    ));
-    Ok(())
+    plane.tasks.tracker.spawn(orlop_cloud::run(options, plane.plugins.clouds(), plane.tasks.cancel.clone()));
 }

@@ -1,30 +1,33 @@
-//! A master's dashboard.
+//! Serves the dashboard.
 
-use super::master::Master;
-use crate::cli::Component;
+use super::control_plane::ControlPlane;
 use crate::embedded;
 use anyhow::Result;
 use orlop_apiserver::TokenIssuers;
 use orlop_dashboard::{Issuer, Options};
 use serde_json::Value;
+use std::path::PathBuf;
 
-pub(super) fn start(master: &Master<'_>) -> Result<()> {
-    if !master.args.node.runs(Component::Dashboard) {
-        return Ok(());
-    }
-    let configured = master.args.authentication.read()?.issuers;
+/// `scratch` is the directory for the temporary files of replays and simulations.
+pub(super) fn start(
+    plane: &ControlPlane<'_>,
+    configured: TokenIssuers,
+    plugin_cache: PathBuf,
+    scratch: PathBuf,
+) -> Result<()> {
     let options = Options {
-        decisions: master.plugins.decisions(),
+        decisions: plane.plugins.decisions(),
         issuers: Box::new(move || issuers(&configured)),
-        kubeconfig: master.node.layout.kubeconfig(),
+        kubeconfig: plane.layout.kubeconfig(),
         program: "/proc/self/exe".into(),
         builtins: embedded::plugins()?,
-        modules: master.node.layout.plugin_modules(),
-        plugin_cache: master.args.plugin_cache.clone().unwrap_or_else(|| master.node.layout.plugin_cache()),
-        tasks: master.tasks.tracker.clone(),
-        cancel: master.tasks.cancel.clone(),
+        modules: plane.layout.plugin_modules(),
+        plugin_cache,
+        scratch,
+        tasks: plane.tasks.tracker.clone(),
+        cancel: plane.tasks.cancel.clone(),
     };
-    orlop_dashboard::serve(master.api, options);
+    orlop_dashboard::serve(plane.api, options);
     Ok(())
 }
 

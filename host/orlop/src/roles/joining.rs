@@ -2,7 +2,7 @@
 
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::cli::store::snapshot::set_aside;
-use crate::directories::remove_file;
+use crate::directories::{Layout, remove_file};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
@@ -154,18 +154,18 @@ impl Candidate {
     ///
     /// # Errors
     /// If the cluster rejects the member.
-    pub(super) async fn admit(&self, settings: &NodeSettings, store: &RaftStore) -> Result<()> {
+    pub(super) async fn admit(&self, layout: &Layout, store: &RaftStore) -> Result<()> {
         tracing::info!(member = store.member(), "catching up with the other masters");
         master::admit(&self.client, store.member(), &self.application).await?;
-        self.joined(settings)
+        self.joined(layout)
     }
 
     /// Records that the join is complete.
     ///
     /// # Errors
     /// If the data directory cannot be written.
-    pub(super) fn joined(&self, settings: &NodeSettings) -> Result<()> {
-        remove_file(&settings.layout.joining()).context("cannot record that this host has joined")?;
+    pub(super) fn joined(&self, layout: &Layout) -> Result<()> {
+        remove_file(&layout.joining()).context("cannot record that this host has joined")?;
         tracing::info!(
             member = self.invitation.map(|invitation| invitation.member),
             "joined the cluster as a master"
@@ -174,11 +174,10 @@ impl Candidate {
     }
 
     /// Removes everything that a failed join has written.
-    pub(super) fn give_up(&self, settings: &NodeSettings) {
+    pub(super) fn give_up(&self, layout: &Layout) {
         if self.resumed {
             return;
         }
-        let layout = &settings.layout;
         let gone = |done: std::io::Result<()>, path: &Path| match done {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 tracing::warn!(%error, path = %path.display(), "cannot remove a file of the failed join; remove it manually");

@@ -1,8 +1,13 @@
-//! Logs to standard error, one line per event.
+//! Logs to standard error or a file, one line per event.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use std::fs::File;
+use std::path::Path;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
+
+pub(crate) const DEFAULT_FILTER: &str = "info,openraft=off,fjall=warn,lsm_tree=warn";
 
 /// Parses a filter such as `info,orlop_scheduler=debug`.
 pub(super) fn filter(text: &str) -> Result<EnvFilter> {
@@ -25,10 +30,22 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter> {
 
 /// Starts logging with a [`filter`].
 pub(crate) fn init(text: &str) -> Result<()> {
+    let has_colors = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    install(filter(text)?, BoxMakeWriter::new(std::io::stderr), has_colors)
+}
+
+/// Starts logging to the end of a file.
+pub(super) fn init_file(filter: EnvFilter, path: &Path) -> Result<()> {
+    let file = File::options().create(true).append(true).open(path);
+    let file = file.with_context(|| format!("cannot open {}", path.display()))?;
+    install(filter, BoxMakeWriter::new(file), false)
+}
+
+fn install(filter: EnvFilter, writer: BoxMakeWriter, has_colors: bool) -> Result<()> {
     tracing_subscriber::fmt()
-        .with_env_filter(filter(text)?)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+        .with_env_filter(filter)
+        .with_writer(writer)
+        .with_ansi(has_colors)
         .try_init()
         .map_err(|e| anyhow!("cannot start logging: {e}"))
 }

@@ -3,6 +3,7 @@
 
 mod settings;
 
+use super::control_plane::ControlPlane;
 use super::joining::{self, Candidate};
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
@@ -14,16 +15,15 @@ use super::store_health::Reporter;
 use super::{Tasks, block_on, log, until_signalled};
 use super::{api_server, backups, certificates, cloud, dashboard, handover, notes, plugin_host};
 use super::{role_label, runtime_class, taints, telemetry, versions};
-use crate::cli::ServerArgs;
+use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use crate::embedded;
 use crate::rejoin::Rejoin;
 use anyhow::{Context, Result};
 use orlop_apimachinery::UserInfo;
 use orlop_apiserver::ApiServer;
-use orlop_client::LeaderConfig;
 use orlop_ingress::Ingress;
-use orlop_pki::{Clients, Pki};
+use orlop_pki::Clients;
 use orlop_plugin_manager::PluginSystem;
 use settings::Settings;
 use std::net::SocketAddr;
@@ -35,13 +35,8 @@ pub(super) struct Master<'a> {
     pub(super) args: &'a ServerArgs,
     pub(super) node: &'a NodeSettings,
     pub(super) cluster: &'a ClusterSettings,
-    pub(super) election: LeaderConfig,
-    /// The URL at which clients reach the cluster.
-    pub(super) url: &'a str,
     pub(super) api: &'a Arc<ApiServer>,
-    pub(super) plugins: &'a PluginSystem,
     pub(super) backend: &'a StoreBackend,
-    pub(super) pki: &'a Pki,
     pub(super) tasks: &'a Tasks,
 }
 
@@ -54,7 +49,7 @@ struct Membership {
 }
 
 /// What the API's port and the node need once the control plane's services run.
-struct ControlPlane {
+struct Services {
     backend: StoreBackend,
     api_tls: Arc<rustls::ServerConfig>,
     node_tls: Arc<rustls::ServerConfig>,
@@ -125,12 +120,12 @@ async fn start(
     api_server::install_plugins(&api, &plugins);
 
     let url = settings.cluster_url(address);
-    let control_plane = start_services(settings, storage, &api, &plugins, &url, tasks).await?;
+    let services = start_services(settings, storage, &api, &plugins, &url, tasks).await?;
     handover::serve(
         &api,
-        &control_plane.backend,
+        &services.backend,
         listener,
-        control_plane.api_tls.clone(),
+        services.api_tls.clone(),
         settings.node.ip,
         settings.cluster.virtual_ip,
         tasks,
@@ -139,7 +134,7 @@ async fn start(
 
     plugins.run();
     start_manifests(settings, &api, tasks);
-    let access = node_access(&settings.node.name, &api, control_plane);
+    let access = node_access(&settings.node.name, &api, services);
     machine.run(&settings.node, settings.args.listen.ip(), access, tasks)?;
     Ok(())
 }
@@ -157,7 +152,7 @@ async fn apply_to_join(settings: &mut Settings, address: SocketAddr) -> Result<M
         _ => None,
     };
     if let Some(candidate) = &candidate {
-        settings.adopt(&candidate.cluster).inspect_err(|_| candidate.give_up(&settings.node))?;
+        settings.adopt(&candidate.cluster).inspect_err(|_| candidate.give_up(&settings.node.layout))?;
     }
 
     Ok(Membership { is_new, ports, candidate })
@@ -171,8 +166,9 @@ async fn open_storage(
     store_tasks: &Tasks,
 ) -> Result<Storage> {
     let options = storage::Options {
-        args: &settings.args.store,
-        node: &settings.node,
+        layout: &settings.node.layout,
+        etcd: Some(&settings.args.store.etcd).filter(|etcd| etcd.is_given()),
+        quota_bytes: settings.args.store.store_quota,
         names: settings.certificate_names(),
         is_new: membership.is_new,
         joins: settings.args.join.is_some(),
@@ -196,19 +192,25 @@ async fn start_services(
     plugins: &PluginSystem,
     url: &str,
     tasks: &Tasks,
-) -> Result<ControlPlane> {
+) -> Result<Services> {
     let Storage { pki, backend, store, revision } = storage;
     let layout = &settings.node.layout;
     let master = Master {
         args: &settings.args,
         node: &settings.node,
         cluster: &settings.cluster,
-        election: settings.election(&backend),
+        api,
+        backend: &backend,
+        tasks,
+    };
+    let plane = ControlPlane {
+        name: &settings.node.name,
         url,
+        layout,
+        cluster: &settings.cluster,
         api,
         plugins,
         backend: &backend,
-        pki: &pki,
         tasks,
     };
 
@@ -218,12 +220,18 @@ async fn start_services(
     settings.policies.start_reporting(&master);
     taints::of_master(&master);
     runtime_class::start(&master);
-    let reporter = Reporter::start(&master, revision);
-    telemetry::of_master(&master)?;
-    dashboard::start(&master)?;
-    cloud::start(&master)?;
+
+    let reporter = Reporter::start(&plane, revision);
+    telemetry::measure_control_plane(&plane, settings.args.store.store_quota)?;
+    if settings.args.node.runs(Component::Dashboard) {
+        let issuers = settings.args.authentication.read()?.issuers;
+        dashboard::start(&plane, issuers, settings.plugin_cache(), std::env::temp_dir())?;
+    }
+    if settings.args.node.runs(Component::ControllerManager) {
+        cloud::start(&plane, settings.election(&backend));
+    }
     let backups = backups::start(&master, settings.backups.take())?;
-    certificates::publish(&master);
+    certificates::publish(&plane, &pki);
 
     // The keyring takes over the keys, so derive the TLS settings first.
     let api_tls = pki.server_config()?;
@@ -242,7 +250,7 @@ async fn start_services(
     let audit_log = settings.args.audit.audit_log_path.clone();
     api.set_host_paths(Arc::new(Paths { masters, keys, backups, store: reporter, audit_log }));
 
-    Ok(ControlPlane { backend, api_tls, node_tls, clients })
+    Ok(Services { backend, api_tls, node_tls, clients })
 }
 
 /// Keeps the directory of cluster manifests applied.
@@ -257,8 +265,8 @@ fn start_manifests(settings: &Settings, api: &ApiServer, tasks: &Tasks) {
 }
 
 /// Returns the in-process clients of the master's own node.
-fn node_access(name: &str, api: &ApiServer, control_plane: ControlPlane) -> Access {
-    let ControlPlane { backend, node_tls, clients, .. } = control_plane;
+fn node_access(name: &str, api: &ApiServer, services: Services) -> Access {
+    let Services { backend, node_tls, clients, .. } = services;
     let leads = Box::new(move || backend.leads());
     Access {
         ingress: Ingress::new(api.loopback(UserInfo::master("system:ingress")), name, Some(leads)),

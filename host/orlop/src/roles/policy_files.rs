@@ -43,7 +43,7 @@ impl PolicyFiles {
         master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(report));
     }
 
-    fn problems(&self) -> Option<String> {
+    pub(super) fn problems(&self) -> Option<String> {
         let lines: Vec<String> = [&self.authorization, &self.plugins, &self.scheduler]
             .into_iter()
             .filter_map(PolicyFile::problem)

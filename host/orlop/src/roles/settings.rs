@@ -136,6 +136,12 @@ impl ClusterSettings {
         }
     }
 
+    /// Returns the comma-separated ranges from which load balancers get no address.
+    pub(super) fn reserved_addresses(&self) -> String {
+        let virtual_ip = self.virtual_ip.map(|ip| ip.to_string()).unwrap_or_default();
+        format!("{},{},{virtual_ip}", self.cluster_cidr, self.service_cidr)
+    }
+
     /// Returns all addresses at which a worker may find a master.
     pub(super) fn servers(&self) -> Vec<ServerAddress> {
         let mut servers: Vec<ServerAddress> =

@@ -1,11 +1,11 @@
 //! Opens what a control plane stores: the cluster's keys, the store backend, and the encryption above it.
 
 use super::joining::Candidate;
-use super::settings::NodeSettings;
 use super::store::{Ports, StoreBackend};
 use super::store_health::RevisionMark;
 use super::{Tasks, encryption};
-use crate::cli::store::StoreArgs;
+use crate::cli::store::etcd::EtcdArgs;
+use crate::directories::Layout;
 use anyhow::Result;
 use orlop_apimachinery::ErrorChain;
 use orlop_encryption::Encrypted;
@@ -13,8 +13,11 @@ use orlop_pki::{Names, Pki};
 use std::sync::Arc;
 
 pub(super) struct Options<'a> {
-    pub(super) args: &'a StoreArgs,
-    pub(super) node: &'a NodeSettings,
+    pub(super) layout: &'a Layout,
+    /// `None` selects the built-in store.
+    pub(super) etcd: Option<&'a EtcdArgs>,
+    /// The size limit of the built-in store; 0 for none.
+    pub(super) quota_bytes: u64,
     pub(super) names: Names,
     /// Whether the data directory had no cluster keys when the process started.
     pub(super) is_new: bool,
@@ -48,27 +51,27 @@ pub(super) async fn open(options: &Options<'_>, ports: Ports) -> Result<Opened> 
     if opened.is_err() {
         options.store_tasks.end("the store").await;
         if let Some(candidate) = options.candidate {
-            candidate.give_up(options.node);
+            candidate.give_up(options.layout);
         }
     }
     opened
 }
 
 async fn open_backend(options: &Options<'_>, ports: Ports) -> Result<Opened> {
-    let Options { args, node, is_new, joins, candidate, tasks, store_tasks, .. } = *options;
+    let Options { layout, etcd, is_new, joins, candidate, store_tasks, .. } = *options;
 
     // Check etcd before generating keys, which would not match a cluster that is already stored there.
-    let external = StoreBackend::external(args, &node.layout, is_new, joins, store_tasks).await?;
-    let pki = Pki::load_or_create(&node.layout.pki(), &options.names)?;
+    let external = StoreBackend::external(etcd, layout, is_new, joins, store_tasks).await?;
+    let pki = Pki::load_or_create(&layout.pki(), &options.names)?;
 
     let backend = match external {
         Some(backend) => {
             if let Some(candidate) = candidate {
-                candidate.joined(node)?;
+                candidate.joined(layout)?;
             }
             backend
         }
-        None => StoreBackend::own(args, node, &pki, ports, candidate, tasks, store_tasks).await?,
+        None => StoreBackend::own(options, &pki, ports).await?,
     };
     Ok(Opened { pki, backend })
 }
@@ -84,9 +87,9 @@ impl Opened {
 
         let id = match backend.member() {
             Some(member) => member.cluster().to_string(),
-            None => options.args.etcd.etcd_prefix.clone(),
+            None => options.etcd.map(|etcd| etcd.etcd_prefix.clone()).unwrap_or_default(),
         };
-        let revision = RevisionMark::check(options.node.layout.data().to_owned(), backend.store(), id).await;
+        let revision = RevisionMark::check(options.layout.data().to_owned(), backend.store(), id).await;
         let store = encryption::wrap(backend.store(), encryption, options.tasks);
 
         // Apply the revocations made while this master was down before it serves any request.

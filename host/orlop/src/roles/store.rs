@@ -1,12 +1,12 @@
 //! A master's store backend: its own Raft member, or an external etcd.
 
-use super::Tasks;
-use super::joining::Candidate;
-use super::settings::NodeSettings;
-use crate::cli::store::StoreArgs;
+use super::{Tasks, storage};
+use crate::cli::store::etcd::EtcdArgs;
 use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
+use orlop_client::LeaderConfig;
+use orlop_client::lease::IsSole;
 use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore, Server};
 use orlop_pki::Pki;
@@ -80,16 +80,13 @@ impl StoreBackend {
     /// Connects to the external etcd, if the flags specify one. `is_new` is set if the data directory had no cluster
     /// keys, and `joins` if another master has created the cluster.
     pub(super) async fn external(
-        args: &StoreArgs,
+        etcd: Option<&EtcdArgs>,
         layout: &Layout,
         is_new: bool,
         joins: bool,
         tasks: &Tasks,
     ) -> Result<Option<Self>> {
-        let etcd = &args.etcd;
-        if !etcd.is_given() {
-            return Ok(None);
-        }
+        let Some(etcd) = etcd else { return Ok(None) };
         let cluster = etcd.cluster()?;
         let store = loop {
             match etcd.open(&cluster, &tasks.tracker, &tasks.cancel).await {
@@ -119,19 +116,13 @@ impl StoreBackend {
 
     /// Opens this master's Raft member, and waits until it is ready. The etcd API runs in `tasks`, and the store itself
     /// in `store_tasks`.
-    pub(super) async fn own(
-        args: &StoreArgs,
-        node: &NodeSettings,
-        pki: &Pki,
-        ports: Ports,
-        candidate: Option<&Candidate>,
-        tasks: &Tasks,
-        store_tasks: &Tasks,
-    ) -> Result<Self> {
+    pub(super) async fn own(storage: &storage::Options<'_>, pki: &Pki, ports: Ports) -> Result<Self> {
+        let storage::Options { layout, quota_bytes, candidate, tasks, store_tasks, .. } = *storage;
+
         let mut options = Options {
-            name: node.name.clone(),
+            name: storage.names.node_name.clone(),
             join: candidate.and_then(|candidate| candidate.invitation),
-            quota_bytes: args.store_quota,
+            quota_bytes,
             client_url: ports
                 .clients
                 .as_ref()
@@ -145,7 +136,7 @@ impl StoreBackend {
             options.peers = Some(PeerTransport { listener: Arc::new(listener), server, client, server_name });
         }
         let store = RaftStore::open(
-            &node.layout.store(),
+            &layout.store(),
             options,
             store_tasks.tracker.clone(),
             store_tasks.cancel.clone(),
@@ -162,7 +153,7 @@ impl StoreBackend {
             tasks.tracker.spawn(server.serve(listener, pki.server_config()?));
         }
         if let Some(candidate) = candidate {
-            candidate.admit(node, &store).await?;
+            candidate.admit(layout, &store).await?;
         }
         loop {
             match tokio::time::timeout(WAIT_LOG_INTERVAL, store.ready()).await {
@@ -185,6 +176,15 @@ impl StoreBackend {
         match self {
             Self::Member(store) => Some(store),
             Self::Etcd { .. } => None,
+        }
+    }
+
+    /// Returns the default settings of leader elections for the server called `identity`.
+    pub(super) fn election(&self, identity: &str) -> LeaderConfig {
+        let member = self.member().map(Arc::downgrade).unwrap_or_default();
+        LeaderConfig {
+            is_sole: IsSole(Arc::new(move || member.upgrade().is_some_and(|store| store.is_sole_member()))),
+            ..LeaderConfig::new("", "", identity)
         }
     }
 

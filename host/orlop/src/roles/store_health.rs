@@ -1,6 +1,6 @@
 //! What a master reports about its store to `orlop doctor`, and how it detects that an older copy has replaced the store.
 
-use super::master::Master;
+use super::control_plane::ControlPlane;
 use orlop_apiserver::ApiServer;
 use orlop_doctor::notes::{Note, Revision, Rollback};
 use orlop_doctor::store::{StoreHealth, Unreadable};
@@ -71,10 +71,10 @@ pub(super) struct Reporter {
 
 impl Reporter {
     /// Also keeps the note up to date until the master stops.
-    pub(super) fn start(master: &Master<'_>, mark: RevisionMark) -> Self {
+    pub(super) fn start(plane: &ControlPlane<'_>, mark: RevisionMark) -> Self {
         let mark = Arc::new(mark);
-        let (own, api, tasks) = (mark.clone(), master.api.clone(), master.tasks.clone());
-        master.tasks.tracker.spawn(async move {
+        let (own, api, tasks) = (mark.clone(), plane.api.clone(), plane.tasks.clone());
+        plane.tasks.tracker.spawn(async move {
             let (mut written, mut is_last) = (None::<Revision>, false);
             loop {
                 let (note, data) = (own.update(&api), own.data.clone());
@@ -91,8 +91,8 @@ impl Reporter {
                 is_last = tasks.cancel.run_until_cancelled(tokio::time::sleep(NOTE_INTERVAL)).await.is_none();
             }
         });
-        let (name, member) = (master.node.name.clone(), master.backend.member().cloned());
-        Self { name, api: Arc::downgrade(master.api), member, mark }
+        let (name, member) = (plane.name.to_owned(), plane.backend.member().cloned());
+        Self { name, api: Arc::downgrade(plane.api), member, mark }
     }
 
     pub(super) async fn report(&self) -> StoreHealth {

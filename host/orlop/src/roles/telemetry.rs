@@ -1,7 +1,7 @@
 //! Metrics and traces of this process, and the metrics of a master that belong to no single component.
 
 use super::Tasks;
-use super::master::Master;
+use super::control_plane::ControlPlane;
 use super::settings::NodeSettings;
 use anyhow::{Context, Result};
 use orlop_apimachinery::quantity::Quantity;
@@ -19,7 +19,7 @@ use std::time::Duration;
 const USAGE_INTERVAL: Duration = Duration::from_secs(30);
 const USAGE_INTERVAL_PER_NODE: Duration = Duration::from_millis(200);
 
-pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
+pub(super) fn measure_process() {
     metrics::measure_process();
     let version = orlop_apiserver::version::GIT_VERSION;
     metrics::gauges(
@@ -29,6 +29,11 @@ pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
     )
     .with_label_values(&[env!("ORLOP_GIT_COMMIT"), version])
     .set(1.0);
+}
+
+pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
+    measure_process();
+
     let flags = &node.args.telemetry;
     let Some(endpoint) = flags.tracing_endpoint.clone() else { return Ok(()) };
     let settings = traces::Settings {
@@ -57,14 +62,14 @@ fn collector_trust() -> Result<ServerTrust> {
     ServerTrust::from_pem(&std::fs::read(&file).with_context(context)?).with_context(context)
 }
 
-pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
-    let Tasks { tracker, cancel, .. } = master.tasks;
-    if let Some(store) = master.backend.member() {
-        of_store(store, master.args.store.store_quota);
+pub(super) fn measure_control_plane(plane: &ControlPlane<'_>, store_quota: u64) -> Result<()> {
+    let Tasks { tracker, cancel, .. } = plane.tasks;
+    if let Some(store) = plane.backend.member() {
+        of_store(store, store_quota);
     }
-    let client = master.api.loopback(UserInfo::master("system:history"));
+    let client = plane.api.loopback(UserInfo::master("system:history"));
     tracker.spawn(cancel.clone().run_until_cancelled_owned(usage(client)));
-    let file = master.node.layout.data().join("history");
+    let file = plane.layout.data().join("history");
     tracker.spawn(
         history::keep(&file, cancel.clone()).with_context(|| format!("cannot open {}", file.display()))?,
     );

@@ -12,13 +12,12 @@ use crate::roles::{AddressChanged, api_server, cluster_record, encryption, plugi
 use anyhow::{Result, bail};
 use orlop_apiserver::Config;
 use orlop_client::LeaderConfig;
-use orlop_client::lease::IsSole;
 use orlop_doctor::notes::{Members, Note};
 use orlop_join::JoinToken;
 use orlop_network::{Ipv4Net, usable_cidr};
 use orlop_pki::Names;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::path::PathBuf;
 
 /// The validated command line, with defaults filled in.
 pub(super) struct Settings {
@@ -151,22 +150,21 @@ impl Settings {
         }
     }
 
+    pub(super) fn plugin_cache(&self) -> PathBuf {
+        self.args.plugin_cache.clone().unwrap_or_else(|| self.node.layout.plugin_cache())
+    }
+
     pub(super) fn plugin_host(&self, storage: &Storage) -> plugin_host::Options {
         let layout = &self.node.layout;
         plugin_host::Options {
-            cache: self.args.plugin_cache.clone().unwrap_or_else(|| layout.plugin_cache()),
+            cache: self.plugin_cache(),
             modules: layout.plugin_modules(),
             policy_file: self.policies.plugins.clone(),
             scheduler_file: self.policies.scheduler.clone(),
             history_bytes: self.args.history_size,
             ca_certificate: storage.pki.clients().ca(),
             cluster_cidr: self.cluster.cluster_cidr.to_string(),
-            reserved: [
-                self.cluster.cluster_cidr.to_string(),
-                self.cluster.service_cidr.to_string(),
-                self.cluster.virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
-            ]
-            .join(","),
+            reserved: self.cluster.reserved_addresses(),
             election: self.election(&storage.backend),
             schedules: self.args.node.runs(Component::Scheduler),
             controls: self.args.node.runs(Component::ControllerManager),
@@ -175,13 +173,11 @@ impl Settings {
     }
 
     pub(super) fn election(&self, backend: &StoreBackend) -> LeaderConfig {
-        let member = backend.member().map(Arc::downgrade).unwrap_or_default();
         LeaderConfig {
-            is_sole: IsSole(Arc::new(move || member.upgrade().is_some_and(|store| store.is_sole_member()))),
             lease_duration: self.args.leader_elect_lease_duration,
             renew_deadline: self.args.leader_elect_renew_deadline,
             retry_period: self.args.leader_elect_retry_period,
-            ..LeaderConfig::new("", "", &self.node.name)
+            ..backend.election(&self.node.name)
         }
     }
 }

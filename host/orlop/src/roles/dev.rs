@@ -1,0 +1,171 @@
+//! `orlop dev`: a control plane with simulated nodes, which an ordinary user runs on loopback.
+//!
+//! This file has the life of the process and its messages. [`cluster`] lists the parts that it starts.
+
+mod cluster;
+mod command;
+mod directory;
+mod paths;
+mod signals;
+
+use super::{Tasks, block_on, log};
+use crate::cli::dev::DevArgs;
+use crate::embedded;
+use anyhow::{Context, Result, anyhow, bail};
+use command::{FileLimit, UserCommand};
+use directory::Directory;
+use orlop_simulated_nodes::Cluster;
+use signals::Signals;
+use std::fmt::Display;
+use std::io::Write;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// As in `env` and `timeout`, this distinguishes a failure of the wrapper from one of its command.
+const CLUSTER_FAILED: u8 = 125;
+/// A start that takes longer tells the user where the log is.
+const SLOW_START: Duration = Duration::from_secs(5);
+
+/// One run of a development cluster.
+struct Session<'a> {
+    args: &'a DevArgs,
+    directory: &'a Directory,
+    file_limit: FileLimit,
+    tasks: Tasks,
+    /// The store stops last, so that the other components can write until they have stopped.
+    store_tasks: Tasks,
+}
+
+/// Runs a cluster until its command exits or, without one, until a signal.
+pub(crate) fn run(args: &DevArgs) -> ExitCode {
+    try_run(args).map(ExitCode::from).unwrap_or_else(|error| {
+        say(format!("error: {error:#}"));
+        if args.command.is_empty() { ExitCode::FAILURE } else { CLUSTER_FAILED.into() }
+    })
+}
+
+fn try_run(args: &DevArgs) -> Result<u8> {
+    embedded::plugins()?;
+    let filter = log::filter(&args.log)?;
+    let nodes = simulated_nodes(args)?;
+    for (flag, directories) in [("--policies", args.policies.as_slice()), ("--plugin", &args.plugin)] {
+        if let Some(missing) = directories.iter().find(|directory| !directory.is_dir()) {
+            bail!("{flag} {}: no such directory", missing.display());
+        }
+    }
+
+    // From here on there is something to clean up.
+    let blocked = signals::block().context("cannot block signals")?;
+    let file_limit = FileLimit::raise().context("cannot read the limit on open files")?;
+    let directory = match &args.data_dir {
+        Some(path) => Directory::kept(path)?,
+        None => {
+            let parent =
+                std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).unwrap_or_else(|| "/tmp".into());
+            directory::remove_abandoned(parent.as_ref());
+            Directory::temporary(parent.as_ref())?
+        }
+    };
+    log::init_file(filter, &directory.layout.log())?;
+
+    let session = Session {
+        args,
+        directory: &directory,
+        file_limit,
+        tasks: Tasks::default(),
+        store_tasks: Tasks::default(),
+    };
+    block_on(async {
+        let signals = Signals::new(&blocked).context("cannot receive signals")?;
+        let ended = session.serve(nodes, &signals).await;
+
+        tracing::info!("shutting down");
+        session.tasks.end("the server").await;
+        session.store_tasks.end("the store").await;
+        ended
+    })
+}
+
+fn simulated_nodes(args: &DevArgs) -> Result<Cluster> {
+    let Some(file) = &args.scenario else { return Ok(Cluster::uniform(args.nodes, args.zones, args.gpus)) };
+    let scenario = orlop_simulator::ScenarioCluster::read(file).context("cannot use --scenario")?;
+    Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects })
+}
+
+impl Session<'_> {
+    /// Starts the cluster, and returns the exit code when it should stop.
+    async fn serve(&self, nodes: Cluster, signals: &Signals) -> Result<u8> {
+        let stopped = &self.tasks.cancel;
+        let command = self.args.command.split_first();
+
+        tokio::select! {
+            biased;
+            received = signals.next() => {
+                let code = signals::exit_code(received?.signal as i32);
+                return Ok(if command.is_some() { code } else { 0 });
+            }
+            () = stopped.cancelled() => return Err(self.failure()),
+            started = self.start(nodes) => started?,
+        }
+
+        let code = match command {
+            Some((program, arguments)) => {
+                let layout = &self.directory.layout;
+                UserCommand { program, arguments, layout, file_limit: self.file_limit }
+                    .run(signals, stopped)
+                    .await?
+            }
+            None => {
+                self.print_next_steps();
+                stopped.run_until_cancelled(signals.next()).await.transpose()?;
+                0
+            }
+        };
+        if stopped.is_cancelled() { Err(self.failure()) } else { Ok(code) }
+    }
+
+    async fn start(&self, nodes: Cluster) -> Result<()> {
+        let count = nodes.nodes.len();
+        let mut starting = std::pin::pin!(cluster::start(self, nodes));
+
+        let url = match tokio::time::timeout(SLOW_START, &mut starting).await {
+            Ok(started) => started?,
+            Err(_) => {
+                say(format!("Still starting. The log is {}", self.directory.layout.log().display()));
+                starting.await?
+            }
+        };
+
+        let noun = if count == 1 { "node" } else { "nodes" };
+        say(format!("Orlop is ready at {url}, with {count} simulated {noun}."));
+        Ok(())
+    }
+
+    fn print_next_steps(&self) {
+        let layout = &self.directory.layout;
+        let fate = if self.directory.is_temporary() { "deletes" } else { "keeps" };
+
+        say("In another terminal:\n");
+        say(format!("  export KUBECONFIG={}", shell_word(&layout.kubeconfig())));
+        say("  kubectl get nodes\n  orlop dashboard\n");
+        say(format!("The log is {}", layout.log().display()));
+        say(format!("Ctrl-C stops the cluster and {fate} its data."));
+    }
+
+    fn failure(&self) -> anyhow::Error {
+        let cause = self.tasks.failure.lock().take().unwrap_or_else(|| anyhow!("a component stopped"));
+        cause.context("the cluster has failed")
+    }
+}
+
+/// Prints a line to standard error. Unlike `eprintln!`, it does not panic if that is closed.
+fn say(message: impl Display) {
+    let _ = std::io::stderr().write_all(format!("{message}\n").as_bytes());
+}
+
+fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
