@@ -18,6 +18,7 @@ mod show;
 mod spec;
 mod status;
 mod streams;
+pub(crate) mod watch;
 
 use super::block_on;
 pub(super) use author::compiled as compiled_cache;
