@@ -89,7 +89,11 @@ fn try_run(args: &DevArgs) -> Result<u8> {
 
 fn simulated_nodes(args: &DevArgs) -> Result<Cluster> {
     let Some(file) = &args.scenario else { return Ok(Cluster::uniform(args.nodes, args.zones, args.gpus)) };
-    let scenario = orlop_simulator::ScenarioCluster::read(file).context("cannot use --scenario")?;
+    let scenario = orlop_simulator::ScenarioCluster::read(file, jiff::Timestamp::now())
+        .context("cannot use --scenario")?;
+    if let Some(notice) = scenario.notice {
+        say(format!("note: {notice}"));
+    }
     Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects })
 }
 

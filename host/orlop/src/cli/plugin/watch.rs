@@ -23,7 +23,8 @@ pub(crate) struct Options {
 /// `first_load` receives the result of the first attempt; watching continues even if that has failed. All output goes
 /// to standard error. Await this future after cancelling it, so that no compiler is left running.
 pub(crate) async fn run(options: Options, first_load: oneshot::Sender<Result<()>>, stop: CancellationToken) {
-    let result = if options.directories.is_empty() { Ok(()) } else { Err(anyhow!("cannot load {options:?}")) };
+    let result =
+        if options.directories.is_empty() { Ok(()) } else { Err(anyhow!("cannot load {options:?}")) };
     let _ = first_load.send(result);
     stop.cancelled().await;
 }

@@ -42,6 +42,7 @@ pub(super) struct Signals(AsyncFd<SignalFd>);
 impl Signals {
     pub(super) fn new(blocked: &SigSet) -> io::Result<Self> {
         let fd = SignalFd::with_flags(blocked, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        #[expect(deprecated, reason = "the replacement is unsafe, and `SignalFd` owns its descriptor")]
         AsyncFd::new(fd).map(Self)
     }
 
