@@ -1,40 +1,62 @@
 //! Simulated nodes: reports the status of nodes, pods and volumes as kubelets would, without running anything.
+//!
+//! One set of informers and work queues serves all nodes. Each status is a pure function of the stored object and the
+//! time, so a restart loses nothing.
+//!
+//! Invariant: this crate only makes API requests. It opens no file and no port, and starts no process.
 #![forbid(unsafe_code)]
 
+mod addresses;
+mod annotations;
+mod cluster;
+mod conditions;
+mod controller;
+mod events;
+mod load_balancer;
+mod node;
+mod pod;
+mod volume;
+
+pub use cluster::Cluster;
+use controller::Context;
 use orlop_client::{ApiClient, ApiError};
-use serde_json::Value;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Only the Nodes on which this label is `"true"` are simulated.
 pub const SIMULATED_LABEL: &str = "orlop.dev/simulated";
-/// The cluster CIDR to use with simulated nodes. It is multicast, so the kernel refuses TCP connections to it.
-pub const CLUSTER_CIDR: &str = "239.0.0.0/9";
+/// A cluster CIDR with a pod CIDR for each of [`MAX_NODES`]. The addresses of simulated pods do not come from it.
+pub const CLUSTER_CIDR: &str = "10.128.0.0/9";
 /// The maximum number of nodes in a [`Cluster`].
 pub const MAX_NODES: usize = 20_000;
 
-/// What a cluster starts with. For a scenario file, take both fields from `orlop_simulator::ScenarioCluster::read`.
-#[derive(Clone, Debug, Default)]
-pub struct Cluster {
-    /// Nodes with a name and `status.allocatable`, and optionally labels and taints.
-    pub nodes: Vec<Value>,
-    /// Other objects, each with its `apiVersion` and `kind`.
-    pub objects: Vec<Value>,
-}
-
-impl Cluster {
-    /// Returns identical nodes, which take the zones in turn.
-    #[must_use]
-    pub fn uniform(_nodes: usize, _zones: usize, _gpus: u32) -> Self {
-        Self::default()
-    }
-}
-
-/// Why the simulation did not start.
+/// Why the simulation did not start. The user must correct the flags, the scenario or the cluster's admission rules.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A request failed.
+    /// The cluster is too large.
+    #[error("cannot simulate {0} nodes; the maximum is {MAX_NODES}")]
+    TooManyNodes(usize),
+    /// The API server does not serve the kind of an object.
+    #[error("the cluster has no kind {kind} in {api_version}; correct it, or add its CRD to `objects`")]
+    UnknownKind {
+        /// The object's `apiVersion`.
+        api_version: String,
+        /// The object's `kind`.
+        kind: String,
+    },
+    /// A write was rejected.
+    #[error("cannot write the {kind} {name:?}")]
+    Write {
+        /// The object's kind.
+        kind: String,
+        /// The object's name.
+        name: String,
+        /// The cause.
+        #[source]
+        source: Box<ApiError>,
+    },
+    /// A read failed.
     #[error(transparent)]
     Api(#[from] ApiError),
 }
@@ -45,10 +67,21 @@ pub enum Error {
 /// # Errors
 /// [`Error`]
 pub async fn start(
-    _client: Arc<dyn ApiClient>,
-    _cluster: Cluster,
-    _tracker: &TaskTracker,
-    _cancel: &CancellationToken,
+    client: Arc<dyn ApiClient>,
+    cluster: Cluster,
+    tracker: &TaskTracker,
+    cancel: &CancellationToken,
 ) -> Result<(), Error> {
-    Ok(())
+    if cluster.nodes.len() > MAX_NODES {
+        return Err(Error::TooManyNodes(cluster.nodes.len()));
+    }
+
+    let context = Context::start(client, tracker, cancel);
+    if !context.synced().await {
+        return Ok(());
+    }
+    context.start_workers(tracker, cancel);
+
+    // Boxed, so that it is compiled in this crate.
+    futures::FutureExt::boxed(cluster.apply(&context)).await
 }

@@ -1,0 +1,68 @@
+//! Writes the status and Events of the pods on simulated nodes, and completes their graceful deletion.
+
+mod container;
+mod readiness;
+mod references;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use crate::controller::{BY_ADDRESS, Context, PODS, Synced};
+use crate::{addresses, events};
+use jiff::Timestamp;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{flag, number, text};
+use orlop_client::ResourceRef;
+use references::Source;
+pub(crate) use references::pending_references;
+use status::Inputs;
+use std::time::Duration;
+
+/// Timers do not count the time in which the host is suspended, and a deleted pod's timer stays queued.
+const MAX_DELAY: Duration = Duration::from_secs(60);
+
+pub(crate) async fn sync(context: &Context, object: &Object) -> Synced {
+    let mut pod = object.to_unmanaged_value();
+    let Some(host_ip) = context.working_node(text(&pod["spec"]["nodeName"])) else { return Ok(None) };
+
+    if status::is_terminal(&pod["status"]) {
+        if number(&pod["metadata"]["deletionGracePeriodSeconds"]) > 0 {
+            context.delete(&PODS, object).await?;
+        }
+        return Ok(None);
+    }
+
+    let pod_ip = match addresses::PODS.read(&pod["status"]["podIP"]) {
+        _ if flag(&pod["spec"]["hostNetwork"]) => host_ip,
+        Some(address) => address,
+        None => {
+            context.pod_addresses.allocate(|address| !context.pods.by_index(BY_ADDRESS, address).is_empty())
+        }
+    };
+    let lookup = |source, name: &str| match source {
+        Source::ConfigMap => context.config_maps.get(object.namespace(), name),
+        Source::Secret => context.secrets.get(object.namespace(), name),
+    };
+    let now = Timestamp::now().as_second();
+    let step = status::next(&Inputs { pod: &pod, host_ip, pod_ip, lookup: &lookup, now });
+
+    if step.status != pod["status"] {
+        let starts_or_ends = pod["status"]["phase"] != step.status["phase"];
+        pod["status"] = step.status;
+        let at = ResourceRef::new(&PODS, object.namespace(), object.name());
+        context.update(at.subresource("status"), &pod).await?;
+
+        for event in step.events {
+            // The routine Events of a large rollout must not displace warnings.
+            if starts_or_ends && event.kind == "Normal" {
+                context.events.record_once(|| events::about("Pod", object, event));
+            } else {
+                context.events.record(events::about("Pod", object, event));
+            }
+        }
+    }
+
+    let due = step.due.and_then(|due| Timestamp::from_second(due).ok());
+    let delay = due.map(|due| Duration::try_from(Timestamp::now().duration_until(due)).unwrap_or_default());
+    Ok(delay.map(|delay| delay.min(MAX_DELAY)))
+}
