@@ -1,4 +1,6 @@
-//! A single-node cluster that runs the real binary, and is removed completely when it is dropped.
+//! A cluster of one server that runs the real binary, and is removed completely when it is dropped.
+
+mod dev;
 
 use crate::containerd::Containerd;
 use crate::host_dir::HostDir;
@@ -56,15 +58,17 @@ pub struct Options {
     pub data: Option<&'static str>,
 }
 
-/// A running one-node cluster.
+/// A running cluster: `orlop server` with its node, or `orlop dev`.
 pub struct Cluster {
     /// Set unless the runtime is the embedded one.
     pub containerd: Option<Containerd>,
-    netns: NetNs,
+    /// Unset for `orlop dev`.
+    netns: Option<NetNs>,
     dir: HostDir,
     /// The flags of the next start.
     pub args: Vec<String>,
     server: Option<Child>,
+    server_url: String,
     time_to_serve: Duration,
 }
 
@@ -106,19 +110,16 @@ impl Cluster {
     /// As [`Cluster::start`].
     pub fn start_with(options: Options) -> Result<Self> {
         let dir = HostDir::new()?;
-        let policies = dir.path().join("policies");
-        fs::create_dir(&policies)?;
-        for entry in fs::read_dir(repository().join("policies"))? {
-            let entry = entry?;
-            fs::copy(entry.path(), policies.join(entry.file_name()))?;
-        }
+        copy_policies(dir.path())?;
         fs::create_dir(dir.path().join("manifests"))?;
         if let Some(archive) = options.data {
             let archive = repository().join("tests/fixtures/data").join(archive);
             succeed(Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive))?;
         }
+        let netns = NetNs::new()?;
         let mut cluster = Self {
-            netns: NetNs::new()?,
+            server_url: format!("https://{}:6443", netns.address()),
+            netns: Some(netns),
             containerd: None,
             dir,
             args: options.args,
@@ -128,7 +129,7 @@ impl Cluster {
         let mut runtime = "runc".to_owned();
         if options.driver != Driver::Runc {
             let containerd = Containerd::new(
-                &cluster.netns,
+                cluster.netns(),
                 &cluster.dir().join("containerd"),
                 options.driver == Driver::ContainerdWithCni,
             )?;
@@ -158,9 +159,13 @@ impl Cluster {
     }
 
     /// The node's network namespace.
+    ///
+    /// # Panics
+    /// If the cluster is from [`Cluster::dev`].
     #[must_use]
+    #[expect(clippy::expect_used, reason = "it is a mistake in the calling test")]
     pub const fn netns(&self) -> &NetNs {
-        &self.netns
+        self.netns.as_ref().expect("`orlop dev` has no network namespace; use `Cluster::start`")
     }
 
     /// Path of the administrator's kubeconfig.
@@ -172,7 +177,7 @@ impl Cluster {
     /// `https://address:port` of the API.
     #[must_use]
     pub fn server_url(&self) -> String {
-        format!("https://{}:6443", self.netns.address())
+        self.server_url.clone()
     }
 
     /// Process id of the server.
@@ -192,6 +197,9 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::start`].
     pub fn restart(&mut self) -> Result<()> {
+        if self.netns.is_none() {
+            return self.spawn_dev();
+        }
         self.spawn()?;
         self.wait_for_node()
     }
@@ -224,7 +232,10 @@ impl Cluster {
     /// A command on the node's network, with KUBECONFIG set.
     #[must_use]
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        let mut command = self.netns.command(program);
+        let mut command = match &self.netns {
+            Some(netns) => netns.command(program),
+            None => Command::new(program),
+        };
         command.env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir()).stdin(Stdio::null());
         command.env("GOGC", "off"); // kubectl exits before it needs much memory, and its garbage collector takes a sixth of its time.
         command
@@ -362,7 +373,7 @@ impl Cluster {
     fn spawn(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.dir().join("orlop.log"))?;
         let dir = self.dir().to_path_buf();
-        let mut command = self.netns.command(binary()?);
+        let mut command = self.netns().command(binary()?);
         command
             .arg("server")
             .arg("--data-dir")
@@ -372,7 +383,7 @@ impl Cluster {
             .arg("--manifests")
             .arg(dir.join("manifests"))
             .args(["--node-name", "node-1", "--node-ip"])
-            .arg(self.netns.address().to_string())
+            .arg(self.netns().address().to_string())
             .arg("--plugin-cache")
             .arg(plugin_cache()?)
             .args(&self.args)
@@ -382,16 +393,21 @@ impl Cluster {
         let begin = Instant::now();
         self.server = Some(command.spawn().context("cannot start orlop")?);
         let ready = eventually("the API to be ready", || {
-            if let Some(status) = self.server.as_mut().and_then(|s| s.try_wait().ok().flatten()) {
-                bail!("the server ended: {status}");
-            }
+            self.ensure_running()?;
             let probe = ["-sk", "--max-time", "2", &format!("{}/readyz", self.server_url())];
             let ready = self.kubeconfig().is_file()
-                && capture(self.netns.command("curl").args(probe))?.stdout == "ok";
+                && capture(self.netns().command("curl").args(probe))?.stdout == "ok";
             Ok(ready.then_some(()))
         });
         self.time_to_serve = begin.elapsed();
         ready.with_context(|| self.log_tail())
+    }
+
+    fn ensure_running(&mut self) -> Result<()> {
+        if let Some(status) = self.server.as_mut().and_then(|s| s.try_wait().ok().flatten()) {
+            bail!("the server ended: {status}");
+        }
+        Ok(())
     }
 
     fn wait_for_node(&self) -> Result<()> {
@@ -413,12 +429,25 @@ impl Drop for Cluster {
             let _ = server.kill();
             let _ = server.wait();
         }
+        if self.netns.is_none() {
+            return;
+        }
         match self.try_orlop(&["reset"]) {
             Ok(out) if out.success => {}
             Ok(out) => eprintln!("`orlop reset` failed: {}{}", out.stdout, out.stderr),
             Err(error) => eprintln!("`orlop reset` failed: {error:#}"),
         }
     }
+}
+
+fn copy_policies(dir: &Path) -> Result<()> {
+    let policies = dir.join("policies");
+    fs::create_dir(&policies)?;
+    for entry in fs::read_dir(repository().join("policies"))? {
+        let entry = entry?;
+        fs::copy(entry.path(), policies.join(entry.file_name()))?;
+    }
+    Ok(())
 }
 
 /// The root of the repository.

@@ -9,12 +9,17 @@ pub(crate) struct HostDir(TempDir);
 
 impl HostDir {
     pub(crate) fn new() -> Result<Self> {
-        let dir = Self(tempfile::Builder::new().prefix("orlop-test-").tempdir()?);
+        let dir = Self::unmounted()?;
         // Private first, so that it is no peer of the mount around it.
         for flags in [MsFlags::MS_BIND, MsFlags::MS_PRIVATE, MsFlags::MS_SHARED] {
             dir.mount(flags).context("cannot mount the test's directory; run the tests as root")?;
         }
         Ok(dir)
+    }
+
+    /// A plain directory, which needs no root.
+    pub(crate) fn unmounted() -> Result<Self> {
+        Ok(Self(tempfile::Builder::new().prefix("orlop-test-").tempdir()?))
     }
 
     pub(crate) fn path(&self) -> &Path {
