@@ -63,7 +63,11 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Image(command) => cli::image::run(command),
         // Plugin commands have their own exit codes.
         cli::Command::Plugin(command) => return Ok(cli::plugin::run(command)),
-        cli::Command::CompilePlugin { cache } => return Ok(orlop_plugin::compile_from_stdin(&cache)),
+        cli::Command::CompilePlugin { cache } => {
+            // A large module takes minutes, and the server may be stopped meanwhile.
+            let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL);
+            return Ok(orlop_plugin::compile_from_stdin(&cache));
+        }
         cli::Command::Rejoin(args) => cli::rejoin::run(&args),
         cli::Command::Reset(args) => cli::reset::run(&args),
     }
