@@ -15,5 +15,6 @@ pub mod json_file;
 pub mod project;
 pub mod replay;
 pub mod sections;
+pub mod sources;
 pub mod template;
 pub mod workbench;

@@ -8,6 +8,7 @@
 //!   `install`, the instructions to show otherwise
 //! - `build`: commands, each a list of arguments, that run in the project directory
 //! - `artifact`: the component or core module that the commands produce
+//! - `ignore`: files and directories whose changes do not make `orlop dev` build again
 //!
 //! In `build` and `artifact`, `{target}` is cargo's target directory (`CARGO_TARGET_DIR`, or `target`).
 
@@ -76,6 +77,9 @@ pub struct BuildPlan {
     pub build: Vec<Vec<String>>,
     /// The file that the commands produce.
     pub artifact: String,
+    /// Files and directories that are not [sources](crate::sources), relative to the project directory.
+    #[serde(default)]
+    pub ignore: Vec<PathBuf>,
 }
 
 /// A plugin project.
@@ -91,6 +95,15 @@ pub struct Project {
     pub manifest_json: Vec<u8>,
 }
 
+impl BuildPlan {
+    /// Loads the `orlop-plugin.json` in a directory.
+    pub(crate) fn load(directory: &Path) -> Result<Self, ProjectError> {
+        let path = directory.join("orlop-plugin.json");
+        let text = fs::read(&path).map_err(|source| ProjectError::Io { path: path.clone(), source })?;
+        json_file::parse(&text).map_err(|source| ProjectError::Malformed { path, source })
+    }
+}
+
 impl Project {
     /// Loads the project in a directory.
     ///
@@ -102,8 +115,7 @@ impl Project {
             fs::read(&path).map_err(|source| ProjectError::Io { path, source })
         };
         let malformed = |name: &str, source| ProjectError::Malformed { path: directory.join(name), source };
-        let plan = read("orlop-plugin.json")?;
-        let plan: BuildPlan = json_file::parse(&plan).map_err(|e| malformed("orlop-plugin.json", e))?;
+        let plan = BuildPlan::load(directory)?;
         let text = read("manifest.json")?;
         let manifest = Manifest::parse(&text)
             .map_err(|source| ProjectError::Manifest { path: directory.join("manifest.json"), source })?;

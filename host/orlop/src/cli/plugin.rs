@@ -139,6 +139,9 @@ pub(crate) struct BuildArgs {
     /// Project directory
     #[arg(default_value = ".")]
     directory: PathBuf,
+    /// Skip the self-test, and stop when standard input is closed (used internally by `orlop dev`)
+    #[arg(long, hide = true)]
+    supervised: bool,
 }
 
 /// Selects the module to run.
@@ -347,6 +350,7 @@ enum Verdict {
 pub(crate) fn run(command: PluginCommand) -> ExitCode {
     let ended = match command {
         PluginCommand::New(args) => author::new(args),
+        PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(&args.directory),
         PluginCommand::Build(args) => author::build(&args),
         PluginCommand::Test(args) => author::test(&args),
         PluginCommand::Bench(args) => author::bench(&args),

@@ -3,14 +3,14 @@
 //! The plugin runs in this process, and sees only what the user may list. Nothing is written.
 
 use super::api::{client, get, plugins};
-use super::{Connection, Verdict, author, registry, spec};
+use super::{Connection, Verdict, author, inspect, registry, spec};
 use anyhow::{Context, Result, anyhow, bail};
 use kube::api::{Api, ListParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersion};
 use kube::discovery::{Discovery, Scope};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::manifest::admission::{AdmissionManifest, ContextObject};
-use orlop_plugin_manager::object::{PluginSpec, unpack_text};
+use orlop_plugin_manager::object::{MAX_MODULE, PluginSpec, unpack_text};
 use orlop_plugin_tools::golden;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -129,10 +129,21 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
         crate::embedded::PLUGINS.iter().find(|(name, _)| spec.source.builtin.as_deref() == Some(name))
     {
         wasm.unpack()?
+    } else if let Some(wasm) = local_copy(&spec) {
+        wasm
     } else {
         bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
     };
     Ok((wasm, spec))
+}
+
+/// Returns the module of `source.file` if this host has it too, as with `orlop dev`.
+fn local_copy(spec: &PluginSpec) -> Option<Vec<u8>> {
+    let file = Path::new(spec.source.file.as_ref()?);
+    file.metadata().ok().filter(|it| it.is_file() && (1..=MAX_MODULE as u64).contains(&it.len()))?;
+
+    let (wasm, found) = inspect::load(file).ok()?;
+    (found.digest.to_string() == spec.digest).then_some(wasm)
 }
 
 /// Returns the resources that the plugin handles, each with the operation to simulate: a create, or else a no-op

@@ -3,7 +3,7 @@
 use super::inspect::load;
 use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
 use anyhow::{Context, Result, bail};
-use orlop_plugin::Compiled;
+use orlop_plugin::{Compiled, Inspection};
 use orlop_plugin_manager::record::{self, Outcome};
 use orlop_plugin_manager::{manifest_names, sections};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
@@ -51,6 +51,7 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     writeln!(stdout(), "\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test")?;
     if kind != orlop_plugin::Kind::Cloud {
         writeln!(stdout(), "  orlop plugin bench")?;
+        writeln!(stdout(), "  orlop dev --plugin .")?;
     }
     Ok(Verdict::Success)
 }
@@ -71,15 +72,20 @@ fn checked(directory: &Path) -> Result<Project> {
     Ok(project)
 }
 
-pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
-    let project = checked(&args.directory)?;
+/// Checks a project and runs its build commands. Returns the module's path and metadata.
+pub(super) fn build_module(directory: &Path) -> Result<(PathBuf, Inspection)> {
+    let project = checked(directory)?;
     if builder::has_fixed_random(&project) {
         eprintln!(
             "warning: Math.random() repeats the same numbers in every instance of this plugin; copy orlop.js, \
              random.js and wit/ from a new project, and set `--world javascript` in orlop-plugin.json"
         );
     }
-    let (module, found) = builder::build(&project)?;
+    Ok(builder::build(&project)?)
+}
+
+pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
+    let (module, found) = build_module(&args.directory)?;
     // A module that links and passes its self-test here also does so in a cluster.
     let workbench = workbench()?;
     let (wasm, _) = load(&module)?;

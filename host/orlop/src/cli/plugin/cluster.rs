@@ -88,7 +88,7 @@ async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str) -> Result<()
         .map(drop)
 }
 
-/// Waits until a generation is active, in a shadow or canary rollout, or rejected. A `timeout` of 0 is no limit.
+/// Waits as [`settle`] does, and prints the result.
 pub(super) async fn wait(
     plugins: &Api<DynamicObject>,
     name: &str,
@@ -96,6 +96,49 @@ pub(super) async fn wait(
     timeout: Duration,
     is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<Verdict> {
+    let plugin = settle(plugins, name, generation, timeout, &is_expected).await?;
+    let message = show::printable(&field(&plugin, "/status/message"));
+
+    match field(&plugin, "/status/state").as_str() {
+        "Active" => {
+            println!("plugin.orlop.dev/{name} is active ({})", field(&plugin, "/status/activeDigest"));
+            warn_of_unserved(&plugin);
+        }
+        "Waiting" => println!("plugin.orlop.dev/{name} is installed, but waiting: {message}"),
+        // The controller runs, and recovers once its permissions or its objects are fixed.
+        "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) => {
+            println!("plugin.orlop.dev/{name} is active, but degraded: {message}");
+        }
+        "Degraded" => {
+            eprintln!("error: plugin.orlop.dev/{name} is degraded: {message}");
+            return Ok(Verdict::Failure);
+        }
+        state if is_in_rollout(state) => {
+            println!(
+                "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status {name}`, and \
+                 activate it with `orlop plugin promote {name}`"
+            );
+            warn_of_unserved(&plugin);
+            if let Some(message) = disagreement(&plugin).and_then(|c| c["message"].as_str()) {
+                eprintln!("warning: {}", show::printable(message));
+            }
+        }
+        state => {
+            eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
+            return Ok(Verdict::Failure);
+        }
+    }
+    Ok(Verdict::Success)
+}
+
+/// Waits until a generation is active, in a shadow or canary rollout, or rejected. A `timeout` of 0 is no limit.
+pub(super) async fn settle(
+    plugins: &Api<DynamicObject>,
+    name: &str,
+    generation: i64,
+    timeout: Duration,
+    is_expected: impl Fn(&DynamicObject) -> bool,
+) -> Result<DynamicObject> {
     let (begin, mut shown, mut waiting_since) = (Instant::now(), String::new(), None);
     loop {
         let plugin = get(plugins, name).await?;
@@ -112,14 +155,7 @@ pub(super) async fn wait(
         }
         if number(&plugin, "/status/observedGeneration") >= generation {
             match state.as_str() {
-                "Active" if is_expected(&plugin) => {
-                    println!(
-                        "plugin.orlop.dev/{name} is active ({})",
-                        field(&plugin, "/status/activeDigest")
-                    );
-                    warn_of_unserved(&plugin);
-                    return Ok(Verdict::Success);
-                }
+                "Active" if is_expected(&plugin) => return Ok(plugin),
                 // A CustomResourceDefinition that was just created is served within moments.
                 "Waiting"
                     if is_expected(&plugin)
@@ -127,36 +163,13 @@ pub(super) async fn wait(
                             || waiting_since.get_or_insert_with(Instant::now).elapsed()
                                 > RECHECK_TIMEOUT) =>
                 {
-                    println!("plugin.orlop.dev/{name} is installed, but waiting: {message}");
-                    return Ok(Verdict::Success);
+                    return Ok(plugin);
                 }
-                "Refused" | "RolledBack" | "Suspended" | "Disabled" => {
-                    eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
-                    return Ok(Verdict::Failure);
-                }
-                // The controller runs, and recovers once its permissions or its objects are fixed.
-                "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) => {
-                    println!("plugin.orlop.dev/{name} is active, but degraded: {message}");
-                    return Ok(Verdict::Success);
-                }
-                "Degraded" => {
-                    eprintln!("error: plugin.orlop.dev/{name} is degraded: {message}");
-                    return Ok(Verdict::Failure);
-                }
+                "Refused" | "RolledBack" | "Suspended" | "Disabled" | "Degraded" => return Ok(plugin),
                 // The other masters are about to load the candidate too.
                 _ if !is_late && disagreement(&plugin).is_some_and(|c| c["reason"] == "Loading") => {}
                 // A rollout can take arbitrarily long, so the command does not wait for it.
-                state if is_in_rollout(state) => {
-                    println!(
-                        "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status \
-                         {name}`, and activate it with `orlop plugin promote {name}`"
-                    );
-                    warn_of_unserved(&plugin);
-                    if let Some(message) = disagreement(&plugin).and_then(|c| c["message"].as_str()) {
-                        eprintln!("warning: {}", show::printable(message));
-                    }
-                    return Ok(Verdict::Success);
-                }
+                state if is_in_rollout(state) => return Ok(plugin),
                 _ => {}
             }
         }
@@ -194,9 +207,9 @@ pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value)
 }
 
 /// The result of a write.
-struct Written {
+pub(super) struct Written {
     /// The generation to wait for.
-    generation: i64,
+    pub(super) generation: i64,
 
     /// Whether the write changed the spec.
     is_change: bool,
@@ -205,7 +218,7 @@ struct Written {
 }
 
 /// Creates or updates the Plugin object.
-async fn write(
+pub(super) async fn write(
     plugins: &Api<DynamicObject>,
     name: &str,
     found: &Inspection,
@@ -272,7 +285,7 @@ async fn replace(plugins: &Api<DynamicObject>, name: &str, object: &Value) -> ku
 }
 
 /// Returns the name of the object that already runs `plugin`, so that applying replaces it, or else derives a name.
-async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> Result<String> {
+pub(super) async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> Result<String> {
     let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
     let same = all.items.iter().find(|o| field(o, "/status/plugin") == plugin);
     Ok(same.and_then(|o| o.metadata.name.clone()).unwrap_or_else(|| kebab(plugin)))

@@ -4,13 +4,14 @@ use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins
 use super::cluster::TIMEOUT;
 use super::{Connection, Verdict, spec};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, ListParams, PostParams};
+use kube::api::{Api, ListParams, PostParams, ResourceExt};
 use kube::core::DynamicObject;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
 use orlop_scheduler::profile_spec;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+pub(super) const DEFAULT_PROFILE: &str = "default-scheduler";
 /// How long the status of a plugin may lag behind that of a profile.
 const LAG: Duration = Duration::from_secs(10);
 
@@ -19,7 +20,7 @@ pub(crate) struct Target {
     /// Name of the Plugin object, or the name in its manifest
     name: String,
     /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins
-    #[arg(long, default_value = "default-scheduler")]
+    #[arg(long, default_value = DEFAULT_PROFILE)]
     profile: String,
     #[command(flatten)]
     connection: Connection,
@@ -77,7 +78,7 @@ pub(super) async fn remove_everywhere(client: kube::Client, plugin: &str) -> Res
 async fn change(
     Target { name, profile, connection }: &Target,
     enables: bool,
-    edit: &dyn Fn(&mut Value, &str),
+    edit: &(dyn Fn(&mut Value, &str) + Sync),
 ) -> Result<Verdict> {
     let plugins = plugins(connection).await?;
     let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
@@ -95,6 +96,23 @@ async fn change(
             "profiles are for scheduler plugins; this {kind} plugin is in effect unless its spec.enabled is false"
         ),
     }
+
+    let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
+    if matches!(verdict, Verdict::Success) {
+        println!("{plugin_name} is {} in {profile}", if enables { "enabled" } else { "disabled" });
+    }
+    Ok(verdict)
+}
+
+/// Edits a plugin's entry in a profile, and waits for the scheduler. A rejected edit is reported and undone.
+pub(super) async fn edit_and_wait(
+    plugins: &Api<DynamicObject>,
+    plugin: &DynamicObject,
+    profile: &str,
+    enables: bool,
+    edit: &(dyn Fn(&mut Value, &str) + Sync),
+) -> Result<Verdict> {
+    let plugin_name = field(plugin, "/status/plugin");
     let profiles = api(plugins.clone().into_client(), "SchedulerProfile", "schedulerprofiles");
     let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &plugin_name)).await?;
     let observed =
@@ -108,7 +126,7 @@ async fn change(
     }
     let is_as_asked = |p: &DynamicObject| items(p, "/status/profiles").contains(&json!(profile)) == enables;
     let is_overruled = message.split("; ").any(|remark| remark.ends_with(&format!(" {plugin_name}")));
-    if is_overruled || until(&plugins, object, LAG, is_as_asked).await?.is_none() {
+    if is_overruled || until(plugins, &plugin.name_any(), LAG, is_as_asked).await?.is_none() {
         eprintln!(
             "error: the server's scheduler.yaml takes precedence for {plugin_name} in {profile}; change it there"
         );
@@ -119,12 +137,15 @@ async fn change(
     {
         eprintln!("warning: {remark}");
     }
-    println!("{plugin_name} is {} in {profile}", if enables { "enabled" } else { "disabled" });
     Ok(Verdict::Success)
 }
 
 /// Edits or creates a profile, and returns its previous spec and its new generation.
-async fn write(profiles: &Api<DynamicObject>, name: &str, edit: &dyn Fn(&mut Value)) -> Result<(Value, i64)> {
+async fn write(
+    profiles: &Api<DynamicObject>,
+    name: &str,
+    edit: &(dyn Fn(&mut Value) + Sync),
+) -> Result<(Value, i64)> {
     let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
     let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
     for _ in 0..MAX_ATTEMPTS {

@@ -130,7 +130,7 @@ pub(in crate::cli) fn config(given: &str) -> Result<Value> {
     }
 }
 
-fn config_file(path: &str) -> Result<Value> {
+pub(super) fn config_file(path: &str) -> Result<Value> {
     let source: Box<dyn Read> = match path {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(std::fs::File::open(path).context("expected a JSON object or a readable file")?),

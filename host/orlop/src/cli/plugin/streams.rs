@@ -1,10 +1,12 @@
 //! `orlop plugin logs` and `record`: stream data from a running plugin.
 
-use super::{Connection, LogsArgs, RecordArgs, Verdict};
+use super::api::client;
+use super::{LogsArgs, RecordArgs, Verdict};
+use crate::cli::terminal::printable;
 use anyhow::{Context, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::{AsyncBufRead, AsyncBufReadExt};
+use futures::{AsyncBufRead, AsyncBufReadExt, Stream, StreamExt};
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
 use orlop_plugin_manager::object::PLUGINS;
@@ -16,37 +18,44 @@ use std::pin::pin;
 
 /// Opens a streaming subresource of a plugin.
 async fn open(
-    connection: &Connection,
+    client: kube::Client,
     name: &str,
     method: http::Method,
     subresource: &str,
     query: &str,
 ) -> Result<impl AsyncBufRead + use<>> {
-    let client = super::api::client(connection).await?;
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
     let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
     let opened = client.request_stream(request).await;
     opened.with_context(|| format!("cannot get the {subresource} of plugin.orlop.dev/{name}"))
 }
 
+/// Streams the lines of a plugin's log, without control characters.
+pub(super) async fn log_lines(
+    client: kube::Client,
+    name: &str,
+    tail: usize,
+    follow: bool,
+) -> Result<impl Stream<Item = Result<String>> + use<>> {
+    let query = format!("tailLines={tail}&follow={follow}");
+    let lines = open(client, name, http::Method::GET, "log", &query).await?.lines();
+    Ok(lines.map(|line| Ok(printable(&line.context("the log stream was interrupted")?))))
+}
+
 pub(super) async fn logs(args: LogsArgs) -> Result<Verdict> {
     events(&args).await?;
-    let query = format!("tailLines={}&follow={}", args.tail, args.follow);
-    let lines = open(&args.connection, &args.name, http::Method::GET, "log", &query).await?;
-    let mut lines = pin!(lines);
-    let mut line = Vec::new();
-    while lines.read_until(b'\n', &mut line).await.context("the log stream was interrupted")? > 0 {
-        let mut out = std::io::stdout().lock();
-        out.write_all(&line)?;
-        out.flush()?;
-        line.clear();
+
+    let client = client(&args.connection).await?;
+    let mut lines = pin!(log_lines(client, &args.name, args.tail, args.follow).await?);
+    while let Some(line) = lines.next().await {
+        writeln!(std::io::stdout(), "{}", line?)?;
     }
     Ok(Verdict::Success)
 }
 
 /// Prints the Events about the plugin, oldest first.
 async fn events(args: &LogsArgs) -> Result<()> {
-    let client = super::api::client(&args.connection).await?;
+    let client = client(&args.connection).await?;
     let about = format!("involvedObject.kind=Plugin,involvedObject.name={}", args.name);
     let events: Api<Event> = Api::all(client);
     let mut found =
@@ -60,7 +69,7 @@ async fn events(args: &LogsArgs) -> Result<()> {
             when(event),
             word(&event.type_),
             word(&event.reason),
-            word(&event.message)
+            printable(&word(&event.message))
         );
     }
     Ok(())
@@ -99,7 +108,8 @@ impl Sink {
 
 pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
     let query = format!("seconds={}&calls={}", args.seconds, args.calls);
-    let lines = open(&args.connection, &args.name, http::Method::POST, "recording", &query).await?;
+    let lines =
+        open(client(&args.connection).await?, &args.name, http::Method::POST, "recording", &query).await?;
     eprintln!("recording {} for {} s or {} calls …", args.name, args.seconds, args.calls);
     let mut file = Sink::create(&args.output)?;
     let (mut calls, mut instances, mut dropped) = (0_u64, 0_u64, 0_u64);

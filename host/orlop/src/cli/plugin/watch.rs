@@ -1,9 +1,27 @@
 //! `orlop dev --plugin`: keeps a cluster's plugins up to date with their project directories.
+//!
+//! Each project has its own loop, which builds, installs, and waits for a change. No failure ends that loop.
 
-use anyhow::{Result, anyhow};
-use std::path::PathBuf;
+pub(super) mod build;
+mod changes;
+mod crds;
+mod install;
+mod output;
+
+use super::{Connection, Verdict, api};
+use anyhow::{Result, ensure};
+use changes::Changes;
+use futures::future::{join, join_all};
+use install::{Cluster, Installation};
+use output::Output;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
+
+/// How often the sources and the plugin's status are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The projects to watch, and the cluster that runs them.
 #[derive(Debug)]
@@ -12,18 +30,94 @@ pub(crate) struct Options {
     pub(crate) directories: Vec<PathBuf>,
     /// An administrator's kubeconfig, which is read once at the start.
     pub(crate) kubeconfig: PathBuf,
-    /// The cluster's cache of compiled plugins.
+    /// The cluster's cache of compiled plugins. It is not watched, even if it is inside a project.
     pub(crate) plugin_cache: PathBuf,
-    /// A directory from which the cluster reads the modules. It is created if it is missing.
+    /// A directory from which the cluster reads the modules. It is created if it is missing. Its parent is the data
+    /// directory, which is not watched either.
     pub(crate) modules: PathBuf,
 }
 
 /// Builds and loads each plugin, and does so again after each change, until `stop` is cancelled.
 ///
 /// `first_load` receives the result of the first attempt; watching continues even if that has failed. All output goes
-/// to standard error. Await this future after cancelling it, so that no compiler is left running.
+/// to standard error. Cancelling or dropping this future kills the running builds.
 pub(crate) async fn run(options: Options, first_load: oneshot::Sender<Result<()>>, stop: CancellationToken) {
-    let result = if options.directories.is_empty() { Ok(()) } else { Err(anyhow!("cannot load {options:?}")) };
-    let _ = first_load.send(result);
+    match connect(&options).await {
+        Ok(cluster) => _ = stop.run_until_cancelled(watch_all(&options, &cluster, first_load)).await,
+        Err(error) => _ = first_load.send(Err(error)),
+    }
     stop.cancelled().await;
+}
+
+async fn connect(options: &Options) -> Result<Cluster> {
+    let resolve = |directory: &PathBuf| directory.canonicalize().or_else(|_| absolute(directory));
+    let projects = options.directories.iter().map(resolve).collect::<Result<BTreeSet<_>, _>>()?;
+
+    let plugins = api::plugins(&Connection { kubeconfig: Some(options.kubeconfig.clone()) }).await?;
+    Ok(Cluster::new(plugins, projects, absolute(&options.modules)?))
+}
+
+async fn watch_all(options: &Options, cluster: &Cluster, first_load: oneshot::Sender<Result<()>>) {
+    // Output that is redirected into a project would otherwise start one build after another.
+    let mut excluded = vec!["/dev/stdout".into(), "/dev/stderr".into(), options.plugin_cache.clone()];
+    excluded.extend(options.modules.parent().map(Path::to_owned));
+
+    let mut loops = Vec::new();
+    let mut results = Vec::new();
+    for project in cluster.projects() {
+        let (sender, is_loaded) = oneshot::channel();
+        loops.push(watch(cluster, project, Changes::new(project, excluded.clone()), sender));
+        results.push(async move {
+            ensure!(
+                is_loaded.await?,
+                "cannot load the plugin in {}; see the messages above",
+                project.display()
+            );
+            Ok(())
+        });
+    }
+
+    let report = async { first_load.send(join_all(results).await.into_iter().collect()) };
+    let _ = join(join_all(loops), report).await;
+}
+
+async fn watch(cluster: &Cluster, project: &Path, mut changes: Changes, first_load: oneshot::Sender<bool>) {
+    let output = Output::new(project);
+    let mut installation = Installation::new(cluster, project, output.clone());
+
+    changes.poll(&output).await;
+    output.print("building").await;
+    let _ = first_load.send(reload(project, &mut installation, &mut changes, &output).await);
+
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if let Err(error) = installation.refresh().await {
+            output.error(&error).await;
+        }
+
+        if let Some(file) = changes.poll(&output).await {
+            output.print(&format!("{} changed; building", file.display())).await;
+            reload(project, &mut installation, &mut changes, &output).await;
+        }
+    }
+}
+
+/// Builds and installs a project, and reports any failure. Returns whether the cluster has accepted the plugin.
+async fn reload(
+    project: &Path,
+    installation: &mut Installation<'_>,
+    changes: &mut Changes,
+    output: &Output,
+) -> bool {
+    let built = build::build(project).await;
+    changes.skip_regenerated().await;
+
+    let result = match built {
+        Ok(module) => installation.update(module).await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = &result {
+        output.error(error).await;
+    }
+    matches!(result, Ok(Verdict::Success))
 }
