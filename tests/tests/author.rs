@@ -151,7 +151,7 @@ fn enable(c: &Cluster, plugin: &str) -> Result<()> {
 
 #[test]
 fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes", "1"])?;
     let home = c.dir().join("author");
     fs::create_dir(&home)?;
     let start = Author { cluster: Some(&c), directory: home.clone() };

@@ -5,7 +5,7 @@ mod scheduling;
 mod website;
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Options, binary, capture, eventually, repository};
+use orlop_tests::{Cluster, binary, capture, eventually, repository};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -54,11 +54,6 @@ fn apply(c: &Cluster, name: &str, config: Option<&str>) -> Result<()> {
         "{name}: {out:?}"
     );
     Ok(())
-}
-
-/// A cluster in which pods are placed, but need not run.
-fn cluster() -> Result<Cluster> {
-    Cluster::start_with(Options { without_image: true, ..Options::default() })
 }
 
 #[test]

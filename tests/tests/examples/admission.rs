@@ -12,7 +12,7 @@ fn deployment(name: &str, labels: &str) -> String {
 
 #[test]
 fn labels_are_required_and_images_get_the_default_registry() -> Result<()> {
-    let c = cluster()?;
+    let c = Cluster::dev(&[])?;
     c.apply(&deployment("before", ""))?;
     apply(&c, "require-labels", Some(r#"{"labels": {"team": [], "tier": ["front", "back"]}}"#))?;
     let refused = c.try_apply(&deployment("web", "tier: middle"))?;

@@ -26,16 +26,6 @@ fn profile(c: &Cluster, plugins: &[(&str, &str)]) -> Result<()> {
     .with_context(|| c.log_tail())
 }
 
-/// Creates a fake node, on which pods are placed but never run.
-fn paper_node(c: &Cluster, name: &str, kind: &str) -> Result<()> {
-    c.apply(&format!(
-        "apiVersion: v1\nkind: Node\nmetadata: {{name: {name}, labels: {{node.kubernetes.io/instance-type: {kind}}}}}\n"
-    ))?;
-    let status = r#"{"status": {"allocatable": {"cpu": "8", "memory": "8Gi", "pods": "50"},
-        "capacity": {"cpu": "8", "memory": "8Gi", "pods": "50"}}}"#;
-    c.kubectl(&["patch", "node", name, "--subresource=status", "--type=merge", "-p", status]).map(drop)
-}
-
 fn pod(c: &Cluster, name: &str, metadata: &str) -> Result<()> {
     c.apply(&format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}, {metadata}}}\nspec:\n  \
@@ -78,15 +68,15 @@ fn prices(c: &Cluster, small: &str, large: &str) -> Result<()> {
 
 #[test]
 fn pods_follow_the_prices() -> Result<()> {
-    let c = cluster()?;
-    paper_node(&c, "small-1", "small")?;
-    paper_node(&c, "large-1", "large")?;
+    let c = Cluster::dev(&[])?;
+    c.kubectl(&["label", "--overwrite", "node", "node-0", "node.kubernetes.io/instance-type=small"])?;
+    c.kubectl(&["label", "--overwrite", "node", "node-1", "node.kubernetes.io/instance-type=large"])?;
     prices(&c, "0.1", "0.4")?;
     apply(&c, "cost-aware", None)?;
     profile(&c, &[("CostAware", "{}")])?;
     for name in ["a", "b", "c"] {
         pod(&c, name, "")?;
-        ensure!(placed(&c, name)? == "small-1", "{name} is on {}", node_of(&c, name)?);
+        ensure!(placed(&c, name)? == "node-0", "{name} is on {}", node_of(&c, name)?);
     }
     // Decisions follow the new price list. Only a pod's placement shows when the list has reached the plugin.
     prices(&c, "0.4", "0.1")?;
@@ -95,16 +85,16 @@ fn pods_follow_the_prices() -> Result<()> {
         number += 1;
         let name = format!("later-{number}");
         pod(&c, &name, "")?;
-        Ok((placed(&c, &name)? == "large-1").then_some(()))
+        Ok((placed(&c, &name)? == "node-1").then_some(()))
     })?;
     pod(&c, "last", "")?;
-    ensure!(placed(&c, "last")? == "large-1");
+    ensure!(placed(&c, "last")? == "node-1");
     Ok(())
 }
 
 #[test]
 fn there_are_no_more_pods_than_licences() -> Result<()> {
-    let c = cluster()?;
+    let c = Cluster::dev(&[])?;
     apply(&c, "licence-count", None)?;
     profile(&c, &[("LicenceCount", "{licences: {cad: 2}}")])?;
     let licensed = |name: &str| pod(&c, name, "annotations: {licence: cad}");
@@ -145,7 +135,7 @@ fn there_are_no_more_pods_than_licences() -> Result<()> {
 
 #[test]
 fn a_gang_starts_together_or_not_at_all() -> Result<()> {
-    let c = cluster()?;
+    let c = Cluster::dev(&[])?;
     apply(&c, "gang", None)?;
     profile(&c, &[("Gang", "{timeoutSeconds: 3}")])?;
     let member = |name: &str| pod(&c, name, "labels: {gang: train}, annotations: {gang-size: \"3\"}");
