@@ -2,11 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::markdown::{Block, blocks, fits, links};
-use orlop_tests::{Cluster, Machines, binary, capture, eventually, repository, succeed};
+use orlop_tests::{Cluster, Machines, binary, capture, eventually, plugin_cache, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const DIRECTORY: &str = "docs/extending/tutorials";
 
@@ -49,8 +50,10 @@ fn state(c: &Cluster) -> Result<BTreeSet<String>> {
 }
 
 fn script(blocks: &[Block]) -> String {
-    let mut script = String::from("exec 2>&1\nset -euo pipefail\n");
+    let mut script = String::from("exec 2>&1\n");
     for block in blocks.iter().filter(|b| b.language == "sh") {
+        // The previous block may have opened a new shell.
+        script.push_str("set -euo pipefail\n");
         script.push_str(&block.lines.join("\n"));
         script.push('\n');
     }
@@ -68,34 +71,50 @@ fn compare(blocks: &[Block], seen: &str) -> Result<()> {
     Ok(())
 }
 
-/// Runs the blocks of a tutorial in one shell, and compares.
+/// Runs a tutorial that starts its own clusters with `orlop dev`, and compares.
 fn works(tutorial: &str) -> Result<()> {
-    works_on(&Cluster::start()?, &read(tutorial)?)
-}
+    const SHARE_CACHE: &str = r#"orlop() {
+        if [ "$1" = dev ]; then set -- dev --plugin-cache "$PLUGIN_CACHE" "${@:2}"; fi
+        command orlop "$@"
+    }"#;
+    let blocks = read(tutorial)?;
+    let place = tempfile::tempdir()?;
 
-fn works_on(c: &Cluster, blocks: &[Block]) -> Result<()> {
-    let before = state(c)?;
-    let root = repository().canonicalize()?;
-    let place = c.dir().join("reader");
-    fs::create_dir(&place)?;
-    let binary = binary()?.canonicalize()?;
-    let path = std::env::var("PATH").unwrap_or_default();
-    let path = format!("{}:{path}", binary.parent().context("a folder")?.display());
+    // The commands come from standard input, so that the shell of `orlop dev` takes over until `exit`, as in a terminal.
+    let input = place.path().join("input");
+    fs::write(&input, format!("{SHARE_CACHE}\n{}", script(&blocks)))?;
     let output = capture(
-        c.command("bash")
-            .args(["-c", &script(blocks)])
-            .current_dir(&place)
-            .env("PATH", path)
-            .env("TMPDIR", &place)
-            // The real home directory, whose cargo registry already has everything that the SDK needs.
-            .env("HOME", std::env::var_os("HOME").unwrap_or_default())
-            .env("KUBECACHEDIR", c.dir().join("kubectl"))
+        as_reader(&mut Command::new("bash"), place.path())?
+            .stdin(fs::File::open(input)?)
+            .env("PLUGIN_CACHE", plugin_cache()?)
+            // Commands outside that shell must not find the developer's cluster.
+            .env("KUBECONFIG", "/dev/null")
             // The tutorials share their compiled dependencies.
-            .env("CARGO_TARGET_DIR", root.join("target/author"))
+            .env("CARGO_TARGET_DIR", repository().canonicalize()?.join("target/author"))
             .env("CARGO_NET_OFFLINE", "true")
             .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // The SDK is compiled again here, so keep that fast.
             .env("CARGO_TERM_COLOR", "never"),
     )?;
+
+    println!("{}", output.stdout);
+    ensure!(output.success, "the tutorial fails");
+    compare(&blocks, &output.stdout)
+}
+
+/// Gives a shell the binary under test, and `place` as its working and temporary directory.
+fn as_reader<'c>(shell: &'c mut Command, place: &Path) -> Result<&'c mut Command> {
+    let binary = binary()?.canonicalize()?;
+    let path = std::env::var("PATH").unwrap_or_default();
+    let path = format!("{}:{path}", binary.parent().context("the binary has no directory")?.display());
+    Ok(shell.current_dir(place).env("PATH", path).env("TMPDIR", place))
+}
+
+/// Runs a tutorial that needs a real node, and compares.
+fn works_on(c: &Cluster, blocks: &[Block]) -> Result<()> {
+    let before = state(c)?;
+    let place = c.dir().join("reader");
+    fs::create_dir(&place)?;
+    let output = capture(as_reader(&mut c.command("bash"), &place)?.args(["-c", &script(blocks)]))?;
     let seen = &output.stdout;
     ensure!(output.success, "the tutorial fails:\n{seen}\n{}", c.log_tail());
 
