@@ -140,7 +140,7 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
 /// Returns the module of `source.file` if this host has it too, as with `orlop dev`.
 fn local_copy(spec: &PluginSpec) -> Option<Vec<u8>> {
     let file = Path::new(spec.source.file.as_ref()?);
-    file.metadata().ok().filter(|it| it.is_file() && (1..=MAX_MODULE as u64).contains(&it.len()))?;
+    file.metadata().ok().filter(|it| it.is_file() && (1..=MAX_MODULE).contains(&it.len()))?;
 
     let (wasm, found) = inspect::load(file).ok()?;
     (found.digest.to_string() == spec.digest).then_some(wasm)
