@@ -26,6 +26,9 @@ use std::time::Duration;
 const CLUSTER_FAILED: u8 = 125;
 /// A start that takes longer tells the user where the log is.
 const SLOW_START: Duration = Duration::from_secs(5);
+/// How long the components of a kept cluster may take to save their state. It is short because there is no other server
+/// to hand over to, and an interrupted request would wait for the stopped watch cache until its own timeout.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One run of a development cluster.
 struct Session<'a> {
@@ -79,10 +82,7 @@ fn try_run(args: &DevArgs) -> Result<u8> {
     block_on(async {
         let signals = Signals::new(&blocked).context("cannot receive signals")?;
         let ended = session.serve(nodes, &signals).await;
-
-        tracing::info!("shutting down");
-        session.tasks.end("the server").await;
-        session.store_tasks.end("the store").await;
+        session.stop().await;
         ended
     })
 }
@@ -144,6 +144,18 @@ impl Session<'_> {
         let noun = if count == 1 { "node" } else { "nodes" };
         say(format!("Orlop is ready at {url}, with {count} simulated {noun}."));
         Ok(())
+    }
+
+    /// Closes the store. Tasks that are still running are dropped with the runtime, which loses no acknowledged write.
+    async fn stop(&self) {
+        tracing::info!("shutting down");
+        self.tasks.cancel.cancel();
+        self.tasks.tracker.close();
+
+        if !self.directory.is_temporary() {
+            let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.tasks.tracker.wait()).await;
+        }
+        self.store_tasks.end("the store").await;
     }
 
     fn print_next_steps(&self) {

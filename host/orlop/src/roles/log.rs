@@ -46,6 +46,8 @@ fn install(filter: EnvFilter, writer: BoxMakeWriter, has_colors: bool) -> Result
         .with_env_filter(filter)
         .with_writer(writer)
         .with_ansi(has_colors)
+        // On a full disk, each lost line would print an error.
+        .log_internal_errors(false)
         .try_init()
         .map_err(|e| anyhow!("cannot start logging: {e}"))
 }
