@@ -7,6 +7,7 @@ mod cloud;
 mod crash;
 mod crd;
 mod dashboard;
+mod dev;
 mod doctor;
 mod examples;
 mod growth;
