@@ -37,6 +37,7 @@ mod request;
 mod response;
 mod routes;
 mod server;
+mod simulated;
 mod tunnels;
 mod usage;
 mod watch;

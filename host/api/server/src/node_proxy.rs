@@ -7,6 +7,8 @@
 use crate::body::{self, Chain, ResponseBody};
 use crate::proxy::{self, Backend, Proxy};
 use crate::request::HttpRequest;
+use crate::response::respond;
+use crate::simulated;
 use crate::tunnels::Tunnels;
 use crate::websocket;
 use base64::Engine;
@@ -66,12 +68,20 @@ pub(crate) async fn stream(
     }
     let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
     let node = Target { row: nodes, namespace: "", name: node_name, subresource: None };
-    let agent = agent(
-        proxy.nodes.as_deref(),
-        &proxy.tunnels,
-        node_name,
-        &proxy.reader.get(&node, Some(0)).await?.to_value(),
-    )?;
+    let node = proxy.reader.get(&node, Some(0)).await?.to_value();
+    if simulated::is_node(&node) {
+        if enters {
+            return Err(simulated::refusal(&format!("pod {}", target.name)));
+        }
+        let container = container(target, &pod, request.query.get("container"))?;
+        let frames = simulated::log(proxy, &pod, &container, &request.query)?;
+        if websocket::is_requested(&request.headers) {
+            return log_messages(&proxy.tasks, &mut request, frames);
+        }
+        return Ok(respond(200, "text/plain", body::frames(frames)));
+    }
+
+    let agent = agent(proxy.nodes.as_deref(), &proxy.tunnels, node_name, &node)?;
     let uid = at(&pod, &["metadata", "uid"]).and_then(Value::as_str).unwrap_or_default();
     let uid = HeaderValue::from_str(uid).map_err(|e| Status::internal(e.to_string()))?;
     request.headers.insert(POD_UID_HEADER, uid);

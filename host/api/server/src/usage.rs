@@ -1,6 +1,7 @@
 //! `metrics.k8s.io`: the resource usage of nodes and pods. Only the relevant nodes are queried, and only on request.
 
 use crate::node_proxy;
+use crate::simulated;
 use crate::tunnels::Tunnels;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use http_body_util::{BodyExt, Either, Full, Limited};
 use orlop_admission::context::rfc3339;
 use orlop_admission::target::Target;
 use orlop_admission::tasks::Tasks;
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Object, Status};
 use orlop_cacher::status;
 use orlop_pki::NodeTls;
@@ -77,6 +79,25 @@ struct Cpu {
 #[serde(rename_all = "camelCase")]
 struct Memory {
     working_set_bytes: Option<u64>,
+}
+
+impl Summary {
+    /// Returns the summary of a simulated node, on which nothing uses resources.
+    fn idle(measured: &[(usize, &Object)]) -> Self {
+        let zero = || Usage {
+            cpu: Some(Cpu { time: jiff::Timestamp::now().to_string(), usage_nano_cores: Some(0) }),
+            memory: Some(Memory { working_set_bytes: Some(0) }),
+        };
+
+        let pods = measured.iter().map(|(_, pod)| PodStats {
+            pod_ref: PodReference { namespace: pod.namespace().to_owned(), name: pod.name().to_owned() },
+            containers: simulated::containers(&pod.value_at("status"))
+                .filter(|container| container["state"]["running"].is_object())
+                .map(|container| ContainerStats { name: text(&container["name"]).to_owned(), usage: zero() })
+                .collect(),
+        });
+        Self { node: zero(), pods: pods.collect() }
+    }
 }
 
 impl Usage {
@@ -150,7 +171,7 @@ impl ResourceMetrics {
         node: &str,
         measured: &[(usize, &Object)],
     ) -> Vec<(usize, Arc<Object>)> {
-        let summary = tokio::time::timeout(TIMEOUT, self.summary(reader, node)).await;
+        let summary = tokio::time::timeout(TIMEOUT, self.summary(reader, node, measured)).await;
         let summary = match summary
             .unwrap_or_else(|_| Err(Status::internal("the node did not respond in time")))
         {
@@ -176,15 +197,20 @@ impl ResourceMetrics {
     }
 
     /// Fetches the summary from a node's agent.
-    async fn summary(&self, reader: &Reader, name: &str) -> Result<Summary, Status> {
+    async fn summary(
+        &self,
+        reader: &Reader,
+        name: &str,
+        measured: &[(usize, &Object)],
+    ) -> Result<Summary, Status> {
         let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
         let node = Target { row: nodes, namespace: "", name, subresource: None };
-        let agent = node_proxy::agent(
-            self.nodes.as_deref(),
-            &self.tunnels,
-            name,
-            &reader.get(&node, Some(0)).await?.to_unmanaged_value(),
-        )?;
+        let node = reader.get(&node, Some(0)).await?.to_unmanaged_value();
+        if simulated::is_node(&node) {
+            return Ok(Summary::idle(measured));
+        }
+
+        let agent = node_proxy::agent(self.nodes.as_deref(), &self.tunnels, name, &node)?;
         let mut sender = agent.connect(&self.tasks).await.map_err(internal)?;
         let request = Request::get("/stats/summary?only_cpu_and_memory=true")
             .header(header::HOST, agent.to_string())

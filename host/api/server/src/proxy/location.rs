@@ -3,7 +3,7 @@
 //! A name has the form `name`, `name:port` or `scheme:name:port`. A port is a number or a name.
 
 use super::{Backend, Proxy};
-use crate::node_proxy;
+use crate::{node_proxy, simulated};
 use orlop_admission::target::Target;
 use orlop_apimachinery::json::key::text;
 use orlop_apimachinery::json::path::items;
@@ -61,6 +61,10 @@ pub(super) async fn find(proxy: &Proxy, target: &Target<'_>) -> Result<Backend, 
 
 /// Rejects addresses that would give access to this server's own host or link.
 fn allowed(ip: IpAddr) -> Result<IpAddr, Status> {
+    if simulated::is_address(ip) {
+        return Err(simulated::refusal(&format!("the pod at {ip}")));
+    }
+
     let local = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
         IpAddr::V6(ip) => {
@@ -143,6 +147,10 @@ async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<
 
 /// Returns the node's agent, unless the name specifies another port.
 fn node(proxy: &Proxy, name: &Name<'_>, node: &Value) -> Result<Backend, Status> {
+    if simulated::is_node(node) {
+        return Err(simulated::refusal(&format!("node {}", name.name)));
+    }
+
     let agent = node_proxy::agent(proxy.nodes.as_deref(), &proxy.tunnels, name.name, node)?;
     if name.port.is_empty() || name.port == agent.port.to_string() {
         return Ok(agent);
