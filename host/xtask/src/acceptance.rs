@@ -1,8 +1,8 @@
 //! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, the comparison with a
-//! kubelet, fuzzing, the slowest end-to-end tests, and the long forms of three others.
+//! kubelet, fuzzing, publishing, the slowest end-to-end tests, and the long forms of three others.
 
 use crate::shell::{self, root, step};
-use crate::{fuzz, prerequisites, releases, suite};
+use crate::{fuzz, prerequisites, publishing, releases, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
@@ -11,14 +11,15 @@ const FLEET: &str = "fleet";
 const FUZZ: &str = "fuzz";
 const GROWTH: &str = "growth";
 const NODE: &str = "node";
+const PUBLISHING: &str = "publishing";
 const QUEUE: &str = "queue";
 const SIMULATION: &str = "simulation";
 const SLOW: &str = "slow";
 /// Parts whose tests are light enough to run side by side.
 const PARALLEL: [&str; 3] = [FLEET, "languages", SLOW];
 
-fn parts() -> Result<Vec<String>> {
-    let mut parts = [FUZZ, GROWTH, NODE, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
+pub(crate) fn parts() -> Result<Vec<String>> {
+    let mut parts = [FUZZ, GROWTH, NODE, PUBLISHING, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -41,15 +42,21 @@ pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
         ensure!(parts.contains(&part), "unknown part `{part}`; choose one of: {}", parts.join(", "));
         parts = vec![part];
     }
-    suite::prepare()?;
-    prerequisites::packages_to_accept()?;
+    if parts != [PUBLISHING] {
+        suite::prepare()?;
+        prerequisites::packages_to_accept()?;
+    }
     let mut failed = Vec::new();
     for part in parts {
         step(&format!("acceptance: {part}"));
         if part == "arm64" {
             shell::run(shell::cargo().args(["xtask", "package", "--arch=arm64"]))?;
         }
-        let result = if part == FUZZ { fuzz::run_targets(filter) } else { run_tests(&part, filter) };
+        let result = match part.as_str() {
+            FUZZ => fuzz::run_targets(filter),
+            PUBLISHING => publishing::check(),
+            _ => run_tests(&part, filter),
+        };
         if let Err(error) = result {
             eprintln!("{error:#}");
             failed.push(part);

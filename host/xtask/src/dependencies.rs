@@ -1,12 +1,13 @@
 //! Checks dependencies against `deny.toml` with cargo-deny.
 
-use crate::shell::{cargo, output, root, run, step, target, which};
+use crate::shell::{output, root, run, step, which};
+use crate::tools::Tool;
 use anyhow::Result;
 use std::path::PathBuf;
 use std::process::Command;
 
 /// The release of cargo-deny that is installed if there is none.
-const VERSION: &str = "0.19.0";
+const CARGO_DENY: Tool = Tool::new("cargo-deny", "0.19.0");
 /// Seconds that the download of the advisory database may take.
 const FETCH_TIMEOUT: &str = "60";
 
@@ -26,25 +27,6 @@ pub(crate) fn check() -> Result<()> {
     run(Command::new(program).args(["--workspace", "--locked", "check"]).args(checks).current_dir(root()))
 }
 
-/// Debian has no package of it. conda-forge's build saves several minutes of compiling.
 fn cargo_deny() -> Result<PathBuf> {
-    let prefix = target().join("cargo-deny");
-    let installed = prefix.join("bin/cargo-deny");
-    if let Some(program) = which("cargo-deny").or_else(|| installed.is_file().then(|| installed.clone())) {
-        return Ok(program);
-    }
-    step("installing cargo-deny");
-    let from_conda = which("micromamba").is_some_and(|micromamba| {
-        let package = format!("cargo-deny={VERSION}");
-        run(Command::new(micromamba)
-            .args(["create", "-yq", "-c", "conda-forge", &package, "-p"])
-            .arg(&prefix))
-        .is_ok()
-    });
-    if !from_conda {
-        run(cargo()
-            .args(["install", "--locked", "cargo-deny", "--version", VERSION, "--root"])
-            .arg(&prefix))?;
-    }
-    Ok(installed)
+    which("cargo-deny").map_or_else(|| CARGO_DENY.install_or_compile(), Ok)
 }

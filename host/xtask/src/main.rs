@@ -9,10 +9,12 @@ mod architecture;
 mod artifacts;
 mod bench;
 mod bindings;
+mod book;
 mod cluster;
 mod dashboard;
 mod dependencies;
 mod fuzz;
+mod github;
 mod image;
 mod layers;
 mod lints;
@@ -21,11 +23,13 @@ mod package;
 mod pgo;
 mod prerequisites;
 mod progress;
+mod publishing;
 mod releases;
 mod shell;
 mod suite;
 mod tidy;
 mod timings;
+mod tools;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -91,6 +95,11 @@ enum Command {
     Dashboard,
     /// Regenerate the generated pages in docs/reference after a change to the API or the command line
     ApiSupport,
+    /// Build the manual into a searchable site in target/book/site, and check its links
+    Book,
+    /// Run a step of the GitHub workflows
+    #[command(subcommand)]
+    Github(github::Step),
     /// Run the benchmarks against a release build and print the results
     Bench(bench::Args),
 }
@@ -127,6 +136,8 @@ fn run(command: Command) -> Result<()> {
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),
         Command::ApiSupport => api_support::write(),
+        Command::Book => book::build(),
+        Command::Github(step) => github::run(step),
         Command::Bench(args) => bench::run(args),
     }
 }

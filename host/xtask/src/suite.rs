@@ -3,7 +3,7 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, run, step, which};
-use crate::{api_support, artifacts, bindings, dependencies, lints, prerequisites, tidy};
+use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, tidy};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
@@ -113,6 +113,7 @@ fn static_checks() -> Result<()> {
     step("checking the workspace rules");
     tidy::check()?;
     bindings::check()?;
+    book::check()?;
     dependencies::check()
 }
 

@@ -65,7 +65,7 @@ pub(crate) struct SupervisorArgs {
 
 #[derive(clap::Args, Debug)]
 struct IssuerArgs {
-    /// URL of an OpenID Connect issuer; register https://HOST:PORT/login/oidc/back as the redirect URI
+    /// URL of an OpenID Connect issuer; register `https://HOST:PORT/login/oidc/back` as the redirect URI
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     oidc_issuer_url: Option<String>,
     /// Client ID of the supervisor at the issuer

@@ -1,0 +1,28 @@
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: release-${{ github.ref }}
+
+jobs:
+  test:
+    uses: ./.github/workflows/xtask.yml
+    with:
+      arguments: test --once
+      timeout-minutes: 120
+
+  draft:
+    needs: test
+    permissions:
+      contents: write # creates the draft release
+    uses: ./.github/workflows/xtask.yml
+    with:
+      arguments: release --tag ${{ github.ref_name }} --publish
+    secrets:
+      token: ${{ secrets.GITHUB_TOKEN }}

@@ -1,0 +1,77 @@
+# The job that the other workflows share. It has its caller's permissions. See docs/internals/publishing.md.
+name: cargo xtask
+
+on:
+  workflow_call:
+    inputs:
+      arguments:
+        description: The arguments of `cargo xtask`, separated by spaces
+        type: string
+        required: true
+      timeout-minutes:
+        description: The time limit. GitHub stops a job after 360 minutes
+        type: number
+        default: 350
+      artifact:
+        description: The name under which the job's results are saved, if any
+        type: string
+        default: ""
+    secrets:
+      token:
+        description: The token for `gh`
+        required: false
+
+jobs:
+  xtask:
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ inputs.timeout-minutes }}
+    container:
+      # Debian 12 is the tested platform, and its glibc determines where a release runs.
+      # If rust-toolchain.toml names another version of Rust, rustup installs it.
+      image: rust:1.95.0-bookworm
+      # The tests create namespaces and cgroups, and need an init process that reaps orphans.
+      options: --privileged --cgroupns=host --init
+      volumes:
+        # A node's data directory cannot be on overlayfs.
+        - /tmp
+        - /var/tmp
+        # Loop devices that the tests create, and kernel modules.
+        - /dev:/dev
+        - /lib/modules:/lib/modules:ro
+        # `cargo xtask github prepare` empties these to free disk space.
+        - /usr/local/lib/android:/unused-sdks/android
+        - /usr/local/.ghcup:/unused-sdks/haskell
+        - /usr/share/dotnet:/unused-sdks/dotnet
+        - /usr/share/swift:/unused-sdks/swift
+    env:
+      # Both save time and disk space in a job that builds only once.
+      CARGO_INCREMENTAL: "0"
+      CARGO_PROFILE_DEV_DEBUG: none
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          fetch-depth: 0 # the upgrade tests build the previous release
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
+          post-cleanup: none
+      - run: cargo xtask github prepare
+      - name: cargo xtask ${{ inputs.arguments }}
+        run: |
+          # shellcheck disable=SC2086 # the variable holds several arguments
+          cargo xtask $ARGUMENTS
+        env:
+          ARGUMENTS: ${{ inputs.arguments }}
+          GH_TOKEN: ${{ secrets.token }}
+      - if: ${{ !cancelled() && inputs.artifact != '' }}
+        uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        with:
+          name: ${{ inputs.artifact }}
+          path: |
+            target/orlop/timings.txt
+            target/book/site
+            target/fuzz/inputs/*/*-*
+          if-no-files-found: ignore
+          overwrite: true
+          retention-days: 14
