@@ -68,7 +68,7 @@ fn write_sources(book: &Path) -> Result<()> {
         writeln!(config, "chapter.{}.enable = false", serde_json::to_string(page)?)?;
     }
     fs::write(book.join("book.toml"), config)?;
-    Ok(fs::write(book.join("tables.css"), include_str!("book/tables.css"))?)
+    Ok(fs::write(book.join("manual.css"), include_str!("book/manual.css"))?)
 }
 
 /// Treats mdBook's warnings as errors, because it only warns when it takes text such as `<DIR>` for HTML.
