@@ -23,6 +23,6 @@ jobs:
       contents: write # creates the draft release
     uses: ./.github/workflows/xtask.yml
     with:
-      arguments: release --tag ${{ github.ref_name }} --publish
+      arguments: release --tag ${{ github.ref_name }} --arch amd64 --arch arm64 --publish
     secrets:
       token: ${{ secrets.GITHUB_TOKEN }}

@@ -27,8 +27,8 @@ jobs:
     timeout-minutes: ${{ inputs.timeout-minutes }}
     container:
       # Debian 12 is the tested platform, and its glibc determines where a release runs.
-      # If rust-toolchain.toml names another version of Rust, rustup installs it.
-      image: rust:1.95.0-bookworm
+      # This tag gets security updates, which matters because a release's container image copies its libraries.
+      image: rust:1-bookworm
       # The tests create namespaces and cgroups, and need an init process that reaps orphans.
       options: --privileged --cgroupns=host --init
       volumes:
@@ -44,6 +44,7 @@ jobs:
         - /usr/share/dotnet:/unused-sdks/dotnet
         - /usr/share/swift:/unused-sdks/swift
     env:
+      RUSTUP_AUTO_INSTALL: "1" # the version in rust-toolchain.toml
       # Both save time and disk space in a job that builds only once.
       CARGO_INCREMENTAL: "0"
       CARGO_PROFILE_DEV_DEBUG: none

@@ -7,7 +7,7 @@ mod contents;
 mod links;
 mod pages;
 
-use crate::shell::{output, root, run, step, target};
+use crate::shell::{git, output, root, run, step, target};
 use crate::tools::Tool;
 use anyhow::{Context, Result, ensure};
 use contents::Contents;
@@ -95,7 +95,7 @@ fn lychee() -> Result<Command> {
 /// Lists the files that git does not ignore, relative to the root.
 fn repository_files() -> Result<BTreeSet<PathBuf>> {
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let listing = output(Command::new("git").args(arguments).current_dir(root()))?;
+    let listing = output(git().args(arguments))?;
     Ok(listing.split_terminator('\0').map(PathBuf::from).filter(|file| root().join(file).exists()).collect())
 }
 

@@ -11,15 +11,18 @@ use std::process::Command;
 
 const ACTIONLINT: Tool = Tool::new("actionlint", "1.7.12");
 const SHELLCHECK: Tool = Tool::new("shellcheck", "0.11.0");
+const NODE: Tool = Tool { program: "node", package: "nodejs", version: "22" };
 
-/// Debian 12 has no nextest, and its kubectl is version 1.20.
-const TOOLS: [Tool; 2] = [
+/// Debian 12 has no nextest, its kubectl is version 1.20, and its Node.js is too old for Playwright.
+const TOOLS: [Tool; 4] = [
     Tool::new("cargo-nextest", "0.9.132"),
     Tool { program: "kubectl", package: "kubernetes-client", version: "1.34" },
+    NODE,
+    Tool { program: "npm", ..NODE },
 ];
 
 /// Programs that the container image lacks, with their packages. Each command installs its other prerequisites.
-const PROGRAMS: [(&str, &str); 3] = [("gh", "gh"), ("modprobe", "kmod"), ("pgrep", "procps")];
+const PROGRAMS: [(&str, &str); 2] = [("modprobe", "kmod"), ("pgrep", "procps")];
 
 /// Where `xtask.yml` mounts the runner's SDKs for other languages.
 const UNUSED_SDKS: &str = "/unused-sdks";
@@ -53,7 +56,7 @@ fn prepare() -> Result<()> {
     shell::run(Command::new("df").arg("-h").arg(root()))?;
 
     // The checkout's directory belongs to the runner's user, and the job runs as root.
-    shell::run(Command::new("git").args(["config", "--system", "--add", "safe.directory"]).arg(root()))?;
+    shell::run(shell::git().args(["config", "--system", "--add", "safe.directory"]).arg(root()))?;
 
     prerequisites::programs(&PROGRAMS.map(|(program, package)| (program.to_owned(), package.to_owned())))?;
     for tool in TOOLS {

@@ -217,7 +217,7 @@ fn gather(arch: Architecture, binary: &Path, tree: &Path) -> Result<()> {
         copy(&root().join(from), &tree.join(to))?;
     }
     let docs = tree.join("share/doc/orlop");
-    for name in ["README.md", "CHANGELOG.md", "docs", "wit", "policies"] {
+    for name in ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs", "wit", "policies"] {
         copy(&root().join(name), &docs.join(name))?;
     }
     // These are outside share/doc, because some systems exclude documentation.
