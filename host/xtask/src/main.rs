@@ -9,10 +9,12 @@ mod architecture;
 mod artifacts;
 mod bench;
 mod bindings;
+mod book;
 mod cluster;
 mod dashboard;
 mod dependencies;
 mod fuzz;
+mod github;
 mod image;
 mod layers;
 mod lints;
@@ -21,6 +23,7 @@ mod package;
 mod pgo;
 mod prerequisites;
 mod progress;
+mod publishing;
 mod release;
 mod releases;
 mod shell;
@@ -28,6 +31,7 @@ mod suite;
 mod third_party;
 mod tidy;
 mod timings;
+mod tools;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -98,6 +102,11 @@ enum Command {
     Dashboard,
     /// Regenerate the generated pages in docs/reference after a change to the API or the command line
     ApiSupport,
+    /// Build the manual into a searchable site in target/book/site, and check its links
+    Book,
+    /// Run a step of the GitHub workflows
+    #[command(subcommand)]
+    Github(github::Step),
     /// Run the benchmarks against a release build and print the results
     Bench(bench::Args),
 }
@@ -139,6 +148,8 @@ fn run(command: Command) -> Result<()> {
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),
         Command::ApiSupport => api_support::write(),
+        Command::Book => book::build(),
+        Command::Github(step) => github::run(step),
         Command::Bench(args) => bench::run(args),
     }
 }
