@@ -28,6 +28,7 @@ mod role_label;
 mod runtime;
 mod runtime_class;
 mod settings;
+mod slow_start;
 mod storage;
 mod store;
 mod store_health;

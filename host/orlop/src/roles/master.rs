@@ -14,7 +14,7 @@ use super::store::{Ports, StoreBackend};
 use super::store_health::Reporter;
 use super::{Tasks, block_on, log, until_signalled};
 use super::{api_server, backups, certificates, cloud, dashboard, handover, notes, plugin_host};
-use super::{role_label, runtime_class, taints, telemetry, versions};
+use super::{role_label, runtime_class, slow_start, taints, telemetry, versions};
 use crate::cli::{Component, ServerArgs};
 use crate::directories::Layout;
 use crate::embedded;
@@ -221,6 +221,7 @@ async fn start_services(
     taints::of_master(&master);
     runtime_class::start(&master);
 
+    slow_start::start(&plane);
     let reporter = Reporter::start(&plane, revision);
     telemetry::measure_control_plane(&plane, settings.args.store.store_quota)?;
     if settings.args.node.runs(Component::Dashboard) {
