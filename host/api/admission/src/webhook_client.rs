@@ -9,7 +9,7 @@ mod service;
 
 pub use connections::Exchange;
 pub use error::{CallError, ClientConfigError, EndpointsError, ExchangeError};
-pub use service::endpoints;
+pub use service::{endpoints, is_simulated_address};
 
 use crate::query::encode_path;
 use crate::tasks::Tasks;

@@ -16,7 +16,6 @@ use crate::pages::{self, Dashboard, DashboardRoute};
 use crate::request::HttpRequest;
 use crate::response::status_response;
 use crate::routes::Routes;
-use crate::simulated;
 use http::{Request, Response, header};
 use hyper::body::Incoming;
 use orlop_admission::context::RequestCx;
@@ -192,7 +191,6 @@ impl Pipeline {
         drop(in_flight);
 
         // 11. Add the headers that the steps above have produced. Errors get them too.
-        let outcome = outcome.map_err(|status| simulated::explain_webhook_error(&self.cache, status));
         let mut response = outcome.unwrap_or_else(|status| status_response(&status));
         headers::add_warnings(&mut response, &cx);
         Ok(dashboard.finish(classification.add_headers(response)).await)

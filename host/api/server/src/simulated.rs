@@ -1,7 +1,4 @@
 //! Responds in place of the simulated nodes of `orlop dev`, which have no agent to connect to.
-//!
-//! Simulated nodes and pods are recognised by their addresses in 239.0.0.0/8. That range is multicast, so nothing real
-//! has such an address, and TCP cannot connect to one. This module only explains why.
 
 use crate::body::Chain;
 use crate::proxy::Proxy;
@@ -9,40 +6,25 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::body::Frame;
 use orlop_admission::query::Query;
+use orlop_admission::webhook_client::is_simulated_address;
 use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{Object, Status};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::find;
 use serde_json::Value;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-const NETWORK: u8 = 239;
 /// How often a followed log checks whether its container has exited.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
-pub(crate) const SERVICE_HINT: &str = "the Service's pods are simulated, so nothing listens on their ports";
-
-pub(crate) fn is_address(ip: IpAddr) -> bool {
-    matches!(ip, IpAddr::V4(ip) if ip.octets()[0] == NETWORK)
-}
-
-fn has_address(list: &Value, key: &str) -> bool {
-    items(list).any(|entry| text(&entry[key]).parse().is_ok_and(is_address))
-}
 
 pub(crate) fn is_node(node: &Value) -> bool {
-    has_address(&node["status"]["addresses"], "address")
+    items(&node["status"]["addresses"])
+        .any(|entry| text(&entry["address"]).parse().is_ok_and(is_simulated_address))
 }
 
-pub(crate) fn is_service(cache: &WatchCache, namespace: &str, name: &str) -> bool {
-    cached(cache, "endpoints", &format!("{namespace}/{name}")).is_some_and(|endpoints| {
-        items(&endpoints.value_at("subsets")).any(|subset| has_address(&subset["addresses"], "ip"))
-    })
-}
-
-fn cached(cache: &WatchCache, resource: &str, key: &str) -> Option<Arc<Object>> {
-    Some(cache.cacher(find("", "v1", resource)?)?.get(key)?.object().clone())
+fn cached_pod(cache: &WatchCache, key: &str) -> Option<Arc<Object>> {
+    Some(cache.cacher(find("", "v1", "pods")?)?.get(key)?.object().clone())
 }
 
 /// Returns the error for a connection to a pod or a node.
@@ -50,23 +32,6 @@ pub(crate) fn refusal(subject: &str) -> Status {
     Status::bad_request(format!(
         "{subject} is simulated, so it has no processes or ports; use `orlop server` to run real containers"
     ))
-}
-
-/// Adds the cause to the error of a webhook whose pods look ready, but are simulated.
-pub(crate) fn explain_webhook_error(cache: &WatchCache, mut status: Status) -> Status {
-    if service_without_endpoints(&status.message)
-        .is_some_and(|(name, namespace)| is_service(cache, namespace, name))
-    {
-        status.message +=
-            &format!(": {SERVICE_HINT}; run the webhook on this host, and set its clientConfig.url");
-    }
-    status
-}
-
-fn service_without_endpoints(message: &str) -> Option<(&str, &str)> {
-    let (request, _) = message.split_once("no endpoints available for service")?;
-    let (_, url) = request.rsplit_once("https://")?;
-    url.split_once(".svc:")?.0.split_once('.')
 }
 
 /// Returns the statuses of all containers in a pod's status.
@@ -91,7 +56,7 @@ pub(crate) fn log(
     let id = status["containerID"].clone();
     let follows = query.flag("follow") && !query.flag("previous");
     let exit = proxy.tasks.cancel.clone().run_until_cancelled_owned(async move {
-        while follows && cached(&cache, "pods", &key).is_some_and(|pod| is_running(&pod, &id)) {
+        while follows && cached_pod(&cache, &key).is_some_and(|pod| is_running(&pod, &id)) {
             tokio::time::sleep(FOLLOW_INTERVAL).await;
         }
     });

@@ -36,6 +36,11 @@ pub enum EndpointsError {
     NoPort { name: String, port: i64 },
     #[error("no endpoints available for service {name:?}")]
     NoEndpoints { name: String },
+    #[error(
+        "no endpoints available for service {name:?}: its pods are simulated, so nothing listens on their ports; \
+         run a webhook on this host, and set its clientConfig.url"
+    )]
+    Simulated { name: String },
 }
 
 /// A request that received no complete response.

@@ -62,14 +62,25 @@ fn choose(
         for endpoint in items(slice, &["endpoints"]).filter(is_ready) {
             // Additional addresses of an endpoint refer to the same backend.
             let address = items(endpoint, &["addresses"]).next().and_then(Value::as_str);
-            let address = address.and_then(|address| address.parse().ok()).filter(may_be_endpoint);
+            let address = address.and_then(|address| address.parse().ok());
             addresses.extend(address.map(|ip| SocketAddr::new(ip, port)));
         }
     }
-    if addresses.is_empty() {
-        return Err(EndpointsError::NoEndpoints { name: name.to_owned() });
+
+    let is_simulated = addresses.iter().any(|address| is_simulated_address(address.ip()));
+    addresses.retain(|address| may_be_endpoint(&address.ip()));
+    match addresses[..] {
+        [] if is_simulated => Err(EndpointsError::Simulated { name: name.to_owned() }),
+        [] => Err(EndpointsError::NoEndpoints { name: name.to_owned() }),
+        _ => Ok(addresses),
     }
-    Ok(addresses)
+}
+
+/// Whether this is the address of a simulated node or pod. 239.0.0.0/8 is multicast, so nothing real has such an address,
+/// and TCP cannot connect to one.
+#[must_use]
+pub const fn is_simulated_address(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V4(ip) if ip.octets()[0] == 239)
 }
 
 /// Source: `ValidateEndpointIP`.

@@ -8,7 +8,6 @@
 use super::error::RemoteError;
 use super::{Remote, documents};
 use crate::aggregation::Aggregation;
-use crate::simulated;
 use futures::future::{BoxFuture, join_all, select_ok};
 use orlop_admission::change::{DesiredObject, Part};
 use orlop_admission::context::RequestCx;
@@ -133,9 +132,6 @@ fn check_service(cache: &WatchCache, remote: &Remote) -> Result<(), Availability
     let Some(service) = service.map(|service| service.object().to_value()) else {
         return no("ServiceNotFound", format!("service/{name} in {namespace:?} is not present"));
     };
-    if simulated::is_service(cache, namespace, name) {
-        return no("MissingEndpoints", simulated::SERVICE_HINT.to_owned());
-    }
     if at(&service, &["spec", "type"]).is_some_and(|kind| *kind != "ClusterIP") {
         return Ok(());
     }

@@ -5,6 +5,7 @@
 use super::{Backend, Proxy};
 use crate::{node_proxy, simulated};
 use orlop_admission::target::Target;
+use orlop_admission::webhook_client::is_simulated_address;
 use orlop_apimachinery::json::key::text;
 use orlop_apimachinery::json::path::items;
 use orlop_apimachinery::{Reason, Status};
@@ -61,7 +62,7 @@ pub(super) async fn find(proxy: &Proxy, target: &Target<'_>) -> Result<Backend, 
 
 /// Rejects addresses that would give access to this server's own host or link.
 fn allowed(ip: IpAddr) -> Result<IpAddr, Status> {
-    if simulated::is_address(ip) {
+    if is_simulated_address(ip) {
         return Err(simulated::refusal(&format!("the pod at {ip}")));
     }
 
