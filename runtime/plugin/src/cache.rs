@@ -94,14 +94,14 @@ impl Cache {
     pub(crate) fn trim(&self) {
         let Ok(entries) = fs::read_dir(&self.directory) else { return };
         let mut files: Vec<(std::time::SystemTime, u64, PathBuf)> = Vec::new();
-        for entry in entries.flatten() {
+        for entry in entries.flatten().filter(|entry| is_cache_file(&entry.file_name().to_string_lossy())) {
             let path = entry.path();
             let Ok(meta) = entry.metadata() else { continue };
             let Ok(modified) = meta.modified() else { continue };
             let old = modified.elapsed().is_ok_and(|age| age.as_secs() > 3600);
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            if old && (name.starts_with("tmp-") || name.ends_with(".new") || name.starts_with(LOCK)) {
+            if old && (name.ends_with(".new") || name.starts_with(LOCK)) {
                 let _ = fs::remove_file(&path);
             } else if path.extension().is_some_and(|e| e == "sha256") {
                 // Left over from version 0.1.0.
@@ -122,6 +122,13 @@ impl Cache {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+/// Whether the cache has created a file of this name. The directory may also contain a user's own files.
+fn is_cache_file(name: &str) -> bool {
+    let name = name.strip_prefix('.').unwrap_or(name);
+    let digest = name.strip_prefix(LOCK).or_else(|| Some(name.split_once('-')?.0));
+    digest.is_some_and(|digest| digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 fn checksum(path: &Path) -> io::Result<[u8; 4]> {
@@ -165,13 +172,31 @@ mod tests {
         let cache = Cache::open(&directory, "test".to_owned()).unwrap();
         let begin = std::time::SystemTime::UNIX_EPOCH;
         for age in 0..4_u64 {
-            let file = File::create(directory.join(format!("{age}.cwasm"))).unwrap();
+            let file = File::create(directory.join(format!("{age:064}-test.cwasm"))).unwrap();
             file.set_len(MAX_BYTES / 3).unwrap();
             file.set_modified(begin + std::time::Duration::from_secs(1000 - age)).unwrap();
         }
         cache.trim();
-        let there = |age: u64| directory.join(format!("{age}.cwasm")).exists();
+        let there = |age: u64| directory.join(format!("{age:064}-test.cwasm")).exists();
         assert_eq!([0, 1, 2, 3].map(there), [true, true, true, false]);
+    }
+
+    #[test]
+    fn only_the_files_of_the_cache_are_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let cache = Cache::open(&parent.path().join("compiled"), "test".to_owned()).unwrap();
+        let digest = Digest::of(b"one").hex();
+        let own =
+            [format!("lock-{digest}"), format!(".{digest}-test.cwasm.1.new"), format!("{digest}-0.sha256")];
+        let foreign = ["lock-picking", "notes.new", "debian-12.sha256", "tmp-results"].map(String::from);
+        for name in own.iter().chain(&foreign) {
+            let file = File::create(cache.directory.join(name)).unwrap();
+            file.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
+        }
+
+        cache.trim();
+        assert!(!own.iter().any(|name| cache.directory.join(name).exists()));
+        assert!(foreign.iter().all(|name| cache.directory.join(name).exists()));
     }
 
     #[test]
