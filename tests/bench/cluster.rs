@@ -1,8 +1,7 @@
-//! Benchmarks a whole node: time from exec to a serving API, time from pod creation to readiness, memory of the shims
-//! and of an idle node, and the cost of repeated plugin reloads.
+//! Benchmarks a whole node: time from pod creation to readiness, memory of the shims and of an idle node, and the cost
+//! of repeated plugin reloads.
 //!
-//! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `start`, `pods`, `memory`,
-//! `reloads`.
+//! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `pods`, `memory`, `reloads`.
 
 mod reloads;
 
@@ -12,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{PostParams, WatchEvent, WatchParams};
 use orlop_testkit::noise::noise;
-use orlop_tests::{Cluster, Options};
+use orlop_tests::Cluster;
 use serde_json::json;
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -23,14 +22,11 @@ const AT_ONCE: usize = 50;
 fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let runs = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
-    if !["start", "pods", "memory", "reloads"].into_iter().any(runs) {
+    if !["pods", "memory", "reloads"].into_iter().any(runs) {
         return Ok(());
     }
     println!("machine noise: {}", noise());
     let runtime = tokio::runtime::Runtime::new()?;
-    if runs("start") {
-        start()?;
-    }
     if runs("pods") || runs("memory") {
         let cluster = Cluster::start()?;
         std::thread::sleep(Duration::from_secs(3));
@@ -42,22 +38,6 @@ fn main() -> Result<()> {
     if runs("reloads") {
         reloads::reloads()?;
     }
-    Ok(())
-}
-
-fn start() -> Result<()> {
-    let mut times = Vec::new();
-    for _ in 0..5 {
-        let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
-        times.push(cluster.time_to_serve());
-    }
-    times.sort();
-    let median = times.get(times.len() / 2).copied().unwrap_or_default();
-    println!(
-        "exec to a serving API, empty data directory: median {} ms of {}",
-        median.as_millis(),
-        times.len()
-    );
     Ok(())
 }
 

@@ -179,7 +179,7 @@ pub(crate) fn for_tests() -> Result<()> {
 }
 
 /// Builds the image for examples and tests.
-fn test_image() -> Result<()> {
+pub(crate) fn test_image() -> Result<()> {
     let busybox = which("busybox").context("busybox is missing: install Debian's package busybox-static")?;
     fs::create_dir_all(directory())?;
     let bytes = crate::image::busybox(&busybox)?;

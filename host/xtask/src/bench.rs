@@ -15,8 +15,8 @@ const TARGETS: &[&str] =
     &["cluster", "machines", "network", "policies", "services", "size", "store", "traffic"];
 /// The names that select benchmarks within those targets.
 const NAMES: &[&str] = &[
-    "start", "pods", "memory", "reloads", "machines", "network", "policies", "services", "size", "store",
-    "large", "traffic",
+    "pods", "memory", "reloads", "machines", "network", "policies", "services", "size", "store", "large",
+    "traffic",
 ];
 /// The scheduler's benchmark, and its parts.
 const SCHEDULER_NAMES: &[&str] = &["scheduler", "plugins", "class", "pod", "engine", "footprint"];
@@ -37,6 +37,8 @@ pub(crate) struct Args {
 enum Comparison {
     /// Run the same workloads on Orlop and Kubernetes in turns, and print a Markdown table
     Versus(versus::Options),
+    /// Start new clusters of Orlop and Kubernetes in turns, and measure them until their first pods are ready
+    Start(versus::StartOptions),
 }
 
 fn existing_file(text: &str) -> Result<PathBuf> {
@@ -47,9 +49,12 @@ fn existing_file(text: &str) -> Result<PathBuf> {
 
 pub(crate) fn run(args: Args) -> Result<()> {
     let Args { binary, names, comparison } = args;
-    if let Some(Comparison::Versus(options)) = comparison {
-        ensure!(names.is_empty(), "`versus` cannot be combined with other benchmarks");
-        return versus::run(binary, &options);
+    if let Some(comparison) = comparison {
+        ensure!(names.is_empty(), "`versus` and `start` cannot be combined with other benchmarks");
+        return match comparison {
+            Comparison::Versus(options) => versus::run(binary, &options),
+            Comparison::Start(options) => versus::run_start(binary, options),
+        };
     }
 
     prerequisites::packages_to_bench()?;
@@ -89,6 +94,7 @@ mod tests {
         for line in [
             "",
             "store engine",
+            "start --binary /bin/sh --rounds 3",
             "--binary /bin/sh versus",
             "versus --binary /bin/sh --workloads spread,general",
         ] {
@@ -96,6 +102,7 @@ mod tests {
         }
         for line in [
             "vs",
+            "start --scale 5",
             "store --rounds 2",
             "--binary /",
             "versus --rounds 0",

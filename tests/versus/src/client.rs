@@ -6,7 +6,7 @@ use crate::wait;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt};
+use futures::{AsyncBufReadExt, Stream, StreamExt, TryStreamExt};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -39,6 +39,10 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn get(path: &str) -> Self {
         Self { method: Method::GET, path: path.to_owned(), content_type: JSON, body: Bytes::new() }
+    }
+
+    fn watch(collection: &str, selector: &str) -> Self {
+        Self::get(&format!("{collection}?watch=1&resourceVersion=0&fieldSelector={selector}"))
     }
 
     pub(crate) fn delete(path: &str) -> Self {
@@ -96,12 +100,17 @@ pub(crate) struct Client {
 impl Client {
     /// Waits until `pki` has `ca.crt`, `admin.crt` and `admin.key`, and the server passes its health check.
     pub(crate) async fn when_ready(pki: &Path, port: u16, health_check: &str) -> Result<Self> {
-        wait::retry(&format!("the server on port {port}"), async || {
+        let what = format!("the server on port {port}");
+        let client = wait::retry(&what, async || {
             let client = Self { tls: connector(pki)?, port, idle: RefCell::default() };
-            client.send(&Request::get(health_check)).await?;
+            client.open_connections(1).await?;
             Ok(client)
         })
-        .await
+        .await?;
+
+        // The checks share a connection, so that they take little CPU time from the starting server.
+        wait::retry(&what, async || client.send(&Request::get(health_check)).await).await?;
+        Ok(client)
     }
 
     /// Replaces the idle connections, so that the next step needs no TLS handshake.
@@ -138,8 +147,7 @@ impl Client {
 
     /// Waits until a watch has reported `count` different objects that match the field selector.
     pub(crate) async fn watch(&self, collection: &str, selector: &str, count: usize) -> Result<()> {
-        let request =
-            Request::get(&format!("{collection}?watch=1&resourceVersion=0&fieldSelector={selector}"));
+        let request = Request::watch(collection, selector);
         let mut seen = SeenObjects::default();
 
         let watches = async {
@@ -162,6 +170,20 @@ impl Client {
         let result = wait::within("the others", watches).await;
         result
             .with_context(|| format!("GET {} reported {} of {count} objects", request.path, seen.names.len()))
+    }
+
+    /// The events of one watch, which starts with the current objects that match the field selector.
+    pub(crate) async fn events(
+        &self,
+        collection: &str,
+        selector: &str,
+    ) -> Result<impl Stream<Item = Result<Value>>> {
+        let request = Request::watch(collection, selector);
+        let response = request.start(&mut self.connect().await?).await?;
+        ensure!(response.status().is_success(), "GET {}: {}", request.path, response.status());
+
+        let body = response.into_data_stream().map_err(std::io::Error::other).into_async_read();
+        Ok(body.lines().map(|line| Ok(serde_json::from_str(&line?)?)))
     }
 
     async fn exchange(&self, request: &Request) -> Result<Response<Vec<Bytes>>> {

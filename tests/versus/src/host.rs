@@ -25,6 +25,8 @@ pub(crate) struct Host {
 impl Host {
     /// Moves this thread to a new network namespace. That has no name, so the kernel removes it with its last process.
     pub(crate) fn new(logs: &Path) -> Result<Self> {
+        fs::create_dir_all(logs).with_context(|| format!("cannot create {}", logs.display()))?;
+
         unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace")?;
         for line in [
             "link set lo up",
@@ -82,6 +84,11 @@ impl Host {
 
     pub(crate) fn resident_mib(&self) -> Result<f64> {
         self.processes.iter().map(Process::resident_mib).sum()
+    }
+
+    /// The sum of the processes' peaks, which need not have been at the same time.
+    pub(crate) fn peak_resident_mib(&self) -> Result<f64> {
+        self.processes.iter().map(Process::peak_resident_mib).sum()
     }
 }
 

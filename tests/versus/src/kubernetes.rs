@@ -3,13 +3,15 @@
 use crate::client::Client;
 use crate::cluster::{API_PORT, Cluster, NODE_GRACE_SECONDS};
 use crate::host::Host;
-use crate::process;
+use crate::{process, wait};
 use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
+use tokio::net::TcpStream;
 
+const ETCD_ADDRESS: &str = "127.0.0.1:2379";
 const CONTROLLER_MANAGER_PORT: u16 = 10257;
 const SCHEDULER_PORT: u16 = 10259;
 
@@ -33,15 +35,28 @@ pub(crate) fn version(binaries: &Path) -> Result<String> {
 }
 
 pub(crate) async fn start(mut host: Host, binaries: &Path) -> Result<Cluster> {
+    let client = start_api(&mut host, binaries, &[]).await?;
+    spawn_controllers(&mut host, binaries)?;
+
+    host.supervise(Client::when_ready(host.directory(), CONTROLLER_MANAGER_PORT, "/healthz")).await?;
+    host.supervise(Client::when_ready(host.directory(), SCHEDULER_PORT, "/readyz")).await?;
+    Ok(Cluster { host, client })
+}
+
+/// Generates the keys, starts etcd and kube-apiserver, and waits until the API is ready.
+pub(crate) async fn start_api(host: &mut Host, binaries: &Path, etcd_flags: &[&str]) -> Result<Client> {
+    spawn(host, binaries, "etcd", &[&["--data-dir=etcd"], etcd_flags])?;
     write_keys(host.directory())?;
     write_kubeconfig(host.directory())?;
-    let spawn =
-        |host: &mut Host, name, flags: &[&[&str]]| host.spawn(name, &binaries.join(name), &flags.concat());
 
-    spawn(&mut host, "etcd", &[&["--data-dir=etcd"]])?;
-    spawn(&mut host, "kube-apiserver", &[SERVING_FLAGS, API_SERVER_FLAGS])?;
-    let client = host.supervise(Client::when_ready(host.directory(), API_PORT, "/readyz")).await?;
+    // After a refused connection, kube-apiserver would back off for a second.
+    host.supervise(wait::retry("etcd", async || Ok(TcpStream::connect(ETCD_ADDRESS).await?))).await?;
+    spawn(host, binaries, "kube-apiserver", &[SERVING_FLAGS, API_SERVER_FLAGS])?;
+    host.supervise(Client::when_ready(host.directory(), API_PORT, "/readyz")).await
+}
 
+/// Starts kube-controller-manager and kube-scheduler without waiting for them.
+pub(crate) fn spawn_controllers(host: &mut Host, binaries: &Path) -> Result<()> {
     let grace_period = format!("--node-monitor-grace-period={NODE_GRACE_SECONDS}s");
     let controller_flags = [
         "--service-account-private-key-file=sa.key",
@@ -49,12 +64,12 @@ pub(crate) async fn start(mut host: Host, binaries: &Path) -> Result<Cluster> {
         "--flex-volume-plugin-dir=flex",
         &grace_period,
     ];
-    spawn(&mut host, "kube-controller-manager", &[SERVING_FLAGS, CLIENT_FLAGS, &controller_flags])?;
-    spawn(&mut host, "kube-scheduler", &[SERVING_FLAGS, CLIENT_FLAGS])?;
-    host.supervise(Client::when_ready(host.directory(), CONTROLLER_MANAGER_PORT, "/healthz")).await?;
-    host.supervise(Client::when_ready(host.directory(), SCHEDULER_PORT, "/readyz")).await?;
+    spawn(host, binaries, "kube-controller-manager", &[SERVING_FLAGS, CLIENT_FLAGS, &controller_flags])?;
+    spawn(host, binaries, "kube-scheduler", &[SERVING_FLAGS, CLIENT_FLAGS])
+}
 
-    Ok(Cluster { host, client })
+fn spawn(host: &mut Host, binaries: &Path, name: &str, flags: &[&[&str]]) -> Result<()> {
+    host.spawn(name, &binaries.join(name), &flags.concat())
 }
 
 fn write_keys(directory: &Path) -> Result<()> {

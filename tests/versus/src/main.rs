@@ -1,5 +1,5 @@
 //! Runs the same workloads on Orlop and Kubernetes in turns, and prints a Markdown table. Run by
-//! `cargo xtask bench versus`.
+//! `cargo xtask bench versus` and `cargo xtask bench start`.
 //!
 //! Invariant: `workloads` does not know which system it measures.
 #![forbid(unsafe_code)]
@@ -13,6 +13,7 @@ mod options;
 mod orlop;
 mod process;
 mod report;
+mod start;
 mod wait;
 mod workloads;
 
@@ -27,6 +28,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use workloads::Size;
 
 #[derive(Parser)]
+enum Benchmark {
+    /// Measure workloads on running clusters
+    Versus(Args),
+    /// Measure the start of new clusters
+    Start(start::Args),
+}
+
+#[derive(clap::Args)]
 struct Args {
     #[command(flatten)]
     options: Options,
@@ -44,13 +53,13 @@ struct Args {
 // Everything runs on one thread, because a network namespace is entered by a thread.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let args = Args::parse();
+    let benchmark = Benchmark::parse();
 
     // A signal cancels the run, whose destructors remove the cluster. The handlers are installed first.
     let result = tokio::select! {
         biased;
         result = interruption() => result,
-        result = run(&args) => result,
+        result = run(&benchmark) => result,
     };
 
     if let Err(error) = result {
@@ -73,13 +82,18 @@ async fn interruption() -> Result<()> {
     bail!("interrupted")
 }
 
-async fn run(args: &Args) -> Result<()> {
+async fn run(benchmark: &Benchmark) -> Result<()> {
     ensure!(
         nix::unistd::geteuid().is_root(),
         "the benchmark creates network namespaces, which requires root"
     );
-    std::fs::create_dir_all(&args.logs).with_context(|| format!("cannot create {}", args.logs.display()))?;
+    match benchmark {
+        Benchmark::Versus(args) => run_workloads(args).await,
+        Benchmark::Start(args) => start::run(args).await,
+    }
+}
 
+async fn run_workloads(args: &Args) -> Result<()> {
     let options = &args.options;
     let mut systems = System::value_variants().to_vec();
     systems.retain(|system| options.measures(*system));

@@ -109,6 +109,29 @@ pub(crate) fn deployment(index: usize) -> Value {
     })
 }
 
+/// A Deployment whose pods fit on any node.
+pub(crate) fn web_deployment(replicas: usize) -> Value {
+    let pod = identical_pod();
+    let labels = &pod["metadata"]["labels"];
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "web"},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": pod["spec"]["containers"]}},
+        },
+    })
+}
+
+/// A pod for a real node that has imported the busybox image.
+pub(crate) fn busybox_pod() -> Value {
+    let container =
+        json!({"name": "main", "image": "busybox", "imagePullPolicy": "Never", "command": ["sleep", "600"]});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "first"}, "spec": {"containers": [container]}})
+}
+
 fn environment(index: usize) -> Value {
     (0..12).map(|n| json!({"name": format!("SETTING_{n}"), "value": format!("value-{index}-{n}")})).collect()
 }

@@ -1,8 +1,12 @@
-//! The options of `cargo xtask bench versus`. xtask includes this file, to reject bad options before it builds anything.
+//! The options of `cargo xtask bench versus` and `start`. xtask includes this file, to reject bad options before it
+//! builds anything.
 
 use anyhow::{Result, ensure};
 use clap::{ValueEnum, value_parser};
 use std::path::{Path, PathBuf};
+
+pub(crate) const KUBERNETES_PROGRAMS: [&str; 4] =
+    ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -29,6 +33,19 @@ impl Options {
     }
 }
 
+#[derive(clap::Args)]
+pub(crate) struct StartOptions {
+    /// Number of rounds; the tables show their medians and ranges
+    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) rounds: u16,
+    /// Use this plugin cache for every start of Orlop, instead of an empty one
+    #[arg(long, value_name = "DIR")]
+    pub(crate) plugin_cache: Option<PathBuf>,
+    /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
+    #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
+    pub(crate) kubernetes: Option<PathBuf>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum System {
     Orlop,
@@ -51,7 +68,7 @@ pub(crate) enum Workload {
 
 fn kubernetes_directory(text: &str) -> Result<PathBuf> {
     let directory = Path::new(text).canonicalize()?;
-    for program in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+    for program in KUBERNETES_PROGRAMS {
         ensure!(directory.join(program).is_file(), "the directory does not contain {program}");
     }
     Ok(directory)

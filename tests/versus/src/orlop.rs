@@ -6,8 +6,10 @@ use crate::host::{ADDRESS, Host};
 use crate::{objects, process, wait};
 use anyhow::{Result, ensure};
 use serde_json::json;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+/// The configuration file in the host's directory.
+pub(crate) const CONFIG: &str = "config.yaml";
 const PLUGINS: &str = "/apis/orlop.dev/v1/plugins";
 
 pub(crate) fn version(binary: &Path) -> Result<String> {
@@ -15,8 +17,15 @@ pub(crate) fn version(binary: &Path) -> Result<String> {
 }
 
 pub(crate) async fn start(mut host: Host, binary: &Path, plugin_cache: &Path) -> Result<Cluster> {
+    let data = spawn(&mut host, binary, plugin_cache)?;
+    let client = host.supervise(prepare(&data.join("pki"))).await?;
+    Ok(Cluster { host, client })
+}
+
+/// Starts the server without waiting for it, and returns its data directory.
+pub(crate) fn spawn(host: &mut Host, binary: &Path, plugin_cache: &Path) -> Result<PathBuf> {
     // An empty configuration takes the place of the one in /etc.
-    let config = host.directory().join("config.yaml");
+    let config = host.directory().join(CONFIG);
     std::fs::write(&config, "{}")?;
     let data = host.directory().join("data");
     let data_flag = format!("--data-dir={}", data.display());
@@ -37,11 +46,11 @@ pub(crate) async fn start(mut host: Host, binary: &Path, plugin_cache: &Path) ->
         "--node-name=master",
         "--runtime=runc",
         "--resolv-conf=",
+        // By default, the node accepts no pods if the disk is 90 % full.
+        "--eviction-hard=nodefs.available<64Mi",
     ];
     host.spawn("orlop", binary, &args)?;
-
-    let client = host.supervise(prepare(&data.join("pki"))).await?;
-    Ok(Cluster { host, client })
+    Ok(data)
 }
 
 async fn prepare(pki: &Path) -> Result<Client> {

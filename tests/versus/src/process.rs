@@ -58,6 +58,10 @@ impl Process {
     pub(crate) fn resident_mib(&self) -> Result<f64> {
         mib(&fs::read_to_string(format!("/proc/{}/status", self.pid()))?, "VmRSS")
     }
+
+    pub(crate) fn peak_resident_mib(&self) -> Result<f64> {
+        mib(&fs::read_to_string(format!("/proc/{}/status", self.pid()))?, "VmHWM")
+    }
 }
 
 impl Drop for Process {

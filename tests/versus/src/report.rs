@@ -54,18 +54,48 @@ impl Report {
         self.samples.entry(system).or_default().push(sample);
     }
 
+    /// The medians, and the load generator's CPU time.
     pub(crate) fn table(&self) -> String {
-        let systems: Vec<_> = self.samples.keys().map(|system| format!("{system:?}")).collect();
+        let mut header = self.header();
+        header.push(format!("Generator's CPU time: {}", self.systems().join("; ")));
+
+        self.render(&header, |label| {
+            let medians = self.samples.values().map(|samples| median_sample(samples, label));
+            let generator: Vec<_> = medians.filter_map(|sample| sample.generator).map(number).collect();
+            let mut cells = self.row(label);
+            cells.push(generator.join("; "));
+            cells
+        })
+    }
+
+    /// The medians, each with the lowest and the highest value.
+    pub(crate) fn table_with_ranges(&self) -> String {
+        self.render(&self.header(), |label| {
+            let mut cells = self.row(label);
+            for (median, samples) in cells.iter_mut().skip(1).zip(self.samples.values()) {
+                *median = format!("{median} ({})", range(samples, label));
+            }
+            cells
+        })
+    }
+
+    fn systems(&self) -> Vec<String> {
+        self.samples.keys().map(|system| format!("{system:?}")).collect()
+    }
+
+    fn header(&self) -> Vec<String> {
         let mut header = vec!["Measurement".to_owned()];
-        header.extend_from_slice(&systems);
-        if systems.len() > 1 {
+        header.extend(self.systems());
+        if self.samples.len() > 1 {
             header.push("Ratio".to_owned());
         }
-        header.push(format!("Generator's CPU time: {}", systems.join("; ")));
+        header
+    }
 
+    fn render(&self, header: &[String], row: impl Fn(&str) -> Vec<String>) -> String {
         let line = |cells: &[String]| format!("| {} |", cells.join(" | "));
-        let mut lines = vec![line(&header), format!("|{}", "---|".repeat(header.len()))];
-        lines.extend(self.labels.iter().map(|label| line(&self.row(label))));
+        let mut lines = vec![line(header), format!("|{}", "---|".repeat(header.len()))];
+        lines.extend(self.labels.iter().map(|label| line(&row(label))));
         lines.join("\n")
     }
 
@@ -79,11 +109,15 @@ impl Report {
             let ratio = orlop.value / kubernetes.value;
             cells.push(format!("{:.1}", if orlop.higher_is_better { ratio } else { ratio.recip() }));
         }
-
-        let generator: Vec<_> = medians.iter().filter_map(|sample| sample.generator).map(number).collect();
-        cells.push(generator.join("; "));
         cells
     }
+}
+
+fn range(samples: &[Sample], label: &str) -> String {
+    let values = || samples.iter().filter(|sample| sample.label == label).map(|sample| sample.value);
+    let lowest = values().fold(f64::INFINITY, f64::min);
+    let highest = values().fold(0.0, f64::max);
+    format!("{}–{}", number(lowest), number(highest))
 }
 
 fn median_sample(samples: &[Sample], label: &str) -> Sample {
@@ -146,6 +180,22 @@ mod tests {
 | CPU | 1.00 | 10.0 | 10.0 | 0.05; 0.50 |
 | memory | 200 | 100 | 0.5 |  |";
         assert_eq!(report.table(), expected);
+    }
+
+    #[test]
+    fn each_median_has_its_own_range() {
+        let mut report = Report::default();
+        for seconds in [8, 1, 2] {
+            add_round(&mut report, System::Kubernetes, seconds * 10);
+            add_round(&mut report, System::Orlop, seconds);
+        }
+
+        let expected = "\
+| Measurement | Orlop | Kubernetes | Ratio |
+|---|---|---|---|
+| rate | 2,000 (500–4,000) | 200 (50.0–400) | 10.0 |
+| CPU | 1.00 (0.50–4.00) | 10.0 (5.00–40.0) | 10.0 |";
+        assert_eq!(report.table_with_ranges(), expected);
     }
 
     #[test]

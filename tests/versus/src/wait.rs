@@ -8,6 +8,8 @@ use tokio::time::{Instant, sleep, timeout};
 const TIMEOUT: Duration = Duration::from_secs(600);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Short, because it limits the precision of the start-up times.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Fails if `work` takes too long. `what` completes "waiting for".
 pub(crate) async fn within<T>(what: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -40,7 +42,7 @@ pub(crate) async fn retry<T>(what: &str, attempt: impl AsyncFn() -> Result<T>) -
                 eprintln!("    still waiting for {what}: {last_error:#}");
                 reported = Instant::now();
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
         }
     };
 

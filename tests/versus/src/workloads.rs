@@ -168,7 +168,7 @@ async fn register_nodes(cluster: &Cluster, count: usize) -> Result<()> {
     .await
 }
 
-fn is_untainted(node: &Value) -> bool {
+pub(crate) fn is_untainted(node: &Value) -> bool {
     node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
 }
 

@@ -11,7 +11,7 @@ fn artifact(variable: &str) -> Result<PathBuf> {
 fn check(workload: &str, row: &str) -> Result<()> {
     let logs = tempfile::tempdir()?;
     let mut command = Command::new(env!("CARGO_BIN_EXE_orlop-versus"));
-    command.args(["--only=orlop", "--scale=1", "--workloads", workload]);
+    command.args(["versus", "--only=orlop", "--scale=1", "--workloads", workload]);
     command.arg("--binary").arg(artifact("ORLOP_BIN")?);
     command.arg("--plugin-cache").arg(artifact("ORLOP_PLUGINS")?.with_file_name("plugin-cache"));
     command.arg("--logs").arg(logs.path());

@@ -1,4 +1,4 @@
-//! `bench versus`: installs Kubernetes, builds Orlop and the load generator in `tests/versus`, and runs that.
+//! `bench versus` and `bench start`: install Kubernetes, build Orlop and the generator in `tests/versus`, and run that.
 
 #[path = "../../../../tests/versus/src/options.rs"]
 mod options;
@@ -8,8 +8,8 @@ use crate::shell::{self, step, target, which};
 use crate::{prerequisites, progress};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-pub(crate) use options::Options;
 use options::System;
+pub(crate) use options::{Options, StartOptions};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -24,10 +24,7 @@ pub(crate) fn run(binary: Option<PathBuf>, options: &Options) -> Result<()> {
         options.kubernetes.is_none() || options.measures(System::Kubernetes),
         "--kubernetes conflicts with --only orlop"
     );
-    ensure!(
-        prerequisites::is_root()?,
-        "the benchmark creates network namespaces, which requires root; run it with sudo -E"
-    );
+    ensure_root()?;
 
     let mut command = generator(Profile::Release, &artifacts::plugin_cache());
     command.args(flags(options));
@@ -39,7 +36,36 @@ pub(crate) fn run(binary: Option<PathBuf>, options: &Options) -> Result<()> {
     if options.measures(System::Orlop) {
         command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
     }
+    build_and_exec(command)
+}
 
+pub(crate) fn run_start(binary: Option<PathBuf>, options: StartOptions) -> Result<()> {
+    let StartOptions { rounds, plugin_cache, kubernetes } = options;
+    ensure_root()?;
+
+    let mut command = benchmark(Profile::Release, "start");
+    command.arg(format!("--rounds={rounds}"));
+    command.arg("--kubernetes").arg(kubernetes.map_or_else(install_kubernetes, Ok)?);
+    if let Some(directory) = plugin_cache {
+        command.arg("--plugin-cache").arg(directory);
+    }
+
+    prerequisites::packages_to_run()?;
+    command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
+    artifacts::test_image()?;
+    command.arg("--image").arg(artifacts::image_file());
+    build_and_exec(command)
+}
+
+fn ensure_root() -> Result<()> {
+    ensure!(
+        prerequisites::is_root()?,
+        "the benchmark creates network namespaces, which requires root; run it with sudo -E"
+    );
+    Ok(())
+}
+
+fn build_and_exec(mut command: Command) -> Result<()> {
     step("building the load generator");
     // With the packages of the release selected, the dependencies have the same features and are not compiled again.
     let mut packages = artifacts::release_packages()?;
@@ -53,9 +79,14 @@ pub(crate) fn run(binary: Option<PathBuf>, options: &Options) -> Result<()> {
 
 /// The command of a load generator that was built with `profile`.
 pub(crate) fn generator(profile: Profile, plugin_cache: &Path) -> Command {
-    let mut command = Command::new(artifacts::binary(profile).with_file_name("orlop-versus"));
+    let mut command = benchmark(profile, "versus");
     command.arg("--plugin-cache").arg(plugin_cache);
-    command.arg("--logs").arg(target().join("versus/logs"));
+    command
+}
+
+fn benchmark(profile: Profile, name: &str) -> Command {
+    let mut command = Command::new(artifacts::binary(profile).with_file_name("orlop-versus"));
+    command.arg(name).arg("--logs").arg(target().join("versus/logs"));
     command
 }
 
