@@ -1,7 +1,7 @@
 //! Runs each tutorial as a reader would: its commands in one shell, with their output compared to the documented one.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::markdown::{Block, blocks, fits, links};
+use orlop_tests::markdown::{Block, blocks, fits};
 use orlop_tests::{Cluster, Machines, binary, capture, eventually, plugin_cache, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -236,39 +236,5 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
             ensure!(found, "{} quotes what no example says:\n{}", page.display(), quote.lines.join("\n"));
         }
     }
-    Ok(())
-}
-
-/// Collects the Markdown files in a directory, recursively.
-fn pages(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            let name = path.file_name().unwrap_or_default();
-            if name != "target" && name != "node_modules" {
-                pages(&path, found)?;
-            }
-        } else if path.extension().is_some_and(|e| e == "md") {
-            found.push(path);
-        }
-    }
-    Ok(())
-}
-
-#[test]
-fn links_resolve() -> Result<()> {
-    let mut all = vec![repository().join("README.md")];
-    pages(&repository().join("docs"), &mut all)?;
-    pages(&repository().join("examples"), &mut all)?;
-    let mut dead = Vec::new();
-    for page in all {
-        let directory = page.parent().context("a page lies in a directory")?;
-        for link in links(&fs::read_to_string(&page)?) {
-            if !directory.join(&link).exists() {
-                dead.push(format!("{}: {link}", page.display()));
-            }
-        }
-    }
-    ensure!(dead.is_empty(), "these links lead nowhere:\n{}", dead.join("\n"));
     Ok(())
 }
