@@ -1,5 +1,6 @@
 //! `orlop dev`: its directory, its command and its signals.
 
+mod nodes;
 mod plugin;
 
 use anyhow::{Context, Result, ensure};
