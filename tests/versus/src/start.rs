@@ -10,7 +10,7 @@ use crate::host::{self, Host};
 use crate::options::{StartOptions, System};
 use crate::report::{Report, Sample};
 use crate::{kubernetes, objects, orlop, process, wait, workloads};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
 use std::fs::File;
 use std::path::{Path, PathBuf, absolute};
@@ -191,13 +191,15 @@ async fn deploy(client: &Client, size: Size) -> Result<()> {
 
     client.send(&Request::create(DEPLOYMENTS, &objects::web_deployment(size.pods))).await?;
     wait::within("the Deployment to become available", async {
-        let mut events = pin!(client.events(DEPLOYMENTS, "").await?);
-        while let Some(event) = events.try_next().await? {
-            if event["object"]["status"]["availableReplicas"] == size.pods {
-                return Ok(());
+        // The server closes a watch that falls behind.
+        loop {
+            let mut events = pin!(client.events(DEPLOYMENTS, "").await?);
+            while let Some(event) = events.try_next().await? {
+                if event["object"]["status"]["availableReplicas"] == size.pods {
+                    return Ok(());
+                }
             }
         }
-        bail!("the server closed the watch of the Deployment")
     })
     .await
 }

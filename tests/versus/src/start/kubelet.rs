@@ -2,7 +2,7 @@
 
 use super::PODS;
 use crate::client::{Client, Request};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
@@ -11,13 +11,15 @@ pub(super) const CONNECTIONS: usize = 8;
 
 /// Reports each pod as ready as soon as it is bound. It returns only with an error.
 pub(super) async fn run(client: &Client) -> Result<()> {
-    let events = client.events(PODS, "spec.nodeName!%3D").await?;
-    events.try_for_each_concurrent(CONNECTIONS, |event| start_pod(client, event)).await?;
-    bail!("the server closed the watch of the pods")
+    // The server closes a watch that falls behind. The next one starts with the current pods.
+    loop {
+        let events = client.events(PODS, "spec.nodeName!%3D").await?;
+        events.try_for_each_concurrent(CONNECTIONS, |event| start_pod(client, event)).await?;
+    }
 }
 
 async fn start_pod(client: &Client, event: Value) -> Result<()> {
-    if event["type"] != "ADDED" {
+    if event["type"] != "ADDED" || event["object"]["status"]["phase"] != "Pending" {
         return Ok(());
     }
 
