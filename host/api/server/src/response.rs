@@ -17,7 +17,8 @@ pub(crate) struct StatusText(pub(crate) Bytes);
 /// Converts a `Status` to a response with a plain byte body.
 pub(crate) fn of_status(status: &Status) -> Response<Vec<u8>> {
     let text = status.to_json();
-    let mut response = Response::new(text.clone());
+    // kube-apiserver ends the JSON with a newline, and some clients compare the whole body.
+    let mut response = Response::new([&text[..], b"\n"].concat());
     response.extensions_mut().insert(StatusText(text.into()));
     *response.status_mut() =
         http::StatusCode::from_u16(status.code).unwrap_or(http::StatusCode::INTERNAL_SERVER_ERROR);
