@@ -80,12 +80,11 @@ fn works(tutorial: &str) -> Result<()> {
     let blocks = read(tutorial)?;
     let place = tempfile::tempdir()?;
 
-    // The commands come from standard input, so that the shell of `orlop dev` takes over until `exit`, as in a terminal.
-    let input = place.path().join("input");
-    fs::write(&input, format!("{SHARE_CACHE}\n{}", script(&blocks)))?;
+    // Bash does not read ahead in a pipe, so the shell of `orlop dev` takes over until `exit`, as in a terminal.
+    fs::write(place.path().join("input"), format!("{SHARE_CACHE}\n{}", script(&blocks)))?;
     let output = capture(
         as_reader(&mut Command::new("bash"), place.path())?
-            .stdin(fs::File::open(input)?)
+            .args(["-c", "cat input | bash"])
             .env("PLUGIN_CACHE", plugin_cache()?)
             // Commands outside that shell must not find the developer's cluster.
             .env("KUBECONFIG", "/dev/null")
