@@ -4,7 +4,7 @@ mod dev;
 
 use crate::containerd::Containerd;
 use crate::host_dir::HostDir;
-use crate::{ANY_DISK, NetNs, TIMEOUT, artifact, eventually, succeed, watched, within};
+use crate::{ANY_DISK, NetNs, TIMEOUT, artifact, eventually, kubectl, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -241,12 +241,16 @@ impl Cluster {
         command
     }
 
+    fn kubectl_command(&self) -> Command {
+        kubectl::with_fast_start(self.command("kubectl"))
+    }
+
     /// Runs kubectl, regardless of its exit code.
     ///
     /// # Errors
     /// Fails if kubectl cannot be started.
     pub fn try_kubectl(&self, args: &[&str]) -> Result<Output> {
-        capture(self.command("kubectl").args(args))
+        capture(self.kubectl_command().args(args))
     }
 
     /// Runs kubectl, and returns its standard output.
@@ -279,7 +283,7 @@ impl Cluster {
     /// Fails if kubectl cannot be started.
     pub fn try_apply(&self, manifest: &str) -> Result<Output> {
         let mut child = self
-            .command("kubectl")
+            .kubectl_command()
             .args(["apply", "-f", "-"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -316,9 +320,11 @@ impl Cluster {
         let mut last = String::new();
         let what = format!("{} {path} to be `{wanted}`", args.join(" "));
         within(limit, &what, || {
+            if watched::until(&mut self.kubectl_command(), args, path, wanted)? {
+                return Ok(Some(()));
+            }
             last = self.jsonpath(args, path)?;
-            let found = last == wanted || watched::until(&mut self.command("kubectl"), args, path, wanted)?;
-            Ok(found.then_some(()))
+            Ok((last == wanted).then_some(()))
         })
         .with_context(|| format!("it was `{last}`\n{}", self.log_tail()))
     }

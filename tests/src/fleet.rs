@@ -2,7 +2,7 @@
 
 use crate::fixture::Guard;
 use crate::profile::{until_logged, with_plugins, write};
-use crate::{Cluster, Options, binary, capture};
+use crate::{Cluster, binary, capture};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Event, Node, Pod, ServiceAccount};
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
@@ -29,7 +29,11 @@ impl Fleet {
     /// # Errors
     /// Fails if it does not start.
     pub fn start(nodes: usize) -> Result<Self> {
-        let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+        Self::on(Cluster::dev(&["--nodes=1"])?, nodes)
+    }
+
+    /// As [`Fleet::start`], in a running cluster.
+    pub(crate) fn on(cluster: Cluster, nodes: usize) -> Result<Self> {
         let runtime = Runtime::new()?;
         let client = runtime.block_on(crate::api::client(&cluster))?;
         let fleet = Self { cluster, runtime, client };
@@ -196,7 +200,7 @@ impl Fleet {
         let mut described = String::new();
         crate::eventually("examples of the differences", || {
             described = self.cluster.kubectl(&["describe", "plugin", "guard"])?;
-            let named = ["node-1", "fake-0", "fake-1"].into_iter().any(|node| names(&described, node));
+            let named = ["node-0", "fake-0", "fake-1"].into_iter().any(|node| names(&described, node));
             Ok((named && words.into_iter().all(|words| described.contains(words))).then_some(()))
         })
         .context(described)

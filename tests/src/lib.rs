@@ -11,6 +11,7 @@ pub mod fixture;
 pub mod fleet;
 pub mod guides;
 mod host_dir;
+mod kubectl;
 pub mod lan;
 pub mod machines;
 pub mod markdown;
@@ -89,9 +90,20 @@ pub fn within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<
         if start.elapsed() > limit {
             bail!("waited {} s for {what}, in vain", limit.as_secs());
         }
-        // A probe that starts processes must leave CPU time for whatever it is waiting for.
-        std::thread::sleep(asked.elapsed().clamp(Duration::from_millis(10), Duration::from_millis(300)));
+        std::thread::sleep(poll_interval(asked.elapsed(), start.elapsed()));
     }
+}
+
+/// A probe that starts processes must leave CPU time for whatever it is waiting for, and more of it in a long wait.
+fn poll_interval(probe_time: Duration, waited: Duration) -> Duration {
+    let interval = probe_time.clamp(Duration::from_millis(10), Duration::from_millis(300));
+    // Benchmarks, which are release builds, measure how long they wait.
+    if !cfg!(debug_assertions) {
+        return interval;
+    }
+
+    let backoff = (waited / 4).min(probe_time * 8).min(Duration::from_secs(1));
+    interval.max(backoff)
 }
 
 /// The path of an artifact that `cargo xtask test` built: from an environment variable, or else its default location.

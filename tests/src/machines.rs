@@ -3,7 +3,7 @@
 use crate::cluster::{Output, capture, plugin_cache};
 use crate::host_dir::HostDir;
 use crate::lan::Lan;
-use crate::{artifact, binary, repository, succeed, watched, within};
+use crate::{artifact, binary, kubectl, repository, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -253,9 +253,9 @@ impl Machines {
     /// A kubectl command that runs on a master and connects to that master.
     #[must_use]
     pub fn kubectl_command(&self, at: u8) -> Command {
-        let mut command = self.lan.command(at, "kubectl");
+        let mut command = kubectl::with_fast_start(self.lan.command(at, "kubectl"));
         command.env("KUBECONFIG", self.data(at).join("admin.kubeconfig")).env("HOME", self.dir.path());
-        command.env("GOGC", "off").stdin(Stdio::null());
+        command.stdin(Stdio::null());
         command
     }
 
@@ -303,10 +303,12 @@ impl Machines {
         let all = [&["get"], args, &["-o", &printed]].concat();
         let mut last = String::new();
         within(START, &format!("{} {path} to be `{wanted}`", args.join(" ")), || {
+            if watched::until(&mut self.kubectl_command(at), args, path, wanted)? {
+                return Ok(Some(()));
+            }
             let out = self.try_kubectl(at, &all)?;
             last = if out.success { out.stdout } else { out.stderr };
-            let found = last == wanted || watched::until(&mut self.kubectl_command(at), args, path, wanted)?;
-            Ok(found.then_some(()))
+            Ok((last == wanted).then_some(()))
         })
         .with_context(|| format!("it was `{last}`\n{}", self.log_tail(at)))
     }

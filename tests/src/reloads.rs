@@ -1,7 +1,7 @@
 //! Reloads a scheduler plugin repeatedly while pods are created and deleted.
 
 use crate::fixture::Guard;
-use crate::{Cluster, Fleet, TIMEOUT, eventually};
+use crate::{Cluster, Fleet, Options, TIMEOUT, eventually};
 use anyhow::{Context, Result, ensure};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
@@ -73,7 +73,9 @@ pub fn warm(count: usize) -> usize {
 /// # Errors
 /// If the fleet does not start.
 pub fn fleet() -> Result<Fleet> {
-    let fleet = Fleet::start(NODES)?;
+    // The benchmark reports on `orlop server`.
+    let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let fleet = Fleet::on(cluster, NODES)?;
     fleet.install("Guard", &Guard::default().build()?)?;
     fleet.roll_out(&Guard { version: 2, ..Guard::default() }, json!(null))?;
     fleet.until("activeRevision", "2")?;

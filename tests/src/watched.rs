@@ -3,16 +3,15 @@
 use anyhow::Result;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 /// Ends a watch whose server has gone silent.
 const SILENCE: &str = "--request-timeout=30s";
 
 /// Watches the output of `kubectl get ARGS` until a line of `path` equals `wanted` or the watch ends. Returns whether
-/// it matched. If a watch cannot be used, it only sleeps briefly.
+/// it matched. If a watch cannot be used, it returns `false` at once.
 pub(crate) fn until(kubectl: &mut Command, args: &[&str], path: &str, wanted: &str) -> Result<bool> {
-    let Some(one) = one(args).filter(|_| !wanted.contains('\n')) else {
-        std::thread::sleep(Duration::from_millis(100));
+    // A missing object counts as an empty value, but a watch prints no line for it.
+    let Some(one) = one(args).filter(|_| !wanted.is_empty() && !wanted.contains('\n')) else {
         return Ok(false);
     };
     let mut child = kubectl
@@ -29,14 +28,17 @@ pub(crate) fn until(kubectl: &mut Command, args: &[&str], path: &str, wanted: &s
     // It may have exited already.
     let _ = child.kill();
     child.wait()?;
-    if !found {
-        std::thread::sleep(Duration::from_millis(100));
-    }
     Ok(found)
 }
 
 /// Returns arguments that list the single object named by `args`, which may not exist yet.
 fn one(args: &[&str]) -> Option<Vec<String>> {
+    if let ["-n", namespace, rest @ ..] = args {
+        let mut all = one(rest)?;
+        all.push(format!("--namespace={namespace}"));
+        return Some(all);
+    }
+
     let (first, rest) = args.split_first()?;
     let (kind, name, rest) = match first.split_once('/') {
         Some((kind, name)) => (kind, name, rest),

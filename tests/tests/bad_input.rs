@@ -81,7 +81,7 @@ fn commands_report_bad_arguments() -> Result<()> {
 
 #[test]
 fn malformed_requests_get_a_status() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Default::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let post = |body: &[u8], content_type: &str| -> Result<String> {
         let file = c.dir().join("body");
         fs::write(&file, body)?;

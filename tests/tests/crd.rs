@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions with kubectl and the controllers.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Options, eventually};
+use orlop_tests::{Cluster, eventually};
 
 const DEFINITION: &str = include_str!("crd/widgets.yaml");
 
@@ -10,7 +10,7 @@ fn widget(name: &str, spec: &str) -> String {
 }
 
 fn start() -> Result<Cluster> {
-    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let out = c.apply(DEFINITION)?;
     ensure!(
         out.contains("customresourcedefinition.apiextensions.k8s.io/widgets.example.com created"),
@@ -229,7 +229,7 @@ fn custom_resources_are_garbage_collected() -> Result<()> {
 
 #[test]
 fn invalid_crds_and_objects_are_rejected_with_a_reason() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let rule = DEFINITION.replace(
         "            required: [size]\n",
         "            required: [size]\n            x-kubernetes-validations: [{rule: self.sizes > 1}]\n",

@@ -5,7 +5,7 @@ mod objects;
 use anyhow::{Context, Result, bail, ensure};
 use objects::{Samples, Target};
 use orlop_apimachinery::json::{items, text};
-use orlop_tests::{Cluster, Options, eventually};
+use orlop_tests::{Cluster, eventually};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -47,7 +47,7 @@ impl Api {
 
 #[test]
 fn no_list_or_map_of_a_tenant_blocks_a_neighbours_pod() -> Result<()> {
-    let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let cluster = Cluster::dev(&["--nodes=1"])?;
     let runtime = tokio::runtime::Runtime::new()?;
     let api = Api { client: runtime.block_on(orlop_tests::api::client(&cluster))?, runtime };
     let samples = Samples::load()?;

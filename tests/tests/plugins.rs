@@ -53,7 +53,7 @@ fn all_ready(c: &Cluster, name: &str, replicas: u32) -> Result<()> {
 #[test]
 fn a_changed_profile_takes_effect_under_load_and_nothing_is_lost() -> Result<()> {
     const IN_FORCE: &str = "scheduler profiles installed";
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let pid = c.pid();
     let as_shipped = fs::read_to_string(c.dir().join("policies/scheduler.yaml"))?;
     let lenient = profile("{filter: {disabled: [{name: NodeResourcesFit}]}}")?;
@@ -68,7 +68,7 @@ fn a_changed_profile_takes_effect_under_load_and_nothing_is_lost() -> Result<()>
         until_logged(&c, IN_FORCE, || write_profile(&c, text))?;
     }
     // Pods that waited are tried again.
-    c.wait_for(&["pod", "before"], "{.spec.nodeName}", "node-1")?;
+    c.wait_for(&["pod", "before"], "{.spec.nodeName}", "node-0")?;
     all_ready(&c, "crowd", replicas)?;
     until_logged(&c, IN_FORCE, || write_profile(&c, &as_shipped))?;
 
@@ -132,7 +132,7 @@ impl Yard {
 
 #[test]
 fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
-    let yard = Yard { cluster: Cluster::start()? };
+    let yard = Yard { cluster: Cluster::dev(&["--nodes=1"])? };
     let c = &yard.cluster;
     let good = Guard::default().build()?;
     let out = yard.apply(&good)?;
@@ -214,7 +214,7 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
 
 #[test]
 fn an_invalid_module_is_reported_in_the_status() -> Result<()> {
-    let c = Cluster::start_with(orlop_tests::Options { without_image: true, ..Default::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     // "junk" in base64, which bypasses the command line's checks.
     c.apply("apiVersion: orlop.dev/v1\nkind: Plugin\nmetadata: {name: junk}\nspec: {source: {inline: anVuaw==}}\n")?;
     c.wait_for(&["plugin", "junk"], "{.status.state}", "Refused")?;

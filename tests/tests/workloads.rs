@@ -69,7 +69,7 @@ fn deployment_lifecycle() -> Result<()> {
 
 #[test]
 fn deleting_a_namespace_deletes_its_contents() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     c.kubectl(&["create", "namespace", "team"])?;
     eventually("the ServiceAccount", || {
         Ok(c.try_kubectl(&["-n", "team", "get", "sa", "default"])?.success.then_some(()))
@@ -110,7 +110,7 @@ fn deleting_a_namespace_deletes_its_contents() -> Result<()> {
 
 #[test]
 fn an_unschedulable_pod_reports_the_reason() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     c.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: huge}\nspec:\n  containers:\n  - name: c\n    \
          image: busybox\n    resources: {requests: {cpu: \"1000\"}}\n",
@@ -127,20 +127,20 @@ fn an_unschedulable_pod_reports_the_reason() -> Result<()> {
 
     // A new pod with the same name and smaller requests is scheduled.
     c.kubectl(&["delete", "pod", "huge"])?;
-    c.kubectl(&["cordon", "node-1"])?;
+    c.kubectl(&["cordon", "node-0"])?;
     c.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: later}\nspec:\n  containers:\n  - {name: c, image: busybox, \
          imagePullPolicy: Never, command: [sleep, '3600']}\n",
     )?;
     c.wait_for(&["pod", "later"], "{.status.conditions[?(@.type=='PodScheduled')].reason}", "Unschedulable")?;
-    c.kubectl(&["uncordon", "node-1"])?;
+    c.kubectl(&["uncordon", "node-0"])?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/later", "--timeout=60s"])?;
     Ok(())
 }
 
 #[test]
 fn the_schema_explains_fields_and_rejects_unknown_ones() -> Result<()> {
-    let c = Cluster::start_with(orlop_tests::Options { without_image: true, ..Default::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let out = c.kubectl(&["explain", "deployment.spec.strategy.rollingUpdate"])?;
     ensure!(out.contains("maxSurge") && out.contains("maxUnavailable"), "{out}");
     let out = c.kubectl(&["explain", "pod.spec.containers"])?;

@@ -1,7 +1,7 @@
 //! One real server that several scenarios share, and a blocking client that waits while it restarts.
 
 use anyhow::{Context, Result, bail, ensure};
-use orlop_tests::{Cluster, Options, TIMEOUT, eventually};
+use orlop_tests::{Cluster, TIMEOUT, eventually};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -19,7 +19,7 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn start() -> Result<Self> {
-        let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+        let cluster = Cluster::dev(&["--nodes=1"])?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let client = runtime.block_on(orlop_tests::api::client(&cluster))?;
         let server = Self { client, runtime, cluster: RwLock::new(cluster) };

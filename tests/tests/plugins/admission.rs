@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
-use orlop_tests::{Cluster, Options, Output, binary, capture, eventually};
+use orlop_tests::{Cluster, Output, binary, capture, eventually};
 use serde_json::{Value, json};
 use std::fs;
 
 /// A cluster in which nothing has to run.
 pub(crate) fn quiet() -> Result<Cluster> {
-    Cluster::start_with(Options { without_image: true, ..Options::default() })
+    Cluster::dev(&["--nodes=1"])
 }
 
 /// `orlop plugin apply`, as the plugin `door`.

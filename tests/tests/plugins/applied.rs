@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::{admission, section};
-use orlop_tests::{Cluster, Options, Output, binary, capture};
+use orlop_tests::{Cluster, Output, binary, capture};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -38,7 +38,7 @@ fn spec(c: &Cluster, field: &str) -> Result<Value> {
 
 #[test]
 fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let door = module(|_| ())?;
 
     // A configuration is replaced as a whole, and is kept if none is given.
@@ -91,7 +91,7 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
 
 #[test]
 fn unknown_names_produce_a_warning() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let misspelt = module(|manifest| manifest["admission"]["projection"] = json!(["metadata.lables"]))?;
     let out = apply(&c, &misspelt, &[])?;
     let wanted =

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use flate2::read::GzDecoder;
-use orlop_tests::{Cluster, Options, binary, capture, eventually, repository};
+use orlop_tests::{Cluster, binary, capture, eventually, repository};
 use std::fs;
 use std::io;
 
@@ -18,7 +18,7 @@ fn install(c: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn frozen_plugins_decide_as_before() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     // A custom plugin receives only what it was granted.
     let grants =
         r#"{"spec":{"grants":[{"apiGroups":[""],"resources":["namespaces"],"verbs":["list","watch"]}]}}"#;
@@ -35,7 +35,7 @@ fn frozen_plugins_decide_as_before() -> Result<()> {
         Ok(c.try_kubectl(&["get", "serviceaccount", "default"])?.success.then_some(()))
     })?;
     c.apply(&pod.replace("NAMESPACE", "default"))?;
-    c.wait_for(&["pod", "one"], "{.spec.nodeName}", "node-1")?;
+    c.wait_for(&["pod", "one"], "{.spec.nodeName}", "node-0")?;
     let tolerated = c.jsonpath(&["pod", "one"], "{.spec.tolerations[*].tolerationSeconds}")?;
     ensure!(tolerated == "300 300", "{tolerated}");
     for name in ["node-name", "default-toleration-seconds", "namespace-lifecycle"] {

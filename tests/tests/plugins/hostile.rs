@@ -4,7 +4,7 @@ use super::fixture::{Guard, PASS};
 use super::scheduling::Fleet;
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::controller::{BAD, ONE, clerk, importing};
-use orlop_tests::{Cluster, Options, Output, binary, capture, eventually};
+use orlop_tests::{Cluster, Output, binary, capture, eventually};
 use serde_json::json;
 use std::fs;
 
@@ -83,7 +83,7 @@ struct Office {
 impl Office {
     /// Starts a cluster with a running controller named `clerk`.
     fn open(module: &[u8]) -> Result<Self> {
-        let cluster = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+        let cluster = Cluster::dev(&["--nodes=1"])?;
         let file = cluster.dir().join("good.wasm");
         fs::write(&file, module)?;
         cluster.apply(&format!(

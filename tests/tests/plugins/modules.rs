@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::{admission, section};
-use orlop_tests::{Cluster, Options, binary, capture, eventually};
+use orlop_tests::{Cluster, binary, capture, eventually};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ fn pin(c: &Cluster, number: u64, digest: &str) -> Result<()> {
 
 #[test]
 fn a_large_module_is_rolled_back_and_restarted_without_its_source() -> Result<()> {
-    let mut c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let mut c = Cluster::dev(&["--nodes=1"])?;
     let open = apply(&c, "one.wasm", &large(admission::ALLOW))?;
     c.wait_for(&["pluginrevision", "door-1"], "{.spec.digest}", &open)?;
     ensure!(c.jsonpath(&["pluginrevision", "door-1"], "{.spec.module}")?.is_empty(), "it is too large");

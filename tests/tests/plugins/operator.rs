@@ -6,7 +6,7 @@ use crate::plugins::{huge, profile, unschedulable, write_profile};
 use anyhow::{Result, ensure};
 use orlop_plugin_fixtures::admission;
 use orlop_tests::fixture::Guard;
-use orlop_tests::{Cluster, Running, capture, eventually, succeed};
+use orlop_tests::{Cluster, Options, Running, capture, eventually, succeed};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -72,7 +72,7 @@ fn profiles_are_objects() -> Result<()> {
     c.restart()?;
     c.apply(&huge("narrow"))?;
     c.apply(&format!("{}  schedulerName: wide\n", huge("wide")))?;
-    c.wait_for(&["pod", "wide"], "{.spec.nodeName}", "node-1")?;
+    c.wait_for(&["pod", "wide"], "{.spec.nodeName}", "node-0")?;
     unschedulable(&c, "narrow")?;
 
     write_profile(&c, &profile("{multiPoint: {disabled: [{name: Guard}]}}")?)?;
@@ -170,7 +170,8 @@ fn a_failing_plugin_reports_a_remedy() -> Result<()> {
 
 #[test]
 fn signed_plugins_are_pushed_found_and_applied() -> Result<()> {
-    let mut c = quiet()?;
+    // The registry has a fixed port, so it needs a network namespace.
+    let mut c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     let config = json!({"version": "0.1", "http": {"addr": "127.0.0.1:5000"}, "storage": {"inmemory": {}}});
     fs::write(c.dir().join("registry.yml"), config.to_string())?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;

@@ -26,7 +26,7 @@ fn run(command: &mut Command) -> Result<String> {
 }
 
 fn cluster() -> Result<Cluster> {
-    Cluster::start_with(Options { without_image: true, ..Options::default() })
+    Cluster::dev(&["--nodes=1"])
 }
 
 /// Changes `spec` as `kubectl patch` does; `null` removes a field.
@@ -230,7 +230,8 @@ impl<'a> Registry<'a> {
 
 #[test]
 fn modules_are_pulled_from_registries_and_verified_by_policy() -> Result<()> {
-    let c = cluster()?;
+    // The registry has a fixed port, so it needs a network namespace.
+    let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     let registry = Registry::start(&c)?;
     let module = module()?;
     let plain = registry.push("plain", &module, &json!({}))?;

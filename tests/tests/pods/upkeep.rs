@@ -34,7 +34,7 @@ fn is_gone(c: &Cluster, args: &[&str]) -> Result<()> {
 
 #[test]
 fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     c.kubectl(&["create", "serviceaccount", "bot"])?;
     c.apply(TOKEN)?;
     let secret = ["secret", "bot-token"];
@@ -80,8 +80,8 @@ fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
 
 #[test]
 fn deletion_of_objects_in_use_is_deferred() -> Result<()> {
-    let c = Cluster::start()?;
-    c.wait_for(&["node", "node-1"], "{.metadata.annotations.node\\.alpha\\.kubernetes\\.io/ttl}", "0")?;
+    let c = Cluster::dev(&["--nodes=1"])?;
+    c.wait_for(&["node", "node-0"], "{.metadata.annotations.node\\.alpha\\.kubernetes\\.io/ttl}", "0")?;
     let file = c.dir().join("claim.yaml");
     std::fs::write(&file, CLAIM)?;
     let create = |more: &[&str]| {
@@ -103,7 +103,7 @@ fn deletion_of_objects_in_use_is_deferred() -> Result<()> {
     let claim = ["persistentvolumeclaim", "disk"];
     c.apply(&pod(
         "user",
-        "nodeName: node-1
+        "nodeName: node-0
 containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '3600']}]
 volumes: [{name: disk, persistentVolumeClaim: {claimName: disk}}]",
     ))?;
@@ -126,7 +126,7 @@ volumes: [{name: disk, persistentVolumeClaim: {claimName: disk}}]",
 
 #[test]
 fn a_taint_that_is_removed_in_time_evicts_no_pod() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     let run = |name: &str, tolerations: &str| {
         let spec = format!(
             "containers: [{{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '3600']}}]\ntolerations: {tolerations}"
@@ -134,7 +134,7 @@ fn a_taint_that_is_removed_in_time_evicts_no_pod() -> Result<()> {
         c.apply(&pod(name, &spec))?;
         c.wait_for(&["pod", name], "{.status.phase}", "Running")
     };
-    let taint = |what: &str| c.kubectl(&["taint", "node", "node-1", what]);
+    let taint = |what: &str| c.kubectl(&["taint", "node", "node-0", what]);
     let tolerated = |key: &str| format!("{{key: {key}, operator: Exists, effect: NoExecute}}");
     let for_seconds = |key: &str, seconds: u32| {
         format!("{{key: {key}, operator: Exists, effect: NoExecute, tolerationSeconds: {seconds}}}")

@@ -6,7 +6,7 @@ use orlop_tests::{Cluster, eventually};
 
 #[test]
 fn a_deployment_cannot_exceed_its_namespace_quota() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     c.kubectl(&["create", "namespace", "team"])?;
     eventually("the ServiceAccount", || {
         Ok(c.try_kubectl(&["-n", "team", "get", "sa", "default"])?.success.then_some(()))

@@ -12,7 +12,7 @@ fn environment(c: &Cluster, pod: &[&str]) -> Result<String> {
 
 #[test]
 fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
-    let c = Cluster::start()?;
+    let c = Cluster::dev(&["--nodes=1"])?;
     c.apply(&format!(
         "apiVersion: apps/v1\nkind: DaemonSet\nmetadata: {{name: log}}\nspec:\n  selector: {{matchLabels: {{app: log}}}}\n  \
          template:\n    metadata: {{labels: {{app: log}}}}\n    spec: {{{POD}}}\n"
@@ -40,16 +40,16 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     let out = c.kubectl(&["describe", "daemonset", "log"])?;
     ensure!(out.contains("SuccessfulCreate") && out.contains("SuccessfulDelete"), "{out}");
 
-    let out = c.try_kubectl(&["drain", "node-1", "--timeout=30s"])?;
+    let out = c.try_kubectl(&["drain", "node-0", "--timeout=30s"])?;
     ensure!(!out.success && out.stderr.contains("cannot delete DaemonSet-managed Pods"), "{out:?}");
     let before = c.jsonpath(&pods, "{.items[*].metadata.uid}")?;
-    c.kubectl(&["drain", "node-1", "--ignore-daemonsets", "--timeout=30s"])?;
+    c.kubectl(&["drain", "node-0", "--ignore-daemonsets", "--timeout=30s"])?;
     ensure!(c.jsonpath(&pods, "{.items[*].metadata.uid}")? == before, "the drain took the pod");
     // A replacement pod is created although the node is cordoned.
     c.kubectl(&["delete", "pods", "-l", "app=log", "--timeout=30s"])?;
     rolled_out()?;
     let node = c.jsonpath(&pods, "{.items[*].spec.nodeName}")?;
-    ensure!(node == "node-1", "{node}");
+    ensure!(node == "node-0", "{node}");
 
     c.kubectl(&["delete", "daemonset", "log", "--timeout=30s"])?;
     eventually("pods and revisions to go", || {
