@@ -54,6 +54,8 @@ pub(crate) fn runner(profile: &str, threads: usize) -> Command {
     }
     // With the features of the whole workspace, no dependency is compiled twice.
     command.args(["--workspace", "--no-fail-fast"]);
+    // CI sets this for the compiler, but the binary under test would read it too.
+    command.env_remove("MALLOC_CONF");
     command.env("ORLOP_BIN", artifacts::binary(Profile::Dev));
     command.env("ORLOP_SHIM", artifacts::directory().join("orlop-shim"));
     command.env("ORLOP_PLUGINS", artifacts::directory().join("plugins"));
@@ -77,7 +79,8 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     step("running the tests");
     // Most tests spend half of their time waiting for a server or a node.
     let mut command = runner("default", processors() + processors().div_ceil(2).min(4));
-    command.args(["--exclude=orlop-acceptance", "--lib", "--bins", "--tests"]);
+    // This includes the unit tests. `--lib` would also build them for the crates that set `test = false`.
+    command.args(["--exclude=orlop-acceptance", "--tests"]);
     if let Some(lints) = lints {
         lints.tell(&mut command);
     }
