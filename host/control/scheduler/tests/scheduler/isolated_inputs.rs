@@ -30,8 +30,12 @@ impl Faulty {
         let pod = str::from_utf8(pod).unwrap();
 
         // Each of these words in an input adds to the duration of a call.
-        let for_pod = 20 * inputs.matches("sluggish").count() + 500 * pod.matches("sluggish").count();
-        let millis = if pod.is_empty() { 100 * inputs.matches("bulky").count() } else { for_pod };
+        let count = |text: &str, word: &str| memchr::memmem::find_iter(text.as_bytes(), word).count();
+        let millis = if pod.is_empty() {
+            100 * count(&inputs, "bulky")
+        } else {
+            20 * count(&inputs, "sluggish") + 500 * count(pod, "sluggish")
+        };
         self.longest_call = self.longest_call.max(Duration::from_millis(millis as u64));
 
         (self.fault)(&inputs, pod).map_or(Ok(()), Err)
