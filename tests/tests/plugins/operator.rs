@@ -86,7 +86,8 @@ fn profiles_are_objects() -> Result<()> {
 
 #[test]
 fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
-    let mut c = quiet()?;
+    // The doctor reads the problems of policy files from the Node of a master.
+    let mut c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
     set(&c, "PluginPolicy", "default", &json!({"userPlugins": false}), "InForce")?;
     set(&c, "PluginPolicy", "default", &json!({"limits": {"memoryBytes": 1}}), "Refused")?;
