@@ -57,7 +57,7 @@ impl PluginManager {
         // Joining nodes wait for controllers, and the scheduler waits for nodes.
         self.load_builtins(Kind::Controller).await;
         self.load_builtins(Kind::Scheduler).await;
-        // The built-in planner is loaded afterwards, so that pods without a queue do not wait for it.
+        self.load_builtins(Kind::Planner).await;
         self.complete.send_replace(true);
     }
 
