@@ -142,13 +142,16 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Applies the current file, or its last valid version. `failing` selects how to handle plugins that do not start.
-    fn reload_sources(&self, failing: UnusablePlugins) -> Result<(), SchedulerError> {
+    /// Applies the current file, or its last valid version. A changed file is rejected if one of its plugins does not start.
+    fn reload_sources(&self) -> Result<(), SchedulerError> {
         let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
         let taken: Result<_, SchedulerError> = self.options.config_file.load(|text| {
             let new = Sources { file: text.map(str::to_owned), ..sources.clone() };
             let (config, effective_config) =
                 new.resolve(plugins, UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
+
+            let is_accepted = new.file == sources.file;
+            let failing = if is_accepted { UnusablePlugins::Tolerate } else { UnusablePlugins::Refuse };
             self.install(config, failing)?;
             *sources = new;
             Ok(effective_config)
@@ -202,7 +205,7 @@ impl Scheduler {
     /// Fails if the factory has no placeholder for a plugin that does not start. The previous plugins keep running.
     pub fn plugins_changed(&self) -> Result<(), SchedulerError> {
         self.install_planners();
-        self.reload_sources(UnusablePlugins::Tolerate)
+        self.reload_sources()
     }
 
     fn install_planners(&self) {
@@ -345,7 +348,7 @@ impl Scheduler {
             }
 
             let this = self.clone();
-            match tokio::task::spawn_blocking(move || this.reload_sources(UnusablePlugins::Refuse)).await {
+            match tokio::task::spawn_blocking(move || this.reload_sources()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(error = %ErrorChain(&error), "scheduler configuration could not be loaded")
