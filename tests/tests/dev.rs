@@ -52,6 +52,7 @@ fn is_empty(directory: &Path) -> Result<bool> {
 fn an_ordinary_user_runs_a_command_and_leaves_nothing_behind() -> Result<()> {
     const SCRIPT: &str = "kubectl create deployment web --image=web --output=name
         kubectl rollout status deployment/web --timeout=60s >&2
+        test x$HELM_KUBEAPISERVER$KUBERNETES_SERVICE_HOST = x
         exit 7";
     let tmp = tempfile::tempdir()?;
 
@@ -60,6 +61,7 @@ fn an_ordinary_user_runs_a_command_and_leaves_nothing_behind() -> Result<()> {
     command.stdin(File::open(binary()?)?).args(["dev", "--", "sh", "-ec", SCRIPT]);
     command.current_dir(&tmp).env("TMPDIR", tmp.path()).env("HOME", tmp.path());
     command.env("ORLOP_CONFIG", "missing.yaml").env("ORLOP_DATA_DIR", "node");
+    command.env("HELM_KUBEAPISERVER", "other.invalid").env("KUBERNETES_SERVICE_HOST", "other.invalid");
     if geteuid().is_root() {
         std::os::unix::fs::chown(&tmp, Some(NOBODY), Some(NOBODY))?;
         command.uid(NOBODY).gid(NOBODY);
@@ -113,7 +115,7 @@ fn the_next_run_cleans_up_after_sigkill() -> Result<()> {
 
 #[test]
 fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
-    let mut cluster = Cluster::dev(&[])?;
+    let mut cluster = Cluster::dev(&["--nodes=4"])?;
     let url = cluster.server_url();
     cluster.kubectl(&["create", "configmap", "kept"])?;
 
@@ -125,15 +127,23 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
     let orlop = |line: &str| {
         let mut command = cluster.command(&program);
         command.args(line.split(' ')).current_dir(cluster.dir()).env("ORLOP_CONFIG", "config.yaml");
+        command.env_remove("SUDO_USER");
         command
     };
     ensure!(succeed(&mut orlop("dashboard --no-browser"))?.starts_with(&url));
     succeed(&mut orlop("doctor"))?;
 
+    let stale = capture(orlop("token create").env("KUBECONFIG", "removed/admin.kubeconfig"))?;
+    ensure!(!stale.success && stale.stderr.contains("no longer exists"), "{}", stale.stderr);
+
+    succeed(&mut orlop("kubeconfig --name dev"))?;
+    ensure!(fs::read_to_string(cluster.dir().join(".kube/config"))?.contains(&url));
+
     for (line, message) in [
         ("dev --data-dir data -- true", "another `orlop dev` is running"),
         ("dev --data-dir node -- true", "was not created by `orlop dev`"),
         ("server --data-dir data --dry-run", "belongs to `orlop dev`"),
+        ("kubeconfig", "may belong to a real cluster"),
         ("image list", "belongs to `orlop dev`"),
         ("master list", "use `orlop server`"),
     ] {
@@ -143,7 +153,9 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
 
     cluster.stop()?;
     ensure!(!cluster.kubeconfig().exists());
+    cluster.args.clear();
     cluster.restart()?;
+    cluster.kubectl(&["get", "node", "node-3"])?;
     cluster.kubectl(&["get", "configmap", "kept"])?;
 
     // Another test may have taken the port.

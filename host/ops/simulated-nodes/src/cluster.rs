@@ -24,6 +24,8 @@ pub struct Cluster {
     pub nodes: Vec<Value>,
     /// Other objects, each with its `apiVersion` and `kind`.
     pub objects: Vec<Value>,
+    /// Whether the user has chosen no nodes. A cluster that already has simulated nodes is then left as it is.
+    pub is_default: bool,
 }
 
 impl Cluster {
@@ -42,14 +44,13 @@ impl Cluster {
             }
             json!({"metadata": metadata, "status": {"allocatable": resources}})
         };
-        Self { nodes: (0..nodes).map(node).collect(), objects: Vec::new() }
+        Self { nodes: (0..nodes).map(node).collect(), ..Self::default() }
     }
 
     pub(crate) async fn apply(mut self, context: &Context) -> Result<(), Error> {
         let wanted: HashSet<&str> = self.nodes.iter().map(|node| text(&node["metadata"]["name"])).collect();
         let mut surplus = context.nodes.list();
-        surplus
-            .retain(|node| !wanted.contains(node.name()) && node.annotation(template::ANNOTATION).is_some());
+        surplus.retain(|node| !wanted.contains(node.name()) && template::is_managed(node));
 
         let register = |template: Value| async move {
             let name = text(&template["metadata"]["name"]);

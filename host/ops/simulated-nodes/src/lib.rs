@@ -61,8 +61,8 @@ pub enum Error {
     Api(#[from] ApiError),
 }
 
-/// Applies `cluster`, starts the simulation on `tracker`, and returns once the nodes are Ready. Call it when admission
-/// works, with an administrator's client. Cancel-safe.
+/// Applies `cluster`, starts the simulation on `tracker`, and returns the number of nodes once they are Ready. Call it
+/// when admission works, with an administrator's client. Cancel-safe.
 ///
 /// # Errors
 /// [`Error`]
@@ -71,17 +71,24 @@ pub async fn start(
     cluster: Cluster,
     tracker: &TaskTracker,
     cancel: &CancellationToken,
-) -> Result<(), Error> {
+) -> Result<usize, Error> {
     if cluster.nodes.len() > MAX_NODES {
         return Err(Error::TooManyNodes(cluster.nodes.len()));
     }
 
     let context = Context::start(client, tracker, cancel);
     if !context.synced().await {
-        return Ok(());
+        return Ok(0);
     }
     context.start_workers(tracker, cancel);
 
+    let existing = context.nodes.list().len();
+    if cluster.is_default && existing > 0 {
+        return Ok(existing);
+    }
+
+    let count = cluster.nodes.len();
     // Boxed, so that it is compiled in this crate.
-    futures::FutureExt::boxed(cluster.apply(&context)).await
+    futures::FutureExt::boxed(cluster.apply(&context)).await?;
+    Ok(count)
 }

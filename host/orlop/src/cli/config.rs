@@ -7,6 +7,7 @@ mod document;
 #[cfg(test)]
 mod tests;
 
+use crate::directories::is_dev_cluster;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use document::Settings;
@@ -41,6 +42,12 @@ pub(crate) enum ConfigError {
     Invalid { file: PathBuf, line: usize, column: usize, problem: String },
     #[error("the settings in {} do not fit together: {problem}", file.display())]
     Conflict { file: PathBuf, problem: String },
+    #[error(
+        "KUBECONFIG selects the cluster in {}, which no longer exists; to use the node on this host, unset \
+         KUBECONFIG or set --data-dir",
+        directory.display()
+    )]
+    RemovedCluster { directory: PathBuf },
 }
 
 fn read_file(file: &Path) -> io::Result<Vec<u8>> {
@@ -162,12 +169,12 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     }
 
     // A user who has selected a development cluster must not act on the node that is installed on this host.
-    if !is_role
-        && name != "check"
-        && is_wanted("data-dir")
-        && let Some(directory) = super::dev::selected_directory()
+    let selected =
+        super::dev::selected_directory().filter(|_| !is_role && name != "check" && is_wanted("data-dir"));
+    if let Some(directory) = &selected
+        && is_dev_cluster(directory)
     {
-        return Ok(with_flags(line, ["--data-dir".into(), directory.into()]));
+        return Ok(with_flags(command, line, ["--data-dir".into(), directory.into()]));
     }
 
     let given = matches.try_get_one::<PathBuf>("config").ok().flatten().cloned();
@@ -183,16 +190,44 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
         }
         read => read?,
     };
+
+    // KUBECONFIG stays set in other terminals after that cluster has been deleted.
+    let has_kubeconfig = matches!(matches.try_get_raw("kubeconfig"), Ok(Some(_)));
+    if let Some(directory) = selected
+        && !has_kubeconfig
+        && !directory.exists()
+        && data_dir(&settings).exists()
+    {
+        return Err(ConfigError::RemovedCluster { directory });
+    }
+
     let packaged = line.iter().position(|word| word == PACKAGED_POLICIES).filter(|_| is_role);
     if let Some((at, policies)) = packaged.and_then(|at| Some((at, settings.remove("policies")?))) {
         line.splice(at..=at, policies.into_iter().map(OsString::from));
     }
     settings.retain(|key, _| (is_role || SHARED.contains(&&**key)) && is_wanted(key));
-    Ok(with_flags(line, settings.into_values().flatten().map(OsString::from)))
+    Ok(with_flags(command, line, settings.into_values().flatten().map(OsString::from)))
 }
 
-fn with_flags(mut line: Vec<OsString>, flags: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let end = line.iter().position(|word| word == "--").unwrap_or(line.len());
-    line.splice(end..end, flags);
+/// Returns the data directory of the node with these settings.
+fn data_dir(settings: &Settings) -> &Path {
+    let configured = settings.get("data-dir").and_then(|flags| flags.first()?.strip_prefix("--data-dir="));
+    Path::new(configured.unwrap_or(super::DEFAULT_DATA_DIR))
+}
+
+/// Adds flags for the innermost `command`, in front of any words that it passes on to another program.
+fn with_flags(
+    command: &Command,
+    mut line: Vec<OsString>,
+    flags: impl IntoIterator<Item = OsString>,
+) -> Vec<OsString> {
+    let position = if command.get_arguments().any(clap::Arg::is_trailing_var_arg_set) {
+        line.iter().position(|word| word == command.get_name()).map(|name| name + 1)
+    } else {
+        line.iter().position(|word| word == "--")
+    };
+
+    let at = position.unwrap_or(line.len());
+    line.splice(at..at, flags);
     line
 }

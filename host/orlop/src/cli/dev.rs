@@ -1,11 +1,10 @@
 //! The flags of `orlop dev`. None is read from the environment or from the configuration of an installed node.
 
 use super::client::Kubeconfigs;
-use crate::directories::is_dev_cluster;
 use clap::builder::RangedU64ValueParser;
 use orlop_simulated_nodes::MAX_NODES;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Zones are named after the letters of the alphabet.
 const MAX_ZONES: u64 = 26;
@@ -22,15 +21,16 @@ pub(crate) struct DevArgs {
     /// Port of the API server on 127.0.0.1 [default: the previous port of a kept cluster, or any free port]
     #[arg(long, value_name = "PORT")]
     pub(crate) port: Option<u16>,
-    /// Number of simulated nodes, each with 32 CPUs, 128Gi of memory and capacity for 110 pods
-    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = count(0, MAX_NODES as u64))]
-    pub(crate) nodes: usize,
-    /// Number of zones over which the nodes are spread
-    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = count(1, MAX_ZONES))]
-    pub(crate) zones: usize,
-    /// Number of GPUs (nvidia.com/gpu) of each node
-    #[arg(long, value_name = "COUNT", default_value_t = 0)]
-    pub(crate) gpus: u32,
+    /// Number of simulated nodes, each with 32 CPUs, 128Gi of memory and capacity for 110 pods [default: 3; without
+    /// any flag for nodes, a kept cluster keeps its nodes]
+    #[arg(long, value_name = "COUNT", value_parser = count(0, MAX_NODES as u64))]
+    pub(crate) nodes: Option<usize>,
+    /// Number of zones over which the nodes are spread [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = count(1, MAX_ZONES))]
+    pub(crate) zones: Option<usize>,
+    /// Number of GPUs (nvidia.com/gpu) of each node [default: 0]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) gpus: Option<u32>,
     /// Scenario file of `orlop simulate` from which to take the nodes
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "zones", "gpus"])]
     pub(crate) scenario: Option<PathBuf>,
@@ -56,10 +56,14 @@ fn count(min: u64, max: u64) -> RangedU64ValueParser<usize> {
     (min..=max).into()
 }
 
-/// Returns the data directory of the development cluster whose own kubeconfig is first in `$KUBECONFIG`.
+/// Returns the data directory whose `admin.kubeconfig` is first in `$KUBECONFIG`. It may no longer exist.
 pub(super) fn selected_directory() -> Option<PathBuf> {
     let Kubeconfigs::Search(files) = Kubeconfigs::new(None) else { return None };
-    let file = std::path::absolute(files.first()?).ok()?;
-    let directory = file.parent()?;
-    (file.ends_with("admin.kubeconfig") && is_dev_cluster(directory)).then(|| directory.to_owned())
+    directory_of(files.first()?)
+}
+
+/// Returns the data directory of an `admin.kubeconfig`.
+pub(super) fn directory_of(kubeconfig: &Path) -> Option<PathBuf> {
+    let file = std::path::absolute(kubeconfig).ok()?;
+    file.parent().filter(|_| file.ends_with("admin.kubeconfig")).map(Path::to_owned)
 }

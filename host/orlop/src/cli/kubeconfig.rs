@@ -1,6 +1,7 @@
 //! `orlop kubeconfig`: merges the admin context into a user's kubeconfig.
 
 use super::Directories;
+use crate::directories::is_dev_cluster;
 use anyhow::{Context, Result, ensure};
 use nix::unistd::{self, User};
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use std::{env, fs};
 
 /// How long to wait for a server that has just started to write its kubeconfig.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_NAME: &str = "orlop";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubeconfigArgs {
@@ -29,11 +31,18 @@ pub(super) struct Destination {
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Name of the context, cluster and user entries; existing entries with this name are replaced
-    #[arg(long, default_value = "orlop")]
+    #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
 }
 
 pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
+    ensure!(
+        !is_dev_cluster(&args.directories.data_dir)
+            || args.to.name != DEFAULT_NAME
+            || args.to.output.is_some(),
+        "the context `{DEFAULT_NAME}` may belong to a real cluster; choose another one, such as --name dev"
+    );
+
     let (from, begun) = (args.directories.data_dir.join("admin.kubeconfig"), Instant::now());
     while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < STARTUP_TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
@@ -52,8 +61,12 @@ impl Destination {
         if self.output.as_deref() == Some(Path::new("-")) {
             return Ok(std::io::stdout().write_all(merged(b"", admin, &self.name)?.as_bytes())?);
         }
+
+        // A development cluster deletes its own kubeconfig when it stops.
+        let is_temporary =
+            |path: &Path| super::dev::directory_of(path).is_some_and(|data| is_dev_cluster(&data));
         let from_env = env::var_os("KUBECONFIG")
-            .and_then(|all| env::split_paths(&all).find(|path| path != Path::new("")));
+            .and_then(|all| env::split_paths(&all).find(|path| path != Path::new("") && !is_temporary(path)));
         let to = self
             .output
             .clone()

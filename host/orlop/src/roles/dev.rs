@@ -5,6 +5,7 @@
 mod cluster;
 mod command;
 mod directory;
+mod kubeconfig;
 mod paths;
 mod signals;
 
@@ -14,12 +15,14 @@ use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
 use command::{FileLimit, UserCommand};
 use directory::Directory;
+use kubeconfig::Kubeconfig;
 use orlop_simulated_nodes::Cluster;
 use signals::Signals;
 use std::fmt::Display;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// As in `env` and `timeout`, this distinguishes a failure of the wrapper from one of its command.
@@ -29,11 +32,15 @@ const SLOW_START: Duration = Duration::from_secs(5);
 /// How long the components of a kept cluster may take to save their state. It is short because there is no other server
 /// to hand over to, and an interrupted request would wait for the stopped watch cache until its own timeout.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_NODES: usize = 3;
+const DEFAULT_ZONES: usize = 3;
 
 /// One run of a development cluster.
 struct Session<'a> {
     args: &'a DevArgs,
     directory: &'a Directory,
+    kubeconfig: Arc<Kubeconfig>,
     file_limit: FileLimit,
     tasks: Tasks,
     /// The store stops last, so that the other components can write until they have stopped.
@@ -70,11 +77,13 @@ fn try_run(args: &DevArgs) -> Result<u8> {
             Directory::temporary(parent.as_ref())?
         }
     };
+    directory.check_free_space()?;
     log::init_file(filter, &directory.layout.log())?;
 
     let session = Session {
         args,
         directory: &directory,
+        kubeconfig: Arc::new(Kubeconfig::new(&directory.layout)),
         file_limit,
         tasks: Tasks::default(),
         store_tasks: Tasks::default(),
@@ -88,52 +97,74 @@ fn try_run(args: &DevArgs) -> Result<u8> {
 }
 
 fn simulated_nodes(args: &DevArgs) -> Result<Cluster> {
-    let Some(file) = &args.scenario else { return Ok(Cluster::uniform(args.nodes, args.zones, args.gpus)) };
+    let Some(file) = &args.scenario else {
+        let mut cluster = Cluster::uniform(
+            args.nodes.unwrap_or(DEFAULT_NODES),
+            args.zones.unwrap_or(DEFAULT_ZONES),
+            args.gpus.unwrap_or(0),
+        );
+        cluster.is_default = args.nodes.is_none() && args.zones.is_none() && args.gpus.is_none();
+        return Ok(cluster);
+    };
+
     let scenario = orlop_simulator::ScenarioCluster::read(file, jiff::Timestamp::now())
         .context("cannot use --scenario")?;
     if let Some(notice) = scenario.notice {
         say(format!("note: {notice}"));
     }
-    Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects })
+    Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects, is_default: false })
 }
 
 impl Session<'_> {
     /// Starts the cluster, and returns the exit code when it should stop.
     async fn serve(&self, nodes: Cluster, signals: &Signals) -> Result<u8> {
         let stopped = &self.tasks.cancel;
-        let command = self.args.command.split_first();
 
         tokio::select! {
             biased;
             received = signals.next() => {
                 let code = signals::exit_code(received?.signal as i32);
-                return Ok(if command.is_some() { code } else { 0 });
+                return Ok(if self.args.command.is_empty() { 0 } else { code });
             }
             () = stopped.cancelled() => return Err(self.failure()),
             started = self.start(nodes) => started?,
         }
 
-        let code = match command {
-            Some((program, arguments)) => {
-                let layout = &self.directory.layout;
-                UserCommand { program, arguments, layout, file_limit: self.file_limit }
-                    .run(signals, stopped)
-                    .await?
-            }
-            None => {
-                self.print_next_steps();
-                stopped.run_until_cancelled(signals.next()).await.transpose()?;
-                0
-            }
+        let mut running = std::pin::pin!(self.run_command(signals));
+        let code = tokio::select! {
+            code = &mut running => code?,
+            () = self.watch_directory() => running.await?,
         };
         if stopped.is_cancelled() { Err(self.failure()) } else { Ok(code) }
     }
 
+    /// Runs the command or, without one, waits for a signal.
+    async fn run_command(&self, signals: &Signals) -> Result<u8> {
+        let stopped = &self.tasks.cancel;
+        let Some((program, arguments)) = self.args.command.split_first() else {
+            self.print_next_steps();
+            stopped.run_until_cancelled(signals.next()).await.transpose()?;
+            return Ok(0);
+        };
+
+        let layout = &self.directory.layout;
+        UserCommand { program, arguments, layout, file_limit: self.file_limit }.run(signals, stopped).await
+    }
+
+    /// Keeps the kubeconfig current. Stops the cluster if its directory is gone, because a new one may take the path.
+    async fn watch_directory(&self) {
+        while !self.directory.is_gone() {
+            self.kubeconfig.refresh();
+            orlop_polling::tick(DIRECTORY_CHECK_INTERVAL).await;
+        }
+
+        self.tasks.fail(anyhow!("{} was removed or moved", self.directory.layout.data().display()));
+    }
+
     async fn start(&self, nodes: Cluster) -> Result<()> {
-        let count = nodes.nodes.len();
         let mut starting = std::pin::pin!(cluster::start(self, nodes));
 
-        let url = match tokio::time::timeout(SLOW_START, &mut starting).await {
+        let (url, count) = match tokio::time::timeout(SLOW_START, &mut starting).await {
             Ok(started) => started?,
             Err(_) => {
                 say(format!("Still starting. The log is {}", self.directory.layout.log().display()));

@@ -2,11 +2,18 @@
 
 use crate::SIMULATED_LABEL;
 use crate::conditions::set_field;
+use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, list, text};
 use serde_json::Value;
 
-/// The template that was last applied. Only a Node with this annotation is deleted when it is no longer wanted.
-pub(crate) const ANNOTATION: &str = "orlop.dev/simulated-template";
+/// The template that was last applied.
+const ANNOTATION: &str = "orlop.dev/simulated-template";
+
+/// Returns whether a Node comes from the flags or a scenario. A user's copy of one has the template of another name.
+pub(crate) fn is_managed(node: &Object) -> bool {
+    let template = node.annotation(ANNOTATION).and_then(|json| serde_json::from_str::<Value>(&json).ok());
+    template.is_some_and(|template| text(&template["metadata"]["name"]) == node.name())
+}
 
 /// Applies what has changed since the previous template.
 pub(crate) fn apply(node: &mut Value, template: &Value) {
@@ -49,6 +56,15 @@ fn merge(current: &mut Value, old: &Value, new: &Value) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_copy_of_a_node_belongs_to_its_user() {
+        for (name, expected) in [("node-0", true), ("copy", false)] {
+            let mut node = json!({"metadata": {"name": name}});
+            apply(&mut node, &json!({"metadata": {"name": "node-0"}}));
+            assert_eq!(is_managed(&Object::from_value(&node).unwrap()), expected);
+        }
+    }
 
     #[test]
     fn a_new_template_replaces_only_the_previous_one() {

@@ -220,7 +220,11 @@ impl<'a> PodSync<'a> {
 
         for [field, statuses] in LISTS {
             let members = containers.iter_mut().filter(|container| container.field == field);
-            let members: Vec<Value> = members.map(|container| container.status.take()).collect();
+            let mut members: Vec<Value> = members.map(|container| container.status.take()).collect();
+            // As on a kubelet, only init containers keep the order of the spec.
+            if field != "initContainers" {
+                members.sort_by(|a, b| text(&a["name"]).cmp(text(&b["name"])));
+            }
             if !members.is_empty() {
                 status[statuses] = members.into();
             }

@@ -219,3 +219,12 @@ fn an_invalid_annotation_is_reported_and_never_means_success() {
     case.check(1, "Running running 0 True");
     assert_eq!(case.events, ["Started", "InvalidAnnotation"]);
 }
+
+#[test]
+fn container_statuses_are_sorted_by_name() {
+    let mut case = Case::new("Always", &[]);
+    case.pod["spec"]["containers"] = json!([{"name": "web", "image": "i"}, {"name": "agent", "image": "i"}]);
+
+    case.check(0, "Running running 0 True");
+    assert_eq!(case.pod["status"]["containerStatuses"][0]["name"], "agent");
+}

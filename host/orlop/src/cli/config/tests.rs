@@ -153,3 +153,13 @@ prop_assert!(words.iter().all(|word| word.starts_with(&flag)));
         }
     }
 }
+
+#[test]
+fn settings_do_not_become_arguments_of_a_users_command() {
+    let root = crate::cli::help::command();
+    let shell = root.find_subcommand("queue").unwrap().find_subcommand("shell").unwrap();
+    let line = ["orlop", "queue", "shell", "ls"].map(std::ffi::OsString::from).to_vec();
+
+    let line = super::with_flags(shell, line, ["--data-dir=data".into()]);
+    assert_eq!(line, ["orlop", "queue", "shell", "--data-dir=data", "ls"]);
+}

@@ -31,9 +31,12 @@ const HISTORY_BYTES: u64 = 8 << 20;
 const MAX_EVENTS: usize = 100_000;
 const NO_QUOTA: u64 = 0;
 
-/// Returns the cluster's URL once it is ready.
-pub(super) async fn start(session: &Session<'_>, nodes: orlop_simulated_nodes::Cluster) -> Result<String> {
-    let Session { args, directory, tasks, .. } = session;
+/// Returns the cluster's URL and its number of nodes once it is ready.
+pub(super) async fn start(
+    session: &Session<'_>,
+    nodes: orlop_simulated_nodes::Cluster,
+) -> Result<(String, usize)> {
+    let Session { args, directory, kubeconfig, tasks, .. } = session;
     let layout = &directory.layout;
     let cluster = cluster_settings()?;
     let policies = PolicyFiles::new(args.policies.as_deref(), layout);
@@ -73,18 +76,20 @@ pub(super) async fn start(session: &Session<'_>, nodes: orlop_simulated_nodes::C
 
     let client = api.loopback(UserInfo::master("system:simulated-nodes"));
     loaded.wait_for(|loaded| *loaded).await.context("the plugin host has stopped")?;
-    orlop_simulated_nodes::start(client.clone(), nodes, &tasks.tracker, &tasks.cancel)
+    let count = orlop_simulated_nodes::start(client.clone(), nodes, &tasks.tracker, &tasks.cancel)
         .await
         .context("cannot start the simulated nodes")?;
     wait_for_service_account(&*client).await;
     watch_plugins(session, &pki, &url).await?;
 
-    // The keyring starts last because it also writes the kubeconfig, whose existence means that the cluster is ready.
-    pki.write_kubeconfig(&layout.kubeconfig(), &url)?;
-    let keys = certificates::keep(pki, NAME, layout.kubeconfig(), &url, &backend, &api, tasks);
-    api.set_host_paths(Arc::new(Paths { keys, store: reporter }));
+    pki.write_kubeconfig(&kubeconfig.original, &url)?;
+    let keys = certificates::keep(pki, NAME, kubeconfig.original.clone(), &url, &backend, &api, tasks);
+    api.set_host_paths(Arc::new(Paths { keys, kubeconfig: kubeconfig.clone(), store: reporter }));
+
+    // This comes last, because the file's existence means that the cluster is ready.
+    kubeconfig.publish().context("cannot write the kubeconfig")?;
     tracing::info!("the cluster is ready");
-    Ok(url)
+    Ok((url, count))
 }
 
 fn cluster_settings() -> Result<ClusterSettings> {

@@ -61,8 +61,9 @@ impl UserCommand<'_> {
         command.args(self.arguments).env(RUN_VARIABLE, &run_id);
         command.env("KUBECONFIG", self.layout.kubeconfig());
         command.env("KUBECACHEDIR", self.layout.data().join("kubectl-cache"));
-        // The other `orlop` commands would prefer that node to KUBECONFIG.
-        command.env_remove("ORLOP_DATA_DIR");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| selects_cluster(&name.to_string_lossy())) {
+            command.env_remove(name);
+        }
         prepare_child(&mut command, self.file_limit);
 
         let mut child = match command.spawn() {
@@ -83,6 +84,27 @@ impl UserCommand<'_> {
             None => status.code().map_or(u8::MAX, |code| code as u8),
         })
     }
+}
+
+/// Returns whether some client prefers this variable to `KUBECONFIG`, and would act on another cluster.
+fn selects_cluster(variable: &str) -> bool {
+    const NAMES: [&str; 9] = [
+        "ORLOP_DATA_DIR",
+        // Client libraries.
+        "KUBERNETES_MASTER",
+        "KUBERNETES_SERVICE_HOST",
+        "KUBERNETES_SERVICE_PORT",
+        // Terraform's providers.
+        "KUBE_CONFIG_PATH",
+        "KUBE_CONFIG_PATHS",
+        "KUBE_CTX",
+        "KUBE_HOST",
+        "KUBE_TOKEN",
+    ];
+    // Helm and Ansible.
+    const PREFIXES: [&str; 2] = ["HELM_KUBE", "K8S_AUTH_"];
+
+    NAMES.contains(&variable) || PREFIXES.iter().any(|prefix| variable.starts_with(*prefix))
 }
 
 /// Gives the child the usual signal mask and file limit, and makes it die with this process.

@@ -16,6 +16,8 @@ use std::path::Path;
 
 const TEMPORARY_PREFIX: &str = "orlop-dev-";
 const PRIVATE: u32 = 0o700;
+/// The plugin cache takes about 64 MiB, and the store rejects writes unless as much again is free.
+const MIN_FREE_MIB: u64 = 150;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,7 +36,7 @@ impl Record for DevRecord {
 pub(super) struct Directory {
     pub(super) layout: Layout,
     record: DevRecord,
-    _lock: File,
+    lock: File,
 }
 
 impl Directory {
@@ -52,7 +54,7 @@ impl Directory {
         record.write_file(&layout.data().join(DEV_RECORD))?;
 
         let _ = created.keep();
-        Ok(Self { layout, record, _lock: lock })
+        Ok(Self { layout, record, lock })
     }
 
     /// Opens the directory of an earlier run, or claims one that is missing or empty.
@@ -82,7 +84,30 @@ impl Directory {
         version::mark_directory(data, Version::own())?;
         crate::directories::remove_file(&layout.kubeconfig())?;
 
-        Ok(Self { layout, record, _lock: lock })
+        Ok(Self { layout, record, lock })
+    }
+
+    /// Fails if a new cluster would not fit. An existing one must start, so that its objects can be deleted.
+    pub(super) fn check_free_space(&self) -> Result<()> {
+        let Ok(disk) = nix::sys::statvfs::fstatvfs(&self.lock) else { return Ok(()) };
+        let free = disk.blocks_available().saturating_mul(disk.fragment_size()) >> 20;
+        ensure!(
+            free >= MIN_FREE_MIB || self.previous_port().is_some(),
+            "{} has {free} MiB of free space, and a cluster needs {MIN_FREE_MIB} MiB; set TMPDIR or --data-dir to \
+             another file system",
+            self.layout.data().display()
+        );
+        Ok(())
+    }
+
+    /// Returns whether the path no longer leads to the locked directory.
+    pub(super) fn is_gone(&self) -> bool {
+        match fs::metadata(self.layout.data()) {
+            Ok(found) => {
+                self.lock.metadata().is_ok_and(|own| own.dev() != found.dev() || own.ino() != found.ino())
+            }
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
     }
 
     pub(super) const fn is_temporary(&self) -> bool {
@@ -101,6 +126,10 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
+        if self.is_gone() {
+            return;
+        }
+
         let data = self.layout.data();
         let removed =
             if self.is_temporary() { remove(data) } else { fs::remove_file(self.layout.kubeconfig()) };
@@ -207,7 +236,7 @@ mod tests {
         let path = |name: &str| parent.path().join(format!("{TEMPORARY_PREFIX}{name}"));
         let running = Directory::temporary(parent.path()).unwrap();
         let abandoned = Directory::temporary(parent.path()).unwrap();
-        abandoned._lock.unlock().unwrap();
+        abandoned.lock.unlock().unwrap();
 
         drop(Directory::kept(&path("kept")).unwrap());
         fs::create_dir(path("foreign")).unwrap();
@@ -230,6 +259,18 @@ mod tests {
         assert!(Directory::kept(dir.path()).is_err());
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
         assert_eq!(fs::metadata(&dir).unwrap().mode() & 0o777, 0o755);
+    }
+
+    #[test]
+    fn a_new_cluster_at_the_same_path_is_not_touched() {
+        let parent = tempfile::tempdir().unwrap();
+        let old = Directory::temporary(parent.path()).unwrap();
+        fs::remove_dir_all(old.layout.data()).unwrap();
+        let new = Directory::kept(old.layout.data()).unwrap();
+
+        assert!(old.is_gone());
+        drop(old);
+        assert!(!new.is_gone());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Routes the paths below `/orlop/` in a development cluster.
 
+use super::kubeconfig::Kubeconfig;
 use crate::roles::store_health::Reporter;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ const UNSUPPORTED: &str =
 
 pub(super) struct Paths {
     pub(super) keys: Arc<Keys>,
+    pub(super) kubeconfig: Arc<Kubeconfig>,
     pub(super) store: Reporter,
 }
 
@@ -24,6 +26,10 @@ impl HostPaths for Paths {
         if method == Method::GET && path == orlop_doctor::store::PATH {
             return Ok(json!(self.store.report().await));
         }
-        self.keys.answer(method, path, &body).await.unwrap_or_else(|| Err(Status::bad_request(UNSUPPORTED)))
+
+        let response = self.keys.answer(method, path, &body).await;
+        // The request may have revoked the certificate that the caller's next command would use.
+        self.kubeconfig.refresh();
+        response.unwrap_or_else(|| Err(Status::bad_request(UNSUPPORTED)))
     }
 }

@@ -1,0 +1,61 @@
+//! The kubeconfig of a development cluster, which users edit with commands such as `kubectl config set-context`.
+//!
+//! The key manager reverts every edit to its file, so users get a copy.
+
+use crate::directories::Layout;
+use parking_lot::Mutex;
+use std::path::PathBuf;
+use std::{fs, io};
+
+pub(super) struct Kubeconfig {
+    /// The key manager's file.
+    pub(super) original: PathBuf,
+    copy: PathBuf,
+    published: Mutex<Vec<u8>>,
+}
+
+impl Kubeconfig {
+    pub(super) fn new(layout: &Layout) -> Self {
+        Self {
+            original: layout.data().join("original.kubeconfig"),
+            copy: layout.kubeconfig(),
+            published: Mutex::default(),
+        }
+    }
+
+    /// Writes the copy if it is missing, or if the credentials have changed.
+    pub(super) fn publish(&self) -> io::Result<()> {
+        let mut published = self.published.lock();
+        let current = fs::read(&self.original)?;
+        if current != *published || !self.copy.exists() {
+            orlop_durable::write_unsynced(&self.copy, &current, orlop_durable::PRIVATE)?;
+            *published = current;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::publish`], but only logs an error.
+    pub(super) fn refresh(&self) {
+        if let Err(error) = self.publish() {
+            tracing::warn!(%error, "cannot update the kubeconfig");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edits_are_kept_until_the_credentials_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let kubeconfig = Kubeconfig::new(&Layout::resolve(dir.path()).unwrap());
+
+        for (original, expected) in [("first", "first"), ("first", "edited"), ("renewed", "renewed")] {
+            fs::write(&kubeconfig.original, original).unwrap();
+            kubeconfig.publish().unwrap();
+            assert_eq!(fs::read_to_string(&kubeconfig.copy).unwrap(), expected);
+            fs::write(&kubeconfig.copy, "edited").unwrap();
+        }
+    }
+}
