@@ -350,14 +350,20 @@ impl ApiServer {
         masters.reconcile().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
         self.admission.enable_webhooks();
 
-        tracker.spawn(masters.keep(cancel.clone()));
-        tracker.spawn(maintenance::run(self.cache.clone(), store, config.clone(), cancel.clone()));
-        tracker.spawn(secrets::label_used(ctx.clone(), authenticator.clone()));
-        tracker.spawn(follow_issuers(authenticator.clone(), cancel.clone()));
-        tracker.spawn(aggregation::run(ctx.clone(), aggregation.clone()));
-        tracker.spawn(fairness::run(ctx.clone(), fairness.clone()));
-        tracker.spawn(definitions::run(ctx.clone()));
-        tracker.spawn(policy_status::run(ctx));
+        let controllers: Vec<futures::future::BoxFuture<'static, ()>> = vec![
+            Box::pin(masters.keep(cancel.clone())),
+            Box::pin(maintenance::run(self.cache.clone(), store, config.clone(), cancel.clone())),
+            Box::pin(secrets::label_used(ctx.clone(), authenticator.clone())),
+            Box::pin(follow_issuers(authenticator.clone(), cancel.clone())),
+            Box::pin(aggregation::run(ctx.clone(), aggregation.clone())),
+            Box::pin(fairness::run(ctx.clone(), fairness.clone())),
+            Box::pin(definitions::run(ctx.clone())),
+            Box::pin(policy_status::run(ctx)),
+        ];
+        for controller in controllers {
+            // A controller must not finish its pass, because each write would wait for the stopped watch cache.
+            tracker.spawn(cancel.clone().run_until_cancelled_owned(controller));
+        }
         Ok(())
     }
 

@@ -59,6 +59,7 @@ pub(crate) struct PluginAdmission {
     client: Arc<dyn ApiClient>,
     context: Arc<ContextSource>,
     workers: Workers,
+    cancel: CancellationToken,
 }
 
 impl PluginAdmission {
@@ -74,8 +75,12 @@ impl PluginAdmission {
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> std::io::Result<Self> {
-        let context =
-            Arc::new(ContextSource::new(client.clone(), tasks, cancel, tokio::runtime::Handle::current()));
+        let context = Arc::new(ContextSource::new(
+            client.clone(),
+            tasks,
+            cancel.clone(),
+            tokio::runtime::Handle::current(),
+        ));
         Ok(Self {
             runtime,
             sets: manager.sets(),
@@ -86,6 +91,7 @@ impl PluginAdmission {
             workers: Workers::start(&context)?,
             client,
             context,
+            cancel,
         })
     }
 
@@ -146,8 +152,10 @@ impl PluginAdmission {
         for request in requests {
             let refusal = match Role::of(request) {
                 Role::Repair => None,
-                Role::Heartbeat | Role::NodeStatus => wait_for(&self.builtins_loaded).await.err(),
-                Role::ControlPlane | Role::Ordinary => wait_for(&self.users_loaded).await.err(),
+                Role::Heartbeat | Role::NodeStatus => {
+                    wait_for(&self.builtins_loaded, &self.cancel).await.err()
+                }
+                Role::ControlPlane | Role::Ordinary => wait_for(&self.users_loaded, &self.cancel).await.err(),
             };
             if let Some(refusal) = refusal {
                 return Some(vec![refusal; requests.len()]);
@@ -179,13 +187,16 @@ fn unavailable() -> Verdict {
     Verdict::deny(Status::failure(Reason::ServiceUnavailable, message))
 }
 
-async fn wait_for(loaded: &watch::Receiver<bool>) -> Result<(), Verdict> {
+async fn wait_for(loaded: &watch::Receiver<bool>, cancel: &CancellationToken) -> Result<(), Verdict> {
     if *loaded.borrow() {
         return Ok(());
     }
     let mut loaded = loaded.clone();
-    let waited = tokio::time::timeout(STARTUP_TIMEOUT, loaded.wait_for(|loaded| *loaded)).await;
-    if waited.is_ok_and(|result| result.is_ok()) { Ok(()) } else { Err(unavailable()) }
+    let loading = async { loaded.wait_for(|loaded| *loaded).await.is_ok() };
+
+    // A server that is stopping loads no more plugins.
+    let waited = tokio::time::timeout(STARTUP_TIMEOUT, cancel.run_until_cancelled(loading)).await;
+    if matches!(waited, Ok(Some(true))) { Ok(()) } else { Err(unavailable()) }
 }
 
 #[async_trait]

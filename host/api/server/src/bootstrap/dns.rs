@@ -178,7 +178,7 @@ impl ClusterDns {
     async fn keep(self, cancel: CancellationToken) {
         let mut said = false;
         while !cancel.is_cancelled() {
-            let done = self.reconcile().await;
+            let Some(done) = cancel.run_until_cancelled(self.reconcile()).await else { return };
             if let (Err(error), false) = (&done, said) {
                 tracing::warn!(%error, namespace = NAMESPACE, name = NAME, "cannot write the built-in DNS Service, retrying; this is expected while another Service has its address");
             }

@@ -114,6 +114,11 @@ async fn a_node_does_not_pass_before_the_built_in_plugins_are_loaded() {
     for request in [create("kube-system", node()), own, create("kube-system", controller())] {
         assert!(denied(&door.mutate(&mut [request]).await[0]).contains("loading its admission plugins"));
     }
+
+    door.cancel.cancel();
+    let stopped_at = tokio::time::Instant::now();
+    assert!(denied(&door.mutate(&mut [create("kube-system", node())]).await[0]).contains("loading"));
+    assert_eq!(stopped_at.elapsed().as_secs(), 0, "the request must not delay a shutdown");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
