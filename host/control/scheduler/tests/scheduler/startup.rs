@@ -138,3 +138,24 @@ async fn missing_or_failing_plugins_do_not_block_the_others() {
     eventually("it starts, and the pod is bound", || node_of(&api, "waits").is_some()).await.unwrap();
     live.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_plugins_does_not_install_a_rejected_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
+    std::fs::write(&file, CONFIG.split("profiles:").next().unwrap()).unwrap();
+    let api = MemoryApi::new();
+    api.put(&NODES, node("a", "4")).unwrap();
+    let live = Live::with(api.clone(), Some(file.clone()), Arc::new(WithFussy(Arc::default())));
+
+    std::fs::write(&file, CONFIG.replace("Gone", "Fussy")).unwrap();
+    let effective = live.scheduler.effective_config();
+    let is_rejected = || effective.borrow().refusal.as_ref().is_some_and(|reason| reason.contains("Fussy"));
+    eventually("the file is rejected", is_rejected).await.unwrap();
+
+    live.scheduler.plugins_changed().unwrap();
+    assert!(is_rejected());
+    api.put(&PODS, pod("p", "1")).unwrap();
+    eventually("the previous profile binds", || node_of(&api, "p").is_some()).await.unwrap();
+    live.stop().await;
+}
