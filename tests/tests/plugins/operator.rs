@@ -86,8 +86,7 @@ fn profiles_are_objects() -> Result<()> {
 
 #[test]
 fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
-    // The doctor reads the problems of policy files from the Node of a master.
-    let mut c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+    let mut c = quiet()?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
     set(&c, "PluginPolicy", "default", &json!({"userPlugins": false}), "InForce")?;
     set(&c, "PluginPolicy", "default", &json!({"limits": {"memoryBytes": 1}}), "Refused")?;

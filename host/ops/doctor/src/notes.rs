@@ -123,6 +123,21 @@ impl Note for Revision {
     const FILE: &'static str = "revision.json";
 }
 
+/// The problems of a development cluster's policy files. A master publishes them on its Node instead.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PolicyProblems {
+    /// One entry for each rejected or missing file.
+    pub problems: Vec<String>,
+}
+
+impl Record for PolicyProblems {
+    const FORMAT: u32 = 1;
+}
+
+impl Note for PolicyProblems {
+    const FILE: &'static str = "policy-problems.json";
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

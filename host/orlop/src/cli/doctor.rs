@@ -8,7 +8,7 @@ use super::dry_run::{self, DryRunError};
 use super::{ApiAccess, block_on};
 use crate::directories::{Layout, is_dev_cluster};
 use anyhow::{Result, bail, ensure};
-use orlop_doctor::notes::{Note, Run};
+use orlop_doctor::notes::{Note, PolicyProblems, Run};
 use orlop_doctor::probe_pods::PROBE_FAILED;
 use orlop_doctor::{Report, Severity, Target};
 use orlop_machines::File;
@@ -86,8 +86,9 @@ fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Sever
 }
 
 async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
-    let is_dev =
-        args.api.kubeconfigs().files().first().and_then(|file| file.parent()).is_some_and(is_dev_cluster);
+    let kubeconfig = args.api.kubeconfigs().files().first().map(|file| file.to_path_buf());
+    let dev_directory = kubeconfig.as_deref().and_then(Path::parent).filter(|path| is_dev_cluster(path));
+    let is_dev = dev_directory.is_some();
     ensure!(
         !(is_dev && args.probe),
         "--probe needs real containers, and the nodes of `orlop dev` are simulated"
@@ -107,6 +108,11 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
         Err(_) if problem.is_some() => Report::default(),
         Err(error) => return Err(error),
     };
+
+    for problem in dev_directory.and_then(PolicyProblems::read).unwrap_or_default().problems {
+        let remedy = "fix the file; an invalid file has no effect, and fails the next start";
+        report.add(Severity::Warning, "policy-not-in-force", "the policy files", &problem, remedy);
+    }
 
     // If the node has exited with this error, it is already reported.
     if let Some((severity, cause)) = problem

@@ -16,6 +16,7 @@ use anyhow::{Context, Result};
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_apiserver::{ApiServer, Config, TokenIssuers};
 use orlop_client::{ApiClient, ResourceRef};
+use orlop_doctor::notes::{Note, PolicyProblems};
 use orlop_pki::{Names, Pki};
 use orlop_plugin_manager::PluginSystem;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -67,7 +68,8 @@ pub(super) async fn start(
     dashboard::start(&plane, TokenIssuers::None, plugin_cache(session), layout.data().to_owned())?;
     cloud::start(&plane, backend.election(NAME));
     certificates::publish(&plane, &pki);
-    tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(report_problems(policies)));
+    let reporting = report_problems(policies, layout.data().to_owned());
+    tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(reporting));
 
     tasks.tracker.spawn(api.serve_task(listener, pki.server_config()?));
     tracing::info!(%url, "serving the API");
@@ -194,19 +196,24 @@ fn create_plugin_host(
     Ok(plugins)
 }
 
-/// Prints the problems of the policy files whenever they change.
-async fn report_problems(policies: PolicyFiles) {
-    let mut reported = None;
+/// Prints the problems of the policy files whenever they change, and saves them for `orlop doctor`.
+async fn report_problems(policies: PolicyFiles, data: PathBuf) {
+    let mut reported = PolicyProblems::default();
+    reported.write(&data);
+
     loop {
         orlop_polling::tick(orlop_policy_file::POLL_INTERVAL).await;
-        let current = policies.problems();
-        if current != reported {
-            for problem in current.iter().flat_map(|all| all.lines()) {
-                tracing::warn!(problem, "a policy file needs attention");
-                say(format!("warning: {problem}"));
-            }
-            reported = current;
+        let problems: Vec<_> = policies.problems().unwrap_or_default().lines().map(str::to_owned).collect();
+        if problems == reported.problems {
+            continue;
         }
+
+        for problem in &problems {
+            tracing::warn!(problem, "a policy file needs attention");
+            say(format!("warning: {problem}"));
+        }
+        reported = PolicyProblems { problems };
+        reported.write(&data);
     }
 }
 
