@@ -52,6 +52,8 @@ struct Stamp {
     id: FileId,
     size: u64,
     modified: Option<SystemTime>,
+    /// The inode's change time, in seconds and nanoseconds. It also reveals `cp -p` and `chmod`.
+    changed: (i64, i64),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -140,7 +142,12 @@ fn is_ignored(name: &str) -> bool {
 }
 
 fn read_version(path: &Path, metadata: &Metadata, known: Option<&Version>) -> Version {
-    let stamp = Stamp { id: metadata.into(), size: metadata.len(), modified: metadata.modified().ok() };
+    let stamp = Stamp {
+        id: metadata.into(),
+        size: metadata.len(),
+        modified: metadata.modified().ok(),
+        changed: (metadata.ctime(), metadata.ctime_nsec()),
+    };
     match known {
         Some(known) if known.stamp == stamp => *known,
         _ if stamp.size > MAX_HASHED_BYTES => Version { stamp, digest: None },
@@ -175,6 +182,25 @@ mod tests {
 
         let snapshot = Snapshot::default().rescan(project, &[project.join("cluster")]).unwrap();
         assert_eq!(Vec::from_iter(snapshot.0.into_keys()), sources.map(PathBuf::from));
+    }
+
+    #[test]
+    fn an_edit_is_found_if_it_keeps_the_size_and_modification_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a");
+        let overwrite = |text: &str| {
+            fs::write(&file, text).unwrap();
+            fs::File::open(&file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            let metadata = fs::metadata(&file).unwrap();
+            (metadata.ctime(), metadata.ctime_nsec())
+        };
+
+        let first = overwrite("1");
+        let before = Snapshot::default().rescan(directory.path(), &[]).unwrap();
+
+        // The file system's clock advances in steps.
+        while overwrite("2") == first {}
+        assert_eq!(before.rescan(directory.path(), &[]).unwrap().edited_since(&before), Some("a".into()));
     }
 
     #[test]

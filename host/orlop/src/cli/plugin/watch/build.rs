@@ -1,11 +1,11 @@
-//! Runs `orlop plugin build` in its own process group, which cannot outlive the caller.
+//! Runs `orlop plugin build` in its own session and process group, which cannot outlive the caller.
 //!
 //! The child kills its group when its standard input is closed. That covers a dropped future and a killed parent alike.
 
 use crate::cli::plugin::{Verdict, author, inspect};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{SigSet, Signal, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, setsid};
 use orlop_plugin::Inspection;
 use orlop_plugin_tools::project::Project;
 use std::io;
@@ -25,7 +25,7 @@ pub(super) async fn build(project: &Path) -> Result<Module> {
 
     let mut command = Command::new("/proc/self/exe");
     command.arg0("orlop").args(["plugin", "build", "--supervised"]).arg(project);
-    command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null());
+    command.stdin(Stdio::piped()).stdout(Stdio::null());
     let mut child = command.spawn().context("cannot start `orlop plugin build`")?;
 
     // `wait` would close the pipe.
@@ -39,6 +39,9 @@ pub(super) async fn build(project: &Path) -> Result<Module> {
 
 /// The child's side of [`build`]. The self-test is left to the cluster, so that the module is compiled only once.
 pub(in crate::cli::plugin) fn run_in_child(project: &Path) -> Result<Verdict> {
+    // In a background process group, a tool that uses the terminal would be stopped forever.
+    setsid().context("cannot detach the build from the terminal")?;
+
     // The build tools must not inherit the signals that `orlop dev` blocks.
     SigSet::empty().thread_set_mask()?;
     std::thread::spawn(|| {

@@ -17,12 +17,20 @@ pub(super) struct Changes {
     excluded: Vec<PathBuf>,
     /// The sources of the last build.
     built: Arc<Snapshot>,
+    /// Whether a file was saved during the last build, although all contents were the same afterwards.
+    was_rewritten: bool,
     is_failing: bool,
 }
 
 impl Changes {
     pub(super) fn new(project: &Path, excluded: Vec<PathBuf>) -> Self {
-        Self { project: project.to_owned(), excluded, built: Arc::default(), is_failing: false }
+        Self {
+            project: project.to_owned(),
+            excluded,
+            built: Arc::default(),
+            was_rewritten: false,
+            is_failing: false,
+        }
     }
 
     /// Returns a file that was saved since the last call. A lasting error is reported once.
@@ -42,12 +50,17 @@ impl Changes {
 
     /// Disregards the files that a build has written again with the same contents. An edit during the build remains
     /// for the next [`Changes::poll`], and so does an error.
+    ///
+    /// An edit that was undone looks the same, and the compiler may have read it. So such files are disregarded only
+    /// from the second build in a row.
     pub(super) async fn skip_regenerated(&mut self) {
-        if let Ok(now) = self.scan().await
-            && now.edited_since(&self.built).is_none()
-        {
+        let Ok(now) = self.scan().await else { return };
+        let is_rewritten = now.saved_since(&self.built).is_some() && now.edited_since(&self.built).is_none();
+
+        if is_rewritten && self.was_rewritten {
             self.built = Arc::new(now);
         }
+        self.was_rewritten = is_rewritten;
     }
 
     async fn catch_up(&mut self) -> Result<()> {
@@ -67,5 +80,27 @@ impl Changes {
         let project = self.project.clone();
         let excluded = self.excluded.clone();
         Ok(tokio::task::spawn_blocking(move || built.rescan(&project, &excluded)).await??)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_that_is_rewritten_during_builds_causes_one_more_build() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a.c");
+        let save = || orlop_durable::write_unsynced(&file, b"same", orlop_durable::PUBLIC).unwrap();
+        let output = Output::new(directory.path());
+        let mut changes = Changes::new(directory.path(), Vec::new());
+        save();
+        changes.poll(&output).await;
+
+        for builds_again in [true, false, false] {
+            save();
+            changes.skip_regenerated().await;
+            assert_eq!(changes.poll(&output).await.is_some(), builds_again);
+        }
     }
 }
