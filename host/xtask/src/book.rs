@@ -95,7 +95,12 @@ fn lychee() -> Result<Command> {
 /// Lists the files that git does not ignore, relative to the root.
 fn repository_files() -> Result<BTreeSet<PathBuf>> {
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let listing = output(git().args(arguments))?;
+    let listing = output(git().args(arguments)).or_else(|_| {
+        // A source archive has no repository, but an empty one is enough to apply the `.gitignore` files.
+        let empty = path::absolute(target())?.join("empty.git");
+        output(git().args(["init", "--bare"]).arg(&empty))?;
+        output(git().arg("--git-dir").arg(empty).arg("--work-tree=.").args(arguments))
+    })?;
     Ok(listing.split_terminator('\0').map(PathBuf::from).filter(|file| root().join(file).exists()).collect())
 }
 

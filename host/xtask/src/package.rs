@@ -13,6 +13,8 @@ use std::process::Command;
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The third-party notices are outside share/doc, because some systems exclude documentation.
 pub(crate) const NOTICES: &str = "share/orlop/THIRD-PARTY-NOTICES.txt";
+/// The argument of `chmod` that undoes the umask, and the setgid bit that a shared parent directory passes on.
+pub(crate) const MODE: &str = "u+w,go=rX,a-s";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -144,7 +146,7 @@ impl Packing {
         let readme =
             template("README.txt")?.replace("@VERSION@", VERSION).replace("@LIBC@", &self.required_libc()?);
         write(&tree.join("README.txt"), &readme)?;
-        run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
+        run(Command::new("chmod").args(["-R", MODE]).arg(tree))
     }
 
     /// Packs the tree, and returns the paths of the packages.
@@ -231,7 +233,10 @@ fn rpm(packing: &Packing, tree: &Path, work: &Path) -> Result<PathBuf> {
     let Packing { arch, level, epoch, out, .. } = packing;
     let spec = work.join("orlop.spec");
     let libc = packing.required_libc()?;
-    write(&spec, &template("orlop.spec")?.replace("@VERSION@", VERSION).replace("@LIBC@", &libc))?;
+    write(
+        &spec,
+        &template("orlop.spec")?.replace("@VERSION@", &package_version(VERSION)).replace("@LIBC@", &libc),
+    )?;
     let name = format!("orlop-{VERSION}-1.{}.rpm", arch.machine());
     let mut rpmbuild = Command::new("rpmbuild");
     rpmbuild.env("SOURCE_DATE_EPOCH", epoch.to_string());
@@ -265,7 +270,7 @@ fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
     fs::rename(tree, deb.join("usr"))?;
     let architecture = arch.debian();
     let control = template("debian/control")?
-        .replace("@VERSION@", VERSION)
+        .replace("@VERSION@", &package_version(VERSION))
         .replace("@ARCHITECTURE@", architecture)
         .replace("@LIBC@", &libc)
         .replace("@SIZE@", &installed_size(deb)?.to_string());
@@ -277,7 +282,7 @@ fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
             &template(&format!("debian/{script}"))?.replace("#REMOVE#", &template("remove.sh")?),
         )?;
     }
-    run(Command::new("chmod").args(["-R", "go=rX"]).arg(deb))?;
+    run(Command::new("chmod").args(["-R", MODE]).arg(deb))?;
     run(Command::new("chmod").arg("600").arg(deb.join("etc/orlop/orlop.env")))?;
     let file = out.join(format!("orlop_{VERSION}_{architecture}.deb"));
     output(
@@ -288,6 +293,11 @@ fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
             .arg(&file),
     )?;
     Ok(file)
+}
+
+/// dpkg and RPM mark a pre-release with a tilde. File names keep the hyphen, because GitHub renames other assets.
+fn package_version(version: &str) -> String {
+    version.replace('-', "~")
 }
 
 /// The size in KiB. The result of `du` depends on the file system.
@@ -339,6 +349,12 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pre_release_has_a_tilde() {
+        assert_eq!(package_version("1.0.0-rc.1"), "1.0.0~rc.1");
+        assert_eq!(package_version("1.0.0"), "1.0.0");
+    }
 
     #[test]
     fn libc_versions_are_compared_as_numbers() {

@@ -29,6 +29,17 @@ const TOOLS: [(&str, &str); 5] = [
     ("update-ca-certificates", "ca-certificates"),
 ];
 
+/// The directories that the packages or the binary contain with all their files.
+const SHIPPED_DIRECTORIES: [&str; 7] = [
+    "docs",
+    "host/api/machinery/src",
+    "host/ops/plugin-tools/templates",
+    "packaging/debian",
+    "plugins/sdk/src",
+    "policies",
+    "wit",
+];
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The release's tag. It must match the version, and the working tree must be clean
@@ -84,8 +95,10 @@ pub(crate) fn make(args: &Args) -> Result<()> {
 
     // The directory gets its name only when it is complete.
     let out = std::path::absolute(args.out.clone().unwrap_or_else(|| target().join("release-files")))?;
-    let partial = out.with_added_extension("partial");
-    remove_directory(&out)?;
+    let partial = out.with_added_extension("orlop-partial");
+    if args.out.is_none() {
+        remove_directory(&out)?;
+    }
     remove_directory(&partial)?;
     write(&partial.join("RELEASE-NOTES.md"), &notes)?;
     package::document_sdk()?;
@@ -140,6 +153,12 @@ fn checked_commit(tag: Option<&str>) -> Result<String> {
     ensure!(
         changes.is_empty(),
         "--tag needs a clean working tree; commit or remove these changes:\n{changes}"
+    );
+
+    let ignored = output(git().args(["ls-files", "--others", "--"]).args(SHIPPED_DIRECTORIES))?;
+    ensure!(
+        ignored.is_empty(),
+        "git ignores these files, but the release would contain them; move or remove them:\n{ignored}"
     );
 
     let existing = output(git().args(["tag", "--list", tag]))?;

@@ -142,5 +142,6 @@ mod tests {
         for holder in ["Jason Evans", "Meta Platforms", "Brian Smith", "The Rust Project Developers"] {
             assert!(notices.contains(holder), "{holder}");
         }
+        assert!(!notices.contains("<copyright holders>"));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::system::System;
 use crate::image;
-use crate::package::{NOTICES, Packing, VERSION, copy, write};
+use crate::package::{MODE, NOTICES, Packing, VERSION, copy, write};
 use crate::shell::run;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ fn fill(rootfs: &Path, packing: &Packing, system: &System) -> Result<()> {
     write(&rootfs.join("etc/group"), &format!("root:x:0:\norlop:x:{ID}:\n"))?;
     write(&rootfs.join("etc/nsswitch.conf"), "hosts: files dns\n")?;
 
-    run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(rootfs))?;
+    run(Command::new("chmod").args(["-R", MODE]).arg(rootfs))?;
     run(Command::new("mkdir").arg("--mode=1777").arg(rootfs.join("tmp")))
 }
 

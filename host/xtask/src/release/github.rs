@@ -64,6 +64,9 @@ impl Repository {
 
         let mut gh = Command::new("gh");
         gh.args(["release", "create", TAG, "--draft", "--verify-tag"]);
+        if VERSION.contains('-') {
+            gh.arg("--prerelease");
+        }
         gh.arg(format!("--repo={}/{}", self.host, self.path)).arg(format!("--title=Orlop {VERSION}"));
         run(gh.arg("--notes-file").arg(body).args(files))
             .context("the upload failed; delete the incomplete draft on GitHub, and run the command again")
