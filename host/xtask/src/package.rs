@@ -237,6 +237,8 @@ fn rpm(packing: &Packing, tree: &Path, work: &Path) -> Result<PathBuf> {
         &spec,
         &template("orlop.spec")?.replace("@VERSION@", &package_version(VERSION)).replace("@LIBC@", &libc),
     )?;
+    run(Command::new("chmod").arg(MODE).arg(work))?;
+
     let name = format!("orlop-{VERSION}-1.{}.rpm", arch.machine());
     let mut rpmbuild = Command::new("rpmbuild");
     rpmbuild.env("SOURCE_DATE_EPOCH", epoch.to_string());
