@@ -45,6 +45,8 @@ fn an_application_survives_a_node_failure_and_a_restart_with_other_nodes() -> Re
     cluster.wait_for(&pod, "{..waiting.reason}", "CreateContainerConfigError")?;
     cluster.kubectl(&["create", "secret", "generic", "db"])?;
     cluster.wait_for(&["endpoints", "db"], "{.subsets[0].addresses[0].targetRef.name}", "db-0")?;
+    let slices = ["endpointslices", "--selector=kubernetes.io/service-name=db"];
+    cluster.wait_for(&slices, "{.items[*].endpoints[*].conditions.ready}", "true")?;
     cluster.wait_for(&["service", "db"], "{..ingress[0].ip}", "239.160.0.50")?;
     connections_are_explained(&cluster)?;
 

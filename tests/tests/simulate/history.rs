@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::scheduler as fixture;
-use orlop_tests::{Cluster, eventually, plugin_cache};
+use orlop_tests::{Cluster, Options, eventually, plugin_cache};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -77,7 +77,8 @@ fn replay(c: &Cluster, line: &str) -> Result<Placements> {
 
 #[test]
 fn a_replay_of_the_history_places_every_pod_as_the_cluster_did() -> Result<()> {
-    let mut c = Cluster::dev(&["--nodes=1"])?;
+    // `orlop dev` may stop before a slow host has written the last changes.
+    let mut c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
     c.wait_for(&["plugin", "gpu-packing"], "{.status.state}", "Active")?;
     c.plugin("enable GpuPacking --weight 2", 0, "")?;
     // A custom plugin, whose module the replay has to get from the cluster.

@@ -17,9 +17,8 @@ fn a_deployment_cannot_exceed_its_namespace_quota() -> Result<()> {
     c.kubectl(&["-n", "team", "apply", "-f", &example()])?;
     c.wait_for(&["-n", "team", "deployment", "web"], "{.status.readyReplicas}", "2")?;
     c.wait_for(&quota, "{.status.used.pods}", "2")?;
-    let told = c.kubectl(&["-n", "team", "describe", "rs"])?;
     let why = "exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2";
-    ensure!(told.contains(why), "{told}");
+    eventually(why, || Ok(c.kubectl(&["-n", "team", "describe", "rs"])?.contains(why).then_some(())))?;
     let second = c.try_kubectl(&["-n", "team", "create", "deployment", "other", "--image=busybox"])?;
     ensure!(!second.success, "a second Deployment");
     let table = c.kubectl(&["-n", "team", "get", "quota"])?;

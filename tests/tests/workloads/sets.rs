@@ -37,8 +37,10 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     ensure!(environment(&c, &["daemonset", "log"])?.is_empty(), "the template is the new one");
     let env = c.jsonpath(&pods, "{.items[*].spec.containers[0].env[*].name}")?;
     ensure!(env.is_empty(), "{env}");
-    let out = c.kubectl(&["describe", "daemonset", "log"])?;
-    ensure!(out.contains("SuccessfulCreate") && out.contains("SuccessfulDelete"), "{out}");
+    eventually("the DaemonSet's Events", || {
+        let out = c.kubectl(&["describe", "daemonset", "log"])?;
+        Ok((out.contains("SuccessfulCreate") && out.contains("SuccessfulDelete")).then_some(()))
+    })?;
 
     let out = c.try_kubectl(&["drain", "node-0", "--timeout=30s"])?;
     ensure!(!out.success && out.stderr.contains("cannot delete DaemonSet-managed Pods"), "{out:?}");
@@ -47,9 +49,8 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     ensure!(c.jsonpath(&pods, "{.items[*].metadata.uid}")? == before, "the drain took the pod");
     // A replacement pod is created although the node is cordoned.
     c.kubectl(&["delete", "pods", "-l", "app=log", "--timeout=30s"])?;
+    c.wait_for(&pods, "{.items[*].spec.nodeName}", "node-0")?;
     rolled_out()?;
-    let node = c.jsonpath(&pods, "{.items[*].spec.nodeName}")?;
-    ensure!(node == "node-0", "{node}");
 
     c.kubectl(&["delete", "daemonset", "log", "--timeout=30s"])?;
     eventually("pods and revisions to go", || {
