@@ -131,11 +131,17 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
         command
     };
     ensure!(succeed(&mut orlop("dashboard --no-browser"))?.starts_with(&url));
-    succeed(&mut orlop("doctor"))?;
+    eventually("a healthy cluster", || {
+        Ok(succeed(&mut orlop("doctor")).inspect_err(|error| eprintln!("{error:#}")).ok())
+    })?;
+
+    std::os::unix::fs::symlink("data/admin.kubeconfig", cluster.dir().join("link"))?;
+    succeed(orlop("token list").env("KUBECONFIG", "link"))?;
 
     let stale = capture(orlop("token create").env("KUBECONFIG", "removed/admin.kubeconfig"))?;
     ensure!(!stale.success && stale.stderr.contains("no longer exists"), "{}", stale.stderr);
 
+    cluster.kubectl(&["config", "set-cluster", "another", "--server=https://other.invalid"])?;
     succeed(&mut orlop("kubeconfig --name dev"))?;
     ensure!(fs::read_to_string(cluster.dir().join(".kube/config"))?.contains(&url));
 
@@ -153,13 +159,18 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
 
     cluster.stop()?;
     ensure!(!cluster.kubeconfig().exists());
+
+    let mut without_count = dev(cluster.dir(), &["--gpus=1", "--data-dir"])?;
+    let refused = capture(without_count.arg(cluster.dir().join("data")).args(["--", "true"]))?;
+    ensure!(!refused.success && refused.stderr.contains("set --nodes"), "{}", refused.stderr);
+
     cluster.args.clear();
     cluster.restart()?;
     cluster.kubectl(&["get", "node", "node-3"])?;
     cluster.kubectl(&["get", "configmap", "kept"])?;
 
     // Another test may have taken the port.
-    let messages = fs::read_to_string(cluster.dir().join("dev.log"))?;
+    let messages = fs::read_to_string(cluster.dir().join("dev.log"))? + refused.stderr.as_str();
     ensure!(cluster.server_url() == url || messages.contains("the previous port"), "{messages}");
     Ok(())
 }

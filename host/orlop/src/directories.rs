@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 /// The record that marks the data directory of `orlop dev`.
 pub(crate) const DEV_RECORD: &str = "orlop-dev.json";
+/// The kubeconfig of `orlop dev` without its user's edits.
+pub(crate) const DEV_KUBECONFIG: &str = "original.kubeconfig";
 
 pub(crate) fn is_dev_cluster(data: &Path) -> bool {
     data.join(DEV_RECORD).exists()

@@ -26,6 +26,8 @@ pub struct Cluster {
     pub objects: Vec<Value>,
     /// Whether the user has chosen no nodes. A cluster that already has simulated nodes is then left as it is.
     pub is_default: bool,
+    /// Whether the user has not chosen the number of nodes. No node may then be deleted.
+    pub has_default_count: bool,
 }
 
 impl Cluster {
@@ -51,6 +53,9 @@ impl Cluster {
         let wanted: HashSet<&str> = self.nodes.iter().map(|node| text(&node["metadata"]["name"])).collect();
         let mut surplus = context.nodes.list();
         surplus.retain(|node| !wanted.contains(node.name()) && template::is_managed(node));
+        if self.has_default_count && !surplus.is_empty() {
+            return Err(Error::WouldDeleteNodes(surplus.len()));
+        }
 
         let register = |template: Value| async move {
             let name = text(&template["metadata"]["name"]);

@@ -37,6 +37,9 @@ pub enum Error {
     /// The cluster is too large.
     #[error("cannot simulate {0} nodes; the maximum is {MAX_NODES}")]
     TooManyNodes(usize),
+    /// A kept cluster has more than the default nodes.
+    #[error("the default of --nodes would delete {0} of this cluster's nodes; set --nodes too")]
+    WouldDeleteNodes(usize),
     /// The API server does not serve the kind of an object.
     #[error("the cluster has no kind {kind} in {api_version}; correct it, or add its CRD to `objects`")]
     UnknownKind {

@@ -195,8 +195,7 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     let has_kubeconfig = matches!(matches.try_get_raw("kubeconfig"), Ok(Some(_)));
     if let Some(directory) = selected
         && !has_kubeconfig
-        && !directory.exists()
-        && data_dir(&settings).exists()
+        && would_fall_back(&directory, data_dir(&settings))
     {
         return Err(ConfigError::RemovedCluster { directory });
     }
@@ -207,6 +206,21 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     }
     settings.retain(|key, _| (is_role || SHARED.contains(&&**key)) && is_wanted(key));
     Ok(with_flags(command, line, settings.into_values().flatten().map(OsString::from)))
+}
+
+/// Returns whether the `selected` data directory was removed or emptied, so that a command would act on `node` instead.
+fn would_fall_back(selected: &Path, node: &Path) -> bool {
+    let Ok(node) = node.canonicalize() else { return false };
+    if selected == Path::new(super::DEFAULT_DATA_DIR)
+        || selected.canonicalize().is_ok_and(|path| path == node)
+    {
+        return false;
+    }
+
+    match selected.read_dir() {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
 }
 
 /// Returns the data directory of the node with these settings.

@@ -1,7 +1,7 @@
 //! `orlop kubeconfig`: merges the admin context into a user's kubeconfig.
 
 use super::Directories;
-use crate::directories::is_dev_cluster;
+use crate::directories::{DEV_KUBECONFIG, is_dev_cluster};
 use anyhow::{Context, Result, ensure};
 use nix::unistd::{self, User};
 use serde_json::{Value, json};
@@ -36,17 +36,23 @@ pub(super) struct Destination {
 }
 
 pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
+    let data = &args.directories.data_dir;
     ensure!(
-        !is_dev_cluster(&args.directories.data_dir)
-            || args.to.name != DEFAULT_NAME
-            || args.to.output.is_some(),
+        !is_dev_cluster(data) || args.to.name != DEFAULT_NAME || args.to.output.is_some(),
         "the context `{DEFAULT_NAME}` may belong to a real cluster; choose another one, such as --name dev"
     );
 
-    let (from, begun) = (args.directories.data_dir.join("admin.kubeconfig"), Instant::now());
+    let mut from = data.join("admin.kubeconfig");
+    let begun = Instant::now();
     while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < STARTUP_TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
     }
+
+    // The user may have added other clusters to that file.
+    if is_dev_cluster(data) && from.exists() {
+        from = data.join(DEV_KUBECONFIG);
+    }
+
     let admin = fs::read(&from).with_context(|| {
         format!("cannot read {} (run this with sudo, on a master that has been started)", from.display())
     })?;

@@ -104,6 +104,7 @@ fn simulated_nodes(args: &DevArgs) -> Result<Cluster> {
             args.gpus.unwrap_or(0),
         );
         cluster.is_default = args.nodes.is_none() && args.zones.is_none() && args.gpus.is_none();
+        cluster.has_default_count = args.nodes.is_none();
         return Ok(cluster);
     };
 
@@ -112,7 +113,7 @@ fn simulated_nodes(args: &DevArgs) -> Result<Cluster> {
     if let Some(notice) = scenario.notice {
         say(format!("note: {notice}"));
     }
-    Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects, is_default: false })
+    Ok(Cluster { nodes: scenario.nodes, objects: scenario.objects, ..Cluster::default() })
 }
 
 impl Session<'_> {

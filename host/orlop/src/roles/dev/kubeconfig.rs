@@ -2,7 +2,7 @@
 //!
 //! The key manager reverts every edit to its file, so users get a copy.
 
-use crate::directories::Layout;
+use crate::directories::{DEV_KUBECONFIG, Layout};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::{fs, io};
@@ -17,7 +17,7 @@ pub(super) struct Kubeconfig {
 impl Kubeconfig {
     pub(super) fn new(layout: &Layout) -> Self {
         Self {
-            original: layout.data().join("original.kubeconfig"),
+            original: layout.data().join(DEV_KUBECONFIG),
             copy: layout.kubeconfig(),
             published: Mutex::default(),
         }
