@@ -46,26 +46,47 @@ fn before(a: &Pod, rank_a: usize, b: &Pod, rank_b: usize, now: i64) -> Ordering 
         .then_with(|| rank_b.cmp(&rank_a))
         .then_with(|| {
             if a.is_ready() && b.is_ready() {
-                younger(ready_since(a), ready_since(b), a, b, now)
+                younger(ready_since(a), ready_since(b), now)
             } else {
                 Ordering::Equal
             }
         })
         .then_with(|| restarts(b).cmp(&restarts(a)))
-        .then_with(|| younger(Some(a.metadata.created()), Some(b.metadata.created()), a, b, now))
+        .then_with(|| younger(Some(a.metadata.created()), Some(b.metadata.created()), now))
+        .then_with(|| a.metadata.uid.cmp(&b.metadata.uid))
 }
 
 fn ready_since(pod: &Pod) -> Option<i64> {
     pod.ready_condition().and_then(|c| c.last_transition_time.as_deref()).and_then(parse_time)
 }
 
-/// Orders the younger pod first. Ages are compared on a base-2 logarithmic scale and ties are broken by UID, which
-/// spreads deletions evenly over pods that were created together.
-fn younger(a: Option<i64>, b: Option<i64>, pod_a: &Pod, pod_b: &Pod, now: i64) -> Ordering {
-    let (Some(a), Some(b)) = (a, b) else { return b.is_some().cmp(&a.is_some()).reverse() };
-    if a == b {
-        return Ordering::Equal;
+/// Orders the younger pod first. Ages are compared on a base-2 logarithmic scale, which spreads deletions evenly over pods
+/// that were created together. Upstream compares UIDs here unless the times are equal, which is not a total order, and
+/// would make Rust's sort panic.
+fn younger(a: Option<i64>, b: Option<i64>, now: i64) -> Ordering {
+    let bucket = |at: i64| (now - at).max(0).checked_ilog2();
+    a.map(bucket).cmp(&b.map(bucket))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_order_of_pods_of_similar_ages_is_total() {
+        let pod = |index: usize| {
+            let time = format!("2026-01-01T00:00:0{}Z", index % 3);
+            let pod = json!({
+                "metadata": {"uid": format!("{:02}", index * 7 % 40), "creationTimestamp": time},
+                "status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": time}]},
+            });
+            serde_json::from_value(pod).unwrap()
+        };
+        let pods: Vec<Pod> = (0..40).map(pod).collect();
+        let now = parse_time("2026-01-01T00:00:30Z").unwrap();
+
+        let chosen = to_delete(&pods.iter().collect::<Vec<_>>(), &[], 39, now);
+        assert!(chosen.is_sorted_by_key(|pod| &pod.metadata.uid));
     }
-    let bucket = |at: i64| (now - at).max(0).checked_ilog2().map_or(-1, i64::from);
-    bucket(a).cmp(&bucket(b)).then_with(|| pod_a.metadata.uid.cmp(&pod_b.metadata.uid))
 }
