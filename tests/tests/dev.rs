@@ -145,6 +145,12 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
     succeed(&mut orlop("kubeconfig --name dev"))?;
     ensure!(fs::read_to_string(cluster.dir().join(".kube/config"))?.contains(&url));
 
+    fs::copy(cluster.kubeconfig(), cluster.dir().join("copy"))?;
+    for file in ["copy", ".kube/config"] {
+        let output = capture(orlop("token create").env("KUBECONFIG", file))?;
+        ensure!(!output.success && output.stderr.contains("is a development cluster"), "{}", output.stderr);
+    }
+
     for (line, message) in [
         ("dev --data-dir data -- true", "another `orlop dev` is running"),
         ("dev --data-dir node -- true", "was not created by `orlop dev`"),

@@ -54,6 +54,11 @@ impl Kubeconfigs {
         }
     }
 
+    /// Merges the files, without using their credentials.
+    pub(super) fn read(&self) -> Result<Kubeconfig> {
+        merge(&self.files())
+    }
+
     /// Loads the current context. Without any kubeconfig, a command in a pod uses the pod's service account.
     pub(super) async fn config(&self) -> Result<kube::Config> {
         let files = self.files();
@@ -95,12 +100,17 @@ pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
     kube::Client::try_from(config).context("cannot use the kubeconfig")
 }
 
-async fn load(files: &[&Path]) -> Result<kube::Config> {
+fn merge(files: &[&Path]) -> Result<Kubeconfig> {
     let mut merged = Kubeconfig::default();
     for file in files {
         let next = Kubeconfig::read_from(file).with_context(|| format!("cannot read {}", file.display()))?;
         merged = merged.merge(next).with_context(|| format!("cannot merge {}", file.display()))?;
     }
+    Ok(merged)
+}
+
+async fn load(files: &[&Path]) -> Result<kube::Config> {
+    let merged = merge(files)?;
     let has_proxy = has_proxy_url(&merged);
     let config = kube::Config::from_custom_kubeconfig(merged, &KubeConfigOptions::default()).await;
     let mut config = config.with_context(|| format!("cannot use {}", describe(files)))?;
@@ -112,13 +122,14 @@ async fn load(files: &[&Path]) -> Result<kube::Config> {
 
 /// Returns whether the cluster of the current context has a `proxy-url`.
 fn has_proxy_url(kubeconfig: &Kubeconfig) -> bool {
-    let proxy_url = || {
-        let current = kubeconfig.current_context.as_ref()?;
-        let context = kubeconfig.contexts.iter().find(|it| it.name == *current)?.context.as_ref()?;
-        let cluster = kubeconfig.clusters.iter().find(|it| it.name == context.cluster)?.cluster.as_ref()?;
-        cluster.proxy_url.as_ref()
-    };
-    proxy_url().is_some_and(|url| !url.is_empty())
+    let proxy_url = current_cluster(kubeconfig).and_then(|cluster| cluster.proxy_url.as_ref());
+    proxy_url.is_some_and(|url| !url.is_empty())
+}
+
+pub(super) fn current_cluster(kubeconfig: &Kubeconfig) -> Option<&kube::config::Cluster> {
+    let current = kubeconfig.current_context.as_ref()?;
+    let context = kubeconfig.contexts.iter().find(|it| it.name == *current)?.context.as_ref()?;
+    kubeconfig.clusters.iter().find(|it| it.name == context.cluster)?.cluster.as_ref()
 }
 
 fn describe(files: &[impl AsRef<Path>]) -> String {

@@ -7,6 +7,8 @@ mod document;
 #[cfg(test)]
 mod tests;
 
+use super::client::Kubeconfigs;
+use super::dev::selection;
 use crate::directories::is_dev_cluster;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
@@ -42,12 +44,8 @@ pub(crate) enum ConfigError {
     Invalid { file: PathBuf, line: usize, column: usize, problem: String },
     #[error("the settings in {} do not fit together: {problem}", file.display())]
     Conflict { file: PathBuf, problem: String },
-    #[error(
-        "KUBECONFIG selects the cluster in {}, which no longer exists; to use the node on this host, unset \
-         KUBECONFIG or set --data-dir",
-        directory.display()
-    )]
-    RemovedCluster { directory: PathBuf },
+    #[error(transparent)]
+    WrongCluster(#[from] selection::WrongCluster),
 }
 
 fn read_file(file: &Path) -> io::Result<Vec<u8>> {
@@ -169,8 +167,8 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     }
 
     // A user who has selected a development cluster must not act on the node that is installed on this host.
-    let selected =
-        super::dev::selected_directory().filter(|_| !is_role && name != "check" && is_wanted("data-dir"));
+    let defaults_to_node = !is_role && name != "check" && is_wanted("data-dir");
+    let selected = selection::selected_directory().filter(|_| defaults_to_node);
     if let Some(directory) = &selected
         && is_dev_cluster(directory)
     {
@@ -191,13 +189,10 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
         read => read?,
     };
 
-    // KUBECONFIG stays set in other terminals after that cluster has been deleted.
     let has_kubeconfig = matches!(matches.try_get_raw("kubeconfig"), Ok(Some(_)));
-    if let Some(directory) = selected
-        && !has_kubeconfig
-        && would_fall_back(&directory, data_dir(&settings))
-    {
-        return Err(ConfigError::RemovedCluster { directory });
+    let adds_node_context = name == "kubeconfig" && is_wanted("name");
+    if defaults_to_node && !has_kubeconfig && !adds_node_context {
+        selection::protect_node(data_dir(&settings), &Kubeconfigs::new(None), selected)?;
     }
 
     let packaged = line.iter().position(|word| word == PACKAGED_POLICIES).filter(|_| is_role);
@@ -206,21 +201,6 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     }
     settings.retain(|key, _| (is_role || SHARED.contains(&&**key)) && is_wanted(key));
     Ok(with_flags(command, line, settings.into_values().flatten().map(OsString::from)))
-}
-
-/// Returns whether the `selected` data directory was removed or emptied, so that a command would act on `node` instead.
-fn would_fall_back(selected: &Path, node: &Path) -> bool {
-    let Ok(node) = node.canonicalize() else { return false };
-    if selected == Path::new(super::DEFAULT_DATA_DIR)
-        || selected.canonicalize().is_ok_and(|path| path == node)
-    {
-        return false;
-    }
-
-    match selected.read_dir() {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == ErrorKind::NotFound,
-    }
 }
 
 /// Returns the data directory of the node with these settings.

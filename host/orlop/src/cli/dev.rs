@@ -1,9 +1,11 @@
 //! The flags of `orlop dev`. None is read from the environment or from the configuration of an installed node.
 
+pub(crate) mod selection;
+
 use clap::builder::RangedU64ValueParser;
 use orlop_simulated_nodes::MAX_NODES;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Zones are named after the letters of the alphabet.
 const MAX_ZONES: u64 = 26;
@@ -53,22 +55,4 @@ pub(crate) struct DevArgs {
 
 fn count(min: u64, max: u64) -> RangedU64ValueParser<usize> {
     (min..=max).into()
-}
-
-/// Returns the data directory whose `admin.kubeconfig` is first in `$KUBECONFIG`. It may no longer exist.
-pub(super) fn selected_directory() -> Option<PathBuf> {
-    let files = std::env::var_os("KUBECONFIG")?;
-    let first = std::env::split_paths(&files).find(|file| file != Path::new(""))?;
-    directory_of(&first)
-}
-
-/// Returns the data directory of an `admin.kubeconfig`, or of a symbolic link to one.
-pub(super) fn directory_of(kubeconfig: &Path) -> Option<PathBuf> {
-    let mut file = std::path::absolute(kubeconfig).ok()?;
-    // `canonicalize` would fail while the cluster is stopped.
-    if let Ok(target) = file.read_link() {
-        file = file.parent()?.join(target);
-    }
-
-    file.parent().filter(|_| file.ends_with("admin.kubeconfig")).map(Path::to_owned)
 }

@@ -1,6 +1,7 @@
 //! `orlop kubeconfig`: merges the admin context into a user's kubeconfig.
 
 use super::Directories;
+use super::dev::selection;
 use crate::directories::{DEV_KUBECONFIG, is_dev_cluster};
 use anyhow::{Context, Result, ensure};
 use nix::unistd::{self, User};
@@ -56,8 +57,11 @@ pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
     let admin = fs::read(&from).with_context(|| {
         format!("cannot read {} (run this with sudo, on a master that has been started)", from.display())
     })?;
-    let admin: Value =
+    let mut admin: Value =
         orlop_yaml::from_slice(&admin).with_context(|| format!("{} is damaged", from.display()))?;
+    if is_dev_cluster(data) {
+        selection::mark(&mut admin);
+    }
     args.to.add(&admin)
 }
 
@@ -70,7 +74,7 @@ impl Destination {
 
         // A development cluster deletes its own kubeconfig when it stops.
         let is_temporary =
-            |path: &Path| super::dev::directory_of(path).is_some_and(|data| is_dev_cluster(&data));
+            |path: &Path| selection::directory_of(path).is_some_and(|data| is_dev_cluster(&data));
         let from_env = env::var_os("KUBECONFIG")
             .and_then(|all| env::split_paths(&all).find(|path| path != Path::new("") && !is_temporary(path)));
         let to = self

@@ -163,21 +163,3 @@ fn settings_do_not_become_arguments_of_a_users_command() {
     let line = super::with_flags(shell, line, ["--data-dir=data".into()]);
     assert_eq!(line, ["orlop", "queue", "shell", "--data-dir=data", "ls"]);
 }
-
-#[test]
-fn only_a_removed_cluster_blocks_commands_for_the_node() {
-    let parent = tempfile::tempdir().unwrap();
-    let node = parent.path().join("node");
-    std::fs::create_dir(&node).unwrap();
-    std::fs::create_dir(parent.path().join("emptied")).unwrap();
-
-    for (selected, expected) in [
-        ("removed", true),
-        ("emptied", true),
-        ("node", false),
-        (".", false),
-        (crate::cli::DEFAULT_DATA_DIR, false),
-    ] {
-        assert_eq!(super::would_fall_back(&parent.path().join(selected), &node), expected, "{selected}");
-    }
-}

@@ -2,6 +2,7 @@
 //!
 //! The key manager reverts every edit to its file, so users get a copy.
 
+use crate::cli::dev::selection;
 use crate::directories::{DEV_KUBECONFIG, Layout};
 use parking_lot::Mutex;
 use std::path::PathBuf;
@@ -28,7 +29,13 @@ impl Kubeconfig {
         let mut published = self.published.lock();
         let current = fs::read(&self.original)?;
         if current != *published || !self.copy.exists() {
-            orlop_durable::write_unsynced(&self.copy, &current, orlop_durable::PRIVATE)?;
+            let mut marked = orlop_yaml::from_slice(&current).map_err(io::Error::other)?;
+            selection::mark(&mut marked);
+            orlop_durable::write_unsynced(
+                &self.copy,
+                orlop_yaml::to_string(&marked),
+                orlop_durable::PRIVATE,
+            )?;
             *published = current;
         }
         Ok(())
@@ -54,7 +61,7 @@ mod tests {
         for (original, expected) in [("first", "first"), ("first", "edited"), ("renewed", "renewed")] {
             fs::write(&kubeconfig.original, original).unwrap();
             kubeconfig.publish().unwrap();
-            assert_eq!(fs::read_to_string(&kubeconfig.copy).unwrap(), expected);
+            assert_eq!(fs::read_to_string(&kubeconfig.copy).unwrap().trim(), expected);
             fs::write(&kubeconfig.copy, "edited").unwrap();
         }
     }
