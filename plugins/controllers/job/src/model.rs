@@ -232,10 +232,10 @@ impl Pod {
         let is_earlier = |c: &Condition| {
             time(c.last_transition_time.as_ref()).is_some_and(|at| finished_at(self, template) < at)
         };
-        let stopped = self.timed_out().or(self.requeued().filter(|_| self.metadata.is_being_deleted()));
+        let stops = [self.timed_out(), self.requeued().filter(|_| self.metadata.is_being_deleted())];
         let is_lost =
             self.status.conditions.iter().any(|c| c.kind == TERMINATION_OVERDUE && c.status == "True");
-        is_lost || self.has_succeeded() && stopped.is_some_and(|c| !is_earlier(c))
+        is_lost || self.has_succeeded() && stops.into_iter().flatten().any(|c| !is_earlier(c))
     }
 
     pub(crate) fn ready(&self) -> Option<&Condition> {

@@ -122,3 +122,20 @@ fn a_rejected_pod_is_reported_and_created_later() {
         assert_eq!((c.pods.len(), c.conditions()), (1, vec![]));
     }
 }
+
+#[test]
+fn a_requeued_pod_that_is_later_marked_as_timed_out_has_not_succeeded() {
+    let mut c = queued(json!({}));
+    c.settle();
+
+    c.delete("pod-0");
+    c.end(0, "Succeeded");
+    c.pods[0]["status"]["conditions"] = json!([
+        {"type": "DisruptionTarget", "status": "True", "reason": "RequeuedByScheduler", "lastTransitionTime": START},
+        {"type": "TimeLimitExceeded", "status": "True", "reason": "TimeLimitExceeded",
+         "lastTransitionTime": "2026-01-02T00:00:00Z"},
+    ]);
+    c.settle();
+
+    assert_eq!(c.conditions().last().unwrap(), "Failed DeadlineExceeded");
+}
