@@ -114,6 +114,7 @@ fn dashboard_and_alert_queries_return_data_and_the_history_survives_a_restart() 
     let map = c.dir().join("map.yaml");
     fs::write(&map, "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: map}}")?;
     c.kubectl(&["apply", "--server-side", "--dry-run=server", "-f", &map.to_string_lossy()])?;
+    c.kubectl(&["get", "node", "node-1"])?;
     ASKED.into_iter().try_for_each(|query| finds(&c, query))?;
 
     let groups = ask(&c, "rules", "")?;
