@@ -145,6 +145,7 @@ fn a_kept_cluster_restarts_and_is_not_mistaken_for_a_node() -> Result<()> {
     succeed(&mut orlop("kubeconfig --name dev"))?;
     ensure!(fs::read_to_string(cluster.dir().join(".kube/config"))?.contains(&url));
 
+    ensure!(cluster.kubectl(&["config", "current-context"])?.starts_with("orlop-dev-"));
     fs::copy(cluster.kubeconfig(), cluster.dir().join("copy"))?;
     for file in ["copy", ".kube/config"] {
         let output = capture(orlop("token create").env("KUBECONFIG", file))?;

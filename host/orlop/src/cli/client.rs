@@ -54,11 +54,6 @@ impl Kubeconfigs {
         }
     }
 
-    /// Merges the files, without using their credentials.
-    pub(super) fn read(&self) -> Result<Kubeconfig> {
-        merge(&self.files())
-    }
-
     /// Loads the current context. Without any kubeconfig, a command in a pod uses the pod's service account.
     pub(super) async fn config(&self) -> Result<kube::Config> {
         let files = self.files();
@@ -100,17 +95,12 @@ pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
     kube::Client::try_from(config).context("cannot use the kubeconfig")
 }
 
-fn merge(files: &[&Path]) -> Result<Kubeconfig> {
+async fn load(files: &[&Path]) -> Result<kube::Config> {
     let mut merged = Kubeconfig::default();
     for file in files {
         let next = Kubeconfig::read_from(file).with_context(|| format!("cannot read {}", file.display()))?;
         merged = merged.merge(next).with_context(|| format!("cannot merge {}", file.display()))?;
     }
-    Ok(merged)
-}
-
-async fn load(files: &[&Path]) -> Result<kube::Config> {
-    let merged = merge(files)?;
     let has_proxy = has_proxy_url(&merged);
     let config = kube::Config::from_custom_kubeconfig(merged, &KubeConfigOptions::default()).await;
     let mut config = config.with_context(|| format!("cannot use {}", describe(files)))?;

@@ -8,8 +8,7 @@ mod document;
 mod tests;
 
 use super::client::Kubeconfigs;
-use super::dev::selection;
-use crate::directories::is_dev_cluster;
+use super::dev::selection::{Selection, WrongCluster};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use document::Settings;
@@ -45,7 +44,7 @@ pub(crate) enum ConfigError {
     #[error("the settings in {} do not fit together: {problem}", file.display())]
     Conflict { file: PathBuf, problem: String },
     #[error(transparent)]
-    WrongCluster(#[from] selection::WrongCluster),
+    WrongCluster(#[from] WrongCluster),
 }
 
 fn read_file(file: &Path) -> io::Result<Vec<u8>> {
@@ -168,10 +167,8 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
 
     // A user who has selected a development cluster must not act on the node that is installed on this host.
     let defaults_to_node = !is_role && name != "check" && is_wanted("data-dir");
-    let selected = selection::selected_directory().filter(|_| defaults_to_node);
-    if let Some(directory) = &selected
-        && is_dev_cluster(directory)
-    {
+    let selection = defaults_to_node.then(|| Selection::read(Kubeconfigs::new(None)));
+    if let Some(directory) = selection.as_ref().and_then(Selection::dev_directory) {
         return Ok(with_flags(command, line, ["--data-dir".into(), directory.into()]));
     }
 
@@ -190,9 +187,12 @@ pub(super) fn complete(root: &Command, mut line: Vec<OsString>) -> Result<Vec<Os
     };
 
     let has_kubeconfig = matches!(matches.try_get_raw("kubeconfig"), Ok(Some(_)));
-    let adds_node_context = name == "kubeconfig" && is_wanted("name");
-    if defaults_to_node && !has_kubeconfig && !adds_node_context {
-        selection::protect_node(data_dir(&settings), &Kubeconfigs::new(None), selected)?;
+    let adds_node_context = name == "kubeconfig" && is_wanted("name") && is_wanted("output");
+    if let Some(selection) = selection
+        && !has_kubeconfig
+        && !adds_node_context
+    {
+        selection.protect_node(data_dir(&settings))?;
     }
 
     let packaged = line.iter().position(|word| word == PACKAGED_POLICIES).filter(|_| is_role);

@@ -109,7 +109,7 @@ fn home() -> Result<PathBuf> {
     Ok(user.dir)
 }
 
-fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
+pub(crate) fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
     let mut config = orlop_yaml::from_slice::<Option<Value>>(old)?
         .unwrap_or_else(|| json!({ "apiVersion": "v1", "kind": "Config" }));
     ensure!(config.is_object() && config.get("kind").is_none_or(|kind| kind == "Config"), "not a kubeconfig");

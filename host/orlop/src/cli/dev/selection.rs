@@ -3,18 +3,22 @@
 
 use crate::cli::DEFAULT_DATA_DIR;
 use crate::cli::client::{Kubeconfigs, current_cluster};
+use crate::directories::is_dev_cluster;
+use kube::config::{Cluster, Kubeconfig};
 use serde_json::{Value, json};
+use std::iter::successors;
 use std::path::{Path, PathBuf};
 
 /// The extension of a kubeconfig's cluster entry that marks a development cluster, also in a copy or a merged file.
 const EXTENSION: &str = "orlop.dev/development-cluster";
+const MAX_LINKS: usize = 40;
 
 /// A command would act on this host's node instead of on the selected cluster.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum WrongCluster {
     #[error(
-        "KUBECONFIG selects the cluster in {}, which no longer exists; to use the node on this host, unset \
-         KUBECONFIG or set --data-dir",
+        "KUBECONFIG selects the cluster in {}, which is stopped or no longer exists; to use the node on this host, \
+         unset KUBECONFIG or set --data-dir",
         .0.display()
     )]
     Removed(PathBuf),
@@ -34,47 +38,65 @@ pub(crate) fn mark(kubeconfig: &mut Value) {
     }
 }
 
-/// Returns the data directory whose `admin.kubeconfig` is first in `$KUBECONFIG`. It may no longer exist.
-pub(crate) fn selected_directory() -> Option<PathBuf> {
-    let files = std::env::var_os("KUBECONFIG")?;
-    let first = std::env::split_paths(&files).find(|file| file != Path::new(""))?;
-    directory_of(&first)
+fn is_marked(cluster: &Cluster) -> bool {
+    cluster.extensions.iter().flatten().any(|extension| extension.name == EXTENSION)
 }
 
 /// Returns the data directory of an `admin.kubeconfig`, or of a symbolic link to one.
 pub(crate) fn directory_of(kubeconfig: &Path) -> Option<PathBuf> {
-    let mut file = std::path::absolute(kubeconfig).ok()?;
     // `canonicalize` would fail while the cluster is stopped.
-    if let Ok(target) = file.read_link() {
-        file = file.parent()?.join(target);
-    }
+    let follow = |file: &PathBuf| Some(file.parent()?.join(file.read_link().ok()?));
+    let file = successors(std::path::absolute(kubeconfig).ok(), follow).take(MAX_LINKS).last()?;
 
     file.parent().filter(|_| file.ends_with("admin.kubeconfig")).map(Path::to_owned)
 }
 
-/// Fails if the user has access to the data directory `node`, but `kubeconfigs` select a development cluster or what is
-/// left of one. `selected` is the result of [`selected_directory`].
-pub(in crate::cli) fn protect_node(
-    node: &Path,
-    kubeconfigs: &Kubeconfigs,
-    selected: Option<PathBuf>,
-) -> Result<(), WrongCluster> {
-    if node.read_dir().is_err() {
-        return Ok(());
-    }
-    // Commands for a node have never needed a valid kubeconfig of the user.
-    let Ok(kubeconfig) = kubeconfigs.read() else { return Ok(()) };
+/// What a user's kubeconfig files select.
+pub(in crate::cli) struct Selection {
+    files: Vec<PathBuf>,
+    /// The cluster of the current context, if both exist.
+    cluster: Option<Cluster>,
+}
 
-    if let Some(cluster) = current_cluster(&kubeconfig) {
-        let is_marked = cluster.extensions.iter().flatten().any(|extension| extension.name == EXTENSION);
-        return if is_marked { Err(WrongCluster::Ambiguous(node.to_owned())) } else { Ok(()) };
+impl Selection {
+    /// Skips invalid files, because commands for a node do not need the user's kubeconfig.
+    pub(in crate::cli) fn read(kubeconfigs: Kubeconfigs) -> Self {
+        let files = match kubeconfigs {
+            Kubeconfigs::Explicit(file) => vec![file],
+            Kubeconfigs::Search(files) => files,
+        };
+
+        // A pipe can be read only once, and the command itself may need it.
+        let valid =
+            files.iter().filter(|file| file.is_file()).filter_map(|file| Kubeconfig::read_from(file).ok());
+        let merged =
+            valid.fold(Kubeconfig::default(), |merged, next| merged.clone().merge(next).unwrap_or(merged));
+        Self { cluster: current_cluster(&merged).cloned(), files }
     }
 
-    let is_node =
-        |path: &Path| path == DEFAULT_DATA_DIR || path.canonicalize().ok() == node.canonicalize().ok();
-    match selected {
-        Some(directory) if !is_node(&directory) => Err(WrongCluster::Removed(directory)),
-        _ => Ok(()),
+    /// Returns the data directory of the development cluster whose own kubeconfig is first, unless another cluster is
+    /// current.
+    pub(in crate::cli) fn dev_directory(&self) -> Option<PathBuf> {
+        let directory = directory_of(self.files.first()?)?;
+        (is_dev_cluster(&directory) && self.cluster.as_ref().is_none_or(is_marked)).then_some(directory)
+    }
+
+    /// Fails if the user has access to the data directory `node`, but has selected a development cluster or what is left
+    /// of one.
+    pub(in crate::cli) fn protect_node(&self, node: &Path) -> Result<(), WrongCluster> {
+        if node.read_dir().is_err() {
+            return Ok(());
+        }
+        if let Some(cluster) = &self.cluster {
+            return if is_marked(cluster) { Err(WrongCluster::Ambiguous(node.to_owned())) } else { Ok(()) };
+        }
+
+        let is_node =
+            |path: &Path| path == DEFAULT_DATA_DIR || path.canonicalize().ok() == node.canonicalize().ok();
+        match self.files.iter().filter_map(|file| directory_of(file)).find(|directory| !is_node(directory)) {
+            Some(directory) => Err(WrongCluster::Removed(directory)),
+            None => Ok(()),
+        }
     }
 }
 
@@ -87,8 +109,9 @@ mod tests {
     fn only_a_development_cluster_blocks_commands_for_the_node() {
         let parent = tempfile::tempdir().unwrap();
         let path = |name: &str| parent.path().join(name);
-        let check = |node: &str, file: &str| {
-            protect_node(&path(node), &Kubeconfigs::Search(vec![path(file)]), directory_of(&path(file)))
+        let check = |node: &str, files: &str| {
+            Selection::read(Kubeconfigs::Search(files.split(':').map(path).collect()))
+                .protect_node(&path(node))
         };
 
         let mut kubeconfig = json!({
@@ -102,11 +125,12 @@ mod tests {
         fs::create_dir(path("node")).unwrap();
         fs::create_dir(path("recreated")).unwrap();
         fs::write(path("recreated/admin.kubeconfig"), "kind: Config").unwrap();
+        fs::write(path("invalid"), "{[").unwrap();
 
-        assert_eq!(check("node", "copy"), Err(WrongCluster::Ambiguous(path("node"))));
+        assert_eq!(check("node", "copy:invalid"), Err(WrongCluster::Ambiguous(path("node"))));
         for name in ["removed", "recreated"] {
             assert_eq!(
-                check("node", &format!("{name}/admin.kubeconfig")),
+                check("node", &format!("missing:{name}/admin.kubeconfig")),
                 Err(WrongCluster::Removed(path(name)))
             );
         }

@@ -3,6 +3,7 @@
 //! The key manager reverts every edit to its file, so users get a copy.
 
 use crate::cli::dev::selection;
+use crate::cli::kubeconfig::merged;
 use crate::directories::{DEV_KUBECONFIG, Layout};
 use parking_lot::Mutex;
 use std::path::PathBuf;
@@ -12,6 +13,8 @@ pub(super) struct Kubeconfig {
     /// The key manager's file.
     pub(super) original: PathBuf,
     copy: PathBuf,
+    /// The name of the entries in the copy. kubectl merges files by name, so it differs from that of any other cluster.
+    name: String,
     published: Mutex<Vec<u8>>,
 }
 
@@ -20,6 +23,7 @@ impl Kubeconfig {
         Self {
             original: layout.data().join(DEV_KUBECONFIG),
             copy: layout.kubeconfig(),
+            name: format!("orlop-dev-{}", layout.id()),
             published: Mutex::default(),
         }
     }
@@ -31,11 +35,8 @@ impl Kubeconfig {
         if current != *published || !self.copy.exists() {
             let mut marked = orlop_yaml::from_slice(&current).map_err(io::Error::other)?;
             selection::mark(&mut marked);
-            orlop_durable::write_unsynced(
-                &self.copy,
-                orlop_yaml::to_string(&marked),
-                orlop_durable::PRIVATE,
-            )?;
+            let renamed = merged(b"", &marked, &self.name).map_err(io::Error::other)?;
+            orlop_durable::write_unsynced(&self.copy, renamed, orlop_durable::PRIVATE)?;
             *published = current;
         }
         Ok(())
@@ -59,9 +60,9 @@ mod tests {
         let kubeconfig = Kubeconfig::new(&Layout::resolve(dir.path()).unwrap());
 
         for (original, expected) in [("first", "first"), ("first", "edited"), ("renewed", "renewed")] {
-            fs::write(&kubeconfig.original, original).unwrap();
+            fs::write(&kubeconfig.original, format!("users: [{{user: {{token: {original}}}}}]")).unwrap();
             kubeconfig.publish().unwrap();
-            assert_eq!(fs::read_to_string(&kubeconfig.copy).unwrap().trim(), expected);
+            assert!(fs::read_to_string(&kubeconfig.copy).unwrap().contains(expected));
             fs::write(&kubeconfig.copy, "edited").unwrap();
         }
     }
