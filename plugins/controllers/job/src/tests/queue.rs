@@ -128,7 +128,7 @@ fn a_requeued_pod_that_is_later_marked_as_timed_out_has_not_succeeded() {
     let mut c = queued(json!({}));
     c.settle();
 
-    c.delete("pod-0");
+    c.delete("pod-1");
     c.end(0, "Succeeded");
     c.pods[0]["status"]["conditions"] = json!([
         {"type": "DisruptionTarget", "status": "True", "reason": "RequeuedByScheduler", "lastTransitionTime": START},
