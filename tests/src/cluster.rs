@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The timeout for the controllers to start. The first cluster compiles the built-in plugins for all later ones.
+/// The timeout for the controllers to start.
 const FIRST_START: Duration = Duration::from_secs(300);
 
 /// The container runtime of a test.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The timeout for a node to start. The first node compiles the built-in plugins for all later ones.
+/// The timeout for a node to start.
 const START: Duration = Duration::from_secs(300);
 
 /// One machine.

@@ -49,7 +49,7 @@ prints() {
     return 1
 }
 
-# eventually COMMAND...: repeats the command until it succeeds. The first master may have to compile its plugins.
+# eventually COMMAND...: repeats the command until it succeeds.
 eventually() {
     local output deadline=$((SECONDS + 300))
     until output=$("$@" 2>&1); do

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// A master compiles its plugins within this time.
+/// A master loads its plugins within this time.
 const TIMEOUT: Duration = Duration::from_mins(35);
 
 /// An administrator's shell, with `kubectl` and this host's `orlop`.
