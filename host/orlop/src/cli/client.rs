@@ -95,10 +95,17 @@ pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
     kube::Client::try_from(config).context("cannot use the kubeconfig")
 }
 
+/// Reads one file. As in kubectl, an empty `current-context` does not hide that of a later file.
+pub(super) fn read(file: &Path) -> Result<Kubeconfig> {
+    let mut kubeconfig = Kubeconfig::read_from(file)?;
+    kubeconfig.current_context.take_if(|name| name.is_empty());
+    Ok(kubeconfig)
+}
+
 async fn load(files: &[&Path]) -> Result<kube::Config> {
     let mut merged = Kubeconfig::default();
     for file in files {
-        let next = Kubeconfig::read_from(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let next = read(file).with_context(|| format!("cannot read {}", file.display()))?;
         merged = merged.merge(next).with_context(|| format!("cannot merge {}", file.display()))?;
     }
     let has_proxy = has_proxy_url(&merged);

@@ -2,15 +2,18 @@
 //! not act on that node then.
 
 use crate::cli::DEFAULT_DATA_DIR;
-use crate::cli::client::{Kubeconfigs, current_cluster};
+use crate::cli::client::{Kubeconfigs, current_cluster, read};
 use crate::directories::is_dev_cluster;
 use kube::config::{Cluster, Kubeconfig};
 use serde_json::{Value, json};
+use std::fs;
 use std::iter::successors;
 use std::path::{Path, PathBuf};
 
 /// The extension of a kubeconfig's cluster entry that marks a development cluster, also in a copy or a merged file.
 const EXTENSION: &str = "orlop.dev/development-cluster";
+/// Starts the names of the entries in a development cluster's own kubeconfig.
+pub(crate) const NAME_PREFIX: &str = "orlop-dev-";
 const MAX_LINKS: usize = 40;
 
 /// A command would act on this host's node instead of on the selected cluster.
@@ -56,6 +59,8 @@ pub(in crate::cli) struct Selection {
     files: Vec<PathBuf>,
     /// The cluster of the current context, if both exist.
     cluster: Option<Cluster>,
+    /// Whether a context without a cluster, or a file that cannot be parsed, refers to a development cluster.
+    may_be_dev: bool,
 }
 
 impl Selection {
@@ -66,12 +71,22 @@ impl Selection {
             Kubeconfigs::Search(files) => files,
         };
 
+        let mut merged = Kubeconfig::default();
+        let mut hides_dev_cluster = false;
         // A pipe can be read only once, and the command itself may need it.
-        let valid =
-            files.iter().filter(|file| file.is_file()).filter_map(|file| Kubeconfig::read_from(file).ok());
-        let merged =
-            valid.fold(Kubeconfig::default(), |merged, next| merged.clone().merge(next).unwrap_or(merged));
-        Self { cluster: current_cluster(&merged).cloned(), files }
+        for file in files.iter().filter(|file| file.is_file()) {
+            match read(file).and_then(|next| Ok(merged.clone().merge(next)?)) {
+                Ok(both) => merged = both,
+                Err(_) => {
+                    hides_dev_cluster |= fs::read_to_string(file).is_ok_and(|text| text.contains(EXTENSION))
+                }
+            }
+        }
+
+        let cluster = current_cluster(&merged).cloned();
+        let is_dangling =
+            cluster.is_none() && merged.current_context.is_some_and(|name| name.starts_with(NAME_PREFIX));
+        Self { files, cluster, may_be_dev: hides_dev_cluster || is_dangling }
     }
 
     /// Returns the data directory of the development cluster whose own kubeconfig is first, unless another cluster is
@@ -86,6 +101,9 @@ impl Selection {
     pub(in crate::cli) fn protect_node(&self, node: &Path) -> Result<(), WrongCluster> {
         if node.read_dir().is_err() {
             return Ok(());
+        }
+        if self.may_be_dev {
+            return Err(WrongCluster::Ambiguous(node.to_owned()));
         }
         if let Some(cluster) = &self.cluster {
             return if is_marked(cluster) { Err(WrongCluster::Ambiguous(node.to_owned())) } else { Ok(()) };
@@ -103,7 +121,6 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
 
     #[test]
     fn only_a_development_cluster_blocks_commands_for_the_node() {
@@ -126,8 +143,13 @@ mod tests {
         fs::create_dir(path("recreated")).unwrap();
         fs::write(path("recreated/admin.kubeconfig"), "kind: Config").unwrap();
         fs::write(path("invalid"), "{[").unwrap();
+        fs::write(path("damaged"), format!("{kubeconfig}]")).unwrap();
+        fs::write(path("no-context"), "current-context: ''").unwrap();
+        fs::write(path("dangling"), "current-context: orlop-dev-0").unwrap();
 
-        assert_eq!(check("node", "copy:invalid"), Err(WrongCluster::Ambiguous(path("node"))));
+        for files in ["copy:invalid", "no-context:copy", "damaged", "dangling"] {
+            assert_eq!(check("node", files), Err(WrongCluster::Ambiguous(path("node"))), "{files}");
+        }
         for name in ["removed", "recreated"] {
             assert_eq!(
                 check("node", &format!("missing:{name}/admin.kubeconfig")),

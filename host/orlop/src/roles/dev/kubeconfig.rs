@@ -23,7 +23,7 @@ impl Kubeconfig {
         Self {
             original: layout.data().join(DEV_KUBECONFIG),
             copy: layout.kubeconfig(),
-            name: format!("orlop-dev-{}", layout.id()),
+            name: format!("{}{}", selection::NAME_PREFIX, layout.id()),
             published: Mutex::default(),
         }
     }
