@@ -54,9 +54,7 @@ pub(crate) fn build() -> Result<()> {
 }
 
 fn write_sources(book: &Path) -> Result<()> {
-    if book.exists() {
-        fs::remove_dir_all(book).with_context(|| format!("cannot remove {}", book.display()))?;
-    }
+    crate::package::remove_directory(book)?;
 
     let contents = Contents::read()?;
     let source_files = pages::write(&contents.pages, &repository_files()?, &book.join("src"))?;

@@ -2,7 +2,7 @@
 
 use crate::shell::{cargo, root, run, step, target};
 use crate::{book, github, prerequisites};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use orlop_preflight::WASM;
 use std::fmt::Write;
 use std::fs;
@@ -21,9 +21,7 @@ pub(crate) fn check() -> Result<()> {
 fn check_crates() -> Result<()> {
     prerequisites::wasm_target()?;
     let parent = path::absolute(target())?.join("publishing");
-    if parent.exists() {
-        fs::remove_dir_all(&parent).with_context(|| format!("cannot remove {}", parent.display()))?;
-    }
+    crate::package::remove_directory(&parent)?;
 
     // Cargo caches a packaged dependency by its version and this path, so a fixed path could verify old code.
     let directory = parent.join(UNIX_EPOCH.elapsed()?.as_secs().to_string());
